@@ -38,12 +38,14 @@ impl Worker {
             return self.answer(token, |reply| reply.error(&error));
         }
         let is_tracking = self.ends.client(token).is_some_and(|client| client.cache.is_some());
+        let is_subscribed = self.ends.client(token).is_some_and(Client::is_subscribed);
         match spec.name {
             "client|list" | "client|kill" => self.ask_members(token, spec, request),
             "client|pause" | "client|unpause" => self.pause(token, spec, &request.args),
             "client|reply" => self.set_reply_mode(token, &request.args),
             "client|unblock" => self.ask_unblock(token, &request.args),
             "reset" if !self.begins_alone(token, request) => {}
+            "reset" if is_subscribed => self.unsubscribe_before(token, request),
             // A client that tracks keys gets other links then, and must have all replies by the former ones.
             "auth" | "hello" | "select" if is_tracking && !self.begins_alone(token, request) => {}
             "quit" => {

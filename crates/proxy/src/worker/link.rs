@@ -108,6 +108,11 @@ pub(crate) struct Link {
 }
 
 impl Link {
+    /// Whether no node has answered the greeting of the present connection, or there is no connection.
+    pub(crate) fn is_ungreeted(&self) -> bool {
+        self.connection.as_ref().is_none_or(|connection| connection.greetings > 0)
+    }
+
     pub(crate) fn new(shard: ShardId, profile: ProfileId, purpose: Purpose, now_ms: u64) -> Link {
         Link {
             shard,

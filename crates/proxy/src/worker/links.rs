@@ -377,7 +377,7 @@ impl Worker {
     #[inline]
     fn take_reply(&mut self, id: LinkId, reply: &[u8]) {
         let link = &self.links[id.0];
-        if link.connection.as_ref().is_none_or(|connection| connection.greetings > 0) {
+        if link.is_ungreeted() {
             return self.take_greeting(id, reply);
         }
         if link.purpose.is_for_all() {

@@ -15,6 +15,7 @@
 //!
 //! Invariants
 //! - A subscription is confirmed when every shard that it needs has confirmed it, and no message of it comes before.
+//! - The end of a subscription is confirmed when no shard counts the client as a listener any more.
 //! - What a client listens to is subscribed again when a link is lost, and elsewhere when slots have moved.
 
 use std::collections::BTreeSet;
@@ -30,7 +31,7 @@ use super::Worker;
 use super::follow::RETIRE_MS;
 use super::gather::{Answer, Manner, Plan};
 use super::input::Request;
-use super::link::{LinkId, Purpose};
+use super::link::{Link, LinkId, Purpose};
 use super::queue::{Due, Recipient};
 use crate::map::Map;
 use crate::split::KEY_EVENTS;
@@ -153,7 +154,7 @@ impl Worker {
             }
             confirm(&mut text, protocol, spec.name, Some(name), subscriptions.count(scope));
         }
-        self.ask_channels(token, scope, true, &news, text);
+        self.ask_channels(token, true, &[(scope, news)], text);
     }
 
     /// Their opposites.
@@ -185,19 +186,31 @@ impl Worker {
             confirm(&mut text, protocol, spec.name, None, subscriptions.count(scope));
         }
         if subscriptions.is_empty() {
-            // The end of its links ends all subscriptions.
-            self.stop_listening(token);
-            gone.clear();
+            self.close_listening(token, Link::is_ungreeted);
         }
-        self.ask_channels(token, scope, false, &gone, text);
+        self.ask_channels(token, false, &[(scope, gone)], text);
     }
 
-    /// Ends everything that a client listens to.
-    pub(super) fn stop_listening(&mut self, token: Token) {
+    /// Ends all subscriptions of a client without telling it. `request` is deferred until the shards have done so.
+    pub(super) fn unsubscribe_before(&mut self, token: Token, request: &Request<'_>) {
         let Some(client) = self.ends.client_mut(token) else { return };
-        client.subscriptions = None;
+        let Some(subscriptions) = client.subscriptions.as_mut() else { return };
+        let ended = Scope::ALL.map(|scope| (scope, mem::take(subscriptions.names_mut(scope))));
+        client.deferred = Some(request.bytes.to_vec());
+        let names = ended.each_ref().map(|(scope, names)| {
+            (*scope, names.iter().map(|name| &**name).collect::<Vec<&[u8]>>())
+        });
+        self.close_listening(token, Link::is_ungreeted);
+        self.ask_channels(token, false, &names, Vec::new());
+        self.list(token);
+    }
+
+    /// Closes those links by which a client listens that `is_meant` accepts.
+    fn close_listening(&mut self, token: Token, is_meant: fn(&Link) -> bool) {
+        let Some(client) = self.ends.client(token) else { return };
         for id in client.links.clone() {
-            if matches!(self.links[id.0].purpose, Purpose::Listen { .. }) {
+            let link = &self.links[id.0];
+            if matches!(link.purpose, Purpose::Listen { .. }) && is_meant(link) {
                 self.remove_link(id);
             }
         }
@@ -207,18 +220,24 @@ impl Worker {
     fn ask_channels(
         &mut self,
         token: Token,
-        scope: Scope,
         begins: bool,
-        names: &[&[u8]],
+        names: &[(Scope, Vec<&[u8]>)],
         text: Vec<u8>,
     ) {
-        let places = 0..self.channel_map.shards().len();
-        let at = |place: usize| {
-            let is_here = |name: &&&[u8]| scope.is_at(name, &self.channel_map, place);
-            (place, names.iter().filter(is_here).copied().collect::<Vec<&[u8]>>())
-        };
-        let parts: Vec<(usize, Vec<&[u8]>)> =
-            places.map(at).filter(|(_, names)| !names.is_empty()).collect();
+        let mut parts: Vec<(usize, Scope, Vec<&[u8]>)> = Vec::new();
+        for place in 0..self.channel_map.shards().len() {
+            // Without a link there is no subscription to end.
+            if !begins && self.listening_link(token, place).is_none() {
+                continue;
+            }
+            for (scope, names) in names {
+                let is_here = |name: &&[u8]| scope.is_at(name, &self.channel_map, place);
+                let here: Vec<&[u8]> = names.iter().copied().filter(is_here).collect();
+                if !here.is_empty() {
+                    parts.push((place, *scope, here));
+                }
+            }
+        }
         let Some(client) = self.ends.client_mut(token) else { return };
         // Also a client that wants no replies gets these.
         let to = match client.begin() {
@@ -235,7 +254,7 @@ impl Worker {
         let manner = Manner { only_reads: true, apart: None, asked_ms: self.now_ms };
         let answer = Answer { to, profile, manner, plan: Plan::Say(text) };
         let gather = self.expect_parts(answer, parts.len());
-        for (part, (place, names)) in parts.into_iter().enumerate() {
+        for (part, (place, scope, names)) in parts.into_iter().enumerate() {
             if let Some(link) = self.listen_at(token, place) {
                 let to = Recipient::Part { gather, part };
                 self.ask_names(link, to, scope, begins, &names);
@@ -243,18 +262,24 @@ impl Worker {
         }
     }
 
-    /// The link by which a client listens to the shard at `place`.
-    fn listen_at(&mut self, token: Token, place: usize) -> Option<LinkId> {
+    /// The link by which a client listens to the shard at `place`, if it has one.
+    fn listening_link(&self, token: Token, place: usize) -> Option<LinkId> {
         let shard = self.channel_map.shards()[place].shard;
-        let client = self.ends.client(token)?;
         let is_it = |id: &&LinkId| {
             let link = &self.links[id.0];
             let is_of_client = matches!(link.purpose, Purpose::Listen { .. });
             link.shard == shard && is_of_client && link.retired_ms.is_none()
         };
-        if let Some(id) = client.links.iter().find(is_it) {
-            return Some(*id);
+        self.ends.client(token)?.links.iter().find(is_it).copied()
+    }
+
+    /// The same link, which is opened if there is none.
+    fn listen_at(&mut self, token: Token, place: usize) -> Option<LinkId> {
+        if let Some(id) = self.listening_link(token, place) {
+            return Some(id);
         }
+        let shard = self.channel_map.shards()[place].shard;
+        let client = self.ends.client(token)?;
         let profile = self.profiles.hold(client.session.user.name(), 0, Protocol::Resp3);
         let id = self.open_link(shard, profile, Purpose::Listen { client: token });
         self.profiles.release(profile);
@@ -297,6 +322,7 @@ impl Worker {
         let place = self.channel_map.place_of(self.links[id.0].shard);
         let client = self.ends.client_mut(token);
         let subscriptions = client.and_then(|client| client.subscriptions.as_mut());
+        let subscriptions = subscriptions.filter(|subscriptions| !subscriptions.is_empty());
         let (Some(place), Some(subscriptions)) = (place, subscriptions) else {
             return self.remove_link(id);
         };
@@ -393,13 +419,15 @@ impl Worker {
         true
     }
 
-    /// Everything that the client has asked is answered: it may hear the messages that had to wait.
+    /// Everything that the client has asked is answered: it may hear the messages that had to wait. If it listens to nothing any more,
+    /// its links are closed.
     pub(super) fn end_confirming(&mut self, token: Token) {
-        let client = self.ends.client_mut(token);
-        let Some(subscriptions) = client.and_then(|client| client.subscriptions.as_mut()) else {
-            return;
-        };
-        if mem::take(&mut subscriptions.is_confirming) {
+        let Some(client) = self.ends.client_mut(token) else { return };
+        let Some(subscriptions) = &mut client.subscriptions else { return };
+        if subscriptions.is_empty() {
+            client.subscriptions = None;
+            self.close_listening(token, |_| true);
+        } else if mem::take(&mut subscriptions.is_confirming) {
             let held = mem::take(&mut subscriptions.held);
             self.tell(token, &[&held]);
         }

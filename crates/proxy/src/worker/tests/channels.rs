@@ -1,8 +1,8 @@
-//! Subscriptions whose slots get another shard: each message is heard once.
+//! Subscriptions that end, and those whose slots get another shard: each message is heard once.
 
 use base::{Slot, SlotSet};
 
-use super::bench::Bench;
+use super::bench::{Bench, Client};
 
 const REFUSED: &str = "-CLUSTERDOWN this node has no routes yet\r\n";
 
@@ -114,4 +114,59 @@ fn a_new_shard_is_asked_for_what_patterns_have_missed() {
     bench.change_routes(|routes| routes.shards = all);
     bench.until("it is asked", |bench| bench.heard(2) == ["PSUBSCRIBE *"]);
     assert_eq!([0, 1, 2].map(|shard| asked_for_missed(&bench, shard)), [0, 0, 1]);
+}
+
+/// What ends the last subscription, and the reply to it.
+const ENDS: [(&str, &str); 2] =
+    [("UNSUBSCRIBE", "*3\r\n$11\r\nunsubscribe\r\n$1\r\na\r\n:0\r\n"), ("RESET", "+RESET\r\n")];
+
+/// A client that listens to `a`, whose shard does not answer when that ends.
+fn subscriber(bench: &mut Bench) -> Client {
+    bench.answers(2, |words| (words == "SUBSCRIBE a").then(|| confirmed("subscribe", "a")));
+    let mut client = bench.connect();
+    client.send(&["SUBSCRIBE a"]);
+    bench.expect(&mut client, &heard(&confirmed("subscribe", "a")));
+    client
+}
+
+/// Otherwise a PUBLISH that follows the confirmation could still count the client.
+#[test]
+fn the_last_subscription_ends_at_its_shard_before_that_is_confirmed() {
+    for (command, reply) in ENDS {
+        let mut bench = Bench::new(&[]);
+        let mut client = subscriber(&mut bench);
+        client.send(&[command, "GET b"]);
+        bench.until("the shard is asked", |bench| bench.heard(2).len() == 2);
+        assert_eq!(bench.heard(2), ["SUBSCRIBE a", "UNSUBSCRIBE a"]);
+        bench.shards[2].say(&(message("last") + &confirmed("unsubscribe", "a")));
+        bench.expect(&mut client, &format!("{}{reply}+OK\r\n", heard(&message("last"))));
+        bench.until("the link is closed", |bench| bench.shards[2].left == 1);
+    }
+}
+
+#[test]
+fn a_subscription_ends_with_a_shard_that_is_lost_meanwhile() {
+    for (command, reply) in ENDS {
+        let mut bench = Bench::new(&[]);
+        let mut client = subscriber(&mut bench);
+        client.send(&[command]);
+        bench.until("the shard is asked", |bench| bench.heard(2).len() == 2);
+        bench.shards[2].hang_up();
+        bench.expect(&mut client, reply);
+    }
+}
+
+#[test]
+fn a_subscription_ends_while_its_shard_has_no_master() {
+    for (command, reply) in ENDS {
+        let mut bench = Bench::new(&[]);
+        let mut client = subscriber(&mut bench);
+        bench.change_routes(|routes| routes.shards[2].master = None);
+        bench.shards[2].hang_up();
+        bench.until("the link is lost", |bench| {
+            bench.worker.links.iter().all(|(_, link)| link.connection.is_none())
+        });
+        client.send(&[command, "GET b"]);
+        bench.expect(&mut client, &format!("{reply}+OK\r\n"));
+    }
 }
