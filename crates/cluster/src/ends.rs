@@ -53,6 +53,13 @@ impl Ends {
         (!self.at.is_empty()).then_some(self.how.as_str())
     }
 
+    /// How far the newest end is from something that happened `age_ms` ago, ms. `None`: an older end is nearer.
+    pub(crate) fn newest_distance_ms(&self, age_ms: u64, now: Tick) -> Option<u64> {
+        let distance = |at: &Tick| now.ms_since(*at).abs_diff(age_ms);
+        let newest = distance(self.at.back()?);
+        self.at.iter().all(|at| distance(at) >= newest).then_some(newest)
+    }
+
     /// Tells the newest one from others.
     pub(crate) fn occasion(&self) -> u64 {
         self.process.map_or(0, |process| process.pid.into())

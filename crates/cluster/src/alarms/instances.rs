@@ -13,7 +13,7 @@ use crate::backups::{self, Topic};
 use crate::ends::Ends;
 use crate::{cutover, failover, proxies, service};
 
-/// A node that ended shortly before its shard got another master is told of by that, ms.
+/// The alarm of a failover also tells of the end of the old master's process, if they are at most this far apart, ms.
 const MOVED_MS: u64 = 60_000;
 
 pub(super) fn no_master(scene: &Scene<'_>) -> Vec<Sign> {
@@ -83,16 +83,19 @@ pub(super) fn node_down(scene: &Scene<'_>) -> Vec<Sign> {
 }
 
 pub(super) fn node_ended(scene: &Scene<'_>) -> Vec<Sign> {
-    let is_told = |shard: ShardId, node: NodeId| {
-        takeovers(scene, shard).any(|event| {
-            let from = event.record.as_ref().and_then(|record| record.from);
-            from == Some(node) && scene.facts.age_ms(event.at_ms) < MOVED_MS
+    let Facts { desired, observed, now, .. } = *scene.facts;
+    // Also a failover whose alarm is over: the end may have been heard of later.
+    let is_told = |node: NodeId, ends: &Ends| {
+        desired.events.iter().filter(|event| event.kind == EventKind::Failover).any(|event| {
+            let record = event.record.as_ref().filter(|record| failover::is_takeover(record));
+            let distance = ends.newest_distance_ms(scene.facts.age_ms(event.at_ms), now);
+            record.is_some_and(|record| record.from == Some(node))
+                && distance.is_some_and(|ms| ms < MOVED_MS)
         })
     };
-    let observed = scene.facts.observed;
     let of_nodes = scene.nodes().filter_map(|(instance, shard, node)| {
         let ends = &observed.nodes.get(&node.id)?.ends;
-        let how = ends.newest().filter(|_| !is_told(shard.id, node.id))?;
+        let how = ends.newest().filter(|_| !is_told(node.id, ends))?;
         let NodeStatus { id, host, role, .. } = node;
         let message = format!("the process of {role} {id} on host {host} has ended: {how}");
         Some(Sign { occasion: ends.occasion(), ..of_node(instance, shard, node, message) })

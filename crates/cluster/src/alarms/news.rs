@@ -55,17 +55,15 @@ pub fn news(state: &AlarmState, recipient: &Recipient, at: UnixMs) -> News {
 
 /// One line that says what it is about.
 pub fn subject(news: &News) -> String {
-    let (all, what) = match news.raised.is_empty() {
-        false => (&news.raised, ""),
-        true => (&news.over, "over: "),
-    };
+    let is_over = news.raised.is_empty();
+    let all = if is_over { &news.over } else { &news.raised };
     let Some(first) = all.first() else { return "Pollux: nothing is wrong".to_owned() };
     let more = match all.len() {
         1 => String::new(),
         count => format!(" and {} more", count - 1),
     };
-    let (severity, place) = (first.severity, place(first));
-    format!("Pollux {severity}: {what}{} {place}{more}", first.rule)
+    let (state, place) = (if is_over { "over" } else { first.severity.name() }, place(first));
+    format!("Pollux {state}: {} {place}{more}", first.rule)
 }
 
 /// The subject, with its instance where that is another word.

@@ -70,8 +70,11 @@ pub fn changed(
         if rule.bound == Bound::None {
             return Err(format!("{} has no threshold", rule.name));
         }
-        if !(0.0..=THRESHOLD_MAX).contains(&threshold) {
-            return Err(format!("threshold: 0 to {THRESHOLD_MAX}"));
+        let max = if rule.bound.unit() == "%" { 100.0 } else { THRESHOLD_MAX };
+        if !(0.0..=max).contains(&threshold) {
+            return Err(format!("threshold: 0 to {max} {}", rule.bound.unit())
+                .trim_end()
+                .to_owned());
         }
     }
     if rule.is_moment && request.seconds.is_some() {
@@ -142,6 +145,7 @@ mod tests {
             |value: f64| ChangeAlarm { threshold: Some(value), ..ChangeAlarm::default() };
         refuse("no-master", threshold(3.0), "no threshold");
         refuse("memory-high", threshold(-1.0), "threshold");
+        refuse("memory-high", threshold(800.0), "0 to 100 %");
         refuse("memory-high", threshold(f64::NAN), "threshold");
         let seconds = |value: u64| ChangeAlarm { seconds: Some(value), ..ChangeAlarm::default() };
         refuse("memory-high", seconds(SECONDS_MAX + 1), "at most");

@@ -351,6 +351,33 @@ fn a_node_that_ends_again_and_again_is_told_from_one_that_ended_once() {
     assert!(told.message.contains("pid 23 ended by signal 9"), "{}", told.message);
 }
 
+#[test]
+fn a_killed_master_is_told_of_once() {
+    let mut scene = Scene::read(&format!("{WELL}\nevent failover"));
+    let event = scene.world.desired.events.back_mut().expect("an event");
+    let (from, to) = (Some(NodeId(2)), Some(NodeId(1)));
+    let mut record = MoveRecord { from, to, ..restart() };
+    let candidate = &mut record.candidates[0];
+    (candidate.node, candidate.reason) = (NodeId(1), "followed the master".to_owned());
+    event.record = Some(record);
+    let mut watch = Watch::new(scene.world.now);
+    let end = |scene: &mut Scene, pid: u32| {
+        let seen = scene.world.observed.nodes.get_mut(&NodeId(2)).expect("it was seen");
+        let (process, how) = (ProcessId { pid, started: 1 }, "ended by signal 9".to_owned());
+        seen.last_exit = Some(LastExit { process, how, is_unexpected: true });
+    };
+    end(&mut scene, 20);
+    for second in 1..700 {
+        scene.pass(1000);
+        let raised = scene.step(&mut watch);
+        assert!(raised.iter().all(|alarm| alarm == "failover a"), "{second} s: {raised:?}");
+        assert!(second > 500 || !raised.is_empty(), "{second} s");
+    }
+    end(&mut scene, 21);
+    scene.pass(1000);
+    assert_eq!(scene.step(&mut watch), ["node-ended node-2"]);
+}
+
 /// With two proxies, which serve.
 fn with_proxies() -> Scene {
     Scene::read(&format!("proxies 2\n{WELL}\nproxy-1 host a serves\nproxy-2 host b serves"))

@@ -484,7 +484,7 @@ impl State {
             PeopleChange::AddToken { id, token } => people.add_token(id, token)?,
             PeopleChange::RemoveToken { id } => {
                 let removed = people.tokens.remove(id);
-                removed.ok_or_else(|| Rejected::NotFound(format!("token {id}")))?;
+                removed.ok_or_else(|| Rejected::NotFound(format!("token with the ID {id}")))?;
             }
             PeopleChange::SetProvider { provider } => people.set_provider(provider.as_ref())?,
             PeopleChange::OpenReading { is_open } => people.is_reading_closed = !is_open,
