@@ -9,6 +9,7 @@ use base::Network;
 use cluster::api::{Access, AccessLimits, ChangeAccess, ChangeGroup};
 use cluster::client::Client;
 use comfy_table::CellAlignment;
+use kernel::config::file::{decode, lines};
 
 use super::{connect, unreachable};
 use crate::args::access::{Entries, GroupAction, SetLimits};
@@ -192,6 +193,12 @@ fn read(file: &Path) -> Result<Vec<String>> {
             "name a file with a network on each line, such as 10.0.0.0/8",
         )
     })?;
+    let text = decode(&text).ok_or_else(|| {
+        Trouble::new(
+            format!("{} is neither UTF-8 nor whole UTF-16 text", file.display()),
+            "save it as UTF-8",
+        )
+    })?;
     let networks = parse(&text).map_err(|(line, why)| {
         Trouble::new(
             format!("{}, line {line}: {why}", file.display()),
@@ -207,13 +214,12 @@ fn read(file: &Path) -> Result<Vec<String>> {
     }
 }
 
-/// Editors of Windows write a mark before the first line, and end lines with CR LF. The error has the number of the line.
+/// Comments may have any encoding. The error has the number of the line.
 fn parse(text: &[u8]) -> Result<Vec<String>, (usize, String)> {
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
     let mut networks = Vec::new();
-    for (number, line) in (1..).zip(text.split(|byte| *byte == b'\n')) {
-        let line = str::from_utf8(line).map_err(|_| (number, "it is no text".to_owned()))?;
-        let entry = line.split('#').next().unwrap_or_default().trim();
+    for (number, line) in (1..).zip(lines(text)) {
+        let entry = line.split(|byte| *byte == b'#').next().unwrap_or_default();
+        let entry = str::from_utf8(entry).map_err(|_| (number, "it is no text".to_owned()))?.trim();
         if !entry.is_empty() {
             let network = entry.parse::<Network>();
             let network = network.map_err(|error| (number, format!("{entry:?}: {error}")))?;
@@ -231,7 +237,14 @@ mod tests {
     fn files_of_all_editors_are_read() {
         let text =
             "\u{feff}# offices\r\n10.1.0.0/16\r\n\r\n  10.2.0.1\t# the printer\r\n2001:db8::/32";
-        assert_eq!(parse(text.as_bytes()).unwrap(), ["10.1.0.0/16", "10.2.0.1", "2001:db8::/32"]);
+        let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let latin_1 = [text.as_bytes(), b" # B\xfcro"].concat();
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("networks.txt");
+        for saved in [text.as_bytes(), &utf_16, &latin_1, text.replace('\n', "").as_bytes()] {
+            fs::write(&file, saved).unwrap();
+            assert_eq!(read(&file).unwrap(), ["10.1.0.0/16", "10.2.0.1", "2001:db8::/32"]);
+        }
         assert_eq!(parse(b"").unwrap(), [""; 0]);
     }
 

@@ -59,13 +59,21 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
                 ContactKind::Email => (None, Some(to)),
             };
             let request = AddContact { webhook, email, severity, name };
-            let added = connect(&at.dir)?.add_contact(&request).await;
+            let client = connect(&at.dir)?;
+            let added = client.add_contact(&request).await;
             let added = added.map_err(|error| unreachable(&at.dir, error))?;
             if json {
                 say_json(&added);
                 return Ok(());
             }
             let (to, id) = (full_name(&added), added.id);
+            if request.email.is_some()
+                && let Ok(mail) = client.mail().await
+                && mail.server.is_empty()
+            {
+                say(format_args!("{to} is contact {id}, but {}", mail_text(&mail)));
+                return Ok(());
+            }
             say(format_args!(
                 "{to} is told of alarms. To see whether it works: `pollux notify test {id}`"
             ));
@@ -242,7 +250,7 @@ fn silence_text(silence: &Silence) -> String {
         "" => String::new(),
         name => format!(" {what} {name}"),
     };
-    let what = if rule.is_empty() { "all alarms".to_owned() } else { format!("alarm {rule}") };
+    let what = if rule.is_empty() { "any alarm".to_owned() } else { format!("alarm {rule}") };
     let (instance, by) = (of("of", instance), of("by", by));
     let why = if why.is_empty() { String::new() } else { format!(": {why}") };
     format!("silence {id}: nobody is told of {what}{instance} until {}{by}{why}", Moment(*until_ms))

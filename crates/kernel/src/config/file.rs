@@ -159,7 +159,7 @@ pub fn parse_lines(text: &[u8], path: &Path) -> Result<Vec<(Place, Directive)>, 
 }
 
 /// A file as editors save it, without a byte order mark and in an encoding that has ASCII in it. `None`: it is half of UTF-16.
-pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
+pub fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let (units, is_little_endian) = match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => return Some(text.to_vec()),
         [0xff, 0xfe, units @ ..] => (units, true),
@@ -180,7 +180,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Lines that end as on Unix, Windows, or old Macs.
-pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
     let text = text.strip_suffix(&[end]).unwrap_or(text);
     text.split(move |byte| *byte == end).map(|line| line.strip_suffix(b"\r").unwrap_or(line))

@@ -100,7 +100,7 @@ fn people_say_when_an_alarm_is_raised_and_who_is_told() {
     assert!(pollux(&site, "alarm set memory-high --off").contains("off"));
     assert!(pollux(&site, "alarm set memory-high --default").contains("at least 90 %"));
     let silence = pollux(&site, "alarm silence --instance default --for 2h --why test");
-    assert!(silence.contains("silence 1: nobody is told of all alarms of default"), "{silence}");
+    assert!(silence.contains("silence 1: nobody is told of any alarm of default"), "{silence}");
     assert!(pollux(&site, "alarm list").contains("silence 1"));
     pollux(&site, "alarm unsilence 1");
 
