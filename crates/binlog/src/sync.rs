@@ -59,6 +59,14 @@ impl SyncQueue {
         }
     }
 
+    /// Has everything up to `opid` fsynced now, whatever the policy says. Does not wait for it.
+    pub(crate) fn force(&self, opid: OpId) {
+        let mut state = self.lock();
+        state.forced = state.forced.max(opid.get());
+        drop(state);
+        self.news.notify_all();
+    }
+
     /// The writer is done; the syncer makes the rest durable and ends.
     pub(crate) fn close(&self) {
         self.lock().closed = true;

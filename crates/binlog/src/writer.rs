@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Rotation is the only place where it waits for the disk: a segment must be durable before its
-//! successor exists. Meanwhile the queue takes what comes, and raises backpressure at its bound.
+//! successor exists. Meanwhile the queue takes what comes, and raises backpressure at its bound. To keep that wait short, the
+//! syncer is asked for most of a segment before it is full.
 //!
 //! What stands in the log buffer nobody waits for: then it rests between two writes, so that a wake and a write serve
 //! many batches.
@@ -14,6 +15,7 @@
 //! succeeds: at the very byte where it stopped when there was no space, else in a fresh file (see `newest`).
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -30,6 +32,10 @@ use crate::tail::Batch;
 
 /// Bytes of batches that go into one write, unless a single batch is larger.
 const WRITE_BYTES_MAX: usize = 4 << 20;
+
+/// The syncer is asked for an fsync when this much room is left in a segment (bytes). The first one takes the bulk, the second one what
+/// came meanwhile. Smaller segments take little time anyway.
+const EARLY_SYNCS_BYTES: [u64; 2] = [16 << 20, 4 << 20];
 
 /// Pause between two attempts on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
@@ -100,6 +106,12 @@ impl Writer {
     }
 }
 
+/// Whether a write to these bytes of a segment has passed one of [`EARLY_SYNCS_BYTES`].
+fn is_nearly_full(segment_bytes: u64, written: Range<u64>) -> bool {
+    let mut places = EARLY_SYNCS_BYTES.iter().filter_map(|room| segment_bytes.checked_sub(*room));
+    places.any(|place| written.contains(&place))
+}
+
 impl Shared {
     pub(crate) fn newest(&self) -> MutexGuard<'_, Newest> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
@@ -162,6 +174,7 @@ impl Shared {
             }
         })?;
         *is_half_written = false;
+        let before = active.bytes;
         active.bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
         active.marked = active.marked.max(durable);
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
@@ -180,6 +193,9 @@ impl Shared {
             mark.set(last.get());
         }
         self.sync.written(&active.file, last);
+        if is_nearly_full(self.options.segment_bytes, before..active.bytes) {
+            self.sync.force(last);
+        }
         Ok(())
     }
 

@@ -437,3 +437,15 @@ fn directories_that_are_not_ours_are_refused() {
     let refused = Directory::open(dir.path(), owner()).unwrap_err().to_string();
     assert!(refused.contains("MANIFEST: manifest is corrupt at byte"), "{refused}");
 }
+
+/// The writer has to wait for what is left when it closes the segment.
+#[test]
+fn most_of_a_large_segment_is_fsynced_before_it_is_full() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut appender = master(dir.path(), 17 << 20, SyncPolicy::Never, 1);
+    group(&mut appender, 1, 512 << 10);
+    testkit::wait::until("the first op is written", || appender.written() == 1);
+    assert_eq!(appender.durable(), 0);
+    group(&mut appender, 1, 600 << 10);
+    testkit::wait::until("both ops are durable", || appender.durable() == 2);
+}
