@@ -66,6 +66,10 @@ impl Worker {
     pub(super) fn wake_deferred(&mut self) {
         let held = self.ends.clients().filter(|client| client.deferred.is_some());
         let held: Vec<Token> = held.map(|client| client.token).collect();
+        if !held.is_empty() {
+            // INFO counts them as blocked until the next beat has told otherwise.
+            self.next_beat_ms = self.now_ms;
+        }
         held.into_iter().for_each(|token| self.list(token));
     }
 }
