@@ -23,6 +23,7 @@ use std::ops::Range;
 
 use base::Slot;
 use base::limits::INLINE_BYTES_MAX;
+use catalog::Flag;
 use net::Token;
 use store::Place;
 use store::dict::{Elements, hash_of};
@@ -87,7 +88,7 @@ struct Request {
 /// Requests in a row whose memory is fetched together.
 #[derive(Debug, Default)]
 struct Group {
-    /// Database and place of each key.
+    /// Database and place of each key; in the last stage only of those in overflow buckets.
     keys: Vec<(u16, Place)>,
     /// Requests that name fields or members, and the place of their key.
     collections: Vec<(usize, Place)>,
@@ -248,9 +249,10 @@ impl Batch {
         for (db, place) in &self.groups[1].keys {
             keys.prefetch_bucket(*db, *place);
         }
-        for (db, place) in &self.groups[2].keys {
-            keys.prefetch_entry(*db, *place);
+        for (db, place) in &self.groups[3].keys {
+            keys.store().db(*db).prefetch_overflow_entry(*place);
         }
+        self.groups[2].keys.retain(|(db, place)| keys.prefetch_entry(*db, *place));
         for (index, place) in &self.groups[3].collections {
             self.prefetch_elements(*index, *place, keys, |elements, hash| {
                 elements.prefetch_item(hash);
@@ -282,6 +284,15 @@ impl Batch {
         let (db, first) = (self.inputs[request.input].db, group.keys.len());
         for position in spec.key_positions(args.len()).take(COMMAND_KEYS_MAX) {
             group.keys.push((db, keys.prefetch_table(db, args.key(position))));
+        }
+        if group.keys.len() == first && spec.has(Flag::MovableKeys) {
+            // Scripts, ZUNION and others count their keys in an argument. A wrong count is told when the command runs.
+            let _ = catalog::keys(spec, &args, |position, _| {
+                if group.keys.len() < first + COMMAND_KEYS_MAX {
+                    group.keys.push((db, keys.prefetch_table(db, args.key(position))));
+                }
+            });
+            return;
         }
         let first = group.keys.get(first).map(|(_, place)| *place);
         request.slot = first.map(|place| place.slot);

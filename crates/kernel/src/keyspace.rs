@@ -333,10 +333,10 @@ impl Keyspace {
         self.store.db(db).prefetch_bucket(place);
     }
 
-    /// Stage three: the entries that the bucket points to.
+    /// Stage three: the entries that the bucket points to. `true`: the key is in an overflow bucket, if anywhere.
     #[inline]
-    pub(crate) fn prefetch_entry(&self, db: u16, place: Place) {
-        self.store.db(db).prefetch_entry(place);
+    pub(crate) fn prefetch_entry(&self, db: u16, place: Place) -> bool {
+        self.store.db(db).prefetch_entry(place)
     }
 
     /// A share of the work that tables have put off.

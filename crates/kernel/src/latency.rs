@@ -24,6 +24,8 @@ pub const COMMAND: &str = "command";
 
 /// A cycle of active expiry took too long.
 pub const EXPIRE_CYCLE: &str = "expire-cycle";
+/// A slice of defragmentation took too long.
+pub const DEFRAG_CYCLE: &str = "active-defrag-cycle";
 /// Making room before a command took too long.
 pub const EVICTION_CYCLE: &str = "eviction-cycle";
 

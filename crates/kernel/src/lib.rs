@@ -30,6 +30,7 @@ mod clock;
 pub mod command;
 pub mod config;
 mod cuts;
+mod defrag;
 mod departure;
 mod disk;
 mod eviction;

@@ -19,6 +19,7 @@ use crate::client_list::counted_output;
 use crate::clock::{Clock, monotonic_clock, wall_clock};
 use crate::config::{Config, ShutdownWords};
 use crate::cuts::Drawer;
+use crate::defrag::Defrag;
 use crate::departure::Departure;
 use crate::disk::DiskWatch;
 use crate::eviction::Eviction;
@@ -94,6 +95,7 @@ pub struct Node {
     pub latency: LatencyMonitor,
     /// Which keys are used most, and which are largest.
     pub(crate) top_keys: TopKeys,
+    pub(crate) defrag: Defrag,
     pub(crate) metrics: Metrics,
     /// What has taken many keys at once.
     pub(crate) removals: Removals,
@@ -298,6 +300,7 @@ impl Node {
             slowlog: Slowlog::default(),
             latency: LatencyMonitor::default(),
             top_keys: TopKeys::default(),
+            defrag: Defrag::default(),
             metrics: Metrics::new(monotonic_clock()),
             removals: Removals::default(),
             facts: Facts::new(wall_clock()),

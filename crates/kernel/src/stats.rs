@@ -14,10 +14,12 @@
 mod classes;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base::Tick;
 use base::metric::{Class, Durations};
 use catalog::{COMMAND_COUNT, COMMANDS, CommandId, CommandSpec};
+use store::defrag::Tally;
 
 use classes::ByClass;
 
@@ -79,6 +81,9 @@ pub struct Stats {
     pub expired_stale_percent: f64,
     pub expired_time_cap_reached: u64,
     pub evicted_clients: u64,
+    pub defrag: Tally,
+    /// Time in which a pass of defragmentation was under way.
+    pub defrag_time: Duration,
     pub sync_full: u64,
     pub sync_partial_ok: u64,
     pub sync_partial_refused: u64,
@@ -113,6 +118,8 @@ impl Default for Stats {
             expired_stale_percent: 0.0,
             expired_time_cap_reached: 0,
             evicted_clients: 0,
+            defrag: Tally::default(),
+            defrag_time: Duration::ZERO,
             sync_full: 0,
             sync_partial_ok: 0,
             sync_partial_refused: 0,

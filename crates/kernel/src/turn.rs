@@ -195,7 +195,8 @@ impl Executor {
             let disks =
                 if self.blocking.quorums().is_empty() { Duration::MAX } else { DISK_PATIENCE };
             let walks = self.checkpointer.patience().min(self.keys.scrub.patience());
-            let walks = walks.min(self.node.moves.patience());
+            let walks =
+                walks.min(self.node.moves.patience()).min(self.node.defrag.patience(awake_clock));
             beat.min(walks).min(role).min(disks)
         }
     }
@@ -643,11 +644,13 @@ impl Executor {
             self.bound_clients();
             self.node.bound_tracking(self.keys.rng());
             self.begin_expiry_cycle();
+            self.look_at_fragmentation();
             self.node.count_sent();
             self.node.counters.sample(monotonic_clock(), store::memory::used_bytes());
             self.node.disk.look(self.keys.log(), awake_clock());
         }
         self.expire();
+        self.defragment();
         self.stage(|stage| {
             stage.make_room();
             // The master's effects, or a key that went without a command, concern clients that wait.

@@ -20,6 +20,7 @@ use wire::effect::Expiry;
 
 use crate::Rng;
 use crate::apply::ApplyError;
+use crate::defrag::{Cursor, Mover, Tables, Unfinished};
 use crate::dict::{Entry, Item, Table, hash_of_number, position_of};
 use crate::environment::Environment;
 use crate::load::{Batch, Seat};
@@ -152,11 +153,17 @@ impl Db {
         }
     }
 
-    /// Stage three: the entry, once the bucket has come.
+    /// Stage three: the entry, once the bucket has come. `true`: it takes one more stage, as about one key in ten does.
     #[inline]
-    pub fn prefetch_entry(&self, place: Place) {
+    pub fn prefetch_entry(&self, place: Place) -> bool {
+        self.slots.table(place.slot).is_some_and(|table| table.prefetch_items(place.hash))
+    }
+
+    /// That stage: the entry, once the overflow bucket has come.
+    #[inline]
+    pub fn prefetch_overflow_entry(&self, place: Place) {
         if let Some(table) = self.slots.table(place.slot) {
-            table.prefetch_items(place.hash);
+            table.prefetch_overflow_items(place.hash);
         }
     }
 
@@ -535,6 +542,37 @@ impl Db {
     /// Walks on for the running snapshot; `true` when this database is done.
     pub(crate) fn walk(&mut self, env: &mut Environment, budget: &mut usize) -> bool {
         env.capture.walk_slots(&mut self.slots, false, budget)
+    }
+
+    /// Defragments one bucket, and takes the first step in each of its values; those that need more are added to `unfinished`.
+    /// Cursors are as in [`scan`](Self::scan). Only addresses change, so no snapshot needs to know.
+    pub(crate) fn defrag(
+        &mut self,
+        tables: Tables,
+        cursor: u64,
+        mover: &mut Mover<'_>,
+        unfinished: &mut Vec<Unfinished>,
+    ) -> u64 {
+        match tables {
+            Tables::Keys => self.slots.defrag(cursor, mover, |entry, mover| {
+                let next = mover.key(|mover| entry.defrag(0, mover));
+                if next != 0 {
+                    unfinished.push(Unfinished::of(entry, next));
+                }
+            }),
+            Tables::Volatile => self.volatile.defrag(cursor, mover, |_, _| {}),
+            Tables::VolatileHashes => self.volatile_hashes.defrag(cursor, mover, |_, _| {}),
+        }
+    }
+
+    /// A further step in a value, if it is still there.
+    pub(crate) fn defrag_value(
+        &mut self,
+        place: Place,
+        cursor: Cursor,
+        mover: &mut Mover<'_>,
+    ) -> Cursor {
+        self.slots.at_place_mut(place).map_or(0, |entry| entry.defrag(cursor, mover))
     }
 
     /// Moves buckets of tables that are being resized, those of one group of slots.

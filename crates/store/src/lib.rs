@@ -11,6 +11,7 @@
 pub mod access;
 pub mod apply;
 mod db;
+pub mod defrag;
 pub mod dict;
 pub mod digest;
 mod environment;

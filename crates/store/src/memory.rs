@@ -13,6 +13,8 @@
 //!
 //! This module is one of the few with `unsafe`: it is the allocator's interface.
 
+mod slabs;
+
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::ffi::CStr;
@@ -20,6 +22,7 @@ use std::ptr;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use base::allocation::size_class;
+pub use slabs::{Slabs, Usage};
 
 /// Difference after which a thread tells the process. The executor allocates what the log's threads free: with more than
 /// a little of that not told, `used_memory` drifts, and `maxmemory` evicts keys for nothing.

@@ -13,6 +13,7 @@ use base::allocation::size_class;
 use base::{Slot, SlotSet};
 
 use crate::Rng;
+use crate::defrag::Mover;
 use crate::dict::{Entry, Table, hash_of, prefetch_line};
 use crate::pick::extrapolate;
 
@@ -105,6 +106,12 @@ impl Slots {
         self.table_mut(place.slot)?.find_mut(place.hash, key)
     }
 
+    /// The entry whose key has this place, for a caller that has not kept the key.
+    pub(crate) fn at_place_mut(&mut self, place: Place) -> Option<&mut Entry> {
+        let is_it = |entry: &Entry| hash_of(entry.key()) == place.hash;
+        self.table_mut(place.slot)?.find_mut_by(place.hash, is_it)
+    }
+
     /// The entry with the key of `entry`, at which nothing looks unless its tag is there.
     #[inline]
     pub(crate) fn find_same_mut(&mut self, place: Place, entry: &Entry) -> Option<&mut Entry> {
@@ -177,6 +184,18 @@ impl Slots {
     pub(crate) fn scan_mut(&mut self, cursor: u64, visit: impl FnMut(&mut Entry)) -> u64 {
         let Some((slot, position)) = self.resume(cursor) else { return 0 };
         let next = self.table_mut(slot).map_or(0, |table| table.scan_mut(position, visit));
+        self.next_cursor(slot, next)
+    }
+
+    /// As [`scan_mut`](Self::scan_mut), and defragments the tables on its way.
+    pub(crate) fn defrag<'m>(
+        &mut self,
+        cursor: u64,
+        mover: &mut Mover<'m>,
+        visit: impl FnMut(&mut Entry, &mut Mover<'m>),
+    ) -> u64 {
+        let Some((slot, position)) = self.resume(cursor) else { return 0 };
+        let next = self.table_mut(slot).map_or(0, |table| table.defrag(position, mover, visit));
         self.next_cursor(slot, next)
     }
 

@@ -21,6 +21,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "boot",
             "clock",
             "config",
+            "defrag",
             "disk",
             "journal",
             "latency",

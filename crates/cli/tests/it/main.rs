@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod cuts;
 #[cfg(test)]
+mod defrag;
+#[cfg(test)]
 mod e2e;
 #[cfg(test)]
 mod log;

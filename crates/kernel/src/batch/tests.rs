@@ -100,3 +100,18 @@ fn elements_are_fetched_where_collections_are_large() {
     check("HMGET large f g", true);
     check("HLEN large; GET large", false);
 }
+
+#[test]
+fn keys_that_an_argument_counts_are_fetched_ahead() {
+    for (request, count) in [
+        ("EVAL x 2 a b c", 2),
+        ("ZUNION 1 a", 1),
+        ("EVAL x 0 a", 0),
+        ("EVAL x -1", 0),
+        ("EVAL x 9 a", 0),
+    ] {
+        let mut batch = batch(&[request]);
+        batch.begin_group(0, &keyspace());
+        assert_eq!((batch.groups[0].keys.len(), slots(&batch)), (count, vec![None]), "{request}");
+    }
+}

@@ -1,7 +1,7 @@
 //! MEMORY: what uses memory.
 
 use base::number::format_double;
-use store::memory::GiveBack;
+use store::memory::{GiveBack, Usage};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::table::Binding;
@@ -66,7 +66,7 @@ fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         ("functions.caches", 0),
     ];
     let fragmented = report.resident.saturating_sub(report.used);
-    let fragmentation = report.resident as f64 / report.used.max(1) as f64;
+    let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
     let reply = &mut cx.turn.reply;
     reply.map(before.len() + used.len() + 16);
     before.iter().for_each(|(name, value)| write_count(reply, name, *value));
@@ -83,15 +83,16 @@ fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     write_count(reply, "dataset.bytes", dataset);
     write_ratio(reply, "dataset.percentage", share(dataset, report.used - report.startup));
     write_ratio(reply, "peak.percentage", share(report.used, report.peak));
-    write_count(reply, "allocator.allocated", report.used);
-    write_count(reply, "allocator.active", report.resident);
+    let Usage { allocated, active } = report.allocator;
+    write_count(reply, "allocator.allocated", allocated);
+    write_count(reply, "allocator.active", active);
     write_count(reply, "allocator.resident", report.resident);
-    write_ratio(reply, "allocator-fragmentation.ratio", fragmentation);
-    write_count(reply, "allocator-fragmentation.bytes", fragmented);
-    write_ratio(reply, "allocator-rss.ratio", 1.0);
-    write_count(reply, "allocator-rss.bytes", 0);
+    write_ratio(reply, "allocator-fragmentation.ratio", ratio(active, allocated));
+    write_count(reply, "allocator-fragmentation.bytes", report.allocator.wasted());
+    write_ratio(reply, "allocator-rss.ratio", ratio(report.resident, active));
+    write_count(reply, "allocator-rss.bytes", report.resident.saturating_sub(active));
     write_ratio(reply, "rss-overhead.ratio", 1.0);
-    write_ratio(reply, "fragmentation", fragmentation);
+    write_ratio(reply, "fragmentation", ratio(report.resident, report.used));
     write_count(reply, "fragmentation.bytes", fragmented);
     Ok(())
 }
@@ -126,7 +127,8 @@ fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         }
         if report.resident > report.used / 5 * 7 {
             found.push(format!(
-                "{} bytes are resident and {} used: memory is fragmented.",
+                "{} bytes are resident and {} used: memory is fragmented. \
+                 With `activedefrag yes` the node gives it back.",
                 report.resident, report.used
             ));
         }

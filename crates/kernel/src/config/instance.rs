@@ -120,7 +120,7 @@ mod tests {
             ("maxmemory", "2gb", Ok("2gb")),
             ("maxmemory", "2gib", Err("argument must be a memory value")),
             ("appendonly", "no", Ok("no")),
-            ("activedefrag", "yes", Err("not available in this edition")),
+            ("cluster-enabled", "yes", Err("not available in this edition")),
             (
                 "client-output-buffer-limit",
                 "pubsub 1 1 1",

@@ -29,8 +29,8 @@ use wire::resp::reply::ErrorReply;
 
 pub use kind::OutputLimit;
 pub use settings::{
-    AppendFsync, FullSyncSettings, LocalAccess, LogLevel, OomScoring, OutputLimits, SavePoint,
-    Settings, ShutdownWords,
+    AppendFsync, DefragSettings, FullSyncSettings, LocalAccess, LogLevel, OomScoring, OutputLimits,
+    SavePoint, Settings, ShutdownWords,
 };
 use table::{Change, PARAMETERS, Parameter};
 

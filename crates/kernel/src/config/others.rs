@@ -4,12 +4,7 @@
 
 /// Parameters of the table that `docs/settings.md` calls without effect.
 pub(super) const WITHOUT_EFFECT: &[&str] = &[
-    "active-defrag-cycle-max",
-    "active-defrag-cycle-min",
-    "active-defrag-ignore-bytes",
     "active-defrag-max-scan-fields",
-    "active-defrag-threshold-lower",
-    "active-defrag-threshold-upper",
     "aof-disable-auto-gc",
     "aof-rewrite-incremental-fsync",
     "aof-timestamp-enabled",

@@ -25,6 +25,7 @@ pub struct Settings {
     pub lfu_log_factor: u32,
     pub lfu_decay_minutes: u32,
     pub active_expire_effort: u32,
+    pub defrag: DefragSettings,
 
     // encodings
     pub hash_max_listpack_entries: u64,
@@ -159,6 +160,33 @@ pub struct Settings {
     pub process: ProcessSettings,
     pub sync: SyncSettings,
     pub full_sync: FullSyncSettings,
+}
+
+/// `activedefrag` and `active-defrag-*`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DefragSettings {
+    pub is_on: bool,
+    /// Less waste is left alone.
+    pub ignore_bytes: u64,
+    /// Waste for each byte in use, per cent, at which a pass begins, and at which it gets `cycle_max`.
+    pub threshold_lower: u32,
+    pub threshold_upper: u32,
+    /// Share of the executor's time, 1 to 99 per cent.
+    pub cycle_min: u32,
+    pub cycle_max: u32,
+}
+
+impl DefragSettings {
+    fn read(values: &Values<'_>) -> DefragSettings {
+        DefragSettings {
+            is_on: values.is_on("activedefrag"),
+            ignore_bytes: values.number("active-defrag-ignore-bytes"),
+            threshold_lower: values.number("active-defrag-threshold-lower"),
+            threshold_upper: values.number("active-defrag-threshold-upper"),
+            cycle_min: values.number("active-defrag-cycle-min"),
+            cycle_max: values.number("active-defrag-cycle-max"),
+        }
+    }
 }
 
 /// Limits by class of client.
@@ -341,6 +369,7 @@ impl Settings {
             lfu_log_factor: values.number("lfu-log-factor"),
             lfu_decay_minutes: values.number("lfu-decay-time"),
             active_expire_effort: values.number("active-expire-effort"),
+            defrag: DefragSettings::read(values),
             hash_max_listpack_entries: values.number("hash-max-listpack-entries"),
             hash_max_listpack_value: values.number("hash-max-listpack-value"),
             set_max_intset_entries: values.number("set-max-intset-entries"),

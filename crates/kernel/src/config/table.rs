@@ -133,7 +133,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     row("active-defrag-threshold-lower", int(0, 1000), "10"),
     row("active-defrag-threshold-upper", int(0, 1000), "100"),
     row("active-expire-effort", int(1, 10), "1"),
-    row("activedefrag", BOOL, "no").fixed(),
+    row("activedefrag", BOOL, "no"),
     row("activerehashing", BOOL, "yes").pinned(),
     row("always-show-logo", BOOL, "no").at_start(),
     row("aof-disable-auto-gc", BOOL, "no").hidden(),

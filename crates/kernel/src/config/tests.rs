@@ -159,13 +159,12 @@ fn directives_of_other_versions_have_no_effect_or_another_name() {
     )
     .unwrap();
     assert_eq!(config.settings().masterauth, "secret");
-    assert_eq!(config.get("activedefrag"), Some("no"));
+    assert!(config.settings().defrag.is_on);
     let without_effect = [
         "list-max-ziplist-entries 512",
         "hash-max-zipmap-entries 64",
         "rdma-bind \"1.2.3.4 5.6.7.8\"",
         "appendonly no",
-        "activedefrag yes",
         "io-threads 4",
     ];
     assert_eq!(config.without_effect(), without_effect);

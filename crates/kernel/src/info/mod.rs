@@ -30,6 +30,7 @@ use crate::script::Scripts;
 use crate::stats::{CommandStats, Stats};
 use crate::stop::Awaited;
 use store::libraries::Libraries;
+use store::memory::Usage;
 
 pub use facts::{Facts, LoadFacts, MasterFacts, PersistenceFacts, ReplicaFacts, ReplicationFacts};
 
@@ -254,6 +255,7 @@ pub(crate) struct MemoryReport {
     pub(crate) used: u64,
     pub(crate) peak: u64,
     pub(crate) resident: u64,
+    pub(crate) allocator: Usage,
     pub(crate) clients: u64,
     /// What replicas of Redis are still to be sent, beyond the backlog that is kept for those that come back.
     pub(crate) replicas: u64,
@@ -287,6 +289,7 @@ impl MemoryReport {
             used,
             peak: cx.node.counters.memory_peak_bytes.max(used),
             resident,
+            allocator: Usage::now().unwrap_or(Usage { allocated: used, active: resident }),
             startup: cx.node.facts.startup_bytes.min(used),
             clients,
             replicas,
@@ -339,8 +342,8 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("used_memory_startup", report.startup);
     out.field("used_memory_dataset", dataset);
     out.field("used_memory_dataset_perc", per_cent(dataset, report.used - report.startup));
-    out.field("allocator_allocated", report.used);
-    out.field("allocator_active", report.resident);
+    out.field("allocator_allocated", report.allocator.allocated);
+    out.field("allocator_active", report.allocator.active);
     out.field("allocator_resident", report.resident);
     out.bytes("total_system_memory", process::system_bytes());
     scripts(out, &cx.node.scripts, cx.turn.keys.store().libraries());
@@ -348,10 +351,11 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("maxmemory_policy", settings.maxmemory_policy.name());
     let fragmentation = format!("{:.2}", ratio(report.resident, report.used));
     let fragmented = report.resident.saturating_sub(report.used);
-    out.field("allocator_frag_ratio", &fragmentation);
-    out.field("allocator_frag_bytes", fragmented);
-    out.field("allocator_rss_ratio", "1.00");
-    out.field("allocator_rss_bytes", 0);
+    let Usage { allocated, active } = report.allocator;
+    out.field("allocator_frag_ratio", format!("{:.2}", ratio(active, allocated)));
+    out.field("allocator_frag_bytes", report.allocator.wasted());
+    out.field("allocator_rss_ratio", format!("{:.2}", ratio(report.resident, active)));
+    out.field("allocator_rss_bytes", report.resident.saturating_sub(active));
     out.field("rss_overhead_ratio", "1.00");
     out.field("rss_overhead_bytes", 0);
     out.field("mem_fragmentation_ratio", fragmentation);
@@ -368,7 +372,7 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("mem_clients_normal", report.clients);
     out.zeros(&["mem_cluster_links", "mem_aof_buffer"]);
     out.field("mem_allocator", "jemalloc");
-    out.field("active_defrag_running", 0);
+    out.field("active_defrag_running", cx.node.defrag.percent());
     out.field("lazyfree_pending_objects", cx.turn.keys.store().graveyard().pending());
     out.field("lazyfreed_objects", cx.turn.keys.store().graveyard().freed());
 }
@@ -466,9 +470,12 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("pubsubshard_channels", node.pubsub.shard_channels());
     out.zeros(&["latest_fork_usec", "total_forks", "migrate_cached_sockets"]);
     out.field("slave_expires_tracked_keys", cx.turn.keys.own_deadlines());
-    out.zeros(&["active_defrag_hits", "active_defrag_misses"]);
-    out.zeros(&["active_defrag_key_hits", "active_defrag_key_misses"]);
-    out.zeros(&["total_active_defrag_time", "current_active_defrag_time"]);
+    out.field("active_defrag_hits", stats.defrag.hits);
+    out.field("active_defrag_misses", stats.defrag.misses);
+    out.field("active_defrag_key_hits", stats.defrag.key_hits);
+    out.field("active_defrag_key_misses", stats.defrag.key_misses);
+    out.field("total_active_defrag_time", stats.defrag_time.as_millis());
+    out.field("current_active_defrag_time", node.defrag.running_ms(awake_clock()));
     out.field("tracking_total_keys", node.tracking.keys());
     out.field("tracking_total_items", node.tracking.items());
     out.field("tracking_total_prefixes", node.tracking.prefixes());

@@ -42,6 +42,13 @@ pub struct Cache {
     pub evicted: u64,
 }
 
+/// `None`: it has another length than a SHA-1.
+fn lower_case(text: &[u8]) -> Option<Sha> {
+    let mut sha = Sha::try_from(text).ok()?;
+    sha.make_ascii_lowercase();
+    Some(sha)
+}
+
 impl Cache {
     pub fn len(&self) -> usize {
         self.scripts.len()
@@ -58,9 +65,9 @@ impl Cache {
 
     /// A script by its SHA-1, in any case.
     pub(crate) fn find(&mut self, sha: &[u8]) -> Option<(Sha, Script)> {
-        let sha = Sha::try_from(sha.to_ascii_lowercase()).ok()?;
+        let sha = lower_case(sha)?;
         let script = self.scripts.get_mut(&sha)?;
-        if let Some(called) = &mut script.called {
+        if let Some(called) = script.called.as_mut().filter(|called| **called != self.calls) {
             self.by_call.remove(called);
             self.calls += 1;
             *called = self.calls;
@@ -71,14 +78,12 @@ impl Cache {
 
     /// What a script declares, without calling it.
     pub(crate) fn flags(&self, sha: &[u8]) -> Option<ScriptFlags> {
-        let sha = Sha::try_from(sha.to_ascii_lowercase()).ok()?;
-        self.scripts.get(&sha)?.flags
+        self.scripts.get(&lower_case(sha)?)?.flags
     }
 
     /// `sha` in any case.
     pub(crate) fn contains(&self, sha: &[u8]) -> bool {
-        let sha = Sha::try_from(sha.to_ascii_lowercase());
-        sha.is_ok_and(|sha| self.scripts.contains_key(&sha))
+        lower_case(sha).is_some_and(|sha| self.scripts.contains_key(&sha))
     }
 
     /// Compiles a script, unless it is known. `stays`: it came by SCRIPT LOAD.

@@ -32,6 +32,9 @@ use crate::stats::Ended;
 /// Others are served after this, while a script with slow commands runs.
 const PATIENCE: Duration = Duration::from_millis(1);
 
+/// Room with which the reply of a script begins: most need no more.
+const REPLY_BYTES: usize = 256;
+
 const NO_CLUSTER: ErrorReply =
     ErrorReply::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
 
@@ -82,7 +85,7 @@ pub(crate) fn run(
         looked: began_counting,
         cx,
     };
-    let (mut reply, mut errors) = (Vec::new(), Vec::new());
+    let (mut reply, mut errors) = (Vec::with_capacity(REPLY_BYTES), Vec::new());
     let finish = |answer: Answer<'_>| {
         errors = answer.write(&mut ReplyWriter::new(&mut reply, protocol));
     };

@@ -23,6 +23,7 @@ const GREATEST: &[&str] = &[
     "number_of_functions",
     "number_of_libraries",
     "active_defrag_running",
+    "current_active_defrag_time",
     "loading",
     "async_loading",
     "loading_eta_seconds",
@@ -202,6 +203,9 @@ fn from_sums(name: &str, merged: &HashMap<&str, String>) -> Option<String> {
         "allocator_frag_ratio" => {
             format!("{:.2}", share(of("allocator_active"), of("allocator_allocated")))
         }
+        "allocator_rss_ratio" => {
+            format!("{:.2}", share(of("allocator_resident"), of("allocator_active")))
+        }
         "mem_fragmentation_ratio" => {
             format!("{:.2}", share(of("used_memory_rss"), of("used_memory")))
         }
@@ -228,7 +232,7 @@ mod tests {
         ["used_memory:1024", "used_memory:3072", "used_memory:4096"],
         ["used_memory_human:1.00K", "used_memory_human:3.00K", "used_memory_human:4.00K"],
         ["used_memory_rss:4096", "used_memory_rss:4096", "used_memory_rss:8192"],
-        ["allocator_rss_ratio:1.00", "allocator_rss_ratio:1.00", "allocator_rss_ratio:1.00"],
+        ["rss_overhead_ratio:1.00", "rss_overhead_ratio:1.00", "rss_overhead_ratio:1.00"],
         [
             "mem_fragmentation_ratio:4.0",
             "mem_fragmentation_ratio:1.3",

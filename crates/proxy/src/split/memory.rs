@@ -94,7 +94,11 @@ fn ratio(fields: &[(&[u8], Value<'_>)], name: &[u8]) -> Option<f64> {
     let (part, whole) = match name {
         b"dataset.percentage" => (100 * count("dataset.bytes"), used - count("startup.allocated")),
         b"peak.percentage" => (100 * used, count("peak.allocated")),
-        b"allocator-fragmentation.ratio" | b"fragmentation" => (count("allocator.resident"), used),
+        b"allocator-fragmentation.ratio" => {
+            (count("allocator.active"), count("allocator.allocated"))
+        }
+        b"allocator-rss.ratio" => (count("allocator.resident"), count("allocator.active")),
+        b"fragmentation" => (count("allocator.resident"), used),
         _ => return None,
     };
     Some(part as f64 / whole.max(1) as f64)

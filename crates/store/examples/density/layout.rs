@@ -57,7 +57,7 @@ impl Layout for PerSlot {
         let places = keys.map(|key| Place::of(&key));
         let db = self.0.db(0);
         places.iter().for_each(|&place| db.prefetch_bucket(place));
-        places.iter().for_each(|&place| db.prefetch_entry(place));
+        places.iter().for_each(|&place| _ = db.prefetch_entry(place));
         let found = places.iter().zip(keys).filter(|(place, key)| {
             let entry = db.get_at(**place, *key);
             entry.is_some()
@@ -83,7 +83,7 @@ impl Layout for Single {
     fn get_batch(&self, keys: &[Key; BATCH]) -> usize {
         let hashes = keys.map(|key| hash_of(&key));
         hashes.iter().for_each(|&hash| self.0.prefetch(hash));
-        hashes.iter().for_each(|&hash| self.0.prefetch_items(hash));
+        hashes.iter().for_each(|&hash| _ = self.0.prefetch_items(hash));
         hashes.iter().zip(keys).filter(|(hash, key)| self.0.find(**hash, *key).is_some()).count()
     }
 }

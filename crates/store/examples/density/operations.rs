@@ -103,7 +103,7 @@ fn row_from(
                     places.clear();
                     places.extend(batch_keys.iter().map(|key| Place::of(key)));
                     places.iter().for_each(|&place| db.prefetch_bucket(place));
-                    places.iter().for_each(|&place| db.prefetch_entry(place));
+                    places.iter().for_each(|&place| _ = db.prefetch_entry(place));
                 }
                 batch_keys.iter().for_each(|key| operation(store, key));
             }

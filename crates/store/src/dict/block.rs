@@ -12,6 +12,8 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
+use crate::defrag::Mover;
+
 const HEADER_BYTES: usize = size_of::<u32>();
 
 /// Owned bytes behind a thin pointer.
@@ -68,6 +70,13 @@ impl Block {
     pub(super) fn bytes_mut(&mut self) -> &mut [u8] {
         // SAFETY: as in `bytes`; `self` is borrowed uniquely.
         unsafe { std::slice::from_raw_parts_mut(self.memory.add(1).cast().as_ptr(), self.len()) }
+    }
+
+    pub(super) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        // SAFETY: `concat` wrote the header, borrowed as long as `self`.
+        if mover.wants(unsafe { self.memory.as_ref() }) {
+            *self = Block::concat(&[self.bytes()]);
+        }
     }
 
     /// Bytes asked of the allocator.

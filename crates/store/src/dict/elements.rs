@@ -37,7 +37,7 @@ impl<'a> Elements<'a> {
             Elements::Hash(table) => table.prefetch_items(hash),
             Elements::Set(table) => table.prefetch_items(hash),
             Elements::Zset(table) => table.prefetch_items(hash),
-        }
+        };
     }
 }
 

@@ -26,6 +26,7 @@ use std::ptr::NonNull;
 use base::UnixMs;
 
 use super::{Item, hash_of};
+use crate::defrag::{Cursor, Mover};
 use crate::value::{Body, INLINE_BYTES_MAX, Kind, StringRef, Value};
 use crate::{Hash, List, Set, Stream, Zset};
 
@@ -421,6 +422,29 @@ impl Entry {
         let mut new = Entry::new(key, self.expiry(), body);
         new.head_mut().clock = self.head().clock;
         new
+    }
+
+    /// One step of defragmenting the value, from `cursor` on; the first one also moves the entry. Returns the next cursor.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        if cursor == 0 && mover.wants(self.head()) {
+            let body = self.take_body();
+            let new =
+                Entry::new(self.key(), self.expiry(), body.unwrap_or(Body::Inline(self.inline())));
+            self.replace(new);
+        }
+        if let Some(bytes) = self.held_mut::<Box<Vec<u8>>>(form::LARGE) {
+            mover.boxed(bytes);
+            mover.vec(bytes);
+        }
+        let next = match self.kind() {
+            Kind::String => None,
+            Kind::List => self.list_mut().map(|list| list.defrag(cursor, mover)),
+            Kind::Hash => self.hash_mut().map(|hash| hash.defrag(cursor, mover)),
+            Kind::Set => self.set_mut().map(|set| set.defrag(cursor, mover)),
+            Kind::Zset => self.zset_mut().map(|zset| zset.defrag(cursor, mover)),
+            Kind::Stream => self.stream_mut().map(|stream| stream.defrag(cursor, mover)),
+        };
+        next.unwrap_or(0)
     }
 
     /// The 24 bits of LRU or LFU state; see [`crate::evict`].

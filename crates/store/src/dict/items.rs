@@ -10,6 +10,7 @@ use std::fmt;
 
 use super::block::Block;
 use super::{Item, hash_of};
+use crate::defrag::Mover;
 
 /// A byte string: member of a set.
 pub struct Bytes(Block);
@@ -22,6 +23,10 @@ impl Bytes {
     #[inline]
     pub fn as_slice(&self) -> &[u8] {
         self.0.bytes()
+    }
+
+    pub(crate) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.0.defrag(mover);
     }
 
     /// Bytes asked of the allocator.
@@ -101,6 +106,10 @@ impl Pair {
         }
     }
 
+    pub(crate) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.0.defrag(mover);
+    }
+
     /// Bytes asked of the allocator.
     pub fn heap_bytes(&self) -> usize {
         self.0.heap_bytes()
@@ -150,6 +159,10 @@ impl Scored {
     #[inline]
     pub fn member(&self) -> &[u8] {
         &self.0.bytes()[SCORE_BYTES..]
+    }
+
+    pub(crate) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        self.0.defrag(mover);
     }
 
     /// Bytes asked of the allocator.

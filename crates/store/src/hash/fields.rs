@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use wire::listpack::{Element, Listpack, Needle, Place, TextBuffer};
 
 use super::Entry;
+use crate::defrag::{Cursor, Mover};
 use crate::dict::{Pair, Table, hash_of};
 use crate::{Rng, Thresholds, pick};
 
@@ -110,6 +111,14 @@ impl Fields {
                     + pick::extrapolate(sizes, table.len(), samples)
             }
         }
+    }
+
+    pub(super) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        match &mut self.form {
+            Form::Listpack(pack) => mover.flat(pack, Listpack::as_bytes),
+            Form::Hashtable(table) => return table.defrag_boxed(cursor, mover, Pair::defrag),
+        }
+        0
     }
 
     /// Allocations, about: what freeing this costs.

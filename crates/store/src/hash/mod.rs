@@ -19,6 +19,7 @@ use std::sync::Arc;
 use base::UnixMs;
 use wire::listpack::{Element, Listpack};
 
+use crate::defrag::{Cursor, Mover};
 use crate::dict::{Pair, Table};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds};
@@ -133,6 +134,11 @@ impl Hash {
             base::allocation::size_class(size_of::<Volatile>()) + deadlines.memory_bytes(samples)
         });
         self.fields().memory_bytes(samples) + volatile
+    }
+
+    /// One step of [defragmenting](crate::defrag). The cursor is that of a scan.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        self.fields_mut().defrag(cursor, mover)
     }
 
     /// Allocations, about: what freeing this costs.

@@ -19,6 +19,7 @@ use wire::effect::End;
 use wire::listpack::{Element, Listpack, Needle};
 
 use crate::Thresholds;
+use crate::defrag::{Cursor, Mover};
 use crate::graveyard::Remains;
 pub use iter::Iter;
 pub(crate) use node::Node;
@@ -115,6 +116,30 @@ impl List {
                     + bytes * nodes.len() / looked
             }
         }
+    }
+
+    /// One step of [defragmenting](crate::defrag). The cursor is the number of a node.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        let nodes = match &mut self.form {
+            Form::Listpack(pack) => {
+                mover.flat(pack, Listpack::as_bytes);
+                return 0;
+            }
+            Form::Quicklist(nodes) => nodes,
+        };
+        if cursor == 0 {
+            mover.boxed(nodes);
+            if nodes.front().is_some_and(|node| mover.wants(node)) {
+                let mut copy = VecDeque::with_capacity(nodes.capacity());
+                copy.append(nodes);
+                **nodes = copy;
+            }
+        }
+        let Some(node) = usize::try_from(cursor).ok().and_then(|at| nodes.get_mut(at)) else {
+            return 0;
+        };
+        node.defrag(mover);
+        (cursor + 1) % nodes.len() as Cursor
     }
 
     /// Allocations, about: what freeing this costs.

@@ -8,6 +8,7 @@ use wire::effect::End;
 use wire::listpack::{Element, Listpack, Needle};
 
 use crate::Thresholds;
+use crate::defrag::Mover;
 use crate::dict::prefetch_line;
 
 /// A node and its number of elements, kept beside it so that counting touches no other memory.
@@ -60,6 +61,17 @@ impl Node {
         match &self.body {
             Body::Pack(pack) => size_of::<(usize, Listpack)>() + pack.memory_bytes(),
             Body::Plain(value) => size_of::<usize>() + value.len(),
+        }
+    }
+
+    pub(super) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        match &mut self.body {
+            Body::Pack(pack) => mover.shared(pack, Listpack::as_bytes),
+            Body::Plain(value) => {
+                if value.is_unique() && mover.wants(&**value) {
+                    *value = Arc::from(&**value);
+                }
+            }
         }
     }
 

@@ -16,6 +16,7 @@ use base::number::parse_i64;
 use wire::intset::Intset;
 use wire::listpack::{Element, Listpack, Needle, TextBuffer};
 
+use crate::defrag::{Cursor, Mover};
 use crate::dict::{Bytes, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
@@ -145,6 +146,16 @@ impl Set {
                     + pick::extrapolate(sizes, table.len(), samples)
             }
         }
+    }
+
+    /// One step of [defragmenting](crate::defrag). The cursor is that of a scan.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        match &mut self.form {
+            Form::Intset(ints) => mover.flat(ints, Intset::as_bytes),
+            Form::Listpack(pack) => mover.flat(pack, Listpack::as_bytes),
+            Form::Hashtable(table) => return table.defrag_boxed(cursor, mover, Bytes::defrag),
+        }
+        0
     }
 
     /// Allocations, about: what freeing this costs.

@@ -14,8 +14,8 @@
 //! Invariants
 //! - Every entry that existed at `begin` goes to the sink exactly once, as it was at `begin`.
 //! - All changes pass through `Db::find_mut`, `Db::assign`, `Db::insert`, `Db::take`, `Db::set_expiry` and `Db::flush`, which call
-//!   [`Capture::before_change`] or [`Capture::before_removal`], or hand the tables over; there is no other way to a
-//!   `&mut Entry`.
+//!   [`Capture::before_change`] or [`Capture::before_removal`], or hand the tables over; there is no other way to change
+//!   data. [Defragmentation](crate::defrag) changes only addresses.
 //! - A database is walked under the number that it had at `begin` ([`Db::image`](crate::Db)), so SWAPDB
 //!   neither hides nor doubles it. FLUSH during a walk detaches the tables, and the walk goes on in them.
 //! - An aborted walk still visits everything, without a sink: otherwise entries with the old parity

@@ -23,6 +23,7 @@ use wire::stream::node::{self, Entry};
 use wire::stream::{Node, StreamId};
 
 use crate::apply::ApplyError;
+use crate::defrag::{Cursor, Mover};
 use crate::dict::prefetch_line;
 use crate::graveyard::Remains;
 use crate::{Thresholds, pick};
@@ -34,6 +35,8 @@ pub use range::{Range, RangeBack};
 const CELL_BYTES: usize = 36;
 /// Nodes by which the shape of a radix tree over all of them is judged.
 const RADIX_SAMPLES: usize = 1 << 16;
+/// Defragmentation copies the tree over up to this many nodes. A larger tree takes little memory beside its nodes.
+const REBUILT_NODES_MAX: usize = 64;
 
 /// A stream. One pointer, so that it fits an entry of the keyspace.
 #[derive(Clone, Debug, Default)]
@@ -272,6 +275,24 @@ impl Stream {
         let sizes = nodes.values().map(|node| CELL_BYTES + node.memory_bytes());
         let groups = self.0.groups.iter().map(|(name, group)| name.len() + group.memory_bytes());
         size_of::<Inner>() + pick::extrapolate(sizes, nodes.len(), samples) + groups.sum::<usize>()
+    }
+
+    /// One step of [defragmenting](crate::defrag). The cursor is the key of a node.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        if cursor == 0 {
+            mover.boxed(&mut self.0);
+            let nodes = &mut self.0.nodes;
+            let first = nodes.first_key_value().filter(|_| nodes.len() <= REBUILT_NODES_MAX);
+            if first.is_some_and(|(key, _)| mover.wants(key)) {
+                *nodes = nodes.clone();
+            }
+        }
+        let from = StreamId { ms: (cursor >> u64::BITS) as u64, seq: cursor as u64 };
+        let mut nodes = self.0.nodes.range_mut(from..);
+        if let Some((_, node)) = nodes.next() {
+            mover.shared(node, |node| node.as_listpack().as_bytes());
+        }
+        nodes.next().map_or(0, |(key, _)| Cursor::from(key.ms) << u64::BITS | Cursor::from(key.seq))
     }
 
     /// Allocations, about: what freeing this costs.

@@ -5,6 +5,8 @@
 //!   items   | "a" | "b" | "k" |
 //! ```
 
+use crate::defrag::Mover;
+
 /// What a node has room for: elements of a leaf, children of an inner node.
 pub(super) const ROOM_MAX: usize = 64;
 /// What it holds at most: it is split after it has grown.
@@ -56,6 +58,12 @@ impl<T> Cells<T> {
         self.scores.copy_within(at + 1..length, at);
         self.scores[length - 1] = f64::NAN;
         self.items.remove(at)
+    }
+
+    /// Defragments both arrays, not what the items own.
+    pub(super) fn defrag(&mut self, mover: &mut Mover<'_>) {
+        mover.vec(&mut self.scores);
+        mover.vec(&mut self.items);
     }
 
     /// Takes the items from `from` on.

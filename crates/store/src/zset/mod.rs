@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 
 use wire::listpack::{Element, Listpack, TextBuffer};
 
+use crate::defrag::{Cursor, Mover};
 use crate::dict::{Scored, Table, hash_of};
 use crate::graveyard::Remains;
 use crate::{Rng, Thresholds, pick};
@@ -28,6 +29,9 @@ use rank_tree::RankTree;
 
 /// Of a set with more members, what a change touches is rarely in a cache of the CPU.
 const MEMBERS_CACHED: usize = if cfg!(test) { 12 } else { 1 << 14 };
+
+/// The first cursor of defragmentation that is about the tree.
+const TREE: Cursor = 1 << 64;
 
 /// Members with scores, in order.
 #[derive(Clone, Debug)]
@@ -41,7 +45,7 @@ enum Form {
     Skiplist(Box<Ranked>),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Ranked {
     table: Table<Scored>,
     tree: RankTree,
@@ -158,6 +162,27 @@ impl Zset {
                 table.bytes() + pick::extrapolate(sizes, table.len(), samples)
             }
         }
+    }
+
+    /// One step of [defragmenting](crate::defrag). The cursor is that of a scan of the table, and then [`TREE`] plus a rank.
+    pub(crate) fn defrag(&mut self, cursor: Cursor, mover: &mut Mover<'_>) -> Cursor {
+        let ranked = match &mut self.form {
+            Form::Listpack(pack) => {
+                mover.flat(pack, Listpack::as_bytes);
+                return 0;
+            }
+            Form::Skiplist(ranked) => ranked,
+        };
+        if cursor == 0 {
+            mover.boxed(ranked);
+        }
+        if let Ok(position) = u64::try_from(cursor) {
+            let next = ranked.table.defrag(position, mover, Scored::defrag);
+            return if next == 0 { TREE } else { next.into() };
+        }
+        let next =
+            usize::try_from(cursor - TREE).ok().and_then(|rank| ranked.tree.defrag(rank, mover));
+        next.map_or(0, |rank| TREE + rank as Cursor)
     }
 
     /// Allocations, about: what freeing this costs.

@@ -20,6 +20,7 @@
 use std::cmp::Ordering;
 
 use super::cells::{Cells, NODE_MAX, join};
+use crate::defrag::Mover;
 use crate::dict::prefetch_line;
 
 /// Scores of a cache line.
@@ -48,7 +49,7 @@ enum Node {
 /// Members with their scores.
 type Leaf = Cells<Box<[u8]>>;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Inner {
     /// Number of elements below each child.
     counts: Vec<usize>,
@@ -160,6 +161,34 @@ impl RankTree {
             && inner.counts.len() < 2
         {
             self.root = inner.children.items.pop().unwrap_or_default();
+        }
+    }
+
+    /// Defragments the leaf with the element of this rank, and the inner nodes that begin with that leaf. Returns the first rank of
+    /// the next leaf, if there is one.
+    pub(super) fn defrag(&mut self, rank: usize, mover: &mut Mover<'_>) -> Option<usize> {
+        let (mut node, mut within) = (&mut self.root, rank);
+        loop {
+            match node {
+                Node::Inner(inner) => {
+                    if within == 0 {
+                        mover.boxed(inner);
+                        mover.vec(&mut inner.counts);
+                        inner.children.defrag(mover);
+                    }
+                    let mut at = 0;
+                    while let Some(after) = within.checked_sub(*inner.counts.get(at)?) {
+                        (within, at) = (after, at + 1);
+                    }
+                    node = &mut inner.children.items[at];
+                }
+                Node::Leaf(leaf) => {
+                    leaf.defrag(mover);
+                    leaf.items.iter_mut().for_each(|member| mover.flat(member, |member| member));
+                    let next = rank - within + leaf.items.len();
+                    return (rank < next && next < self.length).then_some(next);
+                }
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "the model is test code outside of test functions")]
 
 mod database;
+mod defrag;
 mod digests;
 mod effects;
 mod eviction;

@@ -32,6 +32,8 @@ use std::mem::{ManuallyDrop, size_of};
 use std::ops::Range;
 use std::ptr::NonNull;
 
+use crate::defrag::Mover;
+
 /// Items in a bucket that has no overflow.
 pub(super) const BUCKET_ITEMS: usize = 7;
 /// Bytes of a bucket.
@@ -160,6 +162,19 @@ impl<T> Bucket<T> {
         let item = std::ptr::from_ref(self.item(cell)).cast::<*const u8>();
         // SAFETY: a cell is 8 initialised bytes, aligned to 8; any bit pattern is a valid raw pointer.
         unsafe { item.read() }
+    }
+
+    /// Asks the CPU to load what the items with this tag point to; whether there are any.
+    #[inline]
+    fn prefetch_items(&self, tag: u8) -> bool {
+        let candidates = self.candidates(tag);
+        let has_items = candidates.0 != 0;
+        for cell in candidates {
+            // A short value stands in the entry, after header and key: as a rule in the second line.
+            prefetch_line(self.bits(cell));
+            prefetch_line(self.bits(cell).wrapping_add(LINE_BYTES));
+        }
+        has_items
     }
 
     fn put(&mut self, cell: usize, tag: u8, item: T) {
@@ -502,6 +517,31 @@ impl<T> Buckets<T> {
         }
     }
 
+    /// Defragments the overflow buckets of chain `index`, and with chain 0 the array, unless it has segments.
+    pub(super) fn defrag(&mut self, index: u32, mover: &mut Mover<'_>) {
+        if index == 0 && !self.is_segmented() && mover.wants(self.bucket(0)) {
+            self.first = First { buckets: Self::reallocate(self.address(0), self.count) };
+        }
+        let mut next = Some(self.bucket_mut(index));
+        while let Some(bucket) = next {
+            if bucket.next().is_some_and(|overflow| mover.wants(overflow)) {
+                let moved = bucket.link().map(|link| Self::reallocate(link, 1));
+                bucket.set_link(moved);
+            }
+            next = bucket.next_mut();
+        }
+    }
+
+    /// Moves the buckets from `allocate(count)` into new memory. The caller replaces the only pointer to them.
+    fn reallocate(first: NonNull<Bucket<T>>, count: u32) -> NonNull<Bucket<T>> {
+        let copy = Self::allocate(count);
+        // SAFETY: both are allocations of `count` buckets. Nothing points into a bucket, so its bytes can move; the old ones are freed
+        // without being dropped.
+        unsafe { copy.copy_from_nonoverlapping(first, count as usize) };
+        Self::free(first, count);
+        copy
+    }
+
     /// Asks the CPU to load bucket `index`.
     #[inline]
     pub(super) fn prefetch(&self, index: u32) {
@@ -510,13 +550,21 @@ impl<T> Buckets<T> {
 
     /// Asks the CPU to load what the items of bucket `index` with this tag point to. Items that are
     /// numbers instead of pointers are prefetched in vain, without harm.
+    ///
+    /// `true`: there is no such item, and the overflow bucket was asked for instead.
     #[inline]
-    pub(super) fn prefetch_items(&self, index: u32, tag: u8) {
+    pub(super) fn prefetch_items(&self, index: u32, tag: u8) -> bool {
         let bucket = self.bucket(index);
-        for cell in bucket.candidates(tag) {
-            // A short value stands in the entry, behind header and key: as a rule in the second line.
-            prefetch_line(bucket.bits(cell));
-            prefetch_line(bucket.bits(cell).wrapping_add(LINE_BYTES));
+        let has_items = bucket.prefetch_items(tag);
+        let link = bucket.link().filter(|_| !has_items);
+        link.inspect(|link| prefetch_line(link.as_ptr().cast())).is_some()
+    }
+
+    /// The same for the first overflow bucket of chain `index`.
+    #[inline]
+    pub(super) fn prefetch_overflow_items(&self, index: u32, tag: u8) {
+        if let Some(overflow) = self.bucket(index).next() {
+            overflow.prefetch_items(tag);
         }
     }
 

@@ -182,11 +182,21 @@ impl<T: Item> Table<T> {
     }
 
     /// Stage two: loads the items that may have this hash. Worth its while once the bucket is there.
+    /// `true`: it has none, and its overflow bucket is on its way.
     #[inline]
-    pub fn prefetch_items(&self, hash: u64) {
+    pub fn prefetch_items(&self, hash: u64) -> bool {
+        self.length != 0 && {
+            let (buckets, index) = self.home(position_of(hash));
+            buckets.prefetch_items(index, tag_of(hash))
+        }
+    }
+
+    /// Stage three, after `true` from stage two: the items of the overflow bucket.
+    #[inline]
+    pub fn prefetch_overflow_items(&self, hash: u64) {
         if self.length != 0 {
             let (buckets, index) = self.home(position_of(hash));
-            buckets.prefetch_items(index, tag_of(hash));
+            buckets.prefetch_overflow_items(index, tag_of(hash));
         }
     }
 

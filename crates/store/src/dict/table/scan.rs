@@ -1,6 +1,7 @@
 //! Ways through a whole table: scan by cursor, iteration, random items.
 
 use super::{Item, POSITION_BITS, Table, position_of, start_of};
+use crate::defrag::{Cursor, Mover};
 use crate::rng::Rng;
 
 /// A random pick looks for one of so many cells in a chain; at a load of 5.5 one chain in 50,000 is longer.
@@ -45,6 +46,33 @@ impl<T: Item> Table<T> {
             }
         });
         next
+    }
+
+    /// As [`scan_mut`](Self::scan_mut), and defragments the buckets on its way. `visit` does so for the items.
+    pub(crate) fn defrag<'m>(
+        &mut self,
+        cursor: u64,
+        mover: &mut Mover<'m>,
+        mut visit: impl FnMut(&mut T, &mut Mover<'m>),
+    ) -> u64 {
+        if !self.is_empty() && cursor >> POSITION_BITS == 0 {
+            let (buckets, index) = self.home_mut(cursor);
+            buckets.defrag(index, mover);
+        }
+        self.scan_mut(cursor, |item| visit(item, mover))
+    }
+
+    /// The same for the table of a value, with its box.
+    pub(crate) fn defrag_boxed<'m>(
+        self: &mut Box<Self>,
+        cursor: Cursor,
+        mover: &mut Mover<'m>,
+        visit: impl FnMut(&mut T, &mut Mover<'m>),
+    ) -> Cursor {
+        if cursor == 0 {
+            mover.boxed(self);
+        }
+        u64::try_from(cursor).map_or(0, |cursor| self.defrag(cursor, mover, visit).into())
     }
 
     /// Loads what the items of the next bucket point to while those of this one are visited, and the bucket after it.
