@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use cases::{Case, Count, Preset, Setup, Step, cases};
+use cases::{Case, Count, Preset, Setup, Step, by_data, cases};
 use load::{Figures, Generator, Load};
 use report::{Report, Row, Sample};
 use subjects::{Programs, Subject};
@@ -29,11 +29,11 @@ use crate::flags;
 use crate::servers::{binary, build_example, scratch};
 
 const USAGE: &str = "\
-usage: cargo xtask bench [--table | --quick] [--only WORD] [--third PATH] [--rounds N] [--seconds S] [--keys N] [--requests N]
-                         [--generator NAME] [--bin PATH] [--json] [--write DIR]
+usage: cargo xtask bench [--table | --quick] [--only WORD] [--third PATH] [--before PATH] [--rounds N] [--seconds S] [--keys N]
+                         [--requests N] [--generator NAME] [--bin PATH] [--json] [--write DIR]
        cargo xtask bench --proxy [...]: the proxy of the cluster edition; see `cargo xtask bench --proxy --help`
 
-Builds the shipped profile of pollux (unless --bin names one) and starts it, redis-server and maybe a third server, each on an
+Builds pollux as `cargo build --release` does (unless --bin names one) and starts it, redis-server and maybe others, each on an
 empty directory and pinned to the first core. The load has the second core. Prints CPU time for each request, throughput, and
 p50, p99 and p99.9 of the time in which a batch of requests is answered. Rows in which Pollux is behind come first.
 
@@ -44,6 +44,7 @@ All rows take about an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET 
   --quick          only nine rows, about 5 minutes
   --only WORD      only rows whose names contain the word: GET, TLS, \"pipeline 64\"
   --third PATH     a server that understands the arguments and commands of redis-server
+  --before PATH    an older pollux, to see what has changed
   --rounds N       measurements of each cell, medians are shown (3)
   --seconds S      length of a measurement (2)
   --keys N         number of different keys with 64-byte values; larger values are fewer (1000000)
@@ -89,6 +90,7 @@ struct Options {
     preset: Preset,
     only: Option<String>,
     third: Option<PathBuf>,
+    before: Option<PathBuf>,
     bin: Option<PathBuf>,
     is_json: bool,
     write: Option<PathBuf>,
@@ -111,7 +113,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     let wanted = cases(options.preset, options.only.as_deref());
     ensure!(!wanted.is_empty(), "no row has such a name");
     let pollux = binary(root, options.bin.take())?;
-    let programs = Programs { pollux, third: options.third.take() };
+    let programs = Programs { pollux, third: options.third.take(), before: options.before.take() };
     options.bench.own = build_generator(root)?;
     let report = Report { command, ..measure_all(&options.bench, &programs, &wanted)? };
     if let Some(folder) = &options.write {
@@ -134,6 +136,9 @@ fn repeatable(args: &[String]) -> String {
     while let Some(arg) = args.next() {
         if matches!(arg.as_str(), "--write" | "--bin") {
             args.next();
+        } else if matches!(arg.as_str(), "--third" | "--before") {
+            args.next();
+            command += &format!(" {arg} PATH");
         } else {
             command += &format!(" {arg}");
         }
@@ -149,7 +154,7 @@ fn take(args: &mut Vec<String>, flag: &str) -> bool {
 }
 
 fn build_generator(root: &Path) -> Result<PathBuf> {
-    build_example(root, "load_generator", &["--package", "testkit", "--features", "certificates"])
+    build_example(root, "load_generator")
 }
 
 impl Options {
@@ -169,6 +174,7 @@ impl Options {
                 preset,
                 only: flags.take("--only")?,
                 third: flags.take("--third")?,
+                before: flags.take("--before")?,
                 bin: flags.take("--bin")?,
                 is_json,
                 write: flags.take("--write")?,
@@ -219,12 +225,14 @@ impl Progress {
     }
 }
 
-/// Measures all cases, those together for which the servers run alike.
+/// Measures all cases, those together for which the servers run alike and have the same data.
 fn measure_all(bench: &Bench, programs: &Programs, cases: &[Case]) -> Result<Report> {
     let scratch = scratch()?;
     let total = cases.len() * (bench.rounds + 1);
     let mut progress = Progress::new(total);
-    let mut report = Report { keys: bench.keys, rounds: bench.rounds, ..Report::default() };
+    let has_before = programs.before.is_some();
+    let mut report =
+        Report { keys: bench.keys, rounds: bench.rounds, has_before, ..Report::default() };
     for setup in Setup::ALL {
         let cases: Vec<Case> = cases.iter().copied().filter(|case| case.setup == setup).collect();
         if cases.is_empty() {
@@ -233,7 +241,11 @@ fn measure_all(bench: &Bench, programs: &Programs, cases: &[Case]) -> Result<Rep
         let folder = scratch.path().join(format!("{setup:?}"));
         let mut subjects = programs.start(setup, &folder)?;
         report.subjects = subjects.iter().map(|subject| subject.name.clone()).collect();
-        report.rows.extend(measure(bench, &mut subjects, &cases, &mut progress)?);
+        // Data of other rows would make each compaction longer, and come later.
+        for cases in by_data(&cases) {
+            subjects.iter_mut().try_for_each(Subject::empty)?;
+            report.rows.extend(measure(bench, &mut subjects, &cases, &mut progress)?);
+        }
         // Logs take much space.
         drop(subjects);
         fs::remove_dir_all(&folder)?;
@@ -330,6 +342,7 @@ fn prepare(
         authority: None,
     };
     load::run(Generator::Own, &bench.own, subject.port, &load, || Ok(()))?;
+    subject.note_writes(true);
     Ok(())
 }
 
@@ -358,6 +371,7 @@ fn sample(
     }
     // What was written before may wait to be compacted.
     subject.compact()?;
+    subject.note_writes(!case.family.only_reads);
     let (port, authority) = match &subject.tls {
         Some((port, authority)) => (*port, Some(authority.clone())),
         None => (subject.port, None),

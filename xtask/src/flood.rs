@@ -2,13 +2,17 @@
 //! costs everybody who connects.
 //!
 //! ```text
-//!   127.0.0.1         50 clients: INCR, without a pause     5 s alone | while the strangers come
-//!   127.0.0.2 to .65  connect --> refused, or closed                  | 20,000 a second
+//!   127.0.0.1         50 clients, without a pause     [ alone | while the strangers come ] x rounds
+//!   127.0.0.2 to .65  connect --> refused, or closed          | 20,000 a second
 //! ```
+//!
+//! All processes of the instance share the first core; clients and strangers share the second. The command of the clients costs the
+//! server much and them little, so they wait for the server and not for the strangers.
 
 use std::collections::VecDeque;
 use std::fs;
 use std::io::{self, ErrorKind, Read as _};
+use std::iter;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -21,19 +25,21 @@ use testkit::cluster::running;
 use testkit::site::Site;
 
 use crate::flags;
-use crate::reconnects::{ALONE, Pace, begin, established, provide_descriptors, trouble_count};
-use crate::servers::{binary, scratch};
+use crate::full_load::FullLoad;
+use crate::reconnects::{begin, provide_descriptors};
+use crate::servers::{binary, pin, scratch};
+use crate::stalls::median;
 
 const USAGE: &str = "\
 usage: cargo xtask flood [--rate N] [--seconds N] [--binary PATH]
 
 Starts an instance of the cluster edition, and one of the standard edition after that, on the loopback interface of this machine. Only
 127.0.0.1 and 99,999 other networks may connect to them. 50 clients work there without a pause, while others connect from 127.0.0.2 and
-the next addresses. Prints how much of their throughput the 50 kept, and how long it takes to connect without a list and with it. The
-strangers need a core for themselves.
+the next addresses. Prints how much of their throughput the 50 kept, and how long it takes to connect without a list and with it.
+The instance has one core, clients and strangers the other. Throughputs are medians of 3 rounds.
 
   --rate N       connections of strangers each second (20000, at most 100000)
-  --seconds N    for how long (10, at most 60)
+  --seconds N    of each phase (5, at most 60)
   --binary PATH  a pollux binary that is already built
 
 example: cargo xtask flood --rate 5000
@@ -46,6 +52,10 @@ const NETWORKS: u32 = 100_000;
 /// Connections of which the time is measured.
 const CONNECTIONS: usize = 2_000;
 
+const ROUNDS: usize = 3;
+/// Elements of the list that the clients search through, in vain.
+const ELEMENTS: usize = 10_000;
+
 const THREADS: u64 = 2;
 /// Connections that a thread begins before it looks for answers again.
 const BATCH: usize = 100;
@@ -54,7 +64,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(1);
 
 const HEADER: &str = "\
-edition    connect, open   with 100,000   50 clients alone         with strangers           kept   strangers/s   told why   closed   unanswered   failed";
+| edition | connect, open | with 100,000 networks | 50 clients alone | with strangers | kept | strangers/s | told why | reset | unanswered after 1 s | failed |
+|---|---|---|---|---|---|---|---|---|---|---|";
 
 /// Those who may not connect.
 #[derive(Clone, Copy)]
@@ -79,7 +90,7 @@ struct Outcome {
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     let told = flags::read(USAGE, args, |flags| {
         let rate = flags.take::<u64>("--rate")?.unwrap_or(20_000);
-        let seconds = flags.take::<u64>("--seconds")?.unwrap_or(10);
+        let seconds = flags.take::<u64>("--seconds")?.unwrap_or(5);
         Ok((rate, seconds, flags.take::<PathBuf>("--binary")?))
     })?;
     let Some((rate, seconds, named)) = told else { return Ok(()) };
@@ -120,7 +131,7 @@ fn compare(binary: &str, list: &Path, strangers: impl Fn(&Site) -> Strangers) ->
     }
     let word = if is_reached { "reached" } else { "missed" };
     println!(
-        "\naim: {KEPT_MIN} % kept, no connection of the 50 lost, and no stranger without an end: {word}"
+        "\naim: {KEPT_MIN} % kept, with nine tenths of the strangers that were asked for: {word}"
     );
     Ok(())
 }
@@ -128,29 +139,34 @@ fn compare(binary: &str, list: &Path, strangers: impl Fn(&Site) -> Strangers) ->
 /// Prints the line of an instance; whether it did as is wanted.
 #[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result<bool> {
+    site.pids().into_iter().try_for_each(|pid| pin(pid, "0"))?;
+    pin(std::process::id(), "1")?;
     let open = time_to_connect(&site.endpoint())?;
     let imported = site.pollux(&["access", "import", "default", &list.to_string_lossy()]);
     ensure!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
     let listed = time_to_connect(&site.endpoint())?;
-    let oracle = established(strangers.address);
-    let (alone, ()) = Pace::during(&oracle, || thread::sleep(ALONE));
-    let begun = Instant::now();
-    let (flooded, outcome) = Pace::during(&oracle, || strangers.run());
-    let seconds = begun.elapsed().as_secs_f64();
-    let troubles: u64 = oracle.stop().iter().map(trouble_count).sum();
-    let Outcome { told, closed, unanswered, failed } = outcome;
-    let kept = 100.0 * flooded.per_second / alone.per_second;
-    let rate = (told + closed + unanswered) as f64 / seconds;
-    let micros = |time: Duration| format!("{} µs", time.as_micros());
-    println!(
-        "{name:<9}  {:>13}  {:>13}   {alone}  {flooded}  {kept:>5.0} %  {rate:>12.0}  {told:>9}  {closed:>7}  {unanswered:>11}  {failed:>7}",
-        micros(open),
-        micros(listed)
-    );
-    if troubles > 0 {
-        println!("  errors and lost connections of the 50 clients: {troubles}");
+    let elements = ["RPUSH", "list"].into_iter().chain(iter::repeat_n("element", ELEMENTS));
+    Client::connect(&site.endpoint())?.call(&elements.map(str::as_bytes).collect::<Vec<_>>())?;
+    let mut load =
+        FullLoad::begin(&["taskset", "-c", "1"], strangers.address, &["LPOS", "list", "x"])?;
+    let (mut alone, mut flooded, mut outcome) = (Vec::new(), Vec::new(), Outcome::default());
+    for _ in 0..ROUNDS {
+        alone.push(load.rate_during(|| thread::sleep(strangers.time))?.0);
+        let (rate, came) = load.rate_during(|| strangers.run())?;
+        flooded.push(rate);
+        outcome.add(&came);
+        // The queue of the listener runs empty.
+        thread::sleep(PATIENCE);
     }
-    Ok(kept >= KEPT_MIN && unanswered == 0 && troubles == 0)
+    let Outcome { told, closed, unanswered, failed } = outcome;
+    let (alone, flooded) = (median(&alone), median(&flooded));
+    let kept = 100.0 * flooded / alone;
+    let rate = (told + closed + unanswered) as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
+    let [open, listed] = [open, listed].map(|time| time.as_micros());
+    println!(
+        "| {name} | {open} µs | {listed} µs | {alone:.0}/s | {flooded:.0}/s | {kept:.0} % | {rate:.0} | {told} | {closed} | {unanswered} | {failed} |"
+    );
+    Ok(kept >= KEPT_MIN && rate >= 0.9 * strangers.rate as f64)
 }
 
 /// The median of the time until a new client has its first answer.
@@ -173,13 +189,7 @@ impl Strangers {
             threads.into_iter().map(|thread| thread.join().expect("it does not panic")).collect()
         });
         let mut all = Outcome::default();
-        for outcome in outcomes {
-            let Outcome { told, closed, unanswered, failed } = outcome;
-            all.told += told;
-            all.closed += closed;
-            all.unanswered += unanswered;
-            all.failed += failed;
-        }
+        outcomes.iter().for_each(|outcome| all.add(outcome));
         all
     }
 
@@ -220,6 +230,13 @@ impl Strangers {
 }
 
 impl Outcome {
+    fn add(&mut self, other: &Outcome) {
+        self.told += other.told;
+        self.closed += other.closed;
+        self.unanswered += other.unanswered;
+        self.failed += other.failed;
+    }
+
     /// Counts what a connection has heard. `false`: nothing yet, and it waits on.
     fn note(&mut self, heard: io::Result<usize>, waited: Duration) -> bool {
         match heard {

@@ -44,9 +44,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
         );
         return Ok(());
     }
-    // As it is, rustix looks for the clocks where valgrind has none.
-    let options = ["--package", "kernel", "--features", "rustix/use-libc-auxv"];
-    let program = build_example(root, "hot_path", &options)?;
+    let program = build_example(root, "hot_path")?;
     let scratch = scratch()?;
     let mut counts = Counts::new();
     for command in COMMANDS {

@@ -13,6 +13,7 @@ mod flags;
 mod flood;
 mod follow;
 mod footprint;
+mod full_load;
 mod instructions;
 mod load;
 mod mastership;
@@ -58,6 +59,8 @@ tasks:
           (--help lists its options)
   cuts    replication over links that are cut at any byte, simulated or with processes, for as long as one likes
           (--help lists its options)
+  fill    how long a PING takes while 10 million keys are written, beside redis-server
+          (--help lists its options; needs redis-server and root)
   flood   20,000 connections a second of strangers who may not connect: what established clients notice
           (--help lists its options)
   follow  Pollux as replica of a redis-server under random writes, for as long as one likes
@@ -100,6 +103,8 @@ tasks:
           (--help lists its options)
   scaling more and fewer shards, and another edition, under load: what clients notice, and whether all data is there
           (--help lists its options)
+  tenants what the clients of one instance notice while another one of its host is at full load
+          (--help lists its options; needs root and redis-benchmark)
   failover, switchover
           how long a change of master takes under write load, and what it costs
   takeovers
@@ -124,6 +129,8 @@ fn main() -> ExitCode {
         Some("compat") => compat::run(&root(), &args.collect::<Vec<_>>()),
         Some("crash-states") => crash_states::run(&args.collect::<Vec<_>>()),
         Some("cuts") => cuts::run(&root(), &args.collect::<Vec<_>>()),
+        Some("fill") => stalls::fill::run(&root(), &args.collect::<Vec<_>>()),
+        Some("tenants") => stalls::tenants::run(&root(), &args.collect::<Vec<_>>()),
         Some("flood") => flood::run(&root(), &args.collect::<Vec<_>>()),
         Some("follow") => follow::run(&root(), &args.collect::<Vec<_>>()),
         Some("suite") => suite::run(&root(), &args.collect::<Vec<_>>()),

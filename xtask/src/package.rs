@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::flags;
-use crate::servers::{binary, scratch};
+use crate::servers::{binary, build_in, scratch};
 
 const USAGE: &str = "\
 usage: cargo xtask package [--binary PATH] [--out DIR]
@@ -70,7 +70,10 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
         Ok((flags.take::<PathBuf>("--binary")?, flags.take::<PathBuf>("--out")?))
     })?;
     let Some((program, out)) = options else { return Ok(()) };
-    let program = binary(root, program)?;
+    let program = match program {
+        Some(named) => binary(root, Some(named))?,
+        None => build_in(root, "dist")?,
+    };
     let out = std::path::absolute(out.unwrap_or_else(|| root.join("target/package")))?;
     fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
     let scratch = scratch()?;

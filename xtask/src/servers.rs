@@ -17,7 +17,7 @@ pub(crate) struct Server {
     dir: PathBuf,
 }
 
-/// The program under test: what was named, or else what the sources give in the shipped profile.
+/// The program under test: what was named, or else what `cargo build --release` gives.
 pub(crate) fn binary(root: &Path, named: Option<PathBuf>) -> Result<PathBuf> {
     match named {
         Some(named) => Ok(std::path::absolute(named)?),
@@ -34,12 +34,17 @@ pub(crate) fn scratch() -> Result<TempDir> {
 }
 
 pub(crate) fn build(root: &Path) -> Result<PathBuf> {
-    Ok(cargo_build(root, "dist", &["--bin", "pollux"])?.join("pollux"))
+    build_in(root, "release")
+}
+
+pub(crate) fn build_in(root: &Path, profile: &str) -> Result<PathBuf> {
+    Ok(cargo_build(root, profile, &["--bin", "pollux"])?.join("pollux"))
 }
 
 /// A program of the project that is only for measurements: an example of a crate, as fast as what `cargo build --release` gives.
-pub(crate) fn build_example(root: &Path, name: &str, options: &[&str]) -> Result<PathBuf> {
-    let folder = cargo_build(root, "release", &[&["--example", name], options].concat())?;
+pub(crate) fn build_example(root: &Path, name: &str) -> Result<PathBuf> {
+    // With the features of the whole workspace all examples share one build of their dependencies.
+    let folder = cargo_build(root, "release", &["--example", name, "--workspace"])?;
     Ok(folder.join("examples").join(name))
 }
 
@@ -177,6 +182,17 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+/// Lets a process with all of its threads, and what it starts from now on, run on these cores only.
+pub(crate) fn pin(pid: u32, cores: &str) -> Result<()> {
+    let pinned = Command::new("taskset")
+        .args(["-a", "-c", "-p", cores, &pid.to_string()])
+        .stdout(Stdio::null())
+        .status()
+        .context("taskset (Debian: util-linux) is needed")?;
+    ensure!(pinned.success(), "process {pid} cannot be bound to cores {cores}");
+    Ok(())
 }
 
 /// User and system time of a process and of its children that have ended (a rewrite of the AOF is one), from

@@ -56,6 +56,7 @@ pub(super) struct Family {
     pub(super) before: Option<Step>,
     /// Removes what a measurement leaves.
     pub(super) after: Option<Step>,
+    pub(super) only_reads: bool,
     /// Numbers are below this.
     numbers_max: u64,
 }
@@ -68,8 +69,10 @@ const NONE: Family = Family {
     data: None,
     before: None,
     after: None,
+    only_reads: false,
     numbers_max: u64::MAX,
 };
+const READ: Family = Family { only_reads: true, ..NONE };
 
 const STRINGS: Option<Step> = Some(Step { words: SET_STRING, count: Count::Numbers });
 const ZSET: Option<Step> =
@@ -79,7 +82,7 @@ const HASH: Option<Step> =
 
 /// Where redis-benchmark has a test of that name, the request is the same.
 static FAMILIES: [Family; 17] = [
-    Family { name: "GET", words: &["GET", STRING], data: STRINGS, ..NONE },
+    Family { name: "GET", words: &["GET", STRING], data: STRINGS, ..READ },
     Family { name: "SET", words: SET_STRING, data: STRINGS, ..NONE },
     Family {
         name: "INCR",
@@ -106,7 +109,7 @@ static FAMILIES: [Family; 17] = [
         data: HASH,
         ..NONE
     },
-    Family { name: "HGET", words: &["HGET", "hash", "field:__rand_int__"], data: HASH, ..NONE },
+    Family { name: "HGET", words: &["HGET", "hash", "field:__rand_int__"], data: HASH, ..READ },
     Family {
         name: "SADD",
         words: &["SADD", "set", "member:__rand_int__"],
@@ -119,16 +122,16 @@ static FAMILIES: [Family; 17] = [
         data: ZSET,
         ..NONE
     },
-    Family { name: "ZRANGE", words: &["ZRANGE", "zset", "0", "9"], data: ZSET, ..NONE },
+    Family { name: "ZRANGE", words: &["ZRANGE", "zset", "0", "9"], data: ZSET, ..READ },
     Family {
         name: "LRANGE_100",
         words: &["LRANGE", "range", "0", "99"],
         data: Some(Step { words: &["RPUSH", "range", VALUE], count: Count::Numbers }),
         numbers_max: 1000,
-        ..NONE
+        ..READ
     },
     Family { name: "MSET", words: &["MSET"], ten_times: &[STRING, VALUE], data: STRINGS, ..NONE },
-    Family { name: "MGET", words: &["MGET"], ten_times: &[STRING], data: STRINGS, ..NONE },
+    Family { name: "MGET", words: &["MGET"], ten_times: &[STRING], data: STRINGS, ..READ },
     Family {
         name: "XADD",
         words: &["XADD", "stream", "*", "field", VALUE],
@@ -151,7 +154,7 @@ static FAMILIES: [Family; 17] = [
         name: "EVAL",
         words: &["EVAL", "return redis.call('GET', KEYS[1])", "1", STRING],
         data: STRINGS,
-        ..NONE
+        ..READ
     },
     Family {
         name: "MULTI",
@@ -320,6 +323,19 @@ pub(super) fn cases(preset: Preset, only: Option<&str>) -> Vec<Case> {
     all().into_iter().filter(is_wanted).collect()
 }
 
+/// The same cases, those together that need the same data.
+pub(super) fn by_data(cases: &[Case]) -> Vec<Vec<Case>> {
+    let data = |case: &Case| case.family.data.as_ref().map(|step| case.words_of(step));
+    let mut groups: Vec<Vec<Case>> = Vec::new();
+    for case in cases {
+        match groups.iter_mut().find(|group| data(&group[0]) == data(case)) {
+            Some(group) => group.push(*case),
+            None => groups.push(vec![*case]),
+        }
+    }
+    groups
+}
+
 /// The usual rows of GET and SET.
 pub(super) fn simple(pipelines: &[usize]) -> Vec<Case> {
     let families = FAMILIES[..2].iter();
@@ -379,6 +395,16 @@ mod tests {
         assert_eq!(case("MGET").words().len(), 11);
         assert_eq!(case("MULTI").words().iter().filter(|word| *word == ";").count(), 11);
         assert!(case("MSET").fits_redis_benchmark() && !case("MULTI").fits_redis_benchmark());
+    }
+
+    #[test]
+    fn rows_with_the_same_data_are_measured_together() {
+        let groups = by_data(&cases(Preset::Quick, None));
+        let names = |group: &Vec<Case>| {
+            group.iter().map(|case| case.family.name).collect::<Vec<_>>().join(" ")
+        };
+        let groups: Vec<String> = groups.iter().map(names).collect();
+        assert_eq!(groups, ["GET GET SET SET GET", "INCR", "LPUSH", "HSET", "ZADD"]);
     }
 
     #[test]

@@ -25,10 +25,10 @@ use testkit::site::{Site, master, pid};
 use super::cases::{VALUE_BYTES, simple};
 use super::load::{Generator, redis_benchmark};
 use super::report::{Report, median};
-use super::subjects::{Subject, pin};
+use super::subjects::Subject;
 use super::{Bench, Progress, build_generator, measure, print};
 use crate::flags;
-use crate::servers::{Server, binary, scratch, start_nutcracker};
+use crate::servers::{Server, binary, pin, scratch, start_nutcracker};
 
 const USAGE: &str = "\
 usage: cargo xtask bench --proxy [--rounds N] [--keys N] [--requests N] [--bin PATH]

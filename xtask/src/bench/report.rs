@@ -16,7 +16,7 @@ const BEHIND_MIN: f64 = 1.02;
 /// Names of the latencies.
 const SHARES: [&str; 3] = ["p50", "p99", "p99.9"];
 
-/// What a plot shows of a sample.
+/// What a plot or a ratio takes of a sample.
 type Figure = fn(&Sample) -> f64;
 
 /// One measurement of one server, or medians of several.
@@ -47,6 +47,8 @@ pub(super) struct Report {
     pub(super) rounds: usize,
     /// Names of the servers; ours is the last.
     pub(super) subjects: Vec<String>,
+    /// The one before ours is an older Pollux.
+    pub(super) has_before: bool,
     pub(super) rows: Vec<Row>,
 }
 
@@ -75,39 +77,44 @@ impl Row {
         medians.collect()
     }
 
-    /// By which factor ours is worse than the best of the others, in what it is worst at; below 1: it is better in everything.
-    fn lag(&self) -> f64 {
+    /// By which factor ours is worse than the best of the first `rivals`, in what it is worst at; below 1: it is better in everything.
+    fn lag(&self, rivals: usize) -> f64 {
         let medians = self.medians();
-        let Some((ours, others)) = medians.split_last() else { return 0.0 };
-        let lags = others.iter().map(|other| {
+        let Some(ours) = medians.last() else { return 0.0 };
+        let lags = medians[..rivals].iter().map(|other| {
             let cpu = ours.cpu_us / other.cpu_us;
             cpu.max(other.ops_per_second / ours.ops_per_second)
         });
         lags.fold(0.0, f64::max)
     }
-
-    fn is_behind(&self) -> bool {
-        self.lag() >= BEHIND_MIN
-    }
 }
 
 impl Report {
+    /// How many of the servers are not Pollux. They come first.
+    fn rivals(&self) -> usize {
+        self.subjects.len().saturating_sub(1 + usize::from(self.has_before))
+    }
+
+    fn is_behind(&self, row: &Row) -> bool {
+        row.lag(self.rivals()) >= BEHIND_MIN
+    }
+
     /// Those in which ours is behind, the worst first, and then the others as they were measured.
     fn sorted(&self) -> Vec<&Row> {
         let (mut behind, others): (Vec<&Row>, Vec<&Row>) =
-            self.rows.iter().partition(|row| row.is_behind());
-        behind.sort_by(|a, b| b.lag().total_cmp(&a.lag()));
+            self.rows.iter().partition(|row| self.is_behind(row));
+        behind.sort_by(|a, b| b.lag(self.rivals()).total_cmp(&a.lag(self.rivals())));
         behind.into_iter().chain(others).collect()
     }
 
     /// What holds for all rows.
     fn circumstances(&self) -> String {
-        let behind = self.rows.iter().filter(|row| row.is_behind()).count();
+        let behind = self.rows.iter().filter(|row| self.is_behind(row)).count();
         format!(
             "{} keys, values of {VALUE_BYTES} bytes, 50 connections, fsync every second, unless a row says otherwise.\n\
              The server has one core, the load the other.\n\
              Medians of {} rounds.\n\
-             A `+` behind a throughput: the server had time left.\n\
+             A `+` after a throughput: the server had time left.\n\
              Pollux is behind in {behind} of {} rows, which come first.\n",
             self.keys,
             self.rounds,
@@ -115,24 +122,40 @@ impl Report {
         )
     }
 
+    /// Three tables: CPU time, throughput, latencies.
     pub(super) fn table(&self) -> String {
-        let (_, others) = self.subjects.split_last().expect("something was measured");
-        let ratio = |other: &String| match others.len() {
-            1 => "ratio".to_owned(),
-            _ => format!("to {other}"),
+        let cpu = |seen: &Sample| format!("{:.2}", seen.cpu_us);
+        let rate = |seen: &Sample| {
+            let has_time = if seen.busy < BUSY_MIN { "+" } else { "" };
+            format!("{:.0}{has_time}", seen.ops_per_second)
         };
-        let ratios: Vec<String> = others.iter().map(ratio).collect();
-        let mut head = ["command", "pipeline", "otherwise"].map(str::to_owned).to_vec();
-        for unit in ["CPU µs/op", "ops/s"] {
-            head.extend(self.subjects.iter().map(|name| format!("{name} {unit}")));
-            head.extend_from_slice(&ratios);
-        }
-        let latencies = SHARES.join(", ");
-        head.extend(self.subjects.iter().map(|name| format!("{name} {latencies} ms")));
+        let latencies = |seen: &Sample| seen.latencies.map(|ms| format!("{ms:.2}")).join(", ");
+        let tables = [
+            self.columns("CPU µs/op", cpu, Some(|seen| seen.cpu_us)),
+            self.columns("ops/s", rate, Some(|seen| seen.ops_per_second)),
+            self.columns(&format!("{} ms", SHARES.join(", ")), latencies, None),
+        ];
+        format!("{}\n{}", self.circumstances(), tables.join("\n"))
+    }
+
+    /// A table with a column for each server, and with the ratios of ours to the rivals in the figure `compared`.
+    fn columns(&self, unit: &str, cell: fn(&Sample) -> String, compared: Option<Figure>) -> String {
+        let rivals = compared.map_or(0, |_| self.rivals());
+        let mut head = vec![unit.to_owned()];
+        head.extend_from_slice(&self.subjects);
+        head.extend(self.subjects[..rivals].iter().map(|name| format!("to {name}")));
         let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
-        let mut text = format!("{}\n{}", self.circumstances(), line(&head));
-        text += &format!("|{}\n", "---|".repeat(head.len()));
-        self.sorted().into_iter().for_each(|row| text += &line(&cells(row)));
+        let mut text = format!("{}|{}\n", line(&head), "---|".repeat(head.len()));
+        for row in self.sorted() {
+            let medians = row.medians();
+            let mut cells = vec![row.case.to_string()];
+            cells.extend(medians.iter().map(cell));
+            if let (Some(figure), Some(ours)) = (compared, medians.last()) {
+                let ratio = |rival: &Sample| format!("{:.2}", figure(ours) / figure(rival));
+                cells.extend(medians[..rivals].iter().map(ratio));
+            }
+            text += &line(&cells);
+        }
         text
     }
 
@@ -173,7 +196,7 @@ impl Report {
             "resp3": case.is_resp3,
             "setup": case.setup.name(),
             "load": row.generator.name(),
-            "behind": row.is_behind(),
+            "behind": self.is_behind(row),
             "servers": servers,
         })
     }
@@ -201,28 +224,6 @@ impl Report {
         fs::write(folder.join("bench.json"), self.json() + "\n")?;
         Ok(())
     }
-}
-
-/// The cells of a row.
-fn cells(row: &Row) -> Vec<String> {
-    let medians = row.medians();
-    let (ours, others) = medians.split_last().expect("something was measured");
-    let case = &row.case;
-    let mut cells =
-        vec![case.family.name.to_owned(), case.pipeline.to_string(), case.circumstances()];
-    cells.extend(medians.iter().map(|seen| format!("{:.2}", seen.cpu_us)));
-    cells.extend(others.iter().map(|other| format!("{:.2}", ours.cpu_us / other.cpu_us)));
-    cells.extend(medians.iter().map(|seen| {
-        let has_time = if seen.busy < BUSY_MIN { "+" } else { "" };
-        format!("{:.0}{has_time}", seen.ops_per_second)
-    }));
-    let throughput = |other: &Sample| ours.ops_per_second / other.ops_per_second;
-    cells.extend(others.iter().map(|other| format!("{:.2}", throughput(other))));
-    cells.extend(medians.iter().map(|seen| {
-        let [p50, p99, p999] = seen.latencies;
-        format!("{p50:.2}, {p99:.2}, {p999:.2}")
-    }));
-    cells
 }
 
 /// `2026-12-21`
@@ -255,10 +256,17 @@ mod tests {
         let table = report().table();
         let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("| ")).collect();
         assert_eq!(
-            rows[1..],
+            rows,
             [
-                "| SET | 1 |  | 10.00 | 11.00 | 1.10 | 100 | 90+ | 0.90 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
-                "| GET | 1 |  | 10.00 | 8.00 | 0.80 | 100 | 120 | 1.20 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
+                "| CPU µs/op | redis-server | Pollux | to redis-server |",
+                "| SET, pipeline 1 | 10.00 | 11.00 | 1.10 |",
+                "| GET, pipeline 1 | 10.00 | 8.00 | 0.80 |",
+                "| ops/s | redis-server | Pollux | to redis-server |",
+                "| SET, pipeline 1 | 100 | 90+ | 0.90 |",
+                "| GET, pipeline 1 | 100 | 120 | 1.20 |",
+                "| p50, p99, p99.9 ms | redis-server | Pollux |",
+                "| SET, pipeline 1 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
+                "| GET, pipeline 1 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
             ]
         );
         assert!(table.contains("behind in 1 of 2 rows"), "{table}");
@@ -270,7 +278,7 @@ mod tests {
         report().write(folder.path()).unwrap();
         let text = |name: &str| fs::read_to_string(folder.path().join(name)).unwrap();
         let page = text("bench.md");
-        assert!(page.contains("(bench-cpu.svg)") && page.contains("| SET | 1 |"), "{page}");
+        assert!(page.contains("(bench-cpu.svg)") && page.contains("| SET, pipeline 1 |"), "{page}");
         assert!(text("bench-cpu.svg").ends_with("</svg>\n"));
         let figures: Value = serde_json::from_str(&text("bench.json")).unwrap();
         assert_eq!(figures["rows"][0]["servers"][1]["cpu_us"], 11.0);

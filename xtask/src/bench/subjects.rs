@@ -1,11 +1,11 @@
 //! The servers that are measured: started alike, each with the first core for all of its threads.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use testkit::certificates::Authority;
 use testkit::client::{Client, Response};
 use testkit::ports::free_address;
@@ -13,7 +13,7 @@ use testkit::site::{Site, master, pid};
 use testkit::wait::try_within;
 
 use super::cases::Setup;
-use crate::servers::{Program, Server, cpu_seconds, start_on};
+use crate::servers::{Program, Server, cpu_seconds, pin, start_on};
 use crate::stalls::settle;
 
 const SERVER_CORE: &str = "0";
@@ -32,6 +32,8 @@ pub(super) struct Subject {
     pub(super) data: BTreeSet<String>,
     /// It has a log, which is made shorter when it has grown.
     has_log: bool,
+    /// Something was written since that was last done.
+    has_written: Cell<bool>,
     /// Processes that end with it.
     _servers: Vec<Server>,
     _site: Option<Site>,
@@ -43,6 +45,8 @@ pub(super) struct Programs {
     pub(super) pollux: PathBuf,
     /// A server that understands the arguments and commands of redis-server.
     pub(super) third: Option<PathBuf>,
+    /// An older Pollux.
+    pub(super) before: Option<PathBuf>,
 }
 
 impl Subject {
@@ -55,6 +59,7 @@ impl Subject {
             tls: None,
             data: BTreeSet::new(),
             has_log: false,
+            has_written: Cell::new(false),
             _servers: Vec::new(),
             _site: None,
         }
@@ -66,11 +71,31 @@ impl Subject {
         Subject { has_log: true, _servers: servers, ..Subject::new(name, port, vec![pid]) }
     }
 
-    /// Compacts its log, and waits until that is done.
+    fn call(&self, words: &[&[u8]]) -> Result<Response> {
+        Ok(Client::connect_within(&format!("127.0.0.1:{}", self.port), PATIENCE)?.call(words)?)
+    }
+
+    /// Removes all data, and waits until it is freed.
+    pub(super) fn empty(&mut self) -> Result<()> {
+        self.data.clear();
+        self.call(&[b"FLUSHALL"])?;
+        self.note_writes(true);
+        try_within(PATIENCE, Duration::from_millis(50), "the end of all freeing", || {
+            let Response::Bulk(text) = self.call(&[b"INFO", b"memory"])? else { bail!("no INFO") };
+            Ok(String::from_utf8_lossy(&text).contains("lazyfree_pending_objects:0").then_some(()))
+        })
+    }
+
+    pub(super) fn note_writes(&self, are_there: bool) {
+        self.has_written.set(self.has_written.get() || are_there);
+    }
+
+    /// Compacts its log if that has grown, and waits until that is done.
     pub(super) fn compact(&self) -> Result<()> {
-        if self.has_log {
-            let mut client = Client::connect_within(&format!("127.0.0.1:{}", self.port), PATIENCE)?;
-            client.call(&[b"BGREWRITEAOF"])?;
+        if self.has_log && self.has_written.take() {
+            // A compaction that is under way does not have the newest writes.
+            self.settle()?;
+            self.call(&[b"BGREWRITEAOF"])?;
         }
         self.settle()
     }
@@ -92,10 +117,13 @@ impl Programs {
         if let Some(third) = &self.third {
             subjects.push(like_redis(third, setup, &scratch.join("third"))?);
         }
-        subjects.push(match setup {
-            Setup::Replica => instance(&self.pollux)?,
-            _ => alone("Pollux", Program::Pollux(&self.pollux), setup, scratch)?,
-        });
+        let before = self.before.iter().map(|before| ("before", before));
+        for (name, pollux) in before.chain([("Pollux", &self.pollux)]) {
+            subjects.push(match setup {
+                Setup::Replica => instance(name, pollux)?,
+                _ => alone(name, Program::Pollux(pollux), setup, &scratch.join(name))?,
+            });
+        }
         Ok(subjects)
     }
 }
@@ -143,25 +171,14 @@ fn encrypt(name: &str, scratch: &Path, arguments: &mut Vec<String>) -> Result<(u
 }
 
 /// The master of an instance with a replica. Of its processes only the master has the first core.
-fn instance(bin: &Path) -> Result<Subject> {
+fn instance(name: &str, bin: &Path) -> Result<Subject> {
     let site = Site::running(&bin.to_string_lossy(), &[]);
     let master = pid(master(&site.wait_ready()));
     for pid in site.pids() {
         pin(pid, if pid == master { SERVER_CORE } else { OTHER_CORE })?;
     }
     let port = site.port();
-    Ok(Subject { has_log: true, _site: Some(site), ..Subject::new("Pollux", port, vec![master]) })
-}
-
-/// Lets a process with all of its threads, and what it starts from now on, run on these cores only.
-pub(super) fn pin(pid: u32, cores: &str) -> Result<()> {
-    let pinned = Command::new("taskset")
-        .args(["-a", "-c", "-p", cores, &pid.to_string()])
-        .stdout(Stdio::null())
-        .status()
-        .context("taskset (Debian: util-linux) is needed")?;
-    ensure!(pinned.success(), "process {pid} cannot be bound to cores {cores}");
-    Ok(())
+    Ok(Subject { has_log: true, _site: Some(site), ..Subject::new(name, port, vec![master]) })
 }
 
 /// Waits until a replica has everything of its master.

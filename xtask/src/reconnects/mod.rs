@@ -53,7 +53,7 @@ const TLS: &str = "--tls";
 
 const ESTABLISHED: usize = 50;
 /// For how long these are measured alone.
-pub(crate) const ALONE: Duration = Duration::from_secs(5);
+const ALONE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// What is wanted: everybody is answered within this, and the others keep so much of their throughput (percent).
@@ -219,14 +219,14 @@ fn compare(told: &Told) -> Result<()> {
 }
 
 /// What the established clients get.
-pub(crate) struct Pace {
-    pub(crate) per_second: f64,
+struct Pace {
+    per_second: f64,
     p99: Duration,
 }
 
 impl Pace {
     /// While `act` runs.
-    pub(crate) fn during<T>(oracle: &Oracle, act: impl FnOnce() -> T) -> (Pace, T) {
+    fn during<T>(oracle: &Oracle, act: impl FnOnce() -> T) -> (Pace, T) {
         oracle.take_p99();
         let (before, begun) = (oracle.acknowledged(), Instant::now());
         let done = act();
@@ -243,7 +243,7 @@ impl std::fmt::Display for Pace {
 }
 
 /// 50 clients that work without a pause.
-pub(crate) fn established(address: SocketAddr) -> Oracle {
+fn established(address: SocketAddr) -> Oracle {
     let tasks = (0..ESTABLISHED).map(|client| (format!("established:{client}"), Work::Count));
     let oracle = Oracle::start_tasks(&[address.to_string()], tasks.collect());
     oracle.wait_for(10_000);
@@ -288,6 +288,6 @@ fn measure(told: &Told, subject: &Subject) -> Result<bool> {
     Ok(is_all && kept >= KEPT_MIN)
 }
 
-pub(crate) fn trouble_count(account: &Account) -> u64 {
+fn trouble_count(account: &Account) -> u64 {
     account.refused + account.disconnected
 }

@@ -9,10 +9,12 @@
 //! queue, and percentiles tell how long the phase was.
 
 mod data;
+pub(crate) mod fill;
 mod load;
 pub(crate) mod readers;
 mod standstill;
 mod subject;
+pub(crate) mod tenants;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -202,7 +204,7 @@ fn highest_even(subject: &dyn Subject, data: Data) -> Result<f64> {
     Ok(low)
 }
 
-fn median(values: &[f64]) -> f64 {
+pub(crate) fn median(values: &[f64]) -> f64 {
     let mut values = values.to_vec();
     values.sort_unstable_by(f64::total_cmp);
     values[values.len() / 2]

@@ -94,10 +94,7 @@ fn compare(subject: &Instance, data: Data, asked: &Asked) -> Result<()> {
     println!("{}", head(&["readers"]));
     println!("| 0 | {} |", cells(&quiet));
     println!("| {} | {} |", asked.readers, cells(&watched));
-    let p99 = |rounds: &[Outcome]| {
-        median(&rounds.iter().map(|it| it.own_share(0.99).as_secs_f64()).collect::<Vec<f64>>())
-    };
-    let change = (p99(&watched) / p99(&quiet) - 1.0) * 100.0;
+    let change = load::p99_change(&quiet, &watched);
     println!(
         "\np99 of the clients changes by {change:+.1} %; a page takes {:.2} s",
         median(&pages)

@@ -111,7 +111,21 @@ pub(super) struct Instance {
 
 impl Instance {
     pub(super) fn start(bin: &Path) -> Result<Instance> {
-        let site = Site::running(&bin.to_string_lossy(), &[]);
+        Instance::of(Site::running(&bin.to_string_lossy(), &[]), None)
+    }
+
+    /// The same beside another instance, which listens at `port` and has no replica.
+    pub(super) fn with_neighbour(bin: &Path, port: u16) -> Result<Instance> {
+        let (site, port) = (Site::running(&bin.to_string_lossy(), &[]), port.to_string());
+        let created =
+            site.pollux(&["instance", "create", "neighbour", "--replicas", "0", "--port", &port]);
+        ensure!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+        let neighbour = site.instance("neighbour").context("it was created")?;
+        Instance::of(site, Some(site::pid(site::master(&neighbour["shards"][0]))))
+    }
+
+    /// `neighbour`: a process that keeps its place, like the master.
+    fn of(site: Site, neighbour: Option<u32>) -> Result<Instance> {
         // There are backups only in the phase for them. The log is archived at any time, as everywhere.
         let policy = site.pollux(&["backup", "policy", "default", "--schedule", "off"]);
         ensure!(policy.status.success(), "{}", String::from_utf8_lossy(&policy.stderr));
@@ -119,8 +133,9 @@ impl Instance {
         let (master, replica) = (site::pid(site::master(&shard)), site::replica(&shard).clone());
         let last = Cell::new(site::pid(&replica));
         // The worker for backups belongs on this machine, and has the place that it gives itself.
-        let workers = site.pids_of("transfer");
-        for pid in site.pids().into_iter().filter(|pid| *pid != master && !workers.contains(pid)) {
+        let mut staying = site.pids_of("transfer");
+        staying.extend(neighbour.into_iter().chain([master]));
+        for pid in site.pids().into_iter().filter(|pid| !staying.contains(pid)) {
             come_last(pid)?;
         }
         be_elsewhere(last.get())?;
@@ -132,6 +147,12 @@ impl Instance {
             emptied: RefCell::default(),
             backup: RefCell::default(),
         })
+    }
+
+    /// Whether its host keeps instances apart, as the status says it.
+    pub(super) fn isolation(&self) -> Result<String> {
+        let status = self.site.status().context("no config server answers")?;
+        Ok(status["hosts"][0]["isolation"].as_str().unwrap_or("unknown").to_owned())
     }
 
     /// The API of its config servers.
@@ -264,7 +285,7 @@ pub(super) fn is_saved(client: &mut Client) -> Result<bool> {
 /// Neither an image nor the log of Redis is being written.
 pub(crate) fn settle(address: &str) -> Result<()> {
     let mut client = Client::connect_within(address, PATIENCE)?;
-    try_within(PATIENCE, Duration::from_millis(200), "the end of all saving", || {
+    try_within(PATIENCE, Duration::from_millis(50), "the end of all saving", || {
         let text = info(&mut client, "persistence")?;
         let is_busy = ["rdb_bgsave_in_progress:1", "aof_rewrite_in_progress:1", "scheduled:1"];
         Ok((!is_busy.iter().any(|busy| text.contains(busy))).then_some(()))
