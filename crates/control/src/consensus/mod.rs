@@ -368,7 +368,12 @@ impl Consensus {
         let own_id = self.servers().own_id;
         let known =
             |id: &ServerId| if *id == own_id { Some(LEVEL) } else { self.roster.known(*id) };
-        if !self.roster.has_looked() {
+        let has_majority = || {
+            let voters = self.voters();
+            voters.iter().filter(|id| known(id).is_some()).count() > voters.len() / 2
+        };
+        // The newest look may have come before the others had started or joined.
+        if !self.roster.has_looked() || !has_majority() {
             self.roster.look(self).await;
         }
         if let Some(id) =
@@ -379,9 +384,7 @@ impl Consensus {
             );
             return Err(Rejected::Conflict(text));
         }
-        let voters = self.voters();
-        let understand = voters.iter().filter(|id| known(id).is_some()).count();
-        match understand > voters.len() / 2 {
+        match has_majority() {
             true => Ok(()),
             false => Err(Rejected::Conflict("most of the config servers do not answer".into())),
         }
