@@ -4,7 +4,8 @@
 //!   this thread   request --> socket --> [ Executor::turn, in `counted` ] --> socket --> replies
 //! ```
 //!
-//! Everything is on one thread and begins alike, so two runs differ by little more than how far the log's threads are.
+//! Everything is on one thread and begins alike, so two runs hardly differ. Records are encoded and handed to the log, but replies
+//! do not wait for it (`appendfsync no`).
 //!
 //! `hot_path COMMAND PIPELINE` prints how many commands were counted.
 
@@ -13,10 +14,11 @@ use std::error::Error;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
+use std::time::Duration;
 
 use acl::Acl;
 use base::{ClusterId, Epoch, Incarnation, NodeId, ShardId};
-use binlog::{Directory, Owner};
+use binlog::{Directory, Owner, SyncPolicy};
 use kernel::boot::log_options;
 use kernel::keyspace::Keyspace;
 use kernel::limits::Limits;
@@ -62,15 +64,18 @@ impl Pair {
         let mut keys = Keyspace::new(store, Rng::new(SEED));
         node.acl = Acl::new(b"");
         node.configure(&mut keys);
-        // Periodic work comes by the clock.
+        // Nothing may go by the clock, which runs on while callgrind is slow: neither periodic work nor the end of a turn.
         node.is_cron_paused = true;
+        node.limits.client_time = Duration::MAX;
         let owner = Owner {
             cluster: ClusterId(0),
             shard: ShardId(0),
             node: NodeId(0),
             incarnation: Incarnation(1),
         };
-        let options = log_options(node.config.settings(), node.net.wake_handle());
+        let mut options = log_options(node.config.settings(), node.net.wake_handle());
+        // Replies that wait for the writer would take as many turns as it is late.
+        (options.policy, options.buffer) = (SyncPolicy::Never, None);
         let mut log = Directory::open(dir, owner)?.start(options)?;
         log.begin_mastership(Epoch(1))?;
         keys.attach_log(log);

@@ -11,6 +11,9 @@ const REQUEST_BYTES_MAX: usize = 1 << 30;
 /// The same for what a master says, or what Redis has left in a file: it was accepted there (bytes).
 pub(crate) const MASTER_BULK_BYTES_MAX: usize = 2 << 30;
 
+/// See [`Limits::client_time`].
+const CLIENT_TIME_MAX: Duration = Duration::from_micros(250);
+
 /// Hard and soft bound of a client's unsent output; zero turns a bound off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OutputLimit {
@@ -78,6 +81,9 @@ pub struct Limits {
     pub latency_tracking: bool,
     /// Others are served while a script runs for longer than this; `None`: they wait.
     pub busy_reply_threshold: Option<Duration>,
+    /// Time that the commands of one client may take per turn while others wait; those that follow wait for a later turn. One
+    /// command is never cut.
+    pub client_time: Duration,
 }
 
 impl Limits {
@@ -97,6 +103,7 @@ impl Limits {
             .map(Duration::from_millis);
         let noteworthy = slowlog_slower_than.into_iter().chain(latency_threshold).min();
         Limits {
+            client_time: CLIENT_TIME_MAX,
             maxclients: settings.maxclients as usize,
             is_protected: settings.protected_mode,
             timeout: Duration::from_secs(u64::from(settings.timeout_seconds)),

@@ -50,10 +50,7 @@ const OPEN_BYTES_MAX: usize = 16 << 10;
 /// Bytes of replies to one client per turn: who asks for large values by the thousand must not make the others wait.
 const OUTPUT_PER_TURN: usize = 16 << 20;
 
-/// Time that the commands of one client may take per turn while others wait; those that follow wait for a later turn. One
-/// command is never cut.
-const CLIENT_TIME_MAX: Duration = Duration::from_micros(250);
-/// The same while nobody waits. A pipeline of cheap commands then runs in one turn: a cut costs a write to its socket, a
+/// As [`Limits::client_time`], while nobody waits. A pipeline of cheap commands then runs in one turn: a cut costs a write to its socket, a
 /// batch of the log, and some requests that are parsed twice.
 const CLIENT_TIME_ALONE_MAX: Duration = Duration::from_millis(2);
 
@@ -447,7 +444,7 @@ impl Executor {
     #[inline]
     fn is_time_up(&mut self, token: Token, began: Tick, looked: &mut Tick) -> bool {
         let now = self.node.tick;
-        if now.since(*looked) < CLIENT_TIME_MAX {
+        if now.since(*looked) < self.node.limits.client_time {
             return false;
         }
         *looked = now;

@@ -117,8 +117,15 @@ impl Instance {
     /// The same beside another instance, which listens at `port` and has no replica.
     pub(super) fn with_neighbour(bin: &Path, port: u16) -> Result<Instance> {
         let (site, port) = (Site::running(&bin.to_string_lossy(), &[]), port.to_string());
-        let created =
-            site.pollux(&["instance", "create", "neighbour", "--replicas", "0", "--port", &port]);
+        let created = site.pollux(&[
+            "instance",
+            "create",
+            "neighbour",
+            "--edition",
+            "single",
+            "--port",
+            &port,
+        ]);
         ensure!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
         let neighbour = site.instance("neighbour").context("it was created")?;
         Instance::of(site, Some(site::pid(site::master(&neighbour["shards"][0]))))

@@ -142,7 +142,7 @@ impl Node {
     #[inline]
     pub(crate) fn tend_top_keys(&mut self, keys: &Keyspace) {
         // A clock that was set back counts as one that has moved on.
-        if self.now.0.abs_diff(self.top_keys.beat_at.0) >= BEAT_MS {
+        if self.now.0.abs_diff(self.top_keys.beat_at.0) >= BEAT_MS && !self.is_cron_paused {
             let counters = &self.counters;
             let work = (counters.commands, counters.bytes_in + counters.bytes_out);
             self.top_keys.beat(keys, self.now, work);
