@@ -1,5 +1,5 @@
 //! What TLS costs a replication link: CPU time of the master's and of the replica's thread for each MB, over loopback, in the
-//! sizes that replication writes. `cargo run --profile dist -p net --example link_cost [MB]`
+//! sizes that replication writes. `cargo run --release -p net --example link_cost [MB]`
 
 use std::io::{self, IoSlice, Read as _, Write as _};
 use std::net::TcpStream;
