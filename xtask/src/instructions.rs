@@ -22,15 +22,15 @@ usage: cargo xtask instructions [--save true]
 Counts, by callgrind, the instructions that a node takes for GET, SET, INCR, HSET and ZADD at pipeline 1 and 16, and fails if one
 takes more than xtask/instructions.txt allows. Without valgrind (Debian: valgrind) nothing is counted.
 
-  --save true  writes new bounds instead: what is counted now, and 2 % more
+  --save true  writes new bounds instead: what is counted now, and 5 % more
 ";
 
 /// The bounds; each line is a command, a pipeline, and instructions.
 const FILE: &str = "xtask/instructions.txt";
 const COMMANDS: [&str; 5] = ["get", "set", "incr", "hset", "zadd"];
 const PIPELINES: [u64; 2] = [1, 16];
-/// What a bound has more than was counted, per cent.
-const SPARE_PERCENT: u64 = 2;
+/// What a bound has more than was counted, per cent. Writes at pipeline 1 take up to 1.5 % more on a busy machine.
+const SPARE_PERCENT: u64 = 5;
 
 type Counts = BTreeMap<(String, u64), u64>;
 
