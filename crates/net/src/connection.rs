@@ -141,7 +141,9 @@ impl Connection {
     pub(crate) fn suits_ring(&self) -> bool {
         let waits = self.is_connecting || self.write_blocked || self.read_stalled;
         let is_special = self.encrypted.is_some() || self.ended || self.read_queued;
-        !waits && !is_special && self.input.len() < DIRECT_READ_BYTES_MIN
+        // A multishot receive can miss the end of a Unix socket's stream (liburing, issue 1549; seen on Linux 7.3).
+        let is_tcp = matches!(self.socket, Socket::Tcp(_));
+        is_tcp && !waits && !is_special && self.input.len() < DIRECT_READ_BYTES_MIN
     }
 
     /// Whether a write would do something without the owner's doing: TLS has something to say, or output was released

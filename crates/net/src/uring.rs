@@ -503,7 +503,7 @@ fn is_allowed() -> bool {
 #[cfg(test)]
 mod tests {
     use std::io::{Read as _, Write as _};
-    use std::os::unix::net::UnixStream;
+    use std::net::{TcpListener, TcpStream};
     use std::thread;
 
     use super::*;
@@ -522,8 +522,17 @@ mod tests {
         made.ok()
     }
 
+    /// Both ends of a connection.
+    fn pair() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let peer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (own, _) = listener.accept().unwrap();
+        own.set_nodelay(true).unwrap();
+        (own, peer)
+    }
+
     /// Waits for arrivals, appends their bytes to `heard` and returns what the last of them said.
-    fn hear(ring: &mut Ring, socket: &UnixStream, heard: &mut Vec<u8>) -> Result<usize, Errno> {
+    fn hear(ring: &mut Ring, socket: &TcpStream, heard: &mut Vec<u8>) -> Result<usize, Errno> {
         ring.wait(PATIENCE).unwrap();
         let mut last = Ok(usize::MAX);
         for Arrival { source, outcome, piece, is_last } in ring.take_arrivals() {
@@ -543,7 +552,7 @@ mod tests {
     #[test]
     fn bytes_come_in_order_whatever_their_number() {
         let Some(mut ring) = ring() else { return };
-        let (own, mut peer) = UnixStream::pair().unwrap();
+        let (own, mut peer) = pair();
         let sent: Vec<u8> = (0..20_u32 << 20).map(|n| (n % 251) as u8).collect();
         let expected = sent.clone();
         let sender = thread::spawn(move || peer.write_all(&sent).unwrap());
@@ -557,7 +566,7 @@ mod tests {
     #[test]
     fn a_send_ends_with_the_call_that_submits_it() {
         let Some(mut ring) = ring() else { return };
-        let (own, mut peer) = UnixStream::pair().unwrap();
+        let (own, mut peer) = pair();
         let mut heard = [0; 4];
         for _ in 0..2 * SENDING_BYTES / SEND_BYTES_MAX {
             assert!(ring.send(&own, SOURCE, b"pong").unwrap());
@@ -580,7 +589,7 @@ mod tests {
     #[test]
     fn a_receive_that_was_cancelled_leaves_bytes_in_the_socket() {
         let Some(mut ring) = ring() else { return };
-        let (mut own, mut peer) = UnixStream::pair().unwrap();
+        let (mut own, mut peer) = pair();
         ring.receive(&own, SOURCE).unwrap();
         ring.submit().unwrap();
         ring.cancel(SOURCE).unwrap();

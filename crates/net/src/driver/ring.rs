@@ -9,7 +9,7 @@
 //!         '-------------- connected, or some short inputs in a row ------'
 //! ```
 //!
-//! Listeners, TLS and connections that are being made stay with epoll, which the ring watches. How connections are accepted, refused
+//! Listeners, TLS, Unix sockets and connections that are being made stay with epoll, which the ring watches. How connections are accepted, refused
 //! and bounded is therefore the same with and without a ring.
 //!
 //! Invariants

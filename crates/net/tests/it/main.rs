@@ -27,7 +27,7 @@ mod tls;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use net::{Backend, CloseReason, Driver, Event, ListenerId, Stream, TcpOptions, Token};
 
@@ -78,13 +78,15 @@ impl Bench {
 
     /// Bytes come in as small shares as they were sent; what must not happen is that none come any more.
     fn until_input(&mut self, token: Token, length: usize) -> Vec<u8> {
-        let (mut received, mut idle_waits) = (0, 0);
+        let (mut received, mut came_at) = (0, Instant::now());
         while self.driver.input_length(token) < length {
             self.driver.wait(Some(PATIENCE), &mut self.events).unwrap();
             let now = self.driver.input_length(token);
-            idle_waits = if now > received { 0 } else { idle_waits + 1 };
-            received = now;
-            assert!(idle_waits < 10_000, "of {length} bytes {received} came");
+            if now > received {
+                (received, came_at) = (now, Instant::now());
+            }
+            // Not by the number of waits: with events that were not taken they return at once.
+            assert!(came_at.elapsed() < PATIENCE, "of {length} bytes {received} came");
         }
         self.driver.take_input(token)
     }
