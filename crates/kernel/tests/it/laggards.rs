@@ -159,6 +159,10 @@ fn a_replica_that_does_not_read_its_snapshot_is_dropped() {
     second.make_replica(1, &node);
     second.until_at(40);
     second.order("RESYNC");
+    // The master's state does not change at the same instant as the replica's.
+    agent.until(|state| {
+        state.sync_restarts.contains_key("stalled-sending") && state.replicas.len() == 1
+    });
     let state = second.until(|state| {
         state.full_syncs.contains_key("asked")
             && state.sync.as_ref().is_some_and(|s| s.stage == "following")
