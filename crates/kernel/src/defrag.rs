@@ -78,7 +78,7 @@ impl Defrag {
         let is_known = wasted <= self.stubborn_bytes + self.stubborn_bytes / CHANGE_ONE_IN;
         let (percent, wasted_percent) = share(settings, usage);
         match &mut self.running {
-            // Waste falls while a pass runs, which shall not slow it down.
+            // Waste falls during a pass. The pass must not slow down because of that.
             Some(running) => running.percent = running.percent.max(percent).min(settings.cycle_max),
             None if wasted_percent < settings.threshold_lower || wasted < settings.ignore_bytes => {
             }

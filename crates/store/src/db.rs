@@ -565,7 +565,7 @@ impl Db {
         }
     }
 
-    /// A further step in a value, if it is still there.
+    /// Takes the next step in a value, if the value still exists.
     pub(crate) fn defrag_value(
         &mut self,
         place: Place,

@@ -162,7 +162,7 @@ async fn another_server_leads_on_with_the_same_state() {
     }
 }
 
-/// What is sent arrives so much later.
+/// Copies `from` to `to` like a slow network: each piece is delayed by `late`.
 async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, late: Duration) {
     let mut piece = [0; 16 << 10];
     while let Ok(length @ 1..) = from.read(&mut piece).await {
@@ -173,7 +173,7 @@ async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
     }
 }
 
-/// An address from which it is a long way to `port`.
+/// An address that forwards to `port` with a delay.
 async fn far_away(port: u16, late: Duration) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
