@@ -82,6 +82,7 @@ const UNSAFE_FILES: &[&str] = &[
     "crates/store/src/dict/",
     "crates/store/src/memory",
     "crates/wire/src/thin",
+    "crates/net/src/filter",
     "crates/net/src/urgency",
     "crates/net/src/uring",
     "crates/lua/src/ffi",

@@ -16,6 +16,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use base::Network;
 use base::access::{AccessLimits, AccessRules, Refusal};
 
 use crate::address::Address;
@@ -126,6 +127,15 @@ impl Admission {
             return Err(Refusal::Unauthenticated);
         }
         Ok(Some(Unknown { counted: Arc::clone(&self.counted), ip }))
+    }
+
+    /// The addresses that are refused for the same reason as this one, as far as one network can say so.
+    pub(crate) fn refused_with(&self, peer: &Address, why: Refusal) -> Option<Network> {
+        let ip = peer.ip()?.ip();
+        match why {
+            Refusal::Network => self.networks.outside_around(ip),
+            Refusal::Rate | Refusal::Failures | Refusal::Unauthenticated => sources::network(ip),
+        }
     }
 
     /// Whether the address has given too many wrong passwords lately: it may not give another one.

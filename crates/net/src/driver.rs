@@ -1,6 +1,7 @@
 //! The driver: listeners and connections of one thread. `wait` hands over what is *done* (accepted, received, closed), never
 //! what might be tried, so that a completion queue can take the place of epoll.
 
+mod blocking;
 mod deadlines;
 mod handover;
 mod newcomers;
@@ -31,6 +32,7 @@ use crate::poll::{Poll, Ready, Wake};
 use crate::socket::Socket;
 use crate::tls::TlsAcceptor;
 use crate::uring::Ring;
+use blocking::Blocking;
 use newcomers::Newcomers;
 use pacing::Pacing;
 pub use refusing::Refused;
@@ -128,6 +130,7 @@ pub struct Driver {
     listeners_opened: u32,
     newcomers: Newcomers,
     refusing: Refusing,
+    blocking: Blocking,
     connections: Slab<Connection>,
     generation: u32,
     is_memory_scarce: bool,
@@ -171,6 +174,7 @@ impl Driver {
             listeners_opened: 0,
             newcomers: Newcomers::default(),
             refusing: Refusing::default(),
+            blocking: Blocking::default(),
             connections: Slab::new(),
             generation: 0,
             is_memory_scarce: false,
@@ -503,8 +507,8 @@ impl Driver {
         } else {
             let retries = self.listeners.iter().filter_map(|listener| listener.retry_at);
             let retry = retries.min().map(|at| at.saturating_duration_since(Instant::now()));
-            let deadline = self.next_deadline();
-            timeout.into_iter().chain(retry).chain(deadline).chain(self.pacing.patience()).min()
+            let (paced, blocked) = (self.pacing.patience(), self.blocking.patience());
+            [timeout, retry, self.next_deadline(), paced, blocked].into_iter().flatten().min()
         };
         self.is_woken |= self.poll.wait(self.ring.as_deref_mut(), timeout)?;
         if std::mem::take(&mut self.is_woken) {
@@ -525,6 +529,7 @@ impl Driver {
         }
         self.announced = announced;
         self.end_overdue(events);
+        self.end_overdue_block();
         self.retry_accepting();
         self.admit(events);
         Ok(())

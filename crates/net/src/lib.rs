@@ -11,7 +11,7 @@
 //! Connections are accepted by a listener, or begin here ([`Driver::connect`]). Either kind may speak TLS: it is encrypted
 //! between socket and buffers, and nothing else about it differs.
 //!
-//! Listeners for clients ask an [`Admission`] first: who is refused costs no more than the call that accepts, and one that closes.
+//! Listeners for clients ask an [`Admission`] first. A refused connection costs two system calls; in a flood the system drops it.
 //!
 //! Epoll or io_uring moves the bytes ([`Backend`]); nothing else about a driver depends on which.
 //!
@@ -32,6 +32,7 @@ mod connection;
 mod connector;
 mod driver;
 mod encrypted;
+mod filter;
 mod halves;
 mod key;
 mod listener;

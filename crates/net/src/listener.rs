@@ -9,9 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::Network;
 use socket2::{Domain, Protocol, SockRef, TcpKeepalive, Type};
 
 use crate::address::Address;
+use crate::filter;
 use crate::socket::Socket;
 use crate::tls::TlsAcceptor;
 
@@ -63,6 +65,17 @@ pub(crate) struct Listener {
     pub(crate) retry_at: Option<Instant>,
     /// It could not accept, which was told, and has not accepted since.
     pub(crate) has_failed: bool,
+    filter: Filter,
+}
+
+/// Whether the system drops attempts to connect; see [`filter`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Filter {
+    Never,
+    /// With the socket's count of drops when it was read last.
+    Attached(u32),
+    /// Connections in the queue may still have it.
+    Removed,
 }
 
 impl Listener {
@@ -73,7 +86,9 @@ impl Listener {
         tls: Option<TlsAcceptor>,
     ) -> Listener {
         let TcpOptions { keepalive, is_guarded, .. } = *options;
-        let listener = Listener { id, socket, tls, is_guarded, retry_at: None, has_failed: false };
+        let filter = Filter::Never;
+        let listener =
+            Listener { id, socket, tls, is_guarded, retry_at: None, has_failed: false, filter };
         listener.set_keepalive(keepalive);
         listener
     }
@@ -86,11 +101,49 @@ impl Listener {
         }
     }
 
+    /// Has the system drop attempts from these networks. Where it will not, they are accepted and refused one by one.
+    pub(crate) fn block(&mut self, networks: &[Network]) {
+        let Bound::Tcp(socket) = &self.socket else { return };
+        let socket = SockRef::from(socket);
+        let drops = match self.filter {
+            Filter::Attached(drops) => Ok(drops),
+            Filter::Never | Filter::Removed => filter::drops(&socket),
+        };
+        if let Ok(drops) = drops
+            && filter::attach(&socket, networks).is_ok()
+        {
+            self.filter = Filter::Attached(drops);
+        }
+    }
+
+    /// Ends [`Listener::block`].
+    pub(crate) fn unblock(&mut self) {
+        if let (Bound::Tcp(socket), Filter::Attached(_)) = (&self.socket, self.filter) {
+            // It fails only if there is no filter, or a locked one.
+            let _ = SockRef::from(socket).detach_filter();
+            self.filter = Filter::Removed;
+        }
+    }
+
+    /// Attempts that were dropped since the last call, while networks were blocked.
+    pub(crate) fn take_dropped(&mut self) -> u64 {
+        let (Bound::Tcp(socket), Filter::Attached(before)) = (&self.socket, &mut self.filter)
+        else {
+            return 0;
+        };
+        let drops = filter::drops(&SockRef::from(socket)).unwrap_or(*before);
+        drops.wrapping_sub(std::mem::replace(before, drops)).into()
+    }
+
     /// The next connection of the queue.
     pub(crate) fn accept(&self) -> io::Result<(Socket, Address)> {
         match &self.socket {
             Bound::Tcp(socket) => {
                 let (socket, peer) = socket.accept()?;
+                if self.filter != Filter::Never {
+                    // An inherited filter does no harm, but keeps its memory for as long as the connection lasts.
+                    let _ = SockRef::from(&socket).detach_filter();
+                }
                 Ok((Socket::Tcp(socket), Address::Ip(peer)))
             }
             Bound::Unix(socket, path) => {

@@ -65,6 +65,22 @@ impl NetworkSet {
         }
     }
 
+    /// The widest network around an address that has no address of the set. `None`: the address is in the set.
+    pub(super) fn outside_around(&self, address: IpAddr) -> Option<Network> {
+        let address = address.to_canonical();
+        let shared_bits = match address {
+            IpAddr::V4(address) => {
+                let (key, near) = (address.to_bits(), self.v4.neighbours(address.to_bits())?);
+                near.map(|near| (near ^ key).leading_zeros()).max()
+            }
+            IpAddr::V6(address) => {
+                let (key, near) = (address.to_bits(), self.v6.neighbours(address.to_bits())?);
+                near.map(|near| (near ^ key).leading_zeros()).max()
+            }
+        };
+        Network::new(address, u8::try_from(shared_bits.map_or(0, |bits| bits + 1)).ok()?)
+    }
+
     /// Whether it has one network with all addresses of this kind.
     pub(super) fn has_all_like(&self, address: IpAddr) -> bool {
         match address.to_canonical() {
@@ -95,6 +111,14 @@ impl<K: Copy + Ord> Ranges<K> {
 
     fn contains(&self, key: K) -> bool {
         self.find(key).is_some_and(|at| key <= self.ends[at])
+    }
+
+    /// The nearest keys of ranges below and above `key`. `None`: it is in a range.
+    fn neighbours(&self, key: K) -> Option<impl Iterator<Item = K>> {
+        let at = self.find(key);
+        let below = at.map(|at| self.ends[at]);
+        let above = self.starts.get(at.map_or(0, |at| at + 1)).copied();
+        below.is_none_or(|end| end < key).then(|| below.into_iter().chain(above))
     }
 
     /// Place of the last range that begins at `key` or before.
@@ -154,6 +178,13 @@ mod tests {
                 let address = random_address(&mut random);
                 let expect = networks.iter().any(|network| network.contains(address));
                 assert_eq!(set.contains(address), expect, "round {round}: {address}");
+                let is_outside = |around: &Network| {
+                    !networks.iter().any(|one| one.covers(around) || around.covers(one))
+                };
+                let mut around = (0..=128).map_while(|prefix| Network::new(address, prefix));
+                if count <= 300 {
+                    assert_eq!(set.outside_around(address), around.find(is_outside), "{address}");
+                }
             }
         }
     }

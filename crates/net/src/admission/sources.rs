@@ -11,6 +11,8 @@
 use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::net::IpAddr;
 
+use base::Network;
+
 const ROWS: usize = 512;
 const PLACES: usize = 8;
 
@@ -78,6 +80,12 @@ fn key(ip: IpAddr) -> u64 {
         IpAddr::V4(ip) => 1 << 32 | u64::from(ip.to_bits()),
         IpAddr::V6(ip) => u64::try_from(ip.to_bits() >> 64).expect("64 bits are left"),
     }
+}
+
+/// All addresses that have the key of this one.
+pub(super) fn network(ip: IpAddr) -> Option<Network> {
+    let ip = ip.to_canonical();
+    Network::new(ip, if ip.is_ipv4() { 32 } else { 64 })
 }
 
 impl Sources {

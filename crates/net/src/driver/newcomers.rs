@@ -8,7 +8,7 @@
 //!
 //! When thousands connect at once, as after a failure, they get a tenth of the thread's time and all that nobody else needs.
 //! The client of the newest handshake still waits for it. That of the oldest may have given up, and then it costs nothing.
-//! Who is refused (refusing.rs) has a part of that time as well.
+//! Refusing connections (refusing.rs) counts for that time as well.
 //!
 //! Invariant: no handshake begins before the owner has heard of the connection, so one that it refuses costs none.
 
@@ -91,6 +91,7 @@ impl Driver {
         for id in std::mem::take(&mut self.newcomers.listeners) {
             self.accept(id, events);
         }
+        self.update_filters();
         while let Some((_, token)) = self.newcomers.handshakes.pop_last() {
             self.receive(token, events);
             if begun.elapsed() >= SLICE {

@@ -1,8 +1,8 @@
 //! Connections that are refused as soon as they are accepted: see [`Admission`].
 //!
 //! ```text
-//!   accept --> refused: a few a second hear why, and are closed
-//!                       the others are reset: that is cheaper, for nothing of them is left in the system
+//!   accept --> refused: the first 100 of a second hear why, and are closed
+//!                       more are a flood: they are reset, and their networks are blocked (blocking.rs)
 //! ```
 
 use std::sync::Arc;
@@ -17,16 +17,26 @@ use crate::address::Address;
 use crate::admission::{Admission, Unknown};
 use crate::socket::Socket;
 
-/// Peers that hear why they are refused, each second.
-const TOLD_PER_SECOND: u32 = 100;
+/// Peers that hear why they are refused, each second. More refusals are a flood.
+const TOLD_PER_SECOND: u64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Refusing {
     /// `None`: everybody is taken.
     admission: Option<Arc<Admission>>,
-    refused: Refused,
-    /// Beginning of the second, and how many have been told in it.
-    told: Option<(Instant, u32)>,
+    /// Since somebody asked last.
+    count: u64,
+    newest: Option<(Address, Refusal)>,
+    second: Option<Second>,
+}
+
+/// The refusals of one second.
+#[derive(Clone, Copy, Debug)]
+struct Second {
+    begun: Instant,
+    count: u64,
+    /// It follows a filter that has dropped a flood.
+    follows_flood: bool,
 }
 
 /// Connections that were refused since somebody asked last.
@@ -37,16 +47,27 @@ pub struct Refused {
 }
 
 impl Refusing {
-    /// Whether the next one is told why.
-    fn may_tell(&mut self) -> bool {
+    /// Counts a refusal; returns the second that it belongs to.
+    fn note(&mut self, peer: &Address, why: Refusal) -> Second {
+        self.count += 1;
+        self.newest = Some((peer.clone(), why));
         let now = Instant::now();
-        let is_new = |(begun, _): &(Instant, u32)| now - *begun >= Duration::from_secs(1);
-        if self.told.as_ref().is_none_or(is_new) {
-            self.told = Some((now, 0));
-        }
-        let Some((_, count)) = &mut self.told else { return false };
-        *count += 1;
-        *count <= TOLD_PER_SECOND
+        self.second.take_if(|second| now - second.begun >= Duration::from_secs(1));
+        let second =
+            self.second.get_or_insert(Second { begun: now, count: 0, follows_flood: false });
+        second.count += 1;
+        *second
+    }
+
+    /// Counts attempts that a filter has dropped.
+    pub(super) fn note_dropped(&mut self, dropped: u64) {
+        self.count += dropped;
+    }
+
+    /// A filter that has dropped this many attempts was removed.
+    pub(super) fn begin_second(&mut self, dropped: u64) {
+        let follows_flood = dropped > TOLD_PER_SECOND;
+        self.second = Some(Second { begun: Instant::now(), count: 0, follows_flood });
     }
 }
 
@@ -54,6 +75,7 @@ impl Driver {
     /// Who may connect to guarded listeners from now on. Connections that are open stay.
     pub fn set_admission(&mut self, admission: Option<Arc<Admission>>) {
         self.refusing.admission = admission;
+        self.end_block();
     }
 
     /// The peer has authenticated, or need not.
@@ -65,7 +87,9 @@ impl Driver {
 
     /// What was refused since the last call.
     pub fn take_refused(&mut self) -> Refused {
-        std::mem::take(&mut self.refusing.refused)
+        self.count_dropped();
+        let count = std::mem::take(&mut self.refusing.count);
+        Refused { count, newest: self.refusing.newest.clone().filter(|_| count > 0) }
     }
 
     /// Asks whether an accepted connection may stay. If not it has heard so, and is only to be dropped.
@@ -83,10 +107,15 @@ impl Driver {
             Ok(unknown) => return Ok(unknown),
             Err(why) => why,
         };
+        let second = self.refusing.note(peer, why);
+        let may_tell = second.count <= TOLD_PER_SECOND;
+        if (second.follows_flood || !may_tell)
+            && let Some(network) = admission.refused_with(peer, why)
+        {
+            self.blocking.add(network);
+        }
         // Nothing can be said before a handshake, which costs more than all the rest.
-        let text = (!is_encrypted && self.refusing.may_tell()).then(|| admission.text(why));
-        self.refusing.refused.count += 1;
-        self.refusing.refused.newest = Some((peer.clone(), why));
+        let text = (may_tell && !is_encrypted).then(|| admission.text(why));
         self.dismiss(socket, text.as_deref());
         Err(why)
     }
@@ -110,9 +139,10 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
-    use std::net::TcpStream;
+    use std::net::{SocketAddr, TcpStream};
 
     use base::access::{AccessLimits, AccessRules};
+    use socket2::{Domain, Type};
     use testkit::wait::until;
 
     use super::*;
@@ -134,12 +164,12 @@ mod tests {
     /// What a new client hears until it is closed.
     fn hear(driver: &mut Driver, id: ListenerId) -> Vec<u8> {
         let mut client = TcpStream::connect(driver.local_address(id).unwrap()).unwrap();
-        let before = driver.refusing.refused.count;
+        let before = driver.refusing.count;
         until("it is refused", || {
             let mut events = Vec::new();
             driver.wait(Some(Duration::ZERO), &mut events).unwrap();
             assert!(events.is_empty(), "{events:?}");
-            driver.refusing.refused.count > before
+            driver.refusing.count > before
         });
         let mut heard = Vec::new();
         // A reset is an end as well.
@@ -156,8 +186,99 @@ mod tests {
         assert_eq!(count, 1);
         assert!(matches!(newest, Some((_, Refusal::Network))), "{newest:?}");
         // In a flood nobody is told.
-        driver.refusing.told = Some((Instant::now() + Duration::from_secs(3600), TOLD_PER_SECOND));
+        begin_flood(&mut driver);
         assert_eq!(hear(&mut driver, id), b"");
+    }
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// The next refusal is one too many.
+    fn begin_flood(driver: &mut Driver) {
+        let begun = Instant::now() + HOUR;
+        driver.refusing.second =
+            Some(Second { begun, count: TOLD_PER_SECOND, follows_flood: false });
+    }
+
+    /// A client that has begun to connect from an address of the loopback interface.
+    fn attempt(driver: &Driver, id: ListenerId, source: [u8; 4]) -> socket2::Socket {
+        let client = socket2::Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        client.set_nonblocking(true).unwrap();
+        client.bind(&SocketAddr::from((source, 0)).into()).unwrap();
+        // It is in progress.
+        let _ = client.connect(&driver.local_address(id).unwrap().into());
+        client
+    }
+
+    /// A driver that has blocked 127.0.0.1 with its neighbours, until the test says otherwise.
+    fn blocked(allowed: &str) -> (Driver, ListenerId) {
+        let (mut driver, id) = guarded();
+        driver.set_admission(admission(allowed, 0));
+        begin_flood(&mut driver);
+        hear(&mut driver, id);
+        driver.blocking.end_at(Instant::now() + HOUR);
+        assert_eq!(driver.take_refused().count, 1);
+        (driver, id)
+    }
+
+    /// Has this many attempts dropped. The driver does not wait meanwhile, so it accepts none of them.
+    fn expect_dropped(driver: &mut Driver, id: ListenerId, source: [u8; 4], count: u64) {
+        for _ in 0..count {
+            let client = attempt(driver, id, source);
+            until("the attempt is counted", || driver.take_refused().newest.is_some());
+            assert!(client.peer_addr().is_err(), "there was no handshake");
+        }
+    }
+
+    fn expect_accepted(driver: &mut Driver, id: ListenerId, source: [u8; 4]) {
+        let _client = attempt(driver, id, source);
+        let mut events = Vec::new();
+        until("it is in", || {
+            driver.wait(Some(Duration::ZERO), &mut events).unwrap();
+            events.iter().any(|event| matches!(event, Event::Accepted { .. }))
+        });
+    }
+
+    #[test]
+    fn in_a_flood_strangers_are_dropped_and_counted_while_others_get_in() {
+        let (mut driver, id) = blocked("127.0.0.8/29");
+        expect_dropped(&mut driver, id, [127, 0, 0, 7], 3);
+        expect_accepted(&mut driver, id, [127, 0, 0, 8]);
+    }
+
+    #[test]
+    fn new_rules_end_a_block_at_once() {
+        let (mut driver, id) = blocked("192.0.2.0/24");
+        driver.set_admission(admission("127.0.0.0/8", 0));
+        expect_accepted(&mut driver, id, [127, 0, 0, 1]);
+    }
+
+    #[test]
+    fn a_block_ends_by_itself_and_comes_back_only_if_the_flood_goes_on() {
+        for (attempts, is_flood) in [(3, false), (TOLD_PER_SECOND + 1, true)] {
+            let (mut driver, id) = blocked("192.0.2.0/24");
+            expect_dropped(&mut driver, id, [127, 0, 0, 1], attempts);
+            driver.blocking.end_at(Instant::now());
+            driver.wait(None, &mut Vec::new()).unwrap();
+            driver.refusing.second.as_mut().unwrap().begun += HOUR;
+            assert_eq!(hear(&mut driver, id), b"Network");
+            assert_eq!(driver.blocking.patience().is_some(), is_flood);
+        }
+    }
+
+    #[test]
+    fn an_address_beyond_its_limit_is_blocked_without_its_neighbours() {
+        let (mut driver, id) = guarded();
+        driver.set_admission(admission("127.0.0.0/8", 1));
+        expect_accepted(&mut driver, id, [127, 0, 0, 1]);
+        begin_flood(&mut driver);
+        let _refused = attempt(&driver, id, [127, 0, 0, 1]);
+        until("it is blocked", || {
+            driver.wait(Some(Duration::ZERO), &mut Vec::new()).unwrap();
+            driver.take_refused().count > 0
+        });
+        driver.blocking.end_at(Instant::now() + HOUR);
+        expect_dropped(&mut driver, id, [127, 0, 0, 1], 1);
+        expect_accepted(&mut driver, id, [127, 0, 0, 2]);
     }
 
     #[test]
