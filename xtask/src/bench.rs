@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A row shows medians over the rounds. CPU time is that of the whole server (all threads, ended child processes), from /proc, so
-//! that work moved elsewhere is not hidden. A server that the load keeps busy tells its throughput; of one that has time left only a
+//! that work moved elsewhere is not hidden. In a row that writes all servers get the same number of requests: otherwise only the
+//! fastest would write enough to compact its log. A server that the load keeps busy tells its throughput; of one that has time left only a
 //! lower bound is known.
 
 mod cases;
@@ -46,7 +47,7 @@ All rows take about an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET 
   --third PATH     a server that understands the arguments and commands of redis-server
   --before PATH    an older pollux, to see what has changed
   --rounds N       measurements of each cell, medians are shown (3)
-  --seconds S      length of a measurement (2)
+  --seconds S      length of a measurement; in rows that write, for a server of middling speed (2)
   --keys N         number of different keys with 64-byte values; larger values are fewer (1000000)
   --requests N     requests of a measurement at pipeline 1, instead of --seconds; times 4 at 16 and 64
   --generator NAME own or redis-benchmark. Otherwise redis-benchmark makes the load where it can, and keeps Pollux busy
@@ -94,6 +95,14 @@ struct Options {
     bin: Option<PathBuf>,
     is_json: bool,
     write: Option<PathBuf>,
+}
+
+/// When a measurement ends.
+#[derive(Clone, Copy, Debug)]
+enum Length {
+    /// With the requests a second that are expected.
+    Time(Duration, f64),
+    Requests(u64),
 }
 
 /// Tells how far it is.
@@ -205,9 +214,13 @@ impl Bench {
         Ok(bench)
     }
 
-    /// The number of requests that bounds a measurement.
-    fn bound(&self, case: &Case) -> Option<u64> {
-        self.requests.map(|requests| if case.pipeline == 1 { requests } else { requests * 4 })
+    /// The number of requests that each server gets in a round, if it is the same for all. `rates`: their requests a second.
+    fn bound(&self, case: &Case, rates: &[f64]) -> Option<u64> {
+        if let Some(requests) = self.requests {
+            return Some(if case.pipeline == 1 { requests } else { requests * 4 });
+        }
+        let mean = (rates.iter().map(|rate| rate.ln()).sum::<f64>() / rates.len() as f64).exp();
+        (!case.family.only_reads).then(|| ((mean * self.time.as_secs_f64()) as u64).max(1))
     }
 }
 
@@ -271,9 +284,13 @@ fn measure(
     }
     for round in 1..=bench.rounds {
         for (row, rates) in rows.iter_mut().zip(&mut rates) {
+            let bound = bench.bound(&row.case, rates);
             for (at, subject) in subjects.iter().enumerate() {
-                let time = bench.time;
-                let sample = sample(bench, subject, &row.case, row.generator, time, rates[at])?;
+                let length = match bound {
+                    Some(requests) => Length::Requests(requests),
+                    None => Length::Time(bench.time, rates[at]),
+                };
+                let sample = sample(bench, subject, &row.case, row.generator, length)?;
                 rates[at] = sample.ops_per_second;
                 row.samples[at].push(sample);
             }
@@ -292,7 +309,8 @@ fn begin(bench: &Bench, subjects: &mut [Subject], case: &Case) -> Result<(Genera
         {
             prepare(bench, subject, case, data, 0)?;
         }
-        let seen = sample(bench, subject, case, Generator::Own, WARM_UP, RATE_EXPECTED)?;
+        let seen =
+            sample(bench, subject, case, Generator::Own, Length::Time(WARM_UP, RATE_EXPECTED))?;
         rates.push(seen.ops_per_second);
     }
     if let Some(generator) = bench.generator {
@@ -304,7 +322,7 @@ fn begin(bench: &Bench, subjects: &mut [Subject], case: &Case) -> Result<(Genera
     };
     if case.fits_redis_benchmark() {
         let trial = Generator::RedisBenchmark;
-        let seen = sample(bench, pollux, case, trial, bench.time / 2, *rate)?;
+        let seen = sample(bench, pollux, case, trial, Length::Time(bench.time / 2, *rate))?;
         if seen.busy >= BUSY_MIN {
             return Ok((trial, rates));
         }
@@ -346,23 +364,26 @@ fn prepare(
     Ok(())
 }
 
-/// One measurement. `rate`: the requests a second that are expected.
+/// One measurement.
 fn sample(
     bench: &Bench,
     subject: &Subject,
     case: &Case,
     generator: Generator,
-    time: Duration,
-    rate: f64,
+    length: Length,
 ) -> Result<Sample> {
-    let expected = ((rate * time.as_secs_f64()) as u64).max(1);
-    let bound = bench.bound(case).filter(|_| time != WARM_UP);
-    // What is made before must do for all requests.
-    let requests = match (bound, generator) {
-        (Some(bound), _) => bound,
-        (None, Generator::RedisBenchmark) => expected,
-        (None, Generator::Own) if case.family.before.is_some() => expected * 3 / 2,
-        (None, Generator::Own) => u64::MAX,
+    let (requests, time) = match length {
+        Length::Requests(requests) => (requests, Duration::from_secs(3600)),
+        Length::Time(time, rate) => {
+            let expected = ((rate * time.as_secs_f64()) as u64).max(1);
+            // What is made before must do for all requests.
+            let requests = match generator {
+                Generator::RedisBenchmark => expected,
+                Generator::Own if case.family.before.is_some() => expected * 3 / 2,
+                Generator::Own => u64::MAX,
+            };
+            (requests, time)
+        }
     };
     if let Some(step) = &case.family.before {
         // Connections end on whole batches.
@@ -381,7 +402,7 @@ fn sample(
         connections: case.connections,
         pipeline: case.pipeline,
         requests,
-        time: if bound.is_some() { Duration::from_secs(3600) } else { time },
+        time,
         numbers: case.numbers(bench.keys),
         in_order: false,
         is_resp3: case.is_resp3,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   127.0.0.1         50 clients, without a pause     [ alone | while the strangers come ] x rounds
-//!   127.0.0.2 to .65  connect --> refused, or closed          | 20,000 a second
+//!   127.0.0.2 to .65  connect --> refused, or dropped         | 20,000 a second
 //! ```
 //!
 //! All processes of the instance share the first core; clients and strangers share the second. The command of the clients costs the
@@ -35,11 +35,12 @@ usage: cargo xtask flood [--rate N] [--seconds N] [--binary PATH]
 
 Starts an instance of the cluster edition, and one of the standard edition after that, on the loopback interface of this machine. Only
 127.0.0.1 and 99,999 other networks may connect to them. 50 clients work there without a pause, while others connect from 127.0.0.2 and
-the next addresses. Prints how much of their throughput the 50 kept, and how long it takes to connect without a list and with it.
-The instance has one core, clients and strangers the other. Throughputs are medians of 3 rounds.
+the next addresses. Prints how long it takes to connect without a list and with it, how much of their throughput the 50 kept, and how
+long a new client that may connect waits for its first answer meanwhile.
+The instance has one core, clients and strangers the other. Throughputs are medians of 15 rounds.
 
   --rate N       connections of strangers each second (20000, at most 100000)
-  --seconds N    of each phase (5, at most 60)
+  --seconds N    of each phase (2, at most 60)
   --binary PATH  a pollux binary that is already built
 
 example: cargo xtask flood --rate 5000
@@ -51,8 +52,10 @@ const KEPT_MIN: f64 = 90.0;
 const NETWORKS: u32 = 100_000;
 /// Connections of which the time is measured.
 const CONNECTIONS: usize = 2_000;
+/// Between two new clients that may connect, while the 50 work.
+const NEWCOMER_PAUSE: Duration = Duration::from_millis(20);
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 15;
 /// Elements of the list that the clients search through, in vain.
 const ELEMENTS: usize = 10_000;
 
@@ -64,8 +67,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(1);
 
 const HEADER: &str = "\
-| edition | connect, open | with 100,000 networks | 50 clients alone | with strangers | kept | strangers/s | told why | reset | unanswered after 1 s | failed |
-|---|---|---|---|---|---|---|---|---|---|---|";
+| edition | connect, open | with 100,000 networks | 50 clients alone | with strangers | kept | p99 of a new client, alone | with strangers | \
+strangers/s | told why | reset | unanswered after 1 s | failed |
+|---|---|---|---|---|---|---|---|---|---|---|---|---|";
 
 /// Those who may not connect.
 #[derive(Clone, Copy)]
@@ -90,7 +94,7 @@ struct Outcome {
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     let told = flags::read(USAGE, args, |flags| {
         let rate = flags.take::<u64>("--rate")?.unwrap_or(20_000);
-        let seconds = flags.take::<u64>("--seconds")?.unwrap_or(5);
+        let seconds = flags.take::<u64>("--seconds")?.unwrap_or(2);
         Ok((rate, seconds, flags.take::<PathBuf>("--binary")?))
     })?;
     let Some((rate, seconds, named)) = told else { return Ok(()) };
@@ -150,10 +154,19 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
     let mut load =
         FullLoad::begin(&["taskset", "-c", "1"], strangers.address, &["LPOS", "list", "x"])?;
     let (mut alone, mut flooded, mut outcome) = (Vec::new(), Vec::new(), Outcome::default());
+    let (mut new_alone, mut new_flooded) = (Vec::new(), Vec::new());
+    let newcomers = || newcomers(&strangers.address.to_string(), strangers.time);
     for _ in 0..ROUNDS {
-        alone.push(load.rate_during(|| thread::sleep(strangers.time))?.0);
-        let (rate, came) = load.rate_during(|| strangers.run())?;
+        let (rate, waits) = load.rate_during(newcomers)?;
+        alone.push(rate);
+        new_alone.extend(waits?);
+        let (measured, came) = thread::scope(|scope| {
+            let flood = scope.spawn(|| strangers.run());
+            (load.rate_during(newcomers), flood.join().expect("it does not panic"))
+        });
+        let (rate, waits) = measured?;
         flooded.push(rate);
+        new_flooded.extend(waits?);
         outcome.add(&came);
         // The queue of the listener runs empty.
         thread::sleep(PATIENCE);
@@ -163,22 +176,41 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
     let kept = 100.0 * flooded / alone;
     let rate = (told + closed + unanswered) as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
     let [open, listed] = [open, listed].map(|time| time.as_micros());
+    let [new_alone, new_flooded] =
+        [new_alone, new_flooded].map(|waits| percentile(waits, 99).as_secs_f64() * 1e3);
     println!(
-        "| {name} | {open} µs | {listed} µs | {alone:.0}/s | {flooded:.0}/s | {kept:.0} % | {rate:.0} | {told} | {closed} | {unanswered} | {failed} |"
+        "| {name} | {open} µs | {listed} µs | {alone:.0}/s | {flooded:.0}/s | {kept:.0} % | {new_alone:.1} ms | {new_flooded:.1} ms | \
+         {rate:.0} | {told} | {closed} | {unanswered} | {failed} |"
     );
     Ok(kept >= KEPT_MIN && rate >= 0.9 * strangers.rate as f64)
 }
 
-/// The median of the time until a new client has its first answer.
+/// The time until a new client has its first answer.
+fn first_answer(address: &str) -> io::Result<Duration> {
+    let begun = Instant::now();
+    Client::connect(address)?.call(&[b"PING"])?;
+    Ok(begun.elapsed())
+}
+
+/// Its median, for clients that come one after the other.
 fn time_to_connect(address: &str) -> Result<Duration> {
-    let once = |_| -> io::Result<Duration> {
-        let begun = Instant::now();
-        Client::connect(address)?.call(&[b"PING"])?;
-        Ok(begun.elapsed())
-    };
-    let mut times = (0..CONNECTIONS).map(once).collect::<io::Result<Vec<Duration>>>()?;
+    let times: io::Result<_> = (0..CONNECTIONS).map(|_| first_answer(address)).collect();
+    Ok(percentile(times?, 50))
+}
+
+/// The same time for each of the clients that come now and then during `time`.
+fn newcomers(address: &str, time: Duration) -> io::Result<Vec<Duration>> {
+    let (begun, mut waits) = (Instant::now(), Vec::new());
+    while begun.elapsed() < time {
+        waits.push(first_answer(address)?);
+        thread::sleep(NEWCOMER_PAUSE);
+    }
+    Ok(waits)
+}
+
+fn percentile(mut times: Vec<Duration>, percent: usize) -> Duration {
     times.sort_unstable();
-    Ok(times[times.len() / 2])
+    times[times.len() * percent / 100]
 }
 
 impl Strangers {

@@ -1,6 +1,7 @@
 //! The project's own tools: `cargo xtask <task>`.
 
 mod alarms;
+mod awake;
 mod bench;
 mod clients;
 mod commands;
@@ -119,41 +120,43 @@ fn root() -> PathBuf {
 
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
-    let outcome = match args.next().as_deref() {
+    let (task, args): (Option<String>, Vec<String>) = (args.next(), args.collect());
+    let outcome = match task.as_deref() {
+        Some(awake::TASK) => awake::run(),
         Some("tidy") => tidy::run(&root()),
         Some("commands") => commands::run(&root()),
-        Some("alarms") => alarms::run(&root(), &args.collect::<Vec<_>>()),
+        Some("alarms") => alarms::run(&root(), &args),
         Some("alarm-table") => alarms::page::run(&root()),
-        Some("bench") => bench::run(&root(), &args.collect::<Vec<_>>()),
-        Some("browse") => stalls::readers::run(&root(), &args.collect::<Vec<_>>()),
-        Some("compat") => compat::run(&root(), &args.collect::<Vec<_>>()),
-        Some("crash-states") => crash_states::run(&args.collect::<Vec<_>>()),
-        Some("cuts") => cuts::run(&root(), &args.collect::<Vec<_>>()),
-        Some("fill") => stalls::fill::run(&root(), &args.collect::<Vec<_>>()),
-        Some("tenants") => stalls::tenants::run(&root(), &args.collect::<Vec<_>>()),
-        Some("flood") => flood::run(&root(), &args.collect::<Vec<_>>()),
-        Some("follow") => follow::run(&root(), &args.collect::<Vec<_>>()),
-        Some("suite") => suite::run(&root(), &args.collect::<Vec<_>>()),
-        Some("footprint") => footprint::run(&root(), &args.collect::<Vec<_>>()),
-        Some("instructions") => instructions::run(&root(), &args.collect::<Vec<_>>()),
-        Some("load") => load::run(&root(), &args.collect::<Vec<_>>()),
-        Some("package") => package::run(&root(), &args.collect::<Vec<_>>()),
-        Some("pauses") => pauses::run(&root(), &args.collect::<Vec<_>>()),
-        Some("stalls") => stalls::run(&root(), &args.collect::<Vec<_>>()),
-        Some("crashes") => crashes::run(&root(), &args.collect::<Vec<_>>()),
-        Some("clients") => clients::run(&root(), &args.collect::<Vec<_>>()),
-        Some("faults") => faults::run(&root(), &args.collect::<Vec<_>>()),
-        Some("upgrade") => upgrade::run(&root(), &args.collect::<Vec<_>>()),
-        Some("metrics") => metrics::run(&args.collect::<Vec<_>>()),
+        Some("bench") => awake::during(|| bench::run(&root(), &args)),
+        Some("browse") => awake::during(|| stalls::readers::run(&root(), &args)),
+        Some("compat") => compat::run(&root(), &args),
+        Some("crash-states") => crash_states::run(&args),
+        Some("cuts") => cuts::run(&root(), &args),
+        Some("fill") => awake::during(|| stalls::fill::run(&root(), &args)),
+        Some("tenants") => awake::during(|| stalls::tenants::run(&root(), &args)),
+        Some("flood") => awake::during(|| flood::run(&root(), &args)),
+        Some("follow") => follow::run(&root(), &args),
+        Some("suite") => suite::run(&root(), &args),
+        Some("footprint") => footprint::run(&root(), &args),
+        Some("instructions") => instructions::run(&root(), &args),
+        Some("load") => load::run(&root(), &args),
+        Some("package") => package::run(&root(), &args),
+        Some("pauses") => awake::during(|| pauses::run(&root(), &args)),
+        Some("stalls") => awake::during(|| stalls::run(&root(), &args)),
+        Some("crashes") => crashes::run(&root(), &args),
+        Some("clients") => clients::run(&root(), &args),
+        Some("faults") => faults::run(&root(), &args),
+        Some("upgrade") => upgrade::run(&root(), &args),
+        Some("metrics") => metrics::run(&args),
         Some("monitoring") => monitoring::run(&root()),
-        Some("mistakes") => mistakes::run(&root(), &args.collect::<Vec<_>>()),
-        Some("moves") => moves::run(&root(), &args.collect::<Vec<_>>()),
-        Some("reconnects") => reconnects::run(&root(), &args.collect::<Vec<_>>()),
-        Some("recovery") => recovery::run(&root(), &args.collect::<Vec<_>>()),
-        Some("scaling") => scaling::run(&root(), &args.collect::<Vec<_>>()),
-        Some("failover") => mastership::failover(&root(), &args.collect::<Vec<_>>()),
-        Some("switchover") => mastership::switchover(&root(), &args.collect::<Vec<_>>()),
-        Some("takeovers") => takeovers::run(&root(), &args.collect::<Vec<_>>()),
+        Some("mistakes") => mistakes::run(&root(), &args),
+        Some("moves") => moves::run(&root(), &args),
+        Some("reconnects") => awake::during(|| reconnects::run(&root(), &args)),
+        Some("recovery") => recovery::run(&root(), &args),
+        Some("scaling") => awake::during(|| scaling::run(&root(), &args)),
+        Some("failover") => mastership::failover(&root(), &args),
+        Some("switchover") => mastership::switchover(&root(), &args),
+        Some("takeovers") => takeovers::run(&root(), &args),
         _ => {
             eprint!("{USAGE}");
             return ExitCode::from(2);

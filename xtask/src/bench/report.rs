@@ -77,13 +77,18 @@ impl Row {
         medians.collect()
     }
 
+    /// Ours to that of another server: the median of the rounds' ratios. The speed of a machine changes less within a round than
+    /// between rounds.
+    fn ratio(&self, other: usize, figure: Figure) -> f64 {
+        let ours = self.samples.last().into_iter().flatten();
+        median(ours.zip(&self.samples[other]).map(|(ours, other)| figure(ours) / figure(other)))
+    }
+
     /// By which factor ours is worse than the best of the first `rivals`, in what it is worst at; below 1: it is better in everything.
     fn lag(&self, rivals: usize) -> f64 {
-        let medians = self.medians();
-        let Some(ours) = medians.last() else { return 0.0 };
-        let lags = medians[..rivals].iter().map(|other| {
-            let cpu = ours.cpu_us / other.cpu_us;
-            cpu.max(other.ops_per_second / ours.ops_per_second)
+        let lags = (0..rivals).map(|rival| {
+            let cpu = self.ratio(rival, |seen| seen.cpu_us);
+            cpu.max(1.0 / self.ratio(rival, |seen| seen.ops_per_second))
         });
         lags.fold(0.0, f64::max)
     }
@@ -113,7 +118,7 @@ impl Report {
         format!(
             "{} keys, values of {VALUE_BYTES} bytes, 50 connections, fsync every second, unless a row says otherwise.\n\
              The server has one core, the load the other.\n\
-             Medians of {} rounds.\n\
+             Medians of {} rounds; a ratio is the median of the ratios within each round.\n\
              A `+` after a throughput: the server had time left.\n\
              Pollux is behind in {behind} of {} rows, which come first.\n",
             self.keys,
@@ -150,9 +155,8 @@ impl Report {
             let medians = row.medians();
             let mut cells = vec![row.case.to_string()];
             cells.extend(medians.iter().map(cell));
-            if let (Some(figure), Some(ours)) = (compared, medians.last()) {
-                let ratio = |rival: &Sample| format!("{:.2}", figure(ours) / figure(rival));
-                cells.extend(medians[..rivals].iter().map(ratio));
+            if let Some(figure) = compared {
+                cells.extend((0..rivals).map(|rival| format!("{:.2}", row.ratio(rival, figure))));
             }
             text += &line(&cells);
         }
@@ -249,6 +253,16 @@ mod tests {
         let rows = rows.map(|(case, samples)| Row { case, generator: Generator::Own, samples });
         let subjects = ["redis-server", "Pollux"].map(str::to_owned).to_vec();
         Report { rounds: 1, keys: 7, subjects, rows: rows.collect(), ..Report::default() }
+    }
+
+    #[test]
+    fn a_ratio_compares_within_rounds() {
+        let sample =
+            |cpu_us| Sample { cpu_us, ops_per_second: 1.0, busy: 1.0, latencies: [0.0; 3] };
+        // The machine became half as fast in the middle of the second round.
+        let samples = [[2.0, 2.0, 4.0], [1.0, 2.0, 2.0]].map(|rounds| rounds.map(sample).to_vec());
+        let row = Row { samples: samples.to_vec(), ..report().rows.remove(0) };
+        assert_eq!(format!("{:.2}", row.ratio(0, |seen| seen.cpu_us)), "0.50");
     }
 
     #[test]
