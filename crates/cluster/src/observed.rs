@@ -603,6 +603,12 @@ impl Observed {
             Some(link) if link.up => {
                 let lag_ms = self.lag(desired, shard, id, now).ms;
                 let is_counted = shard.in_sync.contains(&id) || shard.joining.contains_key(&id);
+                // A master knows the age of its own ops only: older ones, as after a restore, would count as just written.
+                let master = self.live_master(desired, shard, now);
+                let missing = master.map_or(0, |master| master.opid.saturating_sub(state.opid));
+                if !is_counted && state.opid_epoch < shard.epoch && missing > 0 {
+                    return Some(format!("it lacks {missing} ops, and has none of this epoch"));
+                }
                 // What joins must be close, or a death of the master right then would cost as much as is allowed
                 // to a member that has fallen behind.
                 let lag_ms_max = match is_counted {
