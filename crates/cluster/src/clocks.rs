@@ -6,7 +6,7 @@
 use base::{Tick, UnixMs};
 use trust::CLOCK_LATE;
 
-use crate::api::NodeState;
+use crate::api::{NodeRole, NodeState};
 use crate::observed::{FRESH_MS, Observed};
 
 /// Clocks that are further apart are not kept right, ms. A report may have been on its way for some seconds.
@@ -66,9 +66,11 @@ pub(crate) fn wrong(observed: &Observed, now: Tick) -> Vec<(String, String)> {
 }
 
 /// What a node has noticed: the clock of its host was set. It cannot know whether it was wrong before, or is now. With a second host
-/// [`warnings`] can.
+/// [`warnings`] can. Only masters count: a replica that starts cannot tell a new step from one that is weeks old.
 pub(crate) fn concern(observed: &Observed, state: &NodeState, now: Tick) -> Option<String> {
-    let is_told = state.clock_ahead_ms != 0 && fresh(observed, now).len() < 2;
+    let is_told = state.role == NodeRole::Master
+        && state.clock_ahead_ms != 0
+        && fresh(observed, now).len() < 2;
     let apart = apart(state.clock_ahead_ms);
     is_told.then(|| format!("the clock of its host was set: it is {apart} the time of the shard"))
 }
@@ -153,7 +155,9 @@ mod tests {
     fn a_node_tells_of_a_clock_that_was_set_while_nobody_else_can() {
         let mut state = NodeState::waiting(ClusterId(1), ShardId(0), NodeId(1), Incarnation(1));
         assert_eq!(concern(&hosts(&[0]), &state, NOW), None);
-        state.clock_ahead_ms = -864_000_000;
+        (state.role, state.clock_ahead_ms) = (NodeRole::Replica, -864_000_000);
+        assert_eq!(concern(&hosts(&[0]), &state, NOW), None, "its master knows better");
+        state.role = NodeRole::Master;
         let told = concern(&hosts(&[0]), &state, NOW).expect("a warning");
         assert!(told.ends_with("it is 10 days behind the time of the shard"), "{told}");
         assert_eq!(concern(&hosts(&[0, 0]), &state, NOW), None, "both are right now");

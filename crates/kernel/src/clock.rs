@@ -243,6 +243,10 @@ impl Clock {
                 self.set(self.system().saturating_add_signed(lead_ns), monotonic_clock());
             }
         }
+        if self.steps == 0 {
+            // A lead that it has only heard of as a replica may be weeks old.
+            self.stepped_at = None;
+        }
         self.begin_after(newest);
     }
 
@@ -492,5 +496,15 @@ mod tests {
         clock.follow(now, monotonic_clock());
         assert!(clock.read().0 - now.0 < ahead / 2);
         assert!(clock.peek().0.abs_diff(clock.read().0) < ahead / 2);
+    }
+
+    #[test]
+    fn a_new_master_tells_of_no_step_that_it_has_not_seen() {
+        let (mut clock, directory) = (Clock::default(), tempfile::tempdir().expect("tempdir"));
+        let master = clock.read().plus_ms(u64::try_from(HOUR).expect("positive"));
+        clock.follow(master, monotonic_clock());
+        assert!(clock.facts().is_stepped);
+        clock.begin_in(directory.path(), master);
+        assert!(clock.read() >= master && !clock.facts().is_stepped);
     }
 }
