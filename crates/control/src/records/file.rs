@@ -28,6 +28,8 @@ use serde::{Deserialize, Serialize};
 
 /// How long records are kept, unless they take too much room, ms.
 pub(super) const AGE_MS_MAX: u64 = 90 * 86_400_000;
+/// The time of a record counts for the age of others when it is this old, ms.
+const SETTLED_MS: u64 = 86_400_000;
 /// Bytes of the texts of one kind: some 100,000 records.
 pub(super) const BYTES_MAX: u64 = 64 << 20;
 /// Memory for pages of the file.
@@ -375,11 +377,13 @@ impl<'t> Tables<'t> {
         Ok(())
     }
 
-    /// Removes the oldest records that are too old, or too many. Their age is that at the time of the newest record, or now if that is
-    /// earlier: neither a wrong clock here nor one elsewhere removes anything.
+    /// Removes the oldest records that are too old, or too many. Their age is that at the time of the newest record that is a day old.
+    /// So a clock that is wrong for less than a day removes nothing, here or elsewhere.
     fn trim(&mut self, now: UnixMs) -> Result<(), Error> {
-        let newest = self.times.last()?.map_or(0, |(key, _)| key.value().0);
-        let since = newest.min(now.0).saturating_sub(AGE_MS_MAX);
+        let mut settled = self.times.range(..=(now.0.saturating_sub(SETTLED_MS), u64::MAX))?;
+        let newest = settled.next_back().transpose()?.map_or(0, |(key, _)| key.value().0);
+        drop(settled);
+        let since = newest.saturating_sub(AGE_MS_MAX);
         while let Some((at_ms, number)) = self.oldest()? {
             if at_ms >= since && self.bytes <= BYTES_MAX {
                 break;

@@ -266,7 +266,6 @@ impl PeopleState {
     fn forget_expired(&mut self, now: UnixMs) {
         self.sessions.retain(|_, session| session.is_good(now));
         self.links.retain(|_, link| now < link.until);
-        self.tokens.retain(|_, token| now < token.until);
     }
 
     /// Makes a change, unless nobody who may do everything could sign in after it.
@@ -424,7 +423,11 @@ impl PeopleState {
         Ok(())
     }
 
-    fn add_token(&mut self, id: &str, token: &TokenState) -> Result<(), Rejected> {
+    fn add_token(&mut self, now: UnixMs, id: &str, token: &TokenState) -> Result<(), Rejected> {
+        // Tokens that have ended go only when their room is needed: a clock that is ahead for a moment must not lock programs out.
+        if self.tokens.len() >= TOKENS_COUNT_MAX {
+            self.tokens.retain(|_, token| now < token.until);
+        }
         if self.tokens.contains_key(id) {
             return Err(Rejected::Conflict(format!("there is a token {id} already")));
         }
@@ -481,7 +484,7 @@ impl State {
                 people.sessions.remove(session).ok_or_else(no_session)?;
             }
             PeopleChange::AddLink { hash, link } => people.add_link(hash, link)?,
-            PeopleChange::AddToken { id, token } => people.add_token(id, token)?,
+            PeopleChange::AddToken { id, token } => people.add_token(at, id, token)?,
             PeopleChange::RemoveToken { id } => {
                 let removed = people.tokens.remove(id);
                 removed.ok_or_else(|| Rejected::NotFound(format!("token with the ID {id}")))?;
@@ -674,6 +677,12 @@ mod tests {
         assert!(apply(&mut state, 2, add()).is_err(), "there is one");
         assert!(state.people.token("t", UnixMs(9)).is_some());
         assert!(state.people.token("t", UnixMs(10)).is_none());
-        assert!(apply(&mut state, 10, PeopleChange::RemoveToken { id: "t".into() }).is_err());
+        let other = |id: usize| PeopleChange::AddToken { id: id.to_string(), token: token.clone() };
+        for id in 1..TOKENS_COUNT_MAX {
+            apply(&mut state, 20, other(id)).expect("added");
+        }
+        assert!(state.people.token("t", UnixMs(9)).is_some(), "the clock was ahead for a while");
+        assert!(apply(&mut state, 9, other(0)).is_err(), "there is no room");
+        apply(&mut state, 10, other(0)).expect("those that have ended make room");
     }
 }

@@ -99,6 +99,17 @@ fn the_oldest_go_after_90_days_whatever_a_clock_says() {
 }
 
 #[test]
+fn a_clock_that_is_far_ahead_for_some_hours_removes_nothing() {
+    let (_dir, file) = fresh();
+    file.write(Kind::Events, &[record(1, NOW.0 - 89 * DAY), record(2, NOW.0)], true, NOW)
+        .expect("written");
+    for (number, at) in [(3, NOW.0 + 95 * DAY), (4, NOW.0 + 95 * DAY + DAY / 2)] {
+        file.write(Kind::Events, &[record(number, at)], true, UnixMs(at)).expect("written");
+    }
+    assert_eq!(read(&file, &wanted()).len(), 4);
+}
+
+#[test]
 fn the_oldest_make_room() {
     let (_dir, file) = fresh();
     let text = "x".repeat(1 << 20);
