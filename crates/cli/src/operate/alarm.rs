@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use base::text::lasted;
 use base::{UnixMs, clock};
 use cluster::api::{
-    AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, Silence,
+    AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Silence,
 };
 
 use super::{connect, or_dash, unreachable};
@@ -142,13 +142,11 @@ async fn set(args: &SetAlarm) -> Result<()> {
 }
 
 async fn silence(args: SilenceAlarms) -> Result<()> {
-    let wanted = Silence {
-        id: 0,
+    let wanted = NewSilence {
         rule: args.rule.unwrap_or_default(),
         instance: args.instance.unwrap_or_default(),
         until_ms: clock::unix_ms().plus_ms(args.lasts.saturating_mul(1000)),
         why: args.why.unwrap_or_default(),
-        by: String::new(),
     };
     let made = connect(&args.at.dir)?.silence(&wanted).await;
     let made = made.map_err(|error| unreachable(&args.at.dir, error))?;

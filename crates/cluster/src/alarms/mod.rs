@@ -67,8 +67,13 @@ impl Facts<'_> {
         figures.and_then(|figures| figures.get(name)).copied().unwrap_or(0.0)
     }
 
-    /// ms since a moment of the past.
+    /// See [`age_ms`].
     fn age_ms(&self, at: UnixMs) -> u64 {
-        self.at.0.saturating_sub(at.0)
+        age_ms(at, self.at)
     }
+}
+
+/// How long ago something happened, ms. If the clock was put back since, its time lies ahead: that is not recent either.
+fn age_ms(then: UnixMs, now: UnixMs) -> u64 {
+    now.0.abs_diff(then.0)
 }

@@ -3,6 +3,7 @@
 use base::UnixMs;
 use base::calendar::DateTime;
 
+use super::age_ms;
 use super::view::shown;
 use crate::api::Alarm;
 use crate::state::{AlarmState, RaisedAlarm, Recipient};
@@ -38,9 +39,7 @@ pub fn news(state: &AlarmState, recipient: &Recipient, at: UnixMs) -> News {
         }
         // It came and went while nobody could be told.
         let until = alarm.until.unwrap_or_default();
-        alarm.silenced.is_none()
-            && alarm.since > recipient.caught_up
-            && at.0.saturating_sub(until.0) < STALE_MS
+        alarm.silenced.is_none() && alarm.number > recipient.heard && age_ms(until, at) < STALE_MS
     };
     let over = state.over.iter().filter(is_meant).filter(ends);
     let mut news = News {
@@ -118,13 +117,13 @@ mod tests {
         RaisedAlarm { number, what, since, until, silenced: None }
     }
 
-    fn recipient(told: &[u64], caught_up: u64) -> Recipient {
+    fn recipient(told: &[u64], heard: u64) -> Recipient {
         Recipient {
             address: Address::Webhook(Hidden::default()),
             shown: String::new(),
             severity: Severity::Info,
             told: told.iter().copied().collect(),
-            caught_up: UnixMs(caught_up),
+            heard,
             trouble: None,
             name: String::new(),
         }
@@ -148,14 +147,16 @@ mod tests {
         };
         let raised = state(vec![alarm(1, 5_000, None)], vec![]);
         assert_eq!(numbers(&raised, &recipient(&[], 0), at), (vec![1], vec![]));
-        assert_eq!(numbers(&raised, &recipient(&[1], 6_000), at), (vec![], vec![]));
+        assert_eq!(numbers(&raised, &recipient(&[1], 1), at), (vec![], vec![]));
         let over = state(vec![], vec![alarm(1, 5_000, Some(9_000))]);
-        assert_eq!(numbers(&over, &recipient(&[1], 6_000), at), (vec![], vec![1]));
-        assert_eq!(numbers(&over, &recipient(&[], 6_000), at), (vec![], vec![]));
+        assert_eq!(numbers(&over, &recipient(&[1], 1), at), (vec![], vec![1]));
+        assert_eq!(numbers(&over, &recipient(&[], 1), at), (vec![], vec![]));
         // It came and went while nobody could be told.
-        assert_eq!(numbers(&over, &recipient(&[], 4_000), at), (vec![], vec![1]));
+        assert_eq!(numbers(&over, &recipient(&[], 0), at), (vec![], vec![1]));
+        let put_back = UnixMs(1_000);
+        assert_eq!(numbers(&over, &recipient(&[], 0), put_back), (vec![], vec![1]));
         let late = at.plus_ms(STALE_MS);
-        assert_eq!(numbers(&over, &recipient(&[], 4_000), late), (vec![], vec![]));
+        assert_eq!(numbers(&over, &recipient(&[], 0), late), (vec![], vec![]));
         let strict = Recipient { severity: Severity::Critical, ..recipient(&[], 0) };
         assert_eq!(numbers(&raised, &strict, at), (vec![], vec![]));
     }

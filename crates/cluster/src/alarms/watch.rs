@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Tick, UnixMs};
 
-use super::Facts;
 use super::memory::Memory;
 use super::planned::Planned;
 use super::rules::{self, RULES};
 use super::scene::Scene;
 use super::settings::{Setting, setting};
 use super::sign::{Limit, Sign};
+use super::{Facts, age_ms};
 use crate::state::{AlarmChange, AlarmState, NewAlarm, RAISED_COUNT_MAX, RaisedAlarm, shortened};
 
 /// After a pause between two looks, ms, nobody knows what was meanwhile.
@@ -221,7 +221,7 @@ fn all_of<'a>(
 
 /// Whether that moment has been told, or another one of the same kind shortly before.
 fn is_told(state: &AlarmState, what: &NewAlarm, at: UnixMs) -> bool {
-    let is_recent = |known: &RaisedAlarm| at.0.saturating_sub(known.since.0) < MOMENT_MS;
+    let is_recent = |known: &RaisedAlarm| age_ms(known.since, at) < MOMENT_MS;
     all_of(state, what).any(|known| known.what.is_same(what) || is_recent(known))
 }
 
@@ -230,7 +230,7 @@ fn over_ms(state: &AlarmState, alarm: &RaisedAlarm, at: UnixMs) -> u64 {
     let rule = rules::find(&alarm.what.rule).filter(|rule| setting(state, rule).on);
     let Some(rule) = rule.filter(|rule| !rule.is_moment) else { return 0 };
     let recent = all_of(state, &alarm.what)
-        .filter(|known| known.until.is_some_and(|until| at.0.saturating_sub(until.0) < RETURNS_MS));
+        .filter(|known| known.until.is_some_and(|until| age_ms(until, at) < RETURNS_MS));
     let doubled = u32::try_from(recent.count()).unwrap_or(u32::MAX).min(10);
     (rule.over_seconds * 1000 * 2_u64.pow(doubled)).min(OVER_MS_MAX)
 }

@@ -184,7 +184,22 @@ impl std::fmt::Debug for MailServer {
     }
 }
 
-/// `GET /v1/silences`, and body of `POST` (without `id` and `by`): nobody is told of these alarms for a while.
+/// Body of `POST /v1/silences`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewSilence {
+    /// Empty: all rules.
+    #[serde(default)]
+    pub rule: String,
+    /// Empty: all instances, and what belongs to none.
+    #[serde(default)]
+    pub instance: String,
+    pub until_ms: UnixMs,
+    #[serde(default)]
+    pub why: String,
+}
+
+/// `GET /v1/silences`: nobody is told of these alarms for a while.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Silence {
     #[serde(default)]

@@ -44,7 +44,8 @@ pub use access::{
     ChangeAccess, ChangeGroup, NETWORKS_COUNT_MAX,
 };
 pub use alarm::{
-    AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, Severity, Silence,
+    AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Severity,
+    Silence,
 };
 pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
 pub use backup::{

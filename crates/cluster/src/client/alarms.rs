@@ -3,7 +3,9 @@
 use reqwest::Method;
 
 use super::{CHANGE, Client, ClientError, ONCE, PLAIN, plain};
-use crate::api::{AddContact, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, Silence};
+use crate::api::{
+    AddContact, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Silence,
+};
 
 impl Client {
     /// `GET /v1/alarms`
@@ -61,7 +63,7 @@ impl Client {
     }
 
     /// `POST /v1/silences`
-    pub async fn silence(&self, silence: &Silence) -> Result<Silence, ClientError> {
+    pub async fn silence(&self, silence: &NewSilence) -> Result<Silence, ClientError> {
         self.call(Method::POST, "/v1/silences", Some(silence), &ONCE).await
     }
 

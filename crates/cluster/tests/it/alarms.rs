@@ -352,6 +352,23 @@ fn a_node_that_ends_again_and_again_is_told_from_one_that_ended_once() {
 }
 
 #[test]
+fn a_failover_is_told_after_the_clock_was_put_back() {
+    let mut scene = Scene::read(&format!("{WELL}\nevent failover"));
+    let ahead_ms = 2 * 86_400_000;
+    let event = scene.world.desired.events.back_mut().expect("an event");
+    event.at_ms = event.at_ms.plus_ms(ahead_ms);
+    let right = scene.at;
+    scene.at = right.plus_ms(ahead_ms);
+    let mut watch = Watch::new(scene.world.now);
+    assert_eq!(scene.step(&mut watch), ["failover a"]);
+    scene.at = right;
+    assert!(scene.step(&mut watch).is_empty(), "it does not stay until the clock has caught up");
+    scene.add(&["event", "failover"]);
+    scene.world.desired.events.back_mut().expect("an event").id += 100;
+    assert_eq!(scene.step(&mut watch), ["failover a"]);
+}
+
+#[test]
 fn a_killed_master_is_told_of_once() {
     let mut scene = Scene::read(&format!("{WELL}\nevent failover"));
     let event = scene.world.desired.events.back_mut().expect("an event");

@@ -78,7 +78,7 @@ impl Couriers {
         self.couriers.retain(|id, _| recipients.contains_key(id));
         for (id, recipient) in recipients {
             if let Some(news) = self.due(&state, (*id, recipient), now, at) {
-                self.send(app, &state, (*id, recipient), news, at);
+                self.send(app, &state, (*id, recipient), news);
             }
         }
     }
@@ -105,17 +105,10 @@ impl Couriers {
         is_due.then_some(news)
     }
 
-    fn send(
-        &mut self,
-        app: &App,
-        state: &State,
-        (to, recipient): (u64, &Recipient),
-        news: News,
-        until: UnixMs,
-    ) {
+    fn send(&mut self, app: &App, state: &State, (to, recipient): (u64, &Recipient), news: News) {
         let numbers = |alarms: &[Alarm]| alarms.iter().map(|alarm| alarm.number).collect();
         let (raised, over) = (numbers(&news.raised), numbers(&news.over));
-        let told = AlarmChange::Tell { id: to, raised, over, until };
+        let told = AlarmChange::Tell { id: to, raised, over };
         let message = Message::of(app.cluster, news);
         let (address, mail) = (recipient.address.clone(), state.alarms.mail.clone());
         self.couriers.entry(to).or_default().is_away = true;

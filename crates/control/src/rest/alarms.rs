@@ -9,7 +9,7 @@ use base::{UnixMs, clock};
 use cluster::alarms::{Rule as AlarmPreset, changed, find, setting, shown, view};
 use cluster::api::{
     AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
-    Silence,
+    NewSilence, Silence,
 };
 use cluster::state::{
     Address, AlarmChange, AlarmState, Hidden, Mail, MailSecurity, NewAlarm, RaisedAlarm, Recipient,
@@ -47,7 +47,7 @@ pub(super) fn routes(table: Table) -> Table {
         .add(Route::get("/v1/mail", OPERATOR, "The server that sends email, without its password").gives::<MailServer>(), mail)
         .add(Route::put("/v1/mail", ADMINISTRATOR, "Change that").takes::<MailServer>().gives::<MailServer>(), set_mail)
         .add(Route::get("/v1/silences", Anyone, "Alarms that nobody is told of for a while").gives::<Vec<Silence>>(), silences)
-        .add(Route::post("/v1/silences", OPERATOR, "Tell nobody of some alarms for a while").takes::<Silence>().gives::<Silence>(), add_silence)
+        .add(Route::post("/v1/silences", OPERATOR, "Tell nobody of some alarms for a while").takes::<NewSilence>().gives::<Silence>(), add_silence)
         .add(Route::delete("/v1/silences/{id}", OPERATOR, "End a silence").gives::<Vec<Silence>>(), remove_silence)
 }
 
@@ -160,7 +160,7 @@ async fn send_test(
         let change = match recipient.trouble.clone() {
             Some(why) => AlarmChange::NoteTrouble { id, why },
             // It has heard of no alarm by this.
-            None => AlarmChange::Tell { id, raised: vec![], over: vec![], until: UnixMs(0) },
+            None => AlarmChange::Tell { id, raised: vec![], over: vec![] },
         };
         if let Err(error) = commit(app, change).await {
             tracing::debug!(%error, "what came of a test is not noted");
@@ -286,7 +286,9 @@ async fn add_silence(
     Extension(actor): Extension<Actor>,
     body: Bytes,
 ) -> Result<Json<Silence>, Failure> {
-    let wanted: Silence = parse(&body)?;
+    let NewSilence { rule, instance, until_ms, why } = parse(&body)?;
+    let by = if actor.who.is_empty() { "REST" } else { &actor.who }.to_owned();
+    let wanted = Silence { id: 0, rule, instance, until_ms, why, by };
     if !wanted.rule.is_empty() {
         preset(&wanted.rule)?;
     }
@@ -304,14 +306,12 @@ async fn add_silence(
     if !is_known {
         return Err(super::instances::no_instance(&wanted.instance).into());
     }
-    let by = if actor.who.is_empty() { "REST".to_owned() } else { actor.who };
-    let silence = Silence { id: 0, by, ..wanted };
-    commit(&app, AlarmChange::Silence { silence: silence.clone() }).await?;
+    commit(&app, AlarmChange::Silence { silence: wanted.clone() }).await?;
     let state = app.controller.consensus.state();
     // Of two that say the same the newer one is ours.
-    let is_it = |known: &&Silence| Silence { id: 0, ..(*known).clone() } == silence;
+    let is_it = |known: &&Silence| Silence { id: 0, ..(*known).clone() } == wanted;
     let made = state.alarms.silences.values().rev().find(is_it).cloned();
-    Ok(Json(made.unwrap_or(silence)))
+    Ok(Json(made.unwrap_or(wanted)))
 }
 
 async fn remove_silence(
@@ -345,7 +345,7 @@ mod tests {
                 shown: "https://chat.example.org/...".to_owned(),
                 severity: Severity::Info,
                 told: Default::default(),
-                caught_up: UnixMs(0),
+                heard: 0,
                 trouble: None,
                 name: name.to_owned(),
             };

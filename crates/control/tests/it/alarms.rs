@@ -2,8 +2,8 @@
 
 use base::UnixMs;
 use cluster::api::{
-    AddContact, Alarm, ChangeAlarm, Contact, DiskRoom, DiskState, ErrorCode, MailServer, Severity,
-    Silence,
+    AddContact, Alarm, ChangeAlarm, Contact, DiskRoom, DiskState, ErrorCode, MailServer,
+    NewSilence, Severity,
 };
 use cluster::client::{Client, ClientError};
 use testkit::webhook::Webhook;
@@ -119,13 +119,11 @@ async fn nobody_is_told_of_what_is_silenced() {
     let hook = Webhook::open();
     add_webhook(client, &hook.url).await;
     let mut host = with_instance(&world).await;
-    let silence = |rule: &str, until_ms: UnixMs| Silence {
-        id: 0,
+    let silence = |rule: &str, until_ms: UnixMs| NewSilence {
         rule: rule.to_owned(),
         instance: String::new(),
         until_ms,
         why: "maintenance".to_owned(),
-        by: String::new(),
     };
     assert_eq!(code(client.silence(&silence("", UnixMs(1))).await), ErrorCode::Invalid);
     let later = now().plus_ms(3_600_000);

@@ -76,9 +76,9 @@ pub struct Recipient {
     /// Alarms that it knows as raised, and not yet as over.
     #[serde(default)]
     pub told: BTreeSet<u64>,
-    /// It has heard of everything that was raised until then.
+    /// Number of the newest alarm that it has heard of, or that is older than itself. It has missed none with a lower number.
     #[serde(default)]
-    pub caught_up: UnixMs,
+    pub heard: u64,
     /// Why the newest message did not arrive.
     #[serde(default)]
     pub trouble: Option<String>,
@@ -173,12 +173,11 @@ pub enum AlarmChange {
         /// More is known of these now.
         renewed: Vec<(u64, String)>,
     },
-    /// A recipient has heard of these, and of all that there was `until` then.
+    /// A recipient has heard of these, which is all that it had missed.
     Tell {
         id: u64,
         raised: Vec<u64>,
         over: Vec<u64>,
-        until: UnixMs,
     },
     /// A message did not arrive.
     NoteTrouble {
@@ -312,10 +311,10 @@ impl AlarmState {
                 self.rules.insert(rule.clone(), *change);
             }
             AlarmChange::AddRecipient { address, shown, severity } => {
-                self.add_recipient(at, String::new(), (address, shown, *severity))?;
+                self.add_recipient(String::new(), (address, shown, *severity))?;
             }
             AlarmChange::AddNamed { name, address, shown, severity } => {
-                self.add_recipient(at, name.clone(), (address, shown, *severity))?;
+                self.add_recipient(name.clone(), (address, shown, *severity))?;
             }
             AlarmChange::RemoveRecipient { id } => {
                 let known = self.recipients.remove(id);
@@ -343,7 +342,6 @@ impl AlarmState {
 
     fn add_recipient(
         &mut self,
-        at: UnixMs,
         name: String,
         (address, shown, severity): (&Address, &str, Severity),
     ) -> Result<(), Rejected> {
@@ -359,12 +357,13 @@ impl AlarmState {
         if !name.is_empty() && known.any(|known| known.name == name) {
             return Err(Rejected::Conflict(format!("another contact is called {name}")));
         }
+        let older = self.raised.values().chain(&self.over).map(|alarm| alarm.number);
         let recipient = Recipient {
             address: address.clone(),
             shown: shown.to_owned(),
             severity,
             told: BTreeSet::new(),
-            caught_up: at,
+            heard: older.max().unwrap_or(0),
             trouble: None,
             name,
         };
@@ -379,13 +378,13 @@ impl AlarmState {
             unreachable!("{change:?} is about no message")
         };
         let gone = || Rejected::NotFound(format!("contact {id}"));
-        if let AlarmChange::Tell { raised, over, until, .. } = change {
+        if let AlarmChange::Tell { raised, over, .. } = change {
             let known: Vec<u64> =
                 raised.iter().copied().filter(|number| self.is_known(*number)).collect();
             let recipient = self.recipients.get_mut(id).ok_or_else(gone)?;
             recipient.told.extend(known);
             recipient.told.retain(|number| !over.contains(number));
-            recipient.caught_up = recipient.caught_up.max(*until);
+            recipient.heard = raised.iter().chain(over).copied().fold(recipient.heard, u64::max);
             recipient.trouble = None;
         }
         if let AlarmChange::NoteTrouble { why, .. } = change {
