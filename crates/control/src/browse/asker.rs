@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::{NodeId, ShardId, Slot};
+use base::{NodeId, ShardId, Slot, UnixMs};
 use cluster::api::{ApiError, Edition, ErrorCode};
+use cluster::state::State;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use wire::resp::response::Response;
@@ -65,6 +66,8 @@ impl Heard {
 pub(crate) struct Asker {
     pub(super) app: App,
     pub(super) instance: String,
+    /// When the instance got its name. A restore in place puts other data under the same name.
+    named_at: UnixMs,
     pace: Arc<Pace>,
     _permit: OwnedSemaphorePermit,
 }
@@ -72,10 +75,12 @@ pub(crate) struct Asker {
 impl Asker {
     /// Waits while too many others look at the same instance.
     pub(crate) async fn begin(app: &App, name: &str, kind: Kind) -> Result<Asker, ApiError> {
-        app.controller.with(|state, _, _| instance(state, name).map(|_| ()))??;
+        let named_at = app
+            .controller
+            .with(|state, _, _| instance(state, name).map(|_| state.backups_of(name).since))??;
         let pace = app.browser.pace(name);
         let permit = pace.enter(kind).await?;
-        Ok(Asker { app: app.clone(), instance: name.to_owned(), pace, _permit: permit })
+        Ok(Asker { app: app.clone(), instance: name.to_owned(), named_at, pace, _permit: permit })
     }
 
     pub(super) fn edition(&self) -> Result<Edition, ApiError> {
@@ -109,8 +114,15 @@ impl Asker {
         let mut avoided = Vec::new();
         loop {
             let chosen = self.app.controller.with(|state, observed, now| {
-                choose((state, observed, now), &self.instance, whom, terms.access, &avoided)
-            })?;
+                self.check_same(state)?;
+                Ok::<_, ApiError>(choose(
+                    (state, observed, now),
+                    &self.instance,
+                    whom,
+                    terms.access,
+                    &avoided,
+                ))
+            })??;
             let is_late = Instant::now() >= deadline;
             let target = match chosen {
                 Ok(target) => target,
@@ -142,6 +154,16 @@ impl Asker {
             }
             sleep(AGAIN).await;
         }
+    }
+
+    /// Refuses to go on in other data than that for which it was begun.
+    fn check_same(&self, state: &State) -> Result<(), ApiError> {
+        instance(state, &self.instance)?;
+        if state.backups_of(&self.instance).since == self.named_at {
+            return Ok(());
+        }
+        let text = format!("{} was restored or replaced meanwhile", self.instance);
+        Err(ApiError::new(ErrorCode::Conflict, text))
     }
 
     async fn ask_node(

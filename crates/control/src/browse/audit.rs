@@ -62,7 +62,11 @@ impl By<'_> {
         };
         let words = readable(typed, app.rules);
         // The name with the first key, or whatever comes first.
-        let what = words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ");
+        let has_script_keys = typed.spec.name == "eval" && words.len() > 3 && words[2] != "0";
+        let what = match words.get(if has_script_keys { 3 } else { 1 }) {
+            Some(word) => format!("{} {word}", words[0]),
+            None => words[0].clone(),
+        };
         self.note(app, instance, what, words.join(" "), result);
     }
 }

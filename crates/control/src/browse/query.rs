@@ -22,6 +22,17 @@ impl Query {
         })
     }
 
+    /// Refuses parameters with other names: a search that ignored a misspelt one would show other keys.
+    pub(crate) fn only(self, names: &[&str]) -> Result<Query, ApiError> {
+        let is_known = |name: &[u8]| names.iter().any(|known| known.as_bytes() == name);
+        let Some((name, _)) = self.0.iter().find(|(name, _)| !is_known(name)) else {
+            return Ok(self);
+        };
+        let name = String::from_utf8_lossy(&name[..name.len().min(64)]);
+        let error = ApiError::new(ErrorCode::Invalid, format!("there is no parameter {name:?}"));
+        Err(error.hint(format!("there are: {}", names.join(", "))))
+    }
+
     /// The bytes of a parameter; of two with one name the last one counts.
     pub(crate) fn bytes(&self, name: &str) -> Option<&[u8]> {
         let mut pairs = self.0.iter().rev();
@@ -68,6 +79,11 @@ mod tests {
         assert_eq!(query.text("match").unwrap(), "");
         assert_eq!(query.bytes("type"), None);
         assert_eq!(query.text("key").unwrap_err().code, ErrorCode::Invalid);
+        assert!(query.clone().only(&["db", "key", "match", "type"]).is_ok());
+        assert_eq!(
+            query.only(&["db", "key"]).unwrap_err().message,
+            "there is no parameter \"match\""
+        );
         assert_eq!(Query::parse(None).unwrap(), Query::default());
     }
 

@@ -46,7 +46,8 @@ async fn keys(
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<KeyPage>, Failure> {
-    let query = Query::parse(query.as_deref())?;
+    let query =
+        Query::parse(query.as_deref())?.only(&["db", "match", "type", "cursor", "limit"])?;
     let search = Search {
         db: query.value("db", 0)?,
         pattern: query.bytes("match").unwrap_or_default().to_vec(),
@@ -63,7 +64,7 @@ async fn value(
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<ValuePage>, Failure> {
-    let query = Query::parse(query.as_deref())?;
+    let query = Query::parse(query.as_deref())?.only(&["db", "key", "cursor", "limit"])?;
     let part = Part {
         db: query.value("db", 0)?,
         key: query.bytes("key").unwrap_or_default().to_vec(),

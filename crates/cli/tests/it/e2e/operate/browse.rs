@@ -7,6 +7,7 @@ use testkit::client::{Client, Response};
 use testkit::cluster;
 use testkit::rest::Rest;
 use testkit::site::Site;
+use testkit::wait::until;
 
 use crate::POLLUX;
 
@@ -23,6 +24,26 @@ const API: &str = "/v1/instances/default";
 fn data_of_a_standard_instance_is_shown_and_changed() {
     let site = Site::running(POLLUX, &[]);
     check(&site, &mut site.client());
+}
+
+#[test]
+fn a_removal_does_not_go_on_in_restored_data() {
+    let site = Site::running(POLLUX, &[]);
+    let (rest, mut client) = (site.rest(), site.client());
+    fill(&mut client);
+    let all = client.say("DBSIZE");
+    let remove = |pattern: &str| {
+        let request = json!({"match": pattern, "confirm": "default"});
+        rest.post(&format!("{API}/keys/delete"), &request).good()
+    };
+    // The way back names a moment at which all keys were there.
+    let undo = rest.done(&remove("nothing"))["undo"].as_str().unwrap().to_owned();
+    let at = undo.split(' ').skip_while(|word| *word != "--at").nth(1).unwrap();
+    let job = format!("/v1/jobs/{}", remove("user:*")["id"]);
+    let output = site.pollux(&["restore", "default", "--in-place", "--at", at]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    until("the end of the removal", || !rest.get(&job).good()["result"].is_null());
+    assert_eq!(site.client().say("DBSIZE"), all);
 }
 
 #[test]
@@ -101,7 +122,7 @@ fn keys_are_found(rest: &Rest) {
     let count = page["keys"].as_array().unwrap().len();
     assert!((100..200).contains(&count) && page["cursor"] != "", "{count}");
     assert_eq!(page["total"], json!(MANY + 3));
-    for wrong in ["limit=0", "type=tree", "cursor=x", "match=%"] {
+    for wrong in ["limit=0", "type=tree", "cursor=x", "match=%", "mtach=a*"] {
         let refused = rest.get(&format!("{API}/keys?{wrong}")).refused();
         assert_eq!(refused, (400, "invalid".to_owned()), "{wrong}");
     }
