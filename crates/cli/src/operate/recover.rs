@@ -132,16 +132,17 @@ async fn restore_instance(
 }
 
 fn restored_text(name: &str, restored: &Restored, request: &RestoreRequest) -> String {
-    let Restored { instance, endpoint, at_ms, shards, bytes } = restored;
+    let Restored { instance, endpoint, at_ms, shards, bytes, warnings } = restored;
+    let warnings: String = warnings.iter().map(|text| format!("\nwarning: {text}")).collect();
     let data = format!("the data of {name} as of {}", Moment(*at_ms));
     let Some(endpoint) = endpoint else {
         let shards = if *shards == 1 { String::new() } else { format!(" of {shards} shards") };
         let size = size(*bytes as f64);
         return format!(
-            "{instance} would get {data}; about {size}{shards} would be read. Nothing was done"
+            "{instance} would get {data}; about {size}{shards} would be read. Nothing was done{warnings}"
         );
     };
-    let text = format!("{instance} has {data}; endpoint {endpoint}");
+    let text = format!("{instance} has {data}; endpoint {endpoint}{warnings}");
     match request.into {
         Destination::InPlace => format!(
             "{text}\nwhat it had before is kept for a day: `pollux restore {name} --undo` brings it back"
@@ -229,7 +230,14 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
         let made = client.instance(&name).await.map_err(|error| unreachable(dir, error))?;
         let (at_ms, bytes) = written(Path::new(from)).with_context(|| from.to_owned())?;
         let (endpoint, shards) = (Some(made.endpoint), made.shards.len());
-        say_json(&Restored { instance: name, endpoint, at_ms, shards, bytes });
+        say_json(&Restored {
+            instance: name,
+            endpoint,
+            at_ms,
+            shards,
+            bytes,
+            warnings: Vec::new(),
+        });
     }
     Ok(())
 }
@@ -289,9 +297,11 @@ mod tests {
             at_ms: UnixMs(0),
             shards: 1,
             bytes: 2048,
+            warnings: vec!["no list".into()],
         };
         let text = restored_text("shop", &restored, &request(Destination::InPlace));
         assert!(text.contains("1970-01-01T00:00:00.000Z") && text.contains("--undo"), "{text}");
+        assert!(text.contains("\nwarning: no list"), "{text}");
         restored.endpoint = None;
         let text = restored_text("shop", &restored, &request(Destination::InPlace));
         assert!(text.contains("about 2 KiB would be read"), "{text}");

@@ -492,6 +492,9 @@ pub struct Restored {
     pub shards: usize,
     /// About so much was read from the store.
     pub bytes: u64,
+    /// What people should know of the new instance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Answer (202) to a request that takes a while; `GET /v1/jobs/{id}` tells how far it is. It goes on whether anybody asks for it or not. Only the

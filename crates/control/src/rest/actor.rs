@@ -326,12 +326,20 @@ impl Actor {
         if role < needed {
             let text =
                 format!("{} has the role {role}, and this takes the role {needed}", self.who);
-            return Err(forbidden(text).hint("an administrator can change it: `pollux user set`"));
+            return Err(forbidden(text).hint(self.how_to_get_more()));
         }
         if is_data && !self.sees_data {
             return Err(self.may_not_see());
         }
         Ok(())
+    }
+
+    /// The hint for somebody whose rights are not enough.
+    pub(super) fn how_to_get_more(&self) -> &'static str {
+        match self.session {
+            Some(_) => "an administrator can change it: `pollux user set`",
+            None => "an administrator can make another token: `pollux user token create`",
+        }
     }
 
     /// Refuses what shows keys or values.

@@ -181,6 +181,7 @@ async fn carry_out(job: &Job, source: Source) -> Result<serde_json::Value, ApiEr
         at_ms: at,
         shards: joined.plan.shards.len(),
         bytes: joined.plan.bytes,
+        warnings: lost_access(&job.app, &name, &new)?.into_iter().collect(),
     };
     if !request.dry_run {
         let cluster = joined.plan.cluster.or(request.cluster).unwrap_or(job.app.cluster);
@@ -188,6 +189,18 @@ async fn carry_out(job: &Job, source: Source) -> Result<serde_json::Value, ApiEr
         restored.endpoint = Some(create(job, joined, &wanted).await?);
     }
     Ok(to_value(restored))
+}
+
+/// A warning, if the cluster no longer knows who was allowed to connect to `origin`.
+fn lost_access(app: &App, origin: &str, new: &str) -> Result<Option<String>, ApiError> {
+    let is_known = app.controller.with(|state, _, _| {
+        state.instances.contains_key(origin) || state.newest_deleted(origin, |_| true).is_some()
+    })?;
+    Ok((!is_known).then(|| {
+        format!(
+            "backups do not say who may connect. If {origin} had a list of networks, give it again: `pollux access allow {new} NETWORK`"
+        )
+    }))
 }
 
 /// The instance that is to have the data.
@@ -557,7 +570,14 @@ pub(super) async fn undo(State(app): State<App>, Path(name): Path<String>) -> Jo
         match until_served(&job, &new, Some(&name)).await? {
             Outcome::Serves(endpoint) => {
                 let endpoint = Some(endpoint);
-                Ok(Restored { instance: name, endpoint, at_ms, shards, bytes: 0 })
+                Ok(Restored {
+                    instance: name,
+                    endpoint,
+                    at_ms,
+                    shards,
+                    bytes: 0,
+                    warnings: Vec::new(),
+                })
             }
             // This is the only copy: it stays, and goes on when it can.
             Outcome::Troubled(why) | Outcome::Damaged(Damage { why, .. }) => {

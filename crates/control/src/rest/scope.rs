@@ -200,7 +200,7 @@ fn reaches_others(actor: &Actor, template: &str, body: &Bytes, store: impl Fn() 
 fn beyond(actor: &Actor, what: &str) -> ApiError {
     let Actor { who, instances, .. } = actor;
     forbidden(format!("{who} is limited to {}, and {what}", instances.join(", ")))
-        .hint("an administrator can change it: `pollux user set`")
+        .hint(actor.how_to_get_more())
 }
 
 /// What figures are called that belong to their instances.
