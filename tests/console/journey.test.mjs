@@ -132,6 +132,62 @@ test("keys are written and found, and what they hold stays text", async () => {
   written = Date.now();
 });
 
+test("an edit changes what the page shows, and nothing else", async () => {
+  const { page } = admin;
+  const { csrf } = await api(page, "/v1/session");
+  /** As another client would. */
+  const send = async (...words) => {
+    const headers = { "x-pollux-csrf": csrf, origin: cluster.url };
+    const data = { words: words.map((text) => ({ text })) };
+    const response = await page.request.post(`${cluster.url}/v1/instances/${INSTANCE}/command`, { headers, data });
+    const { reply } = await response.json();
+    const plain = (one) => one.array?.map(plain) ?? one.bulk?.text ?? one.integer ?? one;
+    return plain(reply);
+  };
+  const open = (key) => go(page, `instances/${INSTANCE}/data?key=${key}`);
+  const button = (name) => page.locator(".value-panel").getByRole("button", { name, exact: true });
+  const save = async (Value) => {
+    await fill(dialog(page), { Value });
+    await dialog(page).getByRole("button", { name: "Save" }).click();
+  };
+  const refused = () => dialog(page).getByText("no longer what this page shows").waitFor();
+  const saved = () => dialog(page).waitFor({ state: "hidden" });
+
+  await send("RPUSH", "queue", "a", "b", "c", "a");
+  await open("queue");
+  await button("Remove").nth(3).click();
+  await page.getByText("3 of 3 shown").waitFor();
+  assert.deepEqual(await send("LRANGE", "queue", "0", "-1"), ["a", "b", "c"]);
+  await button("Change").nth(1).click();
+  await send("LPOP", "queue");
+  await save("mended");
+  await refused();
+  assert.deepEqual(await send("LRANGE", "queue", "0", "-1"), ["b", "c"]);
+
+  await send("HSET", "cart", "item", "old");
+  await send("HPEXPIREAT", "cart", "4102444800123", "FIELDS", "1", "item");
+  await open("cart");
+  await button("Change").click();
+  await save("new");
+  await saved();
+  assert.equal(await send("HGET", "cart", "item"), "new");
+  assert.deepEqual(await send("HPEXPIRETIME", "cart", "FIELDS", "1", "item"), [4102444800123]);
+
+  // The empty name is one like any other.
+  await send("SET", "", "a\r\nb", "PXAT", "4102444800123");
+  await open("");
+  await button("Edit…").click();
+  await save("a\nc");
+  await saved();
+  assert.deepEqual([await send("GET", ""), await send("PEXPIRETIME", "")], ["a\r\nc", 4102444800123]);
+  await shows(page, "c");
+  await button("Edit…").click();
+  await send("DEL", "", "queue", "cart");
+  await save("back");
+  await refused();
+  assert.equal(await send("EXISTS", ""), 0);
+});
+
 test("the master is killed, and the chart shows what happened", async () => {
   const { page } = admin;
   await go(page, `instances/${INSTANCE}?range=15m`);

@@ -9,7 +9,7 @@ import { isSecret, replyText, wordsOf } from "../../crates/console/web/js/core/c
 import * as format from "../../crates/console/web/js/core/format.js";
 import * as health from "../../crates/console/web/js/core/health.js";
 import { match } from "../../crates/console/web/js/core/router.js";
-import { patternOf, treeOf } from "../../crates/console/web/js/parts/key-search.js";
+import { patternOf, searchFor, treeOf } from "../../crates/console/web/js/parts/key-search.js";
 import { frameOf, ticksOf } from "../../crates/console/web/js/parts/plot.js";
 
 const check = (run, rows) => rows.forEach(([given, expected]) => assert.deepEqual(run(given), expected, String(given)));
@@ -120,6 +120,9 @@ test("a command line is split as redis-cli does it", () => {
       ['SET "a', undefined],
       ['SET "a"b', undefined],
       ["  ", []],
+      ['SET k "a\\d\\0\\"\\\\n"', ["SET", "k", 'ad0"\\n']],
+      ["SET a\\n\"b c\" 'it\\'s \\n'", ["SET", "a\\nb c", "it's \\n"]],
+      ["SET k a\u3000b ", ["SET", "k", "a\u3000b"]],
     ],
   );
   const reply = { array: [{ bulk: { text: "a" } }, { integer: 2 }, { array: [{ status: "OK" }, "nil"] }] };
@@ -141,12 +144,39 @@ test("addresses hold any key", () => {
   assert.equal(match("/instances/{name}", "/instances/a/data"), null);
 });
 
-test("keys are sorted into the parts of their names", () => {
-  check(patternOf, [
-    ["", ""],
-    ["user", "user*"],
-    ["u?er", "u?er"],
+test("a name is found as it is typed or shown", () => {
+  check(
+    (text) => patternOf(text).text,
+    [
+      ["", ""],
+      ["user", "user*"],
+      ["u?er", "u?er"],
+      ["user:[0-9]*", "user:[0-9]*"],
+      ["cart[7]", "cart\\[7\\]*"],
+      ["App\\Models", "App\\\\Models*"],
+      ["App\\\\Models\\U*", "App\\\\Models\\\\U*"],
+      ["a\\*", "a\\**"],
+      ["\\x2a😀\\n?", "\\*😀\n?"],
+      [searchFor({ text: "t[12]*?\\:" }), "t\\[12\\]\\*\\?\\\\:*"],
+    ],
+  );
+  assert.deepEqual(patternOf("\\xac\\xed"), bytes.fromHex("ac ed 2a"));
+});
+
+test("editing keeps the ends of lines", () => {
+  const typeX = (text) => {
+    const field = bytes.editable({ text });
+    return field.isHex ? field.read(field.text) : field.read(`${field.text}\nX`);
+  };
+  check(typeX, [
+    ["a\nb", { text: "a\nb\nX" }],
+    ["a\r\nb", { text: "a\r\nb\r\nX" }],
+    ["a\r\nb\nc", { text: "a\r\nb\nc" }],
+    ["a\rb", { text: "a\rb" }],
   ]);
+});
+
+test("keys are sorted into the parts of their names", () => {
   const keys = ["user:1", "user:2:name", "plain"].map((text) => ({ key: { text }, type: "string" }));
   const root = treeOf(keys, ":");
   const user = root.folders.get("user");

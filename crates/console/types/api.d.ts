@@ -324,6 +324,7 @@ declare namespace Api {
     at_ms: number;
     shards: number;
     bytes: number;
+    warnings?: string[];
   }
   interface KeysOutcome {
     added: number;

@@ -153,12 +153,13 @@ function planned(name, values, found) {
   }
   const where = values.into === "in-place" ? `${name} itself` : found.instance;
   return note(
-    "info",
+    found.warnings ? "look" : "info",
     h(
       "p",
       null,
       `${where} would have the data of ${format.time(found.at_ms)}: ${format.plural(found.shards, "shard")}, about ${format.bytes(found.bytes)} to read.`,
     ),
+    (found.warnings ?? []).map((text) => h("p", { key: text }, `Warning: ${text}`)),
   );
 }
 

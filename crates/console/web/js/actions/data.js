@@ -1,7 +1,7 @@
 // Changes of keys and values. Each is a command, so that the rights of people and the audit log hold for it.
 import * as data from "../api/data.js";
 import * as clock from "../core/clock.js";
-import { fromText, quoted } from "../core/bytes.js";
+import { fromQuoted, fromText, quoted } from "../core/bytes.js";
 import * as format from "../core/format.js";
 import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
@@ -32,6 +32,27 @@ export async function run({ instance, db }, ...words) {
   const error = errorOf(reply);
   if (error) throw new Error(error);
   return reply;
+}
+
+/** @param {Api.Reply} reply */
+export const isZero = (reply) => typeof reply === "object" && "integer" in reply && reply.integer === 0;
+
+/**
+ * Runs a command that replies 0 if it does not find what the page shows.
+ * @param {Spot} spot
+ * @param {(string | Api.Bytes)[]} words
+ */
+export async function change(spot, words) {
+  if (isZero(await run(spot, ...words))) {
+    throw new Error("Nothing was changed: the value is no longer what this page shows. Read it again.");
+  }
+}
+
+/** @param {string} text */
+function checkTime(text) {
+  const at = format.parseTime(text);
+  if (!at) return "Such as 2026-12-31 23:59:00.";
+  return at > clock.now() ? "" : "That time has passed: the key would go at once.";
 }
 
 /**
@@ -68,7 +89,7 @@ export function expiry(spot, ttl, done) {
         initial: `${format.date(clock.now() + format.DAY)} 00:00:00`,
         mono: true,
         when: (values) => values.when === "at",
-        check: (value) => (format.parseTime(value) ? "" : "Such as 2026-12-31 23:59:00."),
+        check: checkTime,
       },
     ],
     submit: "Save",
@@ -99,11 +120,12 @@ export function rename(spot, done) {
     ],
     submit: "Rename",
     run: async ({ key }) => {
-      const { fromQuoted } = await import("../core/bytes.js");
       const next = fromQuoted(String(key));
-      const reply = await run(spot, "RENAMENX", spot.key, next);
-      if (typeof reply === "object" && "integer" in reply && reply.integer === 0)
-        throw new Error("There is a key with this name already.");
+      const reply = await run(spot, "RENAMENX", spot.key, next).catch((error) => {
+        if (!String(error).includes("CROSSSLOT")) throw error;
+        throw new Error("In the cluster edition both names must be in the same slot: give them the same {tag}.");
+      });
+      if (isZero(reply)) throw new Error("There is a key with this name already.");
       done(next);
     },
   });
@@ -195,7 +217,6 @@ export function addKey(instance, db, done) {
     ],
     submit: "Create",
     run: async (values) => {
-      const { fromQuoted } = await import("../core/bytes.js");
       const key = fromQuoted(String(values.key));
       const exists = await run({ instance, db }, "EXISTS", key);
       if (typeof exists === "object" && "integer" in exists && Number(exists.integer) > 0)

@@ -3,7 +3,7 @@ import { get, post } from "../core/api.js";
 
 /**
  * @param {string} name
- * @param {{ db?: number, match?: string, type?: string, cursor?: string, limit?: number }} what
+ * @param {{ db?: number, match?: Api.Bytes, type?: string, cursor?: string, limit?: number }} what
  * @param {AbortSignal} [signal]
  * @returns {Promise<Api.KeyPage>}
  */

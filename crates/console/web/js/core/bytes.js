@@ -120,6 +120,22 @@ export function fromHex(text) {
 }
 
 /**
+ * How a value is changed in a text field. Browsers turn each CR LF and CR there into LF. So CR LF is put back if all lines end with
+ * it, and text with other CRs is written in hexadecimal, like bytes that are no text.
+ * @param {Api.Bytes} bytes
+ * @returns {{ isHex: boolean, text: string, read: (text: string) => Api.Bytes | null }}
+ */
+export function editable(bytes) {
+  if ("text" in bytes) {
+    const text = bytes.text.replaceAll("\r\n", "\n");
+    const end = text === bytes.text ? "\n" : "\r\n";
+    const read = (/** @type {string} */ next) => fromText(next.replaceAll("\n", end));
+    if (!text.includes("\r") && id(read(text)) === id(bytes)) return { isHex: false, text, read };
+  }
+  return { isHex: true, text: Array.from(toArray(bytes), hex).join(" "), read: fromHex };
+}
+
+/**
  * JSON with each value on a line of its own. Numbers and texts stay as they were written. `null`: it is no JSON object or list.
  * @param {string} text
  */

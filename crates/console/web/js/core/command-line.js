@@ -1,6 +1,9 @@
 // What people type on the command line, and what a server replies, in the form that redis-cli has.
 import { fromQuoted, quoted } from "./bytes.js";
 
+/** A word: plain letters, then at most one quoted part, which a space must follow. */
+const WORD = /^([^ \t\r\n"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:\\'|\\(?!')|[^'\\])*)')?(?:[ \t\r\n]+|$)/s;
+
 /**
  * Words as redis-cli takes them: in double quotes `\n` and `\x00` stand for bytes, in single quotes nothing does.
  * @param {string} line
@@ -9,14 +12,15 @@ import { fromQuoted, quoted } from "./bytes.js";
 export function wordsOf(line) {
   /** @type {Api.Bytes[]} */
   const words = [];
-  let rest = line.trim();
+  let rest = line.replace(/^[ \t\r\n]+/, "");
   while (rest !== "") {
-    const found = /^"((?:[^"\\]|\\.)*)"(?=\s|$)|^'((?:[^'\\]|\\.)*)'(?=\s|$)|^([^\s"']\S*)/s.exec(rest);
+    const found = WORD.exec(rest);
     if (!found) return null;
-    const [all, double, single, plain] = found;
-    if (double !== undefined) words.push(fromQuoted(double));
-    else words.push({ text: plain ?? single.replaceAll("\\'", "'") });
-    rest = rest.slice(all.length).trimStart();
+    const [all, plain, double = "", single = ""] = found;
+    // Before any other letter a backslash is dropped.
+    const known = double.replace(/(\\x[0-9a-fA-F]{2}|\\[nrtab\\])|\\(.)/gs, "$1$2");
+    words.push(fromQuoted((plain + single.replaceAll("\\'", "'")).replaceAll("\\", "\\\\") + known));
+    rest = rest.slice(all.length);
   }
   return words;
 }

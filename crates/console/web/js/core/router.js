@@ -46,14 +46,14 @@ export function go(address, { replace = false } = {}) {
 }
 
 /**
- * Changes parts of the query; what is `null` or empty goes.
+ * Changes parts of the query; what is `null` goes.
  * @param {Record<string, string | number | null>} change
  * @param {{ replace?: boolean }} [how]
  */
 export function setQuery(change, how = { replace: true }) {
   const query = new URLSearchParams(location.search);
   for (const [name, value] of Object.entries(change)) {
-    if (value === null || value === "") query.delete(name);
+    if (value === null) query.delete(name);
     else query.set(name, String(value));
   }
   const text = query.toString();

@@ -45,7 +45,7 @@ export const Page = (self, first) => {
   };
   const type = (/** @type {any} */ event) => {
     clearTimeout(timer);
-    timer = window.setTimeout(() => setQuery({ who: event.target.value }), TYPING_MS);
+    timer = window.setTimeout(() => setQuery({ who: event.target.value || null }), TYPING_MS);
   };
 
   return (props) => {

@@ -54,7 +54,7 @@ const Compared = (self, { name }) => {
   return () => {
     const [id, title, unit, isBytes] = metric();
     const options = COMPARED.map(([one, label]) => h("option", { value: one, key: one }, label));
-    const choose = (/** @type {any} */ event) => setQuery({ by: event.target.value });
+    const choose = (/** @type {any} */ event) => setQuery({ by: event.target.value || null });
     const select = h("select", { "aria-label": "What is compared", value: id, onchange: choose }, options);
     const draw = (/** @type {Api.MetricsAnswer} */ { series, from_ms, step_ms }) => {
       const { from, to } = range();

@@ -79,9 +79,9 @@ const SearchForm = (self) => {
   self.end(() => clearTimeout(timer));
   const type = (/** @type {any} */ event) => {
     clearTimeout(timer);
-    timer = window.setTimeout(() => setQuery({ match: event.target.value }), TYPING_MS);
+    timer = window.setTimeout(() => setQuery({ match: event.target.value || null }), TYPING_MS);
   };
-  const setType = (/** @type {any} */ event) => setQuery({ type: event.target.value });
+  const setType = (/** @type {any} */ event) => setQuery({ type: event.target.value || null });
   const setDb = (/** @type {any} */ event) => setQuery({ db: Number(event.target.value) || null, key: null });
 
   return ({ wanted, again }) => {
@@ -129,7 +129,9 @@ function tools(instance, { db, match }, isTree, setTree, changed) {
   const way = (/** @type {string} */ label, /** @type {boolean} */ tree) =>
     h("button", { type: "button", "aria-pressed": String(isTree === tree), onclick: () => setTree(tree) }, label);
   const add = () => actions.addKey(instance, db, changed);
-  const remove = () => actions.removeKeys(instance, db, match, () => changed(null));
+  // The API deletes by patterns that are text.
+  const pattern = "text" in match ? match.text : "";
+  const remove = () => actions.removeKeys(instance, db, pattern, () => changed(null));
   return h(
     "div",
     { class: "key-tools" },
@@ -139,7 +141,7 @@ function tools(instance, { db, match }, isTree, setTree, changed) {
           "div",
           { class: "actions" },
           button("New key…", add, { small: true, icon: "plus" }),
-          match ? button("Delete all…", remove, { small: true }) : null,
+          pattern ? button("Delete all…", remove, { small: true }) : null,
         )
       : null,
   );

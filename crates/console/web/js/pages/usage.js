@@ -9,6 +9,7 @@ import { h, part } from "../core/view.js";
 import { button, empty, fault, section, shown, tag } from "../parts/basics.js";
 import { act } from "../parts/form.js";
 import { iconButton } from "../parts/icon-button.js";
+import { searchFor } from "../parts/key-search.js";
 import { table } from "../parts/table.js";
 import { follow } from "../parts/toast.js";
 
@@ -321,7 +322,11 @@ function prefixTable(name, rows) {
   const keys = (/** @type {Api.Prefix} */ one) => {
     const text = quoted(one.prefix);
     if (!text) return "All other names";
-    return h("a", { class: "mono", href: link("/instances/{name}/data", { name, match: `${text}*` }) }, text);
+    return h(
+      "a",
+      { class: "mono", href: link("/instances/{name}/data", { name, match: searchFor(one.prefix) }) },
+      text,
+    );
   };
   const share = (/** @type {Api.Prefix} */ one) =>
     h(

@@ -1,5 +1,5 @@
 // A value as text, as JSON, or byte by byte; and a window to change it in the same ways.
-import { fromArray, fromHex, fromText, hexLines, prettyJson, toArray } from "../core/bytes.js";
+import { editable, fromArray, fromText, hexLines, prettyJson, toArray } from "../core/bytes.js";
 import * as format from "../core/format.js";
 import { h, part } from "../core/view.js";
 import { button, copy } from "./basics.js";
@@ -109,12 +109,8 @@ export const showBytes = (title, bytes) => openDialog(title, () => part(BytesVie
  * @param {(bytes: Api.Bytes) => Promise<void>} save
  */
 export function editBytes(title, bytes, save) {
-  const isText = "text" in bytes;
-  const pretty = isText ? prettyJson(bytes.text) : null;
-  const first = isText
-    ? bytes.text
-    : Array.from(toArray(bytes), (byte) => byte.toString(16).padStart(2, "0")).join(" ");
-  const isJson = pretty !== null;
+  const { isHex, text: first, read } = editable(bytes);
+  const isJson = !isHex && prettyJson(first) !== null;
   openDialog(
     title,
     (close) =>
@@ -122,12 +118,12 @@ export function editBytes(title, bytes, save) {
         fields: [
           {
             name: "value",
-            label: isText ? "Value" : "Bytes, in hexadecimal",
+            label: isHex ? "Bytes, in hexadecimal" : "Value",
             type: "lines",
             initial: first,
             mono: true,
             optional: true,
-            check: (text) => (!isText && fromHex(text) === null ? "Pairs of the digits 0 to 9 and a to f." : ""),
+            check: (text) => (read(text) === null ? "Pairs of the digits 0 to 9 and a to f." : ""),
           },
         ],
         below: ({ value }) =>
@@ -137,7 +133,7 @@ export function editBytes(title, bytes, save) {
         submit: "Save",
         cancel: close,
         run: async ({ value }) => {
-          await save(isText ? fromText(String(value)) : (fromHex(String(value)) ?? fromText("")));
+          await save(read(String(value)) ?? bytes);
           close();
         },
       }),

@@ -10,7 +10,7 @@ import { h } from "../core/view.js";
 export function instanceSelect(chosen) {
   const known = (feeds.status.value?.instances ?? []).map(({ name }) => name);
   const names = new Set(chosen ? [...known, chosen] : known);
-  const onchange = (/** @type {any} */ event) => setQuery({ instance: event.target.value });
+  const onchange = (/** @type {any} */ event) => setQuery({ instance: event.target.value || null });
   return h(
     "select",
     { "aria-label": "Instance", value: chosen, onchange },

@@ -1,16 +1,42 @@
 // Looks for keys bit by bit: a config server looks at a bounded number of keys for each request, so that clients do not notice.
 import * as data from "../api/data.js";
+import { fromArray, fromQuoted, quoted, toArray } from "../core/bytes.js";
 
 const PAGE_KEYS = 200;
 /** One search goes on by itself until it has so many keys, or has asked so often. */
 const KEYS_ENOUGH = 60;
 const REQUESTS_MAX = 12;
 
+/** A wildcard after a backslash, a byte as names are shown with it, or one letter. */
+const PARTS = /\\[*?[\]]|\\x[0-9a-fA-F]{2}|\\[nrt\\]|[^]/gu;
+/** What has a meaning in a pattern of Redis. */
+const SPECIAL = /[*?[\]\\]/;
+const BACKSLASH = 92;
+
 /**
- * A pattern for what somebody has typed: names that begin with it, unless it is a pattern already.
+ * The pattern for what somebody has typed. With `*` or `?` it is one already; else it finds names that begin with the text.
  * @param {string} text
+ * @returns {Api.Bytes}
  */
-export const patternOf = (text) => (text === "" ? "" : /[*?[]/.test(text) ? text : `${text}*`);
+export function patternOf(text) {
+  const parts = [...(text.match(PARTS) ?? [])];
+  const isPattern = parts.some((part) => part === "*" || part === "?");
+  const bytes = parts.flatMap((part) => {
+    if (/^\\[*?[\]]$/.test(part) || (isPattern && part !== "\\" && part.length === 1)) {
+      return [...toArray({ text: part })];
+    }
+    return [...toArray(fromQuoted(part))].flatMap((byte) => {
+      return SPECIAL.test(String.fromCharCode(byte)) ? [BACKSLASH, byte] : [byte];
+    });
+  });
+  return fromArray(Uint8Array.from(isPattern || text === "" ? bytes : [...bytes, "*".charCodeAt(0)]));
+}
+
+/**
+ * What to type to find the names that begin with these bytes.
+ * @param {Api.Bytes} prefix
+ */
+export const searchFor = (prefix) => quoted(prefix).replace(/[*?]/g, "\\$&");
 
 export class KeySearch {
   /** @param {() => void} tell something has changed */
@@ -33,7 +59,7 @@ export class KeySearch {
 
   /**
    * @param {string} instance
-   * @param {{ db: number, match: string, type: string }} wanted
+   * @param {{ db: number, match: Api.Bytes, type: string }} wanted
    * @param {boolean} [isForced] also when the same was asked for
    */
   begin(instance, { db, match, type }, isForced = false) {

@@ -3,6 +3,7 @@ import * as actions from "../actions/data.js";
 import * as data from "../api/data.js";
 import * as clock from "../core/clock.js";
 import { fromArray, fromText, id, quoted, toArray } from "../core/bytes.js";
+import * as edits from "../core/edits.js";
 import * as format from "../core/format.js";
 import { may } from "../core/session.js";
 import { h, part } from "../core/view.js";
@@ -31,6 +32,7 @@ const CELL_LETTERS = 300;
  * @property {(items: any, key: Api.Bytes) => Row[]} rows
  * @property {import("./form.js").Field[]} fields of a new element
  * @property {(key: Api.Bytes, values: import("./form.js").Values) => string[]} add
+ * @property {string} [taken] what it means if that command replies 0
  */
 
 /** @type {import("./form.js").Field} */
@@ -44,8 +46,8 @@ const KINDS = {
         key: String(index),
         name: format.count(index),
         value,
-        change: (next) => ["LSET", key, String(index), next],
-        remove: ["LREM", key, "1", value],
+        change: (next) => edits.changeElement(key, index, value, next),
+        remove: edits.removeElement(key, index, value),
       })),
     fields: [
       {
@@ -75,11 +77,12 @@ const KINDS = {
         key: id(field),
         name: h("span", { class: "mono" }, quoted(field)),
         value,
-        change: (next) => ["HSET", key, field, next],
+        change: (next) => edits.changeField(key, field, value, next),
         remove: ["HDEL", key, field],
       })),
     fields: [{ name: "field", label: "Field", mono: true }, VALUE],
-    add: (_, { field, value }) => ["HSET", String(field), String(value)],
+    add: (_, { field, value }) => ["HSETNX", String(field), String(value)],
+    taken: "The hash has this field already.",
   },
   zset: {
     heads: ["Score", "Member"],
@@ -165,6 +168,8 @@ class Reader {
     } catch (problem) {
       if (asked !== this.asked) return;
       this.error = problem;
+      // What was read before may be gone.
+      if (!cursor) this.page = null;
     }
     this.isBusy = false;
     this.tell();
@@ -216,7 +221,7 @@ const keyFacts = (page, buttons) =>
     h("span", null, page.type === "string" ? format.bytes(page.length) : format.plural(page.length, "element")),
     page.memory_bytes ? h("span", null, `${format.bytes(page.memory_bytes)} of memory`) : null,
     h("span", { class: "muted" }, page.encoding),
-    h("span", null, page.ttl_ms ? `goes ${format.ago(clock.now() + page.ttl_ms)}` : "does not expire"),
+    h("span", null, page.ttl_ms ? `goes ${format.ago(clock.now() + Number(page.ttl_ms))}` : "does not expire"),
     buttons,
   );
 
@@ -245,7 +250,7 @@ function string(spot, page, items, again) {
   const parts = items.flatMap((part) => ("string" in part ? [part.string.value] : []));
   const bytes = parts.length === 1 ? parts[0] : join(parts);
   const save = async (/** @type {Api.Bytes} */ value) => {
-    await actions.run(spot, "SET", spot.key, value, "KEEPTTL");
+    await actions.change(spot, edits.changeString(spot.key, bytes, value));
     again();
   };
   const edit =
@@ -303,7 +308,8 @@ function elements(spot, page, rows, again) {
       submit: "Add",
       run: async (values) => {
         const [command, ...rest] = kind.add(spot.key, values);
-        await actions.run(spot, command, spot.key, ...rest);
+        const reply = await actions.run(spot, command, spot.key, ...rest);
+        if (kind.taken && actions.isZero(reply)) throw new Error(kind.taken);
         again();
       },
     });
@@ -343,7 +349,7 @@ function element(spot, row, hasName, again) {
   const text = quoted(row.value);
   const { change, remove } = row;
   const run = async (/** @type {(string | Api.Bytes)[]} */ words) => {
-    await actions.run(spot, ...words);
+    await actions.change(spot, words);
     again();
   };
   const edit = change && (() => editBytes(`Part of ${name}`, row.value, (value) => run(change(value))));
