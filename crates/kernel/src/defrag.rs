@@ -38,7 +38,7 @@ pub(crate) struct Defrag {
     next_look: Awake,
     /// What a pass has left that gained little (bytes), or less if less was seen since.
     stubborn_bytes: u64,
-    /// Until then so much waste begins no pass.
+    /// Before this time no pass begins for waste that is about as large as `stubborn_bytes`.
     pauses_until: Awake,
 }
 
