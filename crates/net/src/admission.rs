@@ -23,6 +23,9 @@ use crate::address::Address;
 use networks::NetworkSet;
 use sources::Sources;
 
+/// More refusals a second are a flood.
+pub(crate) const FLOOD_PER_SECOND: u64 = 100;
+
 /// What somebody hears who is refused.
 pub type RefusalText = fn(Refusal) -> Vec<u8>;
 
@@ -129,12 +132,22 @@ impl Admission {
         Ok(Some(Unknown { counted: Arc::clone(&self.counted), ip }))
     }
 
-    /// The addresses that are refused for the same reason as this one, as far as one network can say so.
-    pub(crate) fn refused_with(&self, peer: &Address, why: Refusal) -> Option<Network> {
+    /// Counts a refusal, and returns the network to block for it, if any. `is_flood`: there are many refusals of all addresses together.
+    pub(crate) fn note_refusal(
+        &self,
+        peer: &Address,
+        why: Refusal,
+        is_flood: bool,
+    ) -> Option<Network> {
         let ip = peer.ip()?.ip();
         match why {
-            Refusal::Network => self.networks.outside_around(ip),
-            Refusal::Rate | Refusal::Failures | Refusal::Unauthenticated => sources::network(ip),
+            Refusal::Network => is_flood.then(|| self.networks.outside_around(ip))?,
+            Refusal::Failures => sources::network(ip).filter(|_| is_flood),
+            // Its next attempt may be admitted, so only a flood of its own counts.
+            Refusal::Rate | Refusal::Unauthenticated => {
+                let count = self.counted.sources().count_refusal(ip, self.counted.now_ms());
+                sources::network(ip).filter(|_| u64::from(count) > FLOOD_PER_SECOND)
+            }
         }
     }
 
@@ -220,5 +233,19 @@ mod tests {
         assert!(admission.admit(&address("192.0.2.2")).is_ok());
         drop(held);
         assert!(admission.admit(&peer).is_ok());
+    }
+
+    #[test]
+    fn an_allowed_address_is_blocked_only_for_a_flood_of_its_own() {
+        let admission = admission(&["10.0.0.0/8"], AccessLimits::default());
+        let blocked = |ip, why, is_flood| admission.note_refusal(&address(ip), why, is_flood);
+        assert_eq!(blocked("192.0.2.1", Refusal::Network, false), None);
+        assert_eq!(blocked("192.0.2.1", Refusal::Network, true), "128.0.0.0/1".parse().ok());
+        assert_eq!(blocked("10.0.0.1", Refusal::Rate, true), None);
+        // The count begins again each second, so it may take more refusals than that.
+        let flood =
+            (0..100 * FLOOD_PER_SECOND).find_map(|_| blocked("10.0.0.1", Refusal::Rate, false));
+        assert_eq!(flood, "10.0.0.1".parse().ok());
+        assert_eq!(blocked("10.0.0.2", Refusal::Unauthenticated, true), None);
     }
 }

@@ -26,7 +26,7 @@ use socket2::{SockFilter, Socket};
 
 /// Networks in one filter. Two such filters, the old and the new one, fit into the 20 KiB that a socket may use before Linux 6.9
 /// (`net.core.optmem_max`).
-pub(crate) const NETWORKS_MAX: usize = 96;
+pub(crate) const NETWORKS_MAX: usize = 64;
 
 /// Offsets in the headers of TCP, IPv4 and IPv6 (bytes).
 const FLAGS_AT: u32 = 13;

@@ -101,7 +101,7 @@ impl Listener {
         }
     }
 
-    /// Has the system drop attempts from these networks. Where it will not, they are accepted and refused one by one.
+    /// Attaches a filter that drops attempts from these networks. If that fails, they are refused one by one.
     pub(crate) fn block(&mut self, networks: &[Network]) {
         let Bound::Tcp(socket) = &self.socket else { return };
         let socket = SockRef::from(socket);

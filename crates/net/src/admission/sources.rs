@@ -35,6 +35,7 @@ struct Source {
     key: u64,
     seen_ms: u64,
     connections: Window,
+    refusals: Window,
     failures: Window,
     refused_until_ms: u64,
     unknown: u32,
@@ -66,6 +67,7 @@ impl Source {
             key,
             seen_ms: 0,
             connections: Window::default(),
+            refusals: Window::default(),
             failures: Window::default(),
             refused_until_ms: 0,
             unknown: 0,
@@ -133,6 +135,11 @@ impl Sources {
     /// Notes a connection; returns how many it has begun in this second.
     pub(super) fn count_connection(&mut self, ip: IpAddr, now_ms: u64) -> u32 {
         self.source(ip, now_ms).connections.count(now_ms, SECOND_MS)
+    }
+
+    /// Notes a refused connection; returns how many of them it has had in this second.
+    pub(super) fn count_refusal(&mut self, ip: IpAddr, now_ms: u64) -> u32 {
+        self.source(ip, now_ms).refusals.count(now_ms, SECOND_MS)
     }
 
     pub(super) fn is_refused(&mut self, ip: IpAddr, now_ms: u64) -> bool {

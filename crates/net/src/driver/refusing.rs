@@ -14,11 +14,8 @@ use socket2::SockRef;
 
 use super::{Driver, Token};
 use crate::address::Address;
-use crate::admission::{Admission, Unknown};
+use crate::admission::{Admission, FLOOD_PER_SECOND, Unknown};
 use crate::socket::Socket;
-
-/// Peers that hear why they are refused, each second. More refusals are a flood.
-const TOLD_PER_SECOND: u64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Refusing {
@@ -66,7 +63,7 @@ impl Refusing {
 
     /// A filter that has dropped this many attempts was removed.
     pub(super) fn begin_second(&mut self, dropped: u64) {
-        let follows_flood = dropped > TOLD_PER_SECOND;
+        let follows_flood = dropped > FLOOD_PER_SECOND;
         self.second = Some(Second { begun: Instant::now(), count: 0, follows_flood });
     }
 }
@@ -108,9 +105,8 @@ impl Driver {
             Err(why) => why,
         };
         let second = self.refusing.note(peer, why);
-        let may_tell = second.count <= TOLD_PER_SECOND;
-        if (second.follows_flood || !may_tell)
-            && let Some(network) = admission.refused_with(peer, why)
+        let may_tell = second.count <= FLOOD_PER_SECOND;
+        if let Some(network) = admission.note_refusal(peer, why, second.follows_flood || !may_tell)
         {
             self.blocking.add(network);
         }
@@ -196,7 +192,7 @@ mod tests {
     fn begin_flood(driver: &mut Driver) {
         let begun = Instant::now() + HOUR;
         driver.refusing.second =
-            Some(Second { begun, count: TOLD_PER_SECOND, follows_flood: false });
+            Some(Second { begun, count: FLOOD_PER_SECOND, follows_flood: false });
     }
 
     /// A client that has begun to connect from an address of the loopback interface.
@@ -254,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_block_ends_by_itself_and_comes_back_only_if_the_flood_goes_on() {
-        for (attempts, is_flood) in [(3, false), (TOLD_PER_SECOND + 1, true)] {
+        for (attempts, is_flood) in [(3, false), (FLOOD_PER_SECOND + 1, true)] {
             let (mut driver, id) = blocked("192.0.2.0/24");
             expect_dropped(&mut driver, id, [127, 0, 0, 1], attempts);
             driver.blocking.end_at(Instant::now());
@@ -266,10 +262,12 @@ mod tests {
     }
 
     #[test]
-    fn an_address_beyond_its_limit_is_blocked_without_its_neighbours() {
+    fn an_address_that_guesses_passwords_is_blocked_without_its_neighbours() {
         let (mut driver, id) = guarded();
-        driver.set_admission(admission("127.0.0.0/8", 1));
-        expect_accepted(&mut driver, id, [127, 0, 0, 1]);
+        let admission = admission("127.0.0.0/8", 0).unwrap();
+        let guesser = Address::Ip(([127, 0, 0, 1], 7).into());
+        assert!((0..1000).any(|password| admission.note_failure(&guesser, password)));
+        driver.set_admission(Some(admission));
         begin_flood(&mut driver);
         let _refused = attempt(&driver, id, [127, 0, 0, 1]);
         until("it is blocked", || {
