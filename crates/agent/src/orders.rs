@@ -109,14 +109,17 @@ fn keep_proxies(new: &mut HostOrders, held: &HostOrders) {
 /// An instance for which the config servers have no slot map at present goes on with the one that it has. Slots on which commands are held
 /// stay so: the config servers know an older state, and may have given them to another shard since. Nothing is copied or removed meanwhile.
 ///
-/// A new instance may have the name of a deleted one. So only nodes that the map names, or that have gone by it, keep it alive.
+/// A new instance may have the name of a deleted one. So the map is kept only for nodes of its shards, and for nodes that already
+/// ran for this instance.
 fn keep_routes(new: &mut HostOrders, held: &HostOrders) {
     for (instance, routes) in &held.routes {
+        let runs = |order: &NodeOrder| {
+            order.instance == *instance && !matches!(order.role, Role::Removed | Role::Stopped)
+        };
         let is_of_node = |order: &NodeOrder| {
             let is_known = routes.shards.iter().any(|route| route.shard == order.shard)
-                || held.nodes.iter().any(|former| former.node == order.node);
-            let runs = !matches!(order.role, Role::Removed | Role::Stopped);
-            order.instance == *instance && runs && is_known
+                || held.nodes.iter().any(|former| former.node == order.node && runs(former));
+            runs(order) && is_known
         };
         let is_of_proxy = |order: &ProxyOrder| order.instance == *instance;
         let is_here = new.nodes.iter().any(is_of_node) || new.proxies.iter().any(is_of_proxy);
@@ -265,9 +268,9 @@ mod tests {
     #[test]
     fn a_slot_map_does_not_pass_to_the_next_instance_of_that_name() {
         let routes = json!({"routes": {"a": {"version": 1, "shards": []}}});
-        let held = orders(&[(1, "a")], &[(1, "a")], &routes);
-        // Node 1 is in the recycle bin. The host may hear of the next instance at the same time.
-        for nodes in [&[(1, "a")][..], &[(1, "a"), (2, "a")]] {
+        let held = orders(&[(1, "a"), (3, "restored")], &[(1, "a")], &routes);
+        // Node 1 goes to the recycle bin. At the same time a new instance, or a restored one, may get the name.
+        for nodes in [&[(1, "a")][..], &[(1, "a"), (2, "a")], &[(1, "a"), (3, "a")]] {
             let mut new = orders(nodes, &[], &json!({}));
             new.nodes[0].role = Role::Stopped;
             complete(&mut new, &held);
