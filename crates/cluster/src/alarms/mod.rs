@@ -73,7 +73,7 @@ impl Facts<'_> {
     }
 }
 
-/// How long ago something happened, ms. If the clock was put back since, its time lies ahead: that is not recent either.
+/// How long ago something happened, ms. A time far ahead, from before the clock was put back, counts as old.
 fn age_ms(then: UnixMs, now: UnixMs) -> u64 {
     now.0.abs_diff(then.0)
 }

@@ -3,7 +3,6 @@
 use base::UnixMs;
 use base::calendar::DateTime;
 
-use super::age_ms;
 use super::view::shown;
 use crate::api::Alarm;
 use crate::state::{AlarmState, RaisedAlarm, Recipient};
@@ -39,7 +38,9 @@ pub fn news(state: &AlarmState, recipient: &Recipient, at: UnixMs) -> News {
         }
         // It came and went while nobody could be told.
         let until = alarm.until.unwrap_or_default();
-        alarm.silenced.is_none() && alarm.number > recipient.heard && age_ms(until, at) < STALE_MS
+        alarm.silenced.is_none()
+            && alarm.number > recipient.heard
+            && at.0.saturating_sub(until.0) < STALE_MS
     };
     let over = state.over.iter().filter(is_meant).filter(ends);
     let mut news = News {
@@ -153,8 +154,10 @@ mod tests {
         assert_eq!(numbers(&over, &recipient(&[], 1), at), (vec![], vec![]));
         // It came and went while nobody could be told.
         assert_eq!(numbers(&over, &recipient(&[], 0), at), (vec![], vec![1]));
-        let put_back = UnixMs(1_000);
-        assert_eq!(numbers(&over, &recipient(&[], 0), put_back), (vec![], vec![1]));
+        // The clock was put back since.
+        let ahead = state(vec![], vec![alarm(1, 2 * STALE_MS, Some(3 * STALE_MS))]);
+        assert_eq!(numbers(&ahead, &recipient(&[], 0), at), (vec![], vec![1]));
+        assert_eq!(numbers(&ahead, &recipient(&[], 1), at), (vec![], vec![]));
         let late = at.plus_ms(STALE_MS);
         assert_eq!(numbers(&over, &recipient(&[], 0), late), (vec![], vec![]));
         let strict = Recipient { severity: Severity::Critical, ..recipient(&[], 0) };

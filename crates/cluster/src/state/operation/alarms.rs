@@ -76,7 +76,7 @@ pub struct Recipient {
     /// Alarms that it knows as raised, and not yet as over.
     #[serde(default)]
     pub told: BTreeSet<u64>,
-    /// Number of the newest alarm that it has heard of, or that is older than itself. It has missed none with a lower number.
+    /// Ended alarms up to this number are no news: the recipient was told of them, or was added later.
     #[serde(default)]
     pub heard: u64,
     /// Why the newest message did not arrive.
@@ -503,5 +503,32 @@ mod tests {
         apply(&mut state, 1, change.clone()).unwrap();
         assert!(!format!("{state:?}").contains("T0KEN"));
         assert!(apply(&mut state, 1, change).is_err(), "nobody is told twice");
+    }
+
+    #[test]
+    fn a_recipient_hears_neither_of_what_ended_before_it_came_nor_of_anything_twice() {
+        let mut state = State::default();
+        let come_and_go = |state: &mut State, subject: &str| {
+            let note = |raised, over| AlarmChange::Note { raised, over, renewed: vec![] };
+            let number = apply(state, 1, note(vec![alarm(subject, "it died")], vec![]));
+            let number = number.expect("noted").expect("an event");
+            apply(state, 1, note(vec![], vec![number])).expect("noted");
+            number
+        };
+        come_and_go(&mut state, "node-1");
+        let (address, shown) = (Address::Webhook(Hidden::default()), String::new());
+        let add = AlarmChange::AddRecipient { address, shown, severity: Severity::Info };
+        apply(&mut state, 1, add).expect("added");
+        let second = come_and_go(&mut state, "node-2");
+        let missed = |state: &State| -> Vec<u64> {
+            let recipient = state.alarms.recipients.values().next().expect("added above");
+            let news = crate::alarms::news(&state.alarms, recipient, UnixMs(1));
+            news.over.iter().map(|alarm| alarm.number).collect()
+        };
+        assert_eq!(missed(&state), [second]);
+        let id = *state.alarms.recipients.keys().next().expect("added above");
+        let told = AlarmChange::Tell { id, raised: vec![], over: vec![second] };
+        apply(&mut state, 1, told).expect("told");
+        assert!(missed(&state).is_empty());
     }
 }
