@@ -46,6 +46,13 @@ pub(super) const MISTAKES: &[Mistake] = &[
     },
     Mistake {
         check: Check::Decisions,
+        what: "a replica joins the in-sync set without the data that its master began with",
+        file: "cluster/src/observed.rs",
+        right: "state.opid_epoch < shard.epoch && missing > 0",
+        wrong: "false",
+    },
+    Mistake {
+        check: Check::Decisions,
         what: "a master that is switched over leaves the in-sync set at once",
         file: "cluster/src/observed.rs",
         right: "is_led && shard.master() != Some(*id)",

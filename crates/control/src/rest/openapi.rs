@@ -51,7 +51,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     (
         "limit",
         "integer",
-        "At most so many; of keys, about so many. Of events: the oldest ones after `after`, or without that the newest; 100 unless something else is said, 1000 at most.",
+        "The most items to return; for keys it is approximate. Of events: the oldest ones after `after`, or without that the newest; 100 unless something else is said, 1000 at most.",
     ),
     (
         "lost",
