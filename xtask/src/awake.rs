@@ -13,7 +13,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 /// The task of the process that spins. It is not meant for people.
 pub(crate) const TASK: &str = "keep-awake";
 
-/// Steps between two offers of the core: a few microseconds.
+/// Loop steps between two yields: a few microseconds.
 const STEPS: u32 = 500;
 
 /// Runs a measurement with all cores awake.

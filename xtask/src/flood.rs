@@ -198,7 +198,7 @@ fn time_to_connect(address: &str) -> Result<Duration> {
     Ok(percentile(times?, 50))
 }
 
-/// The same time for each of the clients that come now and then during `time`.
+/// Connects a new client now and then during `time`; returns how long each waited for its first answer.
 fn newcomers(address: &str, time: Duration) -> io::Result<Vec<Duration>> {
     let (begun, mut waits) = (Instant::now(), Vec::new());
     while begun.elapsed() < time {

@@ -77,7 +77,7 @@ impl Row {
         medians.collect()
     }
 
-    /// Ours to that of another server: the median of the rounds' ratios. The speed of a machine changes less within a round than
+    /// Our figure divided by another server's, as the median over rounds. The speed of a machine changes less within a round than
     /// between rounds.
     fn ratio(&self, other: usize, figure: Figure) -> f64 {
         let ours = self.samples.last().into_iter().flatten();

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 /// How long records are kept, unless they take too much room, ms.
 pub(super) const AGE_MS_MAX: u64 = 90 * 86_400_000;
-/// The time of a record counts for the age of others when it is this old, ms.
+/// A record must be this old before `trim` trusts its time, ms.
 const SETTLED_MS: u64 = 86_400_000;
 /// Bytes of the texts of one kind: some 100,000 records.
 pub(super) const BYTES_MAX: u64 = 64 << 20;
