@@ -2,8 +2,9 @@
 //!
 //! ```text
 //!   refused in a flood --> its network joins the filter of the guarded listeners --> attempts are dropped, and counted
-//!                                                | after a second, or when the rules change
-//!                                                '--> no filter; if it has dropped many, the next refusal begins another
+//!                                                | after a second
+//!                                                |--> it has dropped many: networks outside of the list stay for another one
+//!                                                '--> the others are removed; all are when the rules change
 //! ```
 //!
 //! Invariant: a blocked network has only addresses that were refused, or would have been, less than [`BLOCK`] ago.
@@ -11,8 +12,10 @@
 use std::time::{Duration, Instant};
 
 use base::Network;
+use base::access::Refusal;
 
 use super::Driver;
+use crate::admission::FLOOD_PER_SECOND;
 use crate::filter::NETWORKS_MAX;
 
 /// How long a filter stays.
@@ -21,6 +24,8 @@ const BLOCK: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Blocking {
     networks: Vec<Network>,
+    /// Those of them that are outside of the list, and so are refused for as long as the rules hold.
+    outside: Vec<Network>,
     /// How many of them the listeners know.
     attached: usize,
     /// `None`: nothing is blocked.
@@ -31,15 +36,16 @@ pub(super) struct Blocking {
 
 impl Blocking {
     /// Blocks a network from the end of this slice on, unless the filter is full.
-    pub(super) fn add(&mut self, network: Network) {
+    pub(super) fn add(&mut self, network: Network, why: Refusal) {
         let is_known = self.networks.iter().any(|known| known.covers(&network));
         if !is_known && self.networks.len() < NETWORKS_MAX {
             self.networks.push(network);
+            self.outside.extend((why == Refusal::Network).then_some(network));
             self.until.get_or_insert_with(|| Instant::now() + BLOCK);
         }
     }
 
-    /// How long until the filter is removed.
+    /// How long until the filter ends or is renewed.
     #[inline]
     pub(super) fn patience(&self) -> Option<Duration> {
         self.until.map(|until| until.saturating_duration_since(Instant::now()))
@@ -63,20 +69,33 @@ impl Driver {
         self.refusing.note_dropped(dropped);
     }
 
-    /// Removes the filters if their time is over.
+    /// Ends or renews the filters if their time is over.
     #[inline]
     pub(super) fn end_overdue_block(&mut self) {
         if self.blocking.patience().is_some_and(|left| left.is_zero()) {
-            let dropped = self.end_block();
-            self.refusing.begin_second(dropped);
+            self.renew_block();
         }
     }
 
-    /// Removes the filters. Returns how many attempts they have dropped.
-    pub(super) fn end_block(&mut self) -> u64 {
+    /// Keeps what is outside of the list if the flood goes on: without a filter it fills a listener's queue within milliseconds.
+    fn renew_block(&mut self) {
+        self.count_dropped();
+        let Blocking { outside, dropped, .. } = std::mem::take(&mut self.blocking);
+        let is_flood = dropped > FLOOD_PER_SECOND;
+        self.refusing.begin_second(is_flood);
+        // A full filter begins anew, since the flood may come from other networks by now.
+        if !is_flood || outside.is_empty() || outside.len() == NETWORKS_MAX {
+            return self.end_block();
+        }
+        outside.into_iter().for_each(|network| self.blocking.add(network, Refusal::Network));
+        self.update_filters();
+    }
+
+    /// Removes the filters.
+    pub(super) fn end_block(&mut self) {
         self.count_dropped();
         self.listeners.iter_mut().for_each(|listener| listener.unblock());
-        std::mem::take(&mut self.blocking).dropped
+        self.blocking = Blocking::default();
     }
 }
 

@@ -35,6 +35,8 @@ const SLICE: Duration = Duration::from_micros(200);
 const OTHERS_SHARE: u32 = 9;
 /// They have no more than this: the slice may have been long because the thread stood still.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
+/// Refusals have no more than this in a slice, however long others have had the thread.
+const REFUSING_MAX: Duration = Duration::from_millis(5);
 /// Pause before a listener that could not accept (no file descriptors) is tried again.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// A TLS handshake that takes longer is given up.
@@ -50,6 +52,8 @@ pub(super) struct Newcomers {
     are_others_busy: bool,
     /// While others are busy, the next slice does not come before this.
     next_slice: Option<Instant>,
+    /// End of the last slice, if some have waited since.
+    waiting_since: Option<Instant>,
 }
 
 impl Newcomers {
@@ -70,6 +74,13 @@ impl Newcomers {
         self.are_others_busy = true;
     }
 
+    /// How long a slice may refuse. Where turns are long, [`SLICE`] is far less than the newcomers' share, and a queue that is
+    /// full of strangers would take seconds to empty.
+    fn time_to_refuse(&self, now: Instant) -> Duration {
+        let waited = self.waiting_since.map_or(Duration::ZERO, |since| now - since);
+        (waited / OTHERS_SHARE).clamp(SLICE, REFUSING_MAX)
+    }
+
     /// The connection is gone.
     #[inline]
     pub(super) fn forget(&mut self, token: Token) {
@@ -88,8 +99,9 @@ impl Driver {
         if are_others_busy && self.newcomers.next_slice.is_some_and(|at| begun < at) {
             return;
         }
+        let time_to_refuse = self.newcomers.time_to_refuse(begun);
         for id in std::mem::take(&mut self.newcomers.listeners) {
-            self.accept(id, events);
+            self.accept(id, time_to_refuse, events);
         }
         self.update_filters();
         while let Some((_, token)) = self.newcomers.handshakes.pop_last() {
@@ -100,7 +112,8 @@ impl Driver {
         }
         let end = Instant::now();
         let pause = ((end - begun) * OTHERS_SHARE).min(PAUSE_MAX);
-        self.newcomers.next_slice = (!self.newcomers.is_empty()).then(|| end + pause);
+        self.newcomers.waiting_since = (!self.newcomers.is_empty()).then_some(end);
+        self.newcomers.next_slice = self.newcomers.waiting_since.map(|end| end + pause);
     }
 
     /// Has the handshake of a newcomer wait for its turn. If the peer has given up there is none.
@@ -130,7 +143,7 @@ impl Driver {
     }
 
     /// Takes connections from the queue of a listener. A failure ends neither the listener nor the others.
-    fn accept(&mut self, id: ListenerId, events: &mut Vec<Event>) {
+    fn accept(&mut self, id: ListenerId, time_to_refuse: Duration, events: &mut Vec<Event>) {
         let begun = Instant::now();
         let mut taken = 0;
         loop {
@@ -152,7 +165,7 @@ impl Driver {
                     let unknown = match self.check_peer(&socket, &peer, is_guarded, tls.is_some()) {
                         Ok(unknown) => unknown,
                         // It takes no place in the slice, but its time.
-                        Err(_) if begun.elapsed() < SLICE => continue,
+                        Err(_) if begun.elapsed() < time_to_refuse => continue,
                         Err(_) => return self.newcomers.announce(id),
                     };
                     let token = self.let_in(socket, &peer, tls.as_ref(), unknown);
@@ -288,6 +301,14 @@ mod tests {
             count += taken;
             count == crowd.len()
         });
+    }
+
+    #[test]
+    fn refusals_get_their_share_of_a_long_turn() {
+        let since = Instant::now();
+        let newcomers = Newcomers { waiting_since: Some(since), ..Newcomers::default() };
+        let after = |ms| newcomers.time_to_refuse(since + Duration::from_millis(ms));
+        assert_eq!([0, 18, 9000].map(after), [SLICE, Duration::from_millis(2), REFUSING_MAX]);
     }
 
     #[test]

@@ -61,9 +61,8 @@ impl Refusing {
         self.count += dropped;
     }
 
-    /// A filter that has dropped this many attempts was removed.
-    pub(super) fn begin_second(&mut self, dropped: u64) {
-        let follows_flood = dropped > FLOOD_PER_SECOND;
+    /// The time of a filter is over.
+    pub(super) fn begin_second(&mut self, follows_flood: bool) {
         self.second = Some(Second { begun: Instant::now(), count: 0, follows_flood });
     }
 }
@@ -108,7 +107,7 @@ impl Driver {
         let may_tell = second.count <= FLOOD_PER_SECOND;
         if let Some(network) = admission.note_refusal(peer, why, second.follows_flood || !may_tell)
         {
-            self.blocking.add(network);
+            self.blocking.add(network, why);
         }
         // Nothing can be said before a handshake, which costs more than all the rest.
         let text = (may_tell && !is_encrypted).then(|| admission.text(why));
@@ -135,7 +134,7 @@ impl Driver {
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
-    use std::net::{SocketAddr, TcpStream};
+    use std::net::{IpAddr, SocketAddr, TcpStream};
 
     use base::access::{AccessLimits, AccessRules};
     use socket2::{Domain, Type};
@@ -248,21 +247,41 @@ mod tests {
         expect_accepted(&mut driver, id, [127, 0, 0, 1]);
     }
 
-    #[test]
-    fn a_block_ends_by_itself_and_comes_back_only_if_the_flood_goes_on() {
-        for (attempts, is_flood) in [(3, false), (FLOOD_PER_SECOND + 1, true)] {
-            let (mut driver, id) = blocked("192.0.2.0/24");
-            expect_dropped(&mut driver, id, [127, 0, 0, 1], attempts);
-            driver.blocking.end_at(Instant::now());
-            driver.wait(None, &mut Vec::new()).unwrap();
-            driver.refusing.second.as_mut().unwrap().begun += HOUR;
-            assert_eq!(hear(&mut driver, id), b"Network");
-            assert_eq!(driver.blocking.patience().is_some(), is_flood);
+    /// Lets the second of a filter pass. What follows it lasts until the test says otherwise.
+    fn pass_second(driver: &mut Driver) {
+        driver.blocking.end_at(Instant::now());
+        driver.wait(None, &mut Vec::new()).unwrap();
+        driver.refusing.second.as_mut().unwrap().begun += HOUR;
+        if driver.blocking.patience().is_some() {
+            driver.blocking.end_at(Instant::now() + HOUR);
         }
     }
 
     #[test]
-    fn an_address_that_guesses_passwords_is_blocked_without_its_neighbours() {
+    fn strangers_stay_blocked_without_a_gap_until_their_flood_ends() {
+        let (mut driver, id) = blocked("192.0.2.0/24");
+        for attempts in [FLOOD_PER_SECOND + 1, FLOOD_PER_SECOND + 1, 3] {
+            expect_dropped(&mut driver, id, [127, 0, 0, 1], attempts);
+            pass_second(&mut driver);
+        }
+        assert_eq!(hear(&mut driver, id), b"Network");
+        assert_eq!(driver.blocking.patience(), None);
+    }
+
+    #[test]
+    fn a_full_filter_begins_anew() {
+        let (mut driver, id) = blocked("127.0.0.8/29");
+        for last in 0..=u8::MAX {
+            driver.blocking.add(IpAddr::from([192, 0, 2, last]).into(), Refusal::Network);
+        }
+        expect_dropped(&mut driver, id, [127, 0, 0, 1], FLOOD_PER_SECOND + 1);
+        pass_second(&mut driver);
+        assert_eq!(hear(&mut driver, id), b"Network");
+        assert!(driver.blocking.patience().is_some(), "the first refusal begins another");
+    }
+
+    #[test]
+    fn an_address_that_guesses_passwords_is_blocked_for_a_second_without_its_neighbours() {
         let (mut driver, id) = guarded();
         let admission = admission("127.0.0.0/8", 0).unwrap();
         let guesser = Address::Ip(([127, 0, 0, 1], 7).into());
@@ -275,8 +294,10 @@ mod tests {
             driver.take_refused().count > 0
         });
         driver.blocking.end_at(Instant::now() + HOUR);
-        expect_dropped(&mut driver, id, [127, 0, 0, 1], 1);
+        expect_dropped(&mut driver, id, [127, 0, 0, 1], FLOOD_PER_SECOND + 1);
         expect_accepted(&mut driver, id, [127, 0, 0, 2]);
+        pass_second(&mut driver);
+        assert_eq!(driver.blocking.patience(), None, "its next attempt may be admitted");
     }
 
     #[test]
