@@ -37,7 +37,7 @@ Starts an instance of the cluster edition, and one of the standard edition after
 127.0.0.1 and 99,999 other networks may connect to them. 50 clients work there without a pause, while others connect from 127.0.0.2 and
 the next addresses. Prints how long it takes to connect without a list and with it, how much of their throughput the 50 kept, and how
 long a new client that may connect waits for its first answer meanwhile.
-The instance has one core, clients and strangers the other. Throughputs are medians of 15 rounds.
+The instance has one core, clients and strangers the other. Throughputs, and what is kept of them, are medians of 15 rounds.
 
   --rate N       connections of strangers each second (20000, at most 100000)
   --seconds N    of each phase (2, at most 60)
@@ -172,8 +172,9 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
         thread::sleep(PATIENCE);
     }
     let Outcome { told, closed, unanswered, failed } = outcome;
-    let (alone, flooded) = (median(&alone), median(&flooded));
-    let kept = 100.0 * flooded / alone;
+    // Within a round: the speed of a machine may change between them.
+    let kept: Vec<f64> = iter::zip(&flooded, &alone).map(|(with, alone)| with / alone).collect();
+    let (alone, flooded, kept) = (median(&alone), median(&flooded), 100.0 * median(&kept));
     let rate = (told + closed + unanswered) as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
     let [open, listed] = [open, listed].map(|time| time.as_micros());
     let [new_alone, new_flooded] =
