@@ -120,7 +120,6 @@ impl Jobs {
             }
             self.test = None;
         }
-        self.begin();
         has_ended
     }
 
@@ -136,7 +135,7 @@ impl Jobs {
     }
 
     /// Begins what can be begun.
-    fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         let is_new = |job: &&TransferJob| {
             !self.running.contains_key(&job.id) && !self.done.contains_key(&job.id)
         };

@@ -11,6 +11,7 @@
 //! - It ends with its input, and its children end with it.
 //! - It may be killed at any moment: what it has done is in the stores, and results of jobs are in its directory until the agent names them
 //!   no more.
+//! - The result of a job is not told before what the job has changed in a store, unless listing that takes over [`LISTING_MAX`].
 
 mod child;
 mod jobs;
@@ -36,6 +37,8 @@ use sweeper::Sweeper;
 const TICK: Duration = Duration::from_millis(500);
 /// A report comes at least this often.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// A result waits no longer than this for the posts: one may be in the middle of a backup.
+const LISTING_MAX: Duration = Duration::from_secs(5);
 /// How much the nodes of this host go before.
 const NICENESS: i32 = 10;
 
@@ -113,6 +116,8 @@ struct Desk {
     events: Sender<Event>,
     posts: BTreeMap<NodeId, Post>,
     jobs: Jobs,
+    /// A job has ended then, and not all posts have listed their stores since.
+    listing_since: Option<Instant>,
     sweeper: Sweeper,
     told: TransferReport,
     told_at: Option<Instant>,
@@ -127,6 +132,7 @@ impl Desk {
             events,
             posts: BTreeMap::new(),
             jobs: Jobs::new(options),
+            listing_since: None,
             sweeper: Sweeper::new(),
             told: TransferReport::default(),
             told_at: None,
@@ -136,7 +142,7 @@ impl Desk {
     /// How long there is nothing to do if nobody says anything.
     fn patience(&self) -> Duration {
         match self.told_at {
-            _ if self.jobs.has_processes() => TICK,
+            _ if self.jobs.has_processes() || self.listing_since.is_some() => TICK,
             Some(at) => REPORT_EVERY.saturating_sub(at.elapsed()),
             None => REPORT_EVERY,
         }
@@ -166,20 +172,28 @@ impl Desk {
     fn look(&mut self) -> Option<TransferReport> {
         let cluster = self.cluster?;
         let mut report = TransferReport::default();
+        if self.jobs.look() {
+            self.posts.values().for_each(Post::list_again);
+            self.listing_since.get_or_insert_with(Instant::now);
+        }
+        let mut is_outdated = false;
         for post in self.posts.values() {
             let told = post.told();
+            is_outdated |= post.is_outdated(&told);
             report.is_starting |= told.state.is_none();
             report.archives.extend(told.state);
             for id in told.unchecked {
                 self.jobs.test(post.test(id));
             }
         }
-        if self.jobs.look() {
-            self.posts.values().for_each(Post::list_again);
-        }
+        self.jobs.begin();
         let stores = self.posts.values().map(|post| post.store().to_owned());
         self.sweeper.look(cluster, &self.own_store, stores);
         report.jobs = self.jobs.states();
+        self.listing_since.take_if(|since| !is_outdated || since.elapsed() >= LISTING_MAX);
+        if self.listing_since.is_some() {
+            report.jobs.retain(|job| job.result.is_none() || self.told.jobs.contains(job));
+        }
         let is_due = self.told_at.is_none_or(|at| at.elapsed() >= REPORT_EVERY);
         if is_same_news(&report, &self.told) && !is_due {
             return None;

@@ -1,7 +1,7 @@
 //! The thread that keeps the archive of one node, and what it has to say.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
@@ -30,7 +30,8 @@ pub(super) struct Post {
 struct Shared {
     order: Mutex<ArchiveOrder>,
     told: Mutex<Told>,
-    is_to_list: AtomicBool,
+    /// How often somebody else has written to the store.
+    changes: AtomicU64,
     is_over: AtomicBool,
 }
 
@@ -42,6 +43,8 @@ pub(super) struct Told {
     pub(super) unchecked: Vec<String>,
     /// When it was so.
     at: Option<Instant>,
+    /// How many changes by others it covers.
+    changes: u64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -59,7 +62,7 @@ impl Post {
         let shared = Arc::new(Shared {
             order: Mutex::new(archive.order.clone()),
             told: Mutex::default(),
-            is_to_list: AtomicBool::new(false),
+            changes: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
         });
         let keeper = Keeper { cluster, archive: archive.clone(), own_store, uploads, events };
@@ -105,8 +108,13 @@ impl Post {
 
     /// Somebody else has written to the store.
     pub(super) fn list_again(&self) {
-        self.shared.is_to_list.store(true, Ordering::Relaxed);
+        self.shared.changes.fetch_add(1, Ordering::Relaxed);
         self.wake();
+    }
+
+    /// Whether the store has changed since.
+    pub(super) fn is_outdated(&self, told: &Told) -> bool {
+        told.changes != self.shared.changes.load(Ordering::Relaxed)
     }
 
     /// What is to be done to test a backup.
@@ -144,11 +152,12 @@ impl Keeper {
         let is_over = || shared.is_over.load(Ordering::Relaxed);
         while !is_over() {
             let order = lock(&shared.order).clone();
+            let mut changes = shared.changes.load(Ordering::Relaxed);
             let store = match Store::open(&order.policy.store, &self.own_store) {
                 Ok(store) => Arc::new(store),
                 Err(error) => {
                     let state = Some(self.without_store(&order, error.to_string()));
-                    self.tell(shared, Told { state, ..Told::default() });
+                    self.tell(shared, Told { state, changes, ..Told::default() });
                     thread::park_timeout(LOOK_EVERY);
                     continue;
                 }
@@ -158,12 +167,14 @@ impl Keeper {
             // After a refusal the store is opened again: there may be other credentials.
             while !is_over() && !archiver.is_refused() {
                 archiver.obey(lock(&shared.order).clone());
-                if shared.is_to_list.swap(false, Ordering::Relaxed) {
+                let before =
+                    std::mem::replace(&mut changes, shared.changes.load(Ordering::Relaxed));
+                if changes != before {
                     archiver.list_again();
                 }
                 archiver.look(clock::unix_ms());
                 let (state, at) = (Some(archiver.state()), Some(Instant::now()));
-                self.tell(shared, Told { state, unchecked: archiver.unchecked(), at });
+                self.tell(shared, Told { state, unchecked: archiver.unchecked(), at, changes });
                 thread::park_timeout(LOOK_EVERY);
             }
         }
@@ -172,7 +183,8 @@ impl Keeper {
     fn tell(&self, shared: &Shared, told: Told) {
         let is_same = {
             let mut last = lock(&shared.told);
-            let is_same = last.state.as_ref().map(news) == told.state.as_ref().map(news);
+            let is_same = last.state.as_ref().map(news) == told.state.as_ref().map(news)
+                && last.changes == told.changes;
             *last = told;
             is_same
         };

@@ -56,11 +56,7 @@ pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
     }
     let sound = run(site, &["backup", "verify", id]);
     assert!(sound.contains("has the data of its moment"), "{sound}");
-    // The config servers hear of each outcome with the next report of the host.
-    wait("the good outcome in the list", || {
-        let backup = told(site, &["backup", "show", id]);
-        (backup["check"]["outcome"] != "damaged").then_some(())
-    });
+    assert_ne!(told(site, &["backup", "show", id])["check"]["outcome"], "damaged");
     assert_eq!(client.say("SET later 2"), ok());
     let then = ["restore", "ledger", "--backup", id, "--as", "ledger-then"];
     assert_eq!(contents(&mut new_instance(site, &then)).unwrap(), before);
