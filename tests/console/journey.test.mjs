@@ -132,6 +132,38 @@ test("keys are written and found, and what they hold stays text", async () => {
   written = Date.now();
 });
 
+test("keys are deleted by pattern, and that can be stopped", async () => {
+  const { page } = admin;
+  await go(page, `instances/${INSTANCE}/commands`);
+  assert.equal(await command(page, "MSET old:1 x old:2 x"), "OK");
+  const remove = async () => {
+    await page.getByRole("button", { name: "Delete all…" }).click();
+    await dialog(page).getByText("2 keys").waitFor();
+    await dialog(page).getByRole("textbox").fill(INSTANCE);
+    await dialog(page).getByRole("button", { name: "Delete them" }).click();
+  };
+  await go(page, `instances/${INSTANCE}/data?match=old:`);
+
+  // The test plays a job that runs until it is stopped.
+  const job = { id: 1, percent: 40, doing: "7 keys removed" };
+  await page.route("**/keys/delete", (route) =>
+    route.request().postDataJSON().dry_run ? route.continue() : route.fulfill({ status: 202, json: job }),
+  );
+  await page.route("**/v1/jobs/1", (route) => route.fulfill({ json: job }));
+  await page.route("**/keys/delete/stop", (route) => {
+    job.result = { failed: "7 keys were removed, then: admin has stopped it" };
+    return route.fulfill({ contentType: "application/json", body: "null" });
+  });
+  await remove();
+  await page.getByRole("button", { name: "Stop", exact: true }).click();
+  await page.getByText("7 keys were removed").waitFor();
+  await page.unrouteAll();
+
+  await remove();
+  await page.getByText("2 keys deleted").waitFor();
+  await page.getByRole("button", { name: /old:1/ }).waitFor({ state: "detached" });
+});
+
 test("an edit changes what the page shows, and nothing else", async () => {
   const { page } = admin;
   const { csrf } = await api(page, "/v1/session");

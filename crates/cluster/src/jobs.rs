@@ -28,6 +28,10 @@ struct Request {
     status: JobStatus,
     /// It looks for keys, and its result names them.
     is_about_keys: bool,
+    /// The instance whose keys it removes.
+    removes_from: Option<String>,
+    /// Who has told it to stop.
+    stopped_by: Option<String>,
     ended: Option<Tick>,
 }
 
@@ -50,7 +54,13 @@ impl Jobs {
     pub fn begin(&mut self, doing: &str, time: UnixMs) -> JobStatus {
         let id = self.number(time);
         let status = JobStatus { id, percent: 0, doing: doing.to_owned(), result: None };
-        let request = Request { status: status.clone(), is_about_keys: false, ended: None };
+        let request = Request {
+            status: status.clone(),
+            is_about_keys: false,
+            removes_from: None,
+            stopped_by: None,
+            ended: None,
+        };
         self.requests.insert(id, request);
         status
     }
@@ -60,6 +70,30 @@ impl Jobs {
         if let Some(request) = self.requests.get_mut(&id) {
             request.is_about_keys = true;
         }
+    }
+
+    /// The request removes keys of an instance, and can be stopped.
+    pub fn note_removal(&mut self, id: u64, instance: &str) {
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.removes_from = Some(instance.to_owned());
+        }
+    }
+
+    /// Tells the requests that remove keys of an instance to stop. `false`: none runs.
+    pub fn stop_removals(&mut self, instance: &str, by: &str) -> bool {
+        let mut has_any = false;
+        for request in self.requests.values_mut() {
+            if request.ended.is_none() && request.removes_from.as_deref() == Some(instance) {
+                request.stopped_by.get_or_insert_with(|| by.to_owned());
+                has_any = true;
+            }
+        }
+        has_any
+    }
+
+    /// Who has told a request to stop, if anybody has.
+    pub fn stopped_by(&self, id: u64) -> Option<&str> {
+        self.requests.get(&id)?.stopped_by.as_deref()
     }
 
     /// How far a request is.
@@ -175,5 +209,17 @@ mod tests {
         assert!(jobs.status(id).is_some_and(|status| status.result.is_some()));
         jobs.forget(Tick(0).plus_ms(KEPT_MS));
         assert_eq!(jobs.status(id), None);
+    }
+
+    #[test]
+    fn only_running_removals_of_the_instance_are_stopped() {
+        let mut jobs = Jobs::default();
+        let ids = [(); 4].map(|()| jobs.begin("", UnixMs(1)).id);
+        for (id, instance) in ids.into_iter().zip(["shop", "shop", "cache"]) {
+            jobs.note_removal(id, instance);
+        }
+        jobs.end(ids[1], JobResult::Failed("no".into()), Tick(0));
+        assert!(jobs.stop_removals("shop", "alice") && !jobs.stop_removals("other", "alice"));
+        assert_eq!(ids.map(|id| jobs.stopped_by(id)), [Some("alice"), None, None, None]);
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn check(name: &str, request: &DeleteKeys) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// `tell` hears of the progress: percent, and in words.
+/// `tell` hears of the progress: percent, and in words. Its error ends the removal.
 pub(crate) async fn remove(
     asker: &Asker,
     request: &DeleteKeys,
@@ -41,7 +41,7 @@ pub(crate) async fn remove(
     let mut walk = Walk::new(request.db, request.pattern.as_bytes(), "", 0);
     loop {
         let step = walk.step(asker, STEP_KEYS).await;
-        let Some(step) = step.map_err(|error| stopped(error, &done))? else { break };
+        let Some(step) = step.map_err(|error| stopped(error, request, &done))? else { break };
         let room = EXAMPLES_COUNT_MAX - done.examples.len();
         done.examples.extend(step.keys.iter().take(room).map(|key| Bytes::of(key)));
         if request.dry_run {
@@ -49,23 +49,27 @@ pub(crate) async fn remove(
         } else {
             for keys in step.keys.chunks(REMOVED_AT_ONCE) {
                 let removed = unlink(asker, request.db, step.whom, keys).await;
-                done.keys += removed.map_err(|error| stopped(error, &done))?;
+                done.keys += removed.map_err(|error| stopped(error, request, &done))?;
             }
         }
         let verb = if request.dry_run { "found" } else { "removed" };
-        tell(walk.percent(), &format!("{} keys {verb}", done.keys))?;
+        let told = tell(walk.percent(), &format!("{} keys {verb}", done.keys));
+        told.map_err(|error| stopped(error, request, &done))?;
     }
     Ok(done)
 }
 
-/// The error of a removal that has removed something.
-fn stopped(error: ApiError, done: &KeysDeleted) -> ApiError {
+/// Adds to an error what was removed before it.
+fn stopped(error: ApiError, request: &DeleteKeys, done: &KeysDeleted) -> ApiError {
+    if request.dry_run {
+        return error;
+    }
+    let message = format!("{} keys were removed, then: {}", done.keys, error.message);
+    let error = ApiError { message, ..error };
     if done.undo.is_empty() {
         return error;
     }
-    let text = format!("{} keys were removed, then: {}", done.keys, error.message);
-    ApiError { message: text, ..error }
-        .hint(format!("ask again, or bring them back: {}", done.undo))
+    error.hint(format!("ask again, or bring them back: {}", done.undo))
 }
 
 /// Removes keys that one shard has; how many were there.

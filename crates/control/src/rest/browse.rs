@@ -28,6 +28,7 @@ pub(super) fn routes(table: Table) -> Table {
     table
         .add(Route::get("/v1/instances/{name}/keys", SEE, "Find keys").query(&["db", "match", "type", "cursor", "limit"]).gives::<KeyPage>(), keys)
         .add(Route::post("/v1/instances/{name}/keys/delete", CHANGE, "Remove keys by pattern, or count them").takes::<DeleteKeys>().gives::<JobStatus>(), delete)
+        .add(Route::post("/v1/instances/{name}/keys/delete/stop", CHANGE, "Stop removing keys, whoever has begun it"), stop_removals)
         .add(Route::get("/v1/instances/{name}/value", SEE, "A part of a value").query(&["db", "key", "cursor", "limit"]).gives::<ValuePage>(), value)
         .add(Route::post("/v1/instances/{name}/command", SEE, "Send a command that the role allows").takes::<CommandRequest>().gives::<CommandAnswer>(), command)
         .add(Route::get("/v1/instances/{name}/commands", VIEWER, "Commands that the role allows, with help").gives::<Vec<CommandHelp>>(), commands)
@@ -124,6 +125,9 @@ async fn delete(
     let doing = if request.dry_run { "counts keys" } else { "removes keys" };
     jobs::begin(&app, doing, |job| {
         job.hide();
+        if !request.dry_run {
+            job.note_removal(&name);
+        }
         async move {
             let tell = |percent: u8, text: &str| job.tell(percent, text);
             let removed = browse::remove(&asker, &request, tell).await;
@@ -138,6 +142,17 @@ async fn delete(
             removed
         }
     })
+}
+
+async fn stop_removals(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Json<()>, Failure> {
+    if app.controller.with(|_, observed, _| observed.jobs.stop_removals(&name, &actor.who))? {
+        return Ok(Json(()));
+    }
+    Err(ApiError::new(ErrorCode::NotFound, format!("nobody is removing keys of {name}")).into())
 }
 
 async fn prefixes(State(app): State<App>, Path(name): Path<String>, body: Bytes) -> JobAnswer {

@@ -109,9 +109,22 @@ impl Job {
         _ = self.app.controller.with(|_, observed, _| observed.jobs.hide(self.id));
     }
 
-    /// Tells how far it is. The error: another server leads, and nobody hears of the job any more.
+    /// It removes keys of the instance, so people can stop it. Called before the work begins.
+    pub(super) fn note_removal(&self, instance: &str) {
+        // An error: another server leads, and the job ends at its next step.
+        _ = self
+            .app
+            .controller
+            .with(|_, observed, _| observed.jobs.note_removal(self.id, instance));
+    }
+
+    /// Tells how far it is. The error: somebody has stopped it, or another server leads and nobody hears of the job any more.
     pub(super) fn tell(&self, percent: u8, doing: &str) -> Result<(), ApiError> {
-        self.app.controller.with(|_, observed, _| observed.jobs.tell(self.id, percent, doing))
+        self.app.controller.with(|_, observed, _| {
+            observed.jobs.tell(self.id, percent, doing);
+            let Some(who) = observed.jobs.stopped_by(self.id) else { return Ok(()) };
+            Err(ApiError::new(ErrorCode::Conflict, format!("{who} has stopped it")))
+        })?
     }
 
     /// Has the worker of a host do something, and returns its answer. Its progress is that from one percentage to the other.

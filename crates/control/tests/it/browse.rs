@@ -1,15 +1,17 @@
 //! How data is asked for: which node, in which words, and what comes of odd answers. The nodes are played by this test.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use base::NodeId;
-use cluster::api::{CLUSTER_HEADER, SECRET_HEADER};
+use cluster::api::{CLUSTER_HEADER, JobResult, SECRET_HEADER};
 use cluster::client::Client;
 use control::{Options, Server};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 use wire::resp::response::{Response, ResponseLimits, decode};
 
 use crate::world::{CLUSTER, Host, SECRET, free_ports, instance, leader, options};
@@ -202,6 +204,33 @@ async fn a_node_of_an_older_version_is_named() {
     let (status, error) = world.ask("keys", None).await;
     let text = error["message"].as_str().unwrap_or_default();
     assert!(status == 409 && text.contains("older version"), "{status} {error:#}");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_removal_can_be_stopped_and_says_what_is_gone() {
+    let endless: Says = |command| match command.split(' ').next().unwrap_or_default() {
+        "SCAN" => format!("*2\r\n{}*1\r\n{}", bulk("7"), bulk("a1")),
+        "TIME" => format!("*2\r\n{}{}", bulk("1795263296"), bulk("0")),
+        "UNLINK" => ":1\r\n".to_owned(),
+        _ => well(command),
+    };
+    let mut world = World::start(endless).await;
+    assert_eq!(world.ask("keys/delete/stop", Some(json!({}))).await.0, 404);
+    let removal = json!({"match": "a*", "confirm": "cache"});
+    let job = world.ask("keys/delete", Some(removal)).await.1["id"].as_u64().expect("a job");
+    assert_eq!(world.ask("keys/delete/stop", Some(json!({}))).await.0, 200);
+    let ended = async {
+        loop {
+            world.host.exchange(&world.client).await.expect("orders");
+            if let Some(result) = world.client.job(job).await.expect("the job").result {
+                return result;
+            }
+        }
+    };
+    let result = timeout(Duration::from_secs(60), ended).await.expect("it ends");
+    let JobResult::Failed(why) = result else { panic!("{result:?}") };
+    assert!(why.contains("keys were removed") && why.contains("has stopped it"), "{why}");
     world.server.stop().await;
 }
 

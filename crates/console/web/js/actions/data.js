@@ -7,7 +7,7 @@ import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
 import { Preview } from "../parts/preview.js";
-import { follow } from "../parts/toast.js";
+import { follow, runJob } from "../parts/toast.js";
 
 /**
  * @typedef {object} Spot where a key is
@@ -182,12 +182,14 @@ export function removeKeys(instance, db, pattern, done) {
     submit: "Delete them",
     danger: true,
     confirm: instance,
-    run: async () => {
-      const job = await data.deleteKeys(instance, { db, match: pattern, confirm: instance });
-      const result = /** @type {Api.KeysDeleted} */ (await follow(job));
-      done();
-      return `${format.plural(result.keys, "key")} deleted.${result.undo ? ` To undo it: ${result.undo}` : ""}`;
-    },
+    run: () =>
+      runJob(
+        `Delete keys of ${instance}`,
+        data.deleteKeys(instance, { db, match: pattern, confirm: instance }),
+        (/** @type {Api.KeysDeleted} */ { keys, undo }) =>
+          `${format.plural(keys, "key")} deleted.${undo ? ` To undo it: ${undo}` : ""}`,
+        { stop: () => data.stopDeleting(instance), ended: done },
+      ),
   });
 }
 

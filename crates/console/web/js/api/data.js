@@ -29,6 +29,8 @@ export const commands = (/** @type {string} */ name) => get("/v1/instances/{name
  * @returns {Promise<Api.JobStatus>}
  */
 export const deleteKeys = (name, what) => post("/v1/instances/{name}/keys/delete", { name }, what);
+/** @returns {Promise<any>} */
+export const stopDeleting = (/** @type {string} */ name) => post("/v1/instances/{name}/keys/delete/stop", { name }, {});
 /** @returns {Promise<Api.SlowCommand[]>} */
 export const slowlog = (/** @type {string} */ name) => get("/v1/instances/{name}/slowlog", { name, limit: 200 });
 /** @returns {Promise<Api.ClientInfo[]>} */

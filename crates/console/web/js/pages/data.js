@@ -29,7 +29,11 @@ function wantedOf(query) {
 /** @type {View.Make<import("../pages.js").PageProps>} */
 export const Page = (self, { values: { name: instance } }) => {
   const search = new KeySearch(self.refresh);
-  self.end(() => search.stop());
+  let isShown = true;
+  self.end(() => {
+    isShown = false;
+    search.stop();
+  });
   /** @type {Set<string>} */
   const open = new Set();
   let isTree = read("keys", "list") === "tree";
@@ -47,6 +51,8 @@ export const Page = (self, { values: { name: instance } }) => {
     const choose = (/** @type {Api.Bytes | null} */ key) =>
       setQuery({ key: key ? quoted(key) : null }, { replace: chosen !== null });
     const changed = (/** @type {Api.Bytes | null} */ key) => {
+      // A job may end when somebody is on another page.
+      if (!isShown) return;
       choose(key);
       look(true);
     };

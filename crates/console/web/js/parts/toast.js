@@ -16,6 +16,7 @@ const LOOK_MS = 700;
  * @property {"well" | "look" | "down" | "busy"} kind
  * @property {string} [more]
  * @property {number} [percent]
+ * @property {() => void} [stop] of a job that can be stopped
  */
 
 /** @type {Toast[]} */
@@ -77,15 +78,19 @@ export async function follow(job, tell, signal) {
  * @param {string} title
  * @param {Promise<Api.JobStatus>} begun
  * @param {(result: any) => string} done what to say in the end
+ * @param {{ stop?: () => Promise<unknown>, ended?: () => void }} [how] how it is stopped, and who hears of any end
  */
-export async function runJob(title, begun, done) {
+export async function runJob(title, begun, done, { stop, ended } = {}) {
   const job = await begun;
   const one = toast(title, "busy", job.doing);
   const change = (/** @type {Partial<Toast>} */ next) => {
     toasts = toasts.map((other) => (other.id === one.id ? { ...other, ...next } : other));
     show();
   };
-  follow(job, ({ percent, doing }) => change({ percent, more: doing })).then(
+  let isStopped = false;
+  if (stop) change({ stop: () => ((isStopped = true), void stop().catch(toastError)) });
+  const followed = follow(job, ({ percent, doing }) => change({ percent, more: doing })).finally(ended);
+  followed.then(
     (result) => {
       dismiss(one.id);
       toast(done(result));
@@ -95,6 +100,7 @@ export async function runJob(title, begun, done) {
       dismiss(one.id);
       // The job is about keys, and since it began somebody has taken the right to see them away. It goes on.
       if (error instanceof Failure && error.status === 403) return void toast(`${title} goes on. Events tell its end.`);
+      if (isStopped) return void toast(`${title}: stopped`, "look", explain(error).message);
       toast(`${title}: it has failed`, "down", explain(error).message);
     },
   );
@@ -113,7 +119,14 @@ function drawn(one) {
     "div",
     { class: ["toast", one.kind], key: one.id },
     icon(marks[one.kind]),
-    h("div", null, h("p", null, one.text), one.more ? h("p", { class: "hint" }, one.more) : null, progress(one)),
+    h(
+      "div",
+      null,
+      h("p", null, one.text),
+      one.more ? h("p", { class: "hint" }, one.more) : null,
+      progress(one),
+      stopper(one),
+    ),
     h(
       "button",
       {
@@ -130,3 +143,7 @@ function drawn(one) {
 /** @param {Toast} one */
 const progress = (one) =>
   one.kind === "busy" ? h("progress", { max: 100, value: one.percent ?? 0, "aria-label": one.text }) : null;
+
+/** @param {Toast} one */
+const stopper = ({ stop }) =>
+  stop ? h("button", { type: "button", class: "button small", onclick: stop }, "Stop") : null;
