@@ -85,6 +85,7 @@ impl<'a> Encoded<'a> {
     }
 
     /// As [`of`](Self::of); an integer needs no text.
+    #[inline]
     pub(super) fn of_element(element: Element<'a>) -> Encoded<'a> {
         match element {
             Element::Bytes(bytes) => Encoded::of(bytes),
@@ -96,6 +97,7 @@ impl<'a> Encoded<'a> {
         }
     }
 
+    #[inline]
     fn integer(&mut self, value: i64) {
         let bytes = value.to_le_bytes();
         match value {
@@ -131,13 +133,19 @@ impl<'a> Encoded<'a> {
     }
 
     /// Head, data and backlen.
+    #[inline]
     pub(super) fn total_size(&self) -> usize {
         let size = self.head_size + self.data.len();
         size + backlen_size(size)
     }
 
     /// Writes the entry at the front of `out`.
+    #[inline]
     pub(super) fn write(&self, out: &mut [u8]) {
+        if self.head_size == 1 && self.data.is_empty() {
+            // Small integers are most entries of a stream, and calls of memcpy would be most of their cost.
+            return out[..2].copy_from_slice(&[self.head[0], 1]);
+        }
         let (head, rest) = out.split_at_mut(self.head_size);
         head.copy_from_slice(&self.head[..self.head_size]);
         let (data, rest) = rest.split_at_mut(self.data.len());

@@ -186,18 +186,17 @@ impl Listpack {
 
     /// Appends all items, and moves the bytes once for all of them.
     pub fn extend_back<'v>(&mut self, items: impl Iterator<Item = Element<'v>> + Clone) {
-        let (mut size, mut count) = (0, 0);
-        for item in items.clone() {
-            size += Encoded::of_element(item).total_size();
-            count += 1;
-        }
-        let mut at = self.end().0;
-        self.open_gap(at, 0, size);
-        for item in items {
+        // `fold` goes through the parts of a chain one by one; a loop would ask for the current part at each item.
+        let (size, count) = items.clone().fold((0, 0), |(size, count), item| {
+            (size + Encoded::of_element(item).total_size(), count + 1)
+        });
+        let end = self.end().0;
+        self.open_gap(end, 0, size);
+        items.fold(end, |at, item| {
             let encoded = Encoded::of_element(item);
             encoded.write(&mut self.bytes[at..]);
-            at += encoded.total_size();
-        }
+            at + encoded.total_size()
+        });
         self.add_to_count(count);
     }
 
