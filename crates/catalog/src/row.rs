@@ -22,6 +22,7 @@ pub(crate) const fn row(
         categories: with_implied(Categories::of(explicit), flags),
         range: (0, 0, 0),
         elements: (0, 0),
+        expiry_from: None,
         keys: &[],
         tips: &[],
         docs: Docs {
@@ -66,6 +67,11 @@ impl CommandSpec {
 
     pub(crate) const fn elements(mut self, first: u8, step: u8) -> CommandSpec {
         self.elements = (first, step);
+        self
+    }
+
+    pub(crate) const fn expiry_from(mut self, count: u8) -> CommandSpec {
+        self.expiry_from = Some(count);
         self
     }
 

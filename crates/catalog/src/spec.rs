@@ -41,6 +41,8 @@ pub struct CommandSpec {
     /// First argument that names an element of the first key's value (a field or member), and the distance to the next one;
     /// (0, 0): none does. Options may stand between: good for a guess, not for a decision.
     pub elements: (u8, u8),
+    /// With so many arguments or more it gives its first key an expiry, as a rule.
+    pub(crate) expiry_from: Option<u8>,
     pub keys: &'static [KeySpec],
     pub tips: &'static [&'static str],
     pub docs: Docs,
@@ -98,6 +100,12 @@ impl CommandSpec {
     pub fn element_positions(&self, count: usize) -> impl Iterator<Item = usize> {
         let (first, step) = self.elements;
         positions(usize::from(first), usize::from(step), count)
+    }
+
+    /// Whether it is likely to give its first key an expiry when it has `count` arguments.
+    #[inline]
+    pub fn may_set_expiry(&self, count: usize) -> bool {
+        self.expiry_from.is_some_and(|least| count >= usize::from(least))
     }
 
     /// With which commands it is counted in metrics.
@@ -459,6 +467,16 @@ mod tests {
         for (name, count, expect) in cases {
             let spec = find_full(name.as_bytes()).expect(name);
             assert_eq!(spec.element_positions(count).collect::<Vec<_>>(), expect, "{name}");
+        }
+    }
+
+    #[test]
+    fn set_gives_an_expiry_only_with_options() {
+        let cases =
+            [("set", 3, false), ("set", 5, true), ("expire", 3, true), ("mset", 301, false)];
+        for (name, count, expect) in cases {
+            let spec = find_full(name.as_bytes()).expect(name);
+            assert_eq!(spec.may_set_expiry(count), expect, "{name} {count}");
         }
     }
 

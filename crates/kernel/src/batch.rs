@@ -296,10 +296,11 @@ impl Batch {
         }
         let first = group.keys.get(first).map(|(_, place)| *place);
         request.slot = first.map(|place| place.slot);
-        if let Some(place) = first
-            && spec.elements != (0, 0)
-        {
+        let Some(place) = first else { return };
+        if spec.elements != (0, 0) {
             group.collections.push((group.end, place));
+        } else if spec.may_set_expiry(args.len()) {
+            keys.store().db(db).prefetch_volatile(place);
         }
     }
 

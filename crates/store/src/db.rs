@@ -145,6 +145,12 @@ impl Db {
         self.slots.prefetch(slot);
     }
 
+    /// Asks for the bucket of the index that a key gets into with its first expiry.
+    #[inline]
+    pub fn prefetch_volatile(&self, place: Place) {
+        self.volatile.prefetch(hash_of_number(place.id()));
+    }
+
     /// Stage two: the bucket.
     #[inline]
     pub fn prefetch_bucket(&self, place: Place) {

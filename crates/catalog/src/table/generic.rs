@@ -61,6 +61,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0).multiple()]),
     row("expire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .range(1, 1, 1)
+        .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("1.0.0", "O(1)", "Sets the expiration time of a key in seconds.")
         .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
@@ -76,6 +77,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("expireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .range(1, 1, 1)
+        .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("1.2.0", "O(1)", "Sets the expiration time of a key to a Unix timestamp.")
         .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
@@ -195,6 +197,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0)]),
     row("pexpire", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .range(1, 1, 1)
+        .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("2.6.0", "O(1)", "Sets the expiration time of a key in milliseconds.")
         .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
@@ -210,6 +213,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("pexpireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .range(1, 1, 1)
+        .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "2.6.0",

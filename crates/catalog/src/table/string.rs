@@ -171,6 +171,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
     row("psetex", 4, &[F::Write, F::Denyoom], &[C::String])
         .range(1, 1, 1)
+        .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
             "2.6.0",
@@ -182,6 +183,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0), integer("milliseconds"), string("value")]),
     row("set", -3, &[F::Write, F::Denyoom], &[C::String])
         .range(1, 1, 1)
+        .expiry_from(5)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update, K::VariableFlags])
             .notes("RW and ACCESS due to the optional `GET` argument")])
         .docs(
@@ -215,6 +217,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("setex", 4, &[F::Write, F::Denyoom], &[C::String])
         .range(1, 1, 1)
+        .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
             "2.0.0",
