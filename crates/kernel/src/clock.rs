@@ -180,7 +180,19 @@ impl Clock {
 
     /// The same for who has just looked at [`monotonic_clock`].
     pub(crate) fn read_now(&mut self, at: Tick) -> UnixMs {
+        let system_ns = self.system();
+        let time_ns = self.time_ns + at.0.saturating_sub(self.read_at.0);
+        if self.target(system_ns).abs_diff(time_ns) < STEP_AGAIN_MS_MIN * NS {
+            return self.read_at(system_ns, at);
+        }
+        // A thread that stood still since `at` would take that for a step, so both clocks are read again.
+        let at = monotonic_clock();
         self.read_at(self.system(), at)
+    }
+
+    /// What our time is to agree with, ns.
+    fn target(&self, system_ns: u64) -> u64 {
+        system_ns.saturating_add_signed(self.lead_ms.saturating_mul(NS.cast_signed()))
     }
 
     /// The time at `at`, when the system's clock shows `system_ns`.
@@ -188,7 +200,7 @@ impl Clock {
         let elapsed = at.0.saturating_sub(self.read_at.0);
         self.read_at = self.read_at.max(at);
         self.time_ns += elapsed;
-        let target = system_ns.saturating_add_signed(self.lead_ms.saturating_mul(NS.cast_signed()));
+        let target = self.target(system_ns);
         let off = target.abs_diff(self.time_ns);
         let is_settled = self.stepped_at.is_none_or(|step| at.ms_since(step) >= UNSETTLED_MS);
         if off >= STEP_MS_MIN * NS || !is_settled && off >= STEP_AGAIN_MS_MIN * NS {
@@ -391,6 +403,15 @@ mod tests {
             before = now;
         }
         before.0 - begin.0
+    }
+
+    #[test]
+    fn standing_still_between_the_two_readings_is_no_step() {
+        let stood_ns = 3 * STEP_MS_MIN * NS;
+        let before = Tick(monotonic_clock().0 - stood_ns);
+        let mut clock = Clock::new(system_ns() - stood_ns, before);
+        clock.read_now(before);
+        assert_eq!((clock.facts().steps, clock.times().lead_ms), (0, 0));
     }
 
     #[test]
