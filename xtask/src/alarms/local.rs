@@ -19,6 +19,7 @@ use testkit::wait::try_within;
 use testkit::webhook::Webhook;
 
 use super::{Fault, LOOK_EVERY, PATIENCE, Place};
+use crate::full_load::FullLoad;
 use crate::servers::{scratch, start_pollux_anywhere};
 
 /// Clients that may be connected when there are too many.
@@ -37,6 +38,7 @@ pub(crate) struct Machine {
     scratch: TempDir,
     /// Connections that are held.
     clients: Vec<Client>,
+    load: Option<FullLoad>,
     /// Config servers that stand still.
     stopped: Vec<u32>,
     /// The newest process that was killed.
@@ -54,6 +56,7 @@ impl Machine {
             bin: bin.to_owned(),
             scratch,
             clients: Vec::new(),
+            load: None,
             stopped: Vec::new(),
             killed: 0,
         };
@@ -397,11 +400,15 @@ pub(super) const FAULTS: &[Fault<Machine>] = &[
                 // Normal load can do that as well, so it takes a minute unless somebody says otherwise.
                 machine.run("alarm set cpu-saturated --threshold 80 --for 3s")?;
                 machine.site.client().say(&format!("DEBUG POPULATE {KEYS} many"));
+                // In the background: with pauses between strikes the node would be idle for a fifth of the time.
+                let (address, args) =
+                    (machine.site.endpoint().parse()?, ["-c", "2", "KEYS", "nothing:*"]);
+                machine.load = Some(FullLoad::begin(&["nice"], address, &args)?);
             }
-            machine.say_for_a_moment("KEYS nothing:*");
             Ok(())
         },
         mend: |machine| {
+            machine.load = None;
             machine.site.client().say("FLUSHALL");
             machine.run("alarm set cpu-saturated --default").map(drop)
         },

@@ -139,8 +139,8 @@ impl Instance {
         let shard = site.wait_ready();
         let (master, replica) = (site::pid(site::master(&shard)), site::replica(&shard).clone());
         let last = Cell::new(site::pid(&replica));
-        // The worker for backups belongs on this machine, and has the place that it gives itself.
-        let mut staying = site.pids_of("transfer");
+        // The agent and the worker for backups belong on this machine. An agent that comes last renews the master's lease too late.
+        let mut staying = [site.pids_of("agent"), site.pids_of("transfer")].concat();
         staying.extend(neighbour.into_iter().chain([master]));
         for pid in site.pids().into_iter().filter(|pid| !staying.contains(pid)) {
             come_last(pid)?;
