@@ -97,7 +97,7 @@ fn resettable(cx: &NodeTurn<'_>) -> [Figure; RESETTABLE] {
 }
 
 /// Counters that nothing sets back.
-fn lasting(cx: &NodeTurn<'_>) -> [Figure; 4] {
+fn lasting(cx: &NodeTurn<'_>) -> [Figure; 5] {
     let node = &*cx.node;
     let lived = monotonic_clock().0.saturating_sub(node.metrics.began.0);
     [
@@ -105,6 +105,7 @@ fn lasting(cx: &NodeTurn<'_>) -> [Figure; 4] {
         ("authentication_failures", node.acl.log.denials().auth),
         ("ops", cx.turn.keys.logged_ops()),
         ("executor_busy_us", lived.saturating_sub(node.counters.waited_ns) / 1000),
+        ("executor_idle_us", node.counters.waited_ns / 1000),
     ]
 }
 

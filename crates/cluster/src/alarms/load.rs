@@ -7,8 +7,8 @@ use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
 use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 
-/// A thread that works all the time, us in a second.
-const BUSY_US: f64 = 1_000_000.0;
+/// CPU time of a process that does not merely wait, us in a second. It may get far less than a core.
+const WORKING_US: f64 = 250_000.0;
 
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
 const MANY_PER_SECOND: f64 = 20.0;
@@ -216,9 +216,21 @@ pub(super) fn latency_high(scene: &Scene<'_>) -> Vec<Sign> {
     scene.instances().filter_map(sign).collect()
 }
 
+/// How much of its time the thread of a node works.
+///
+/// A busy node answers late, so the figures of one second may cover much more or less time, or none.
+fn busy_percent(facts: &Facts<'_>, node: &str) -> f64 {
+    let figure = |name: &str| facts.figure(node, name);
+    let (busy, idle) = (figure("executor_busy_us"), figure("executor_idle_us"));
+    // A node of version 0.1.0 never tells figures, and one that is stopped takes no CPU time.
+    let is_too_busy_to_answer =
+        busy + idle == 0.0 && figure("memory_used_bytes") > 0.0 && figure("cpu_us") >= WORKING_US;
+    if is_too_busy_to_answer { 100.0 } else { percent(busy, busy + idle) }
+}
+
 pub(super) fn cpu_saturated(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |(instance, shard, node): (&InstanceStatus, &ShardStatus, &NodeStatus)| {
-        let busy = percent(scene.facts.figure(&node.id.to_string(), "executor_busy_us"), BUSY_US);
+        let busy = busy_percent(scene.facts, &node.id.to_string());
         let (id, host) = (node.id, &node.host);
         let message = format!(
             "the thread of {id} on host {host} that owns the data works {} % of the time",
