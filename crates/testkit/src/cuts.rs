@@ -132,13 +132,9 @@ impl Shard {
         let bytes = self.random.next_u64() % CUT_BYTES_MAX;
         let pause = Duration::from_millis(self.random.next_u64() % PAUSE_MS_MAX);
         match self.random.between(0, 9) {
-            0..5 => {
-                self.straits[at].next(Fate::Cut(bytes));
-                self.straits[at].cut_now();
-            }
+            0..5 => self.straits[at].cut_now_and_next(Fate::Cut(bytes)),
             5..7 => {
-                self.straits[at].next(Fate::Freeze(bytes));
-                self.straits[at].cut_now();
+                self.straits[at].cut_now_and_next(Fate::Freeze(bytes));
                 std::thread::sleep(pause * 3);
                 self.straits[at].cut_now();
             }

@@ -50,8 +50,9 @@ impl Strait {
                 if there.is_over.load(Ordering::Acquire) {
                     return;
                 }
-                let fate =
-                    there.fates.lock().expect("a sound relay").pop_front().unwrap_or(Fate::Whole);
+                // Held until the connection can be cut: see `cut_now_and_next`.
+                let mut fates = there.fates.lock().expect("a sound relay");
+                let fate = fates.pop_front().unwrap_or(Fate::Whole);
                 // The master may be away; then its replica finds a closed door.
                 if let Ok(master) = TcpStream::connect(master) {
                     pass(&there, replica.expect("a sound relay"), master, fate);
@@ -64,6 +65,15 @@ impl Strait {
     /// What becomes of the next connection for which nothing was said yet.
     pub fn next(&self, fate: Fate) {
         self.shared.fates.lock().expect("a sound relay").push_back(fate);
+    }
+
+    /// Closes the connections that are there, and says what becomes of the next one.
+    ///
+    /// In one step: a connection that came in between would take the fate and be closed, or escape both.
+    pub fn cut_now_and_next(&self, fate: Fate) {
+        let mut fates = self.shared.fates.lock().expect("a sound relay");
+        self.cut_now();
+        fates.push_back(fate);
     }
 
     /// Forgets what was said for connections to come.

@@ -39,8 +39,7 @@ fn links_that_are_cut_at_any_byte_lose_nothing() {
             // Before: the next link may be there, and cut, at once.
             let met = strait.met();
             // Now, and the link behind it wherever it is by then.
-            strait.next(Fate::Cut(random.next_u64() % CUT_BYTES_MAX + 1));
-            strait.cut_now();
+            strait.cut_now_and_next(Fate::Cut(random.next_u64() % CUT_BYTES_MAX + 1));
             script.steps = piece.to_vec();
             script.write_to(&mut client).unwrap();
             // The replica dials when it likes; nothing is faster than that, and a script would be over before.
