@@ -135,7 +135,7 @@ pub const METRICS: &[Metric] = &[
     // --- processes
     metric("cpu_us", COUNT_TIME, "npc", Whole::Sum, "CPU time of the process"),
     metric("executor_busy_us", COUNT_TIME, "n", Whole::None, "Time that the thread which owns the data has worked: 1,000,000 a second is all it can"),
-    metric("executor_idle_us", COUNT_TIME, "n", Whole::None, "Time that the same thread has waited for work"),
+    metric("executor_idle_us", COUNT_TIME, "n", Whole::None, "Time that the thread which owns the data has waited for work"),
     metric("open_files", NUMBER, "npc", Whole::None, "Open file descriptors"),
     metric("open_files_limit", NUMBER, "npc", Whole::None, "File descriptors that may be open"),
     // --- hosts

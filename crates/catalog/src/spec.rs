@@ -41,7 +41,7 @@ pub struct CommandSpec {
     /// First argument that names an element of the first key's value (a field or member), and the distance to the next one;
     /// (0, 0): none does. Options may stand between: good for a guess, not for a decision.
     pub elements: (u8, u8),
-    /// With so many arguments or more it gives its first key an expiry, as a rule.
+    /// Fewest arguments with which it usually sets an expiry: 5 for `SET key value EX 10`.
     pub(crate) expiry_from: Option<u8>,
     pub keys: &'static [KeySpec],
     pub tips: &'static [&'static str],

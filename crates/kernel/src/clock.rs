@@ -185,7 +185,7 @@ impl Clock {
         if self.target(system_ns).abs_diff(time_ns) < STEP_AGAIN_MS_MIN * NS {
             return self.read_at(system_ns, at);
         }
-        // A thread that stood still since `at` would take that for a step, so both clocks are read again.
+        // This looks like a step, but the thread may only have stalled since `at`. So read both clocks again.
         let at = monotonic_clock();
         self.read_at(self.system(), at)
     }

@@ -7,7 +7,7 @@ use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
 use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 
-/// CPU time of a process that does not merely wait, us in a second. It may get far less than a core.
+/// A process with this much CPU time counts as working, us in a second. It is low because the core may be shared.
 const WORKING_US: f64 = 250_000.0;
 
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.

@@ -35,7 +35,7 @@ const SLICE: Duration = Duration::from_micros(200);
 const OTHERS_SHARE: u32 = 9;
 /// They have no more than this: the slice may have been long because the thread stood still.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
-/// Refusals have no more than this in a slice, however long others have had the thread.
+/// Longest time that one slice spends on refusing connections.
 const REFUSING_MAX: Duration = Duration::from_millis(5);
 /// Pause before a listener that could not accept (no file descriptors) is tried again.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);

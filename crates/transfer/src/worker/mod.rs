@@ -11,7 +11,7 @@
 //! - It ends with its input, and its children end with it.
 //! - It may be killed at any moment: what it has done is in the stores, and results of jobs are in its directory until the agent names them
 //!   no more.
-//! - The result of a job is not told before what the job has changed in a store, unless listing that takes over [`LISTING_MAX`].
+//! - A job's result waits until the stores are listed again, so that the report shows what it changed. It waits [`LISTING_MAX`] at most.
 
 mod child;
 mod jobs;
@@ -116,7 +116,7 @@ struct Desk {
     events: Sender<Event>,
     posts: BTreeMap<NodeId, Post>,
     jobs: Jobs,
-    /// A job has ended then, and not all posts have listed their stores since.
+    /// When a job ended. `None` once all posts have listed their stores again.
     listing_since: Option<Instant>,
     sweeper: Sweeper,
     told: TransferReport,
