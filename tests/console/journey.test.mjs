@@ -53,6 +53,24 @@ const instance = async (page, name = INSTANCE) =>
   (await api(page, "/v1/status")).instances.find((one) => one.name === name);
 const dialog = (page) => page.getByRole("dialog");
 
+/** Everything that a page asks for at first is there. */
+async function settled(page) {
+  await page.locator("main h1, main h2").first().waitFor();
+  await until("the page to be complete", async () => (await page.locator(".loading").count()) === 0);
+}
+
+/** Sends a command as another client would. */
+async function send(...words) {
+  const { page } = admin;
+  const { csrf } = await api(page, "/v1/session");
+  const headers = { "x-pollux-csrf": csrf, origin: cluster.url };
+  const data = { words: words.map((text) => ({ text })) };
+  const response = await page.request.post(`${cluster.url}/v1/instances/${INSTANCE}/command`, { headers, data });
+  const { reply } = await response.json();
+  const plain = (one) => one.array?.map(plain) ?? one.bulk?.text ?? one.integer ?? one;
+  return plain(reply);
+}
+
 /** The value of the chosen key is there. */
 const shows = (page, text) => page.locator("pre.value", { hasText: text }).waitFor();
 
@@ -166,16 +184,6 @@ test("keys are deleted by pattern, and that can be stopped", async () => {
 
 test("an edit changes what the page shows, and nothing else", async () => {
   const { page } = admin;
-  const { csrf } = await api(page, "/v1/session");
-  /** As another client would. */
-  const send = async (...words) => {
-    const headers = { "x-pollux-csrf": csrf, origin: cluster.url };
-    const data = { words: words.map((text) => ({ text })) };
-    const response = await page.request.post(`${cluster.url}/v1/instances/${INSTANCE}/command`, { headers, data });
-    const { reply } = await response.json();
-    const plain = (one) => one.array?.map(plain) ?? one.bulk?.text ?? one.integer ?? one;
-    return plain(reply);
-  };
   const open = (key) => go(page, `instances/${INSTANCE}/data?key=${key}`);
   const button = (name) => page.locator(".value-panel").getByRole("button", { name, exact: true });
   const save = async (Value) => {
@@ -218,6 +226,36 @@ test("an edit changes what the page shows, and nothing else", async () => {
   await save("back");
   await refused();
   assert.equal(await send("EXISTS", ""), 0);
+});
+
+test("keys with blank names can be seen and opened", async () => {
+  const { page } = admin;
+  // They stay, so that axe finds them on every page that names keys.
+  const padding = "x".repeat(10_000);
+  await send("HSET", "", "", "", " ", " ", "padding", padding);
+  await send("MSET", " ", padding, " :a", "x");
+  const links = [
+    ["(empty)", "hash"],
+    ["\\x20", "string"],
+  ];
+  for (const view of ["hot", "big"]) {
+    for (const [name, type] of links) {
+      const link = page.getByRole("link", { name, exact: true });
+      // A key is hot for some seconds only, and a large one is found a little after it was written.
+      await until(`${name} to be among the ${view} keys`, async () => {
+        await Promise.all([send("HGETALL", ""), send("GET", " ")]);
+        await go(page, `instances/${INSTANCE}/usage?view=${view}`);
+        await settled(page);
+        return (await link.count()) === 1;
+      });
+      assert.deepEqual(await findings(page), [], view);
+      await link.click();
+      await page.getByRole("heading", { name, exact: true }).waitFor();
+      await page.locator(".key-facts").getByText(type, { exact: true }).waitFor();
+      await settled(page);
+      assert.deepEqual(await findings(page), [], name);
+    }
+  }
 });
 
 test("the master is killed, and the chart shows what happened", async () => {
@@ -290,12 +328,6 @@ test("a viewer sees everything, and changes nothing", async () => {
   assert.deepEqual(viewer.errors, []);
   await viewer.close();
 });
-
-/** Everything that a page asks for at first is there. */
-async function settled(page) {
-  await page.locator("main h1, main h2").first().waitFor();
-  await until("the page to be complete", async () => (await page.locator(".loading").count()) === 0);
-}
 
 test("axe finds nothing on any page, light and dark, wide and narrow", async () => {
   const storageState = await admin.page.context().storageState();

@@ -97,6 +97,18 @@ test("any bytes survive being shown", () => {
   assert.match(bytes.hexLines(new Uint8Array([0x61, 0]))[0], /^00000000 {2}61 00 +a·$/);
 });
 
+test("a name is never blank, and names that differ look different", () => {
+  const rows = [
+    ["", "(empty)"],
+    [" ", "\\x20"],
+    ["a b", "a b"],
+    [" a  b ", "\\x20a\\x20\\x20b\\x20"],
+    ["a\u00a0b", "a\\xc2\\xa0b"],
+  ];
+  check((text) => bytes.label({ text }), rows);
+  for (const [text] of rows) assert.deepEqual(bytes.fromQuoted(bytes.spelled({ text })), { text });
+});
+
 test("JSON keeps the numbers that JavaScript cannot hold", () => {
   const text = '{"id":9007199254740993,"list":[],"more":{"price":1.50,"text":"a,{b"}}';
   const pretty = bytes.prettyJson(text);

@@ -1,7 +1,7 @@
 // Changes of keys and values. Each is a command, so that the rights of people and the audit log hold for it.
 import * as data from "../api/data.js";
 import * as clock from "../core/clock.js";
-import { fromQuoted, fromText, quoted } from "../core/bytes.js";
+import { fromQuoted, fromText, id, label, spelled } from "../core/bytes.js";
 import * as format from "../core/format.js";
 import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
@@ -62,7 +62,7 @@ function checkTime(text) {
  */
 export function expiry(spot, ttl, done) {
   const begin = ttl ? "later" : "never";
-  return ask(`Expiry of ${quoted(spot.key)}`, {
+  return ask(`Expiry of ${label(spot.key)}`, {
     fields: [
       {
         name: "when",
@@ -108,12 +108,12 @@ export function expiry(spot, ttl, done) {
  * @param {(key: Api.Bytes) => void} done
  */
 export function rename(spot, done) {
-  return ask(`Rename ${quoted(spot.key)}`, {
+  return ask(`Rename ${label(spot.key)}`, {
     fields: [
       {
         name: "key",
         label: "New name",
-        initial: quoted(spot.key),
+        initial: spelled(spot.key),
         mono: true,
         hint: "Any bytes: \\x00 stands for the byte 0.",
       },
@@ -138,7 +138,7 @@ export function rename(spot, done) {
 export function removeKey(spot, done) {
   return ask("Delete a key", {
     fields: [],
-    about: () => h("p", { class: "lead" }, "Delete ", h("code", null, quoted(spot.key)), "?"),
+    about: () => h("p", { class: "lead" }, "Delete ", h("code", null, label(spot.key)), "?"),
     submit: "Delete",
     danger: true,
     run: async () => {
@@ -170,7 +170,7 @@ export function removeKeys(instance, db, pattern, done) {
           h(
             "ul",
             null,
-            found.examples.slice(0, 10).map((key) => h("li", { key: quoted(key) }, h("code", null, quoted(key)))),
+            found.examples.slice(0, 10).map((key) => h("li", { key: id(key) }, h("code", null, label(key)))),
           ),
         );
   return ask(`Delete keys of ${instance}`, {

@@ -49,22 +49,38 @@ const NAMES = /** @type {Record<string, string>} */ ({ "\n": "\\n", "\r": "\\r",
 /** @param {number} byte */
 const hex = (byte) => byte.toString(16).padStart(2, "0");
 
+/** @param {string} text */
+const escaped = (text) => Array.from(encoder.encode(text), (byte) => `\\x${hex(byte)}`).join("");
+
 /**
  * On one line, with what cannot be read written as in `\n` or `\x00`. `fromQuoted` takes it back.
  * @param {Api.Bytes} bytes
  */
 export function quoted(bytes) {
-  if ("text" in bytes) {
-    return bytes.text.replace(HIDDEN, (letter) => {
-      return NAMES[letter] ?? [...encoder.encode(letter)].map((byte) => `\\x${hex(byte)}`).join("");
-    });
-  }
+  if ("text" in bytes) return bytes.text.replace(HIDDEN, (letter) => NAMES[letter] ?? escaped(letter));
   const letter = (/** @type {number} */ byte) => {
     const text = String.fromCharCode(byte);
     return NAMES[text] ?? (byte >= 0x20 && byte < 0x7f ? text : `\\x${hex(byte)}`);
   };
   return Array.from(toArray(bytes), letter).join("");
 }
+
+/**
+ * The name of a key or field as people type it. Like `quoted`, but spaces that a page would swallow are written as `\x20`: those
+ * at either end, and several in a row.
+ * @param {Api.Bytes} bytes
+ */
+export const spelled = (bytes) =>
+  quoted(bytes).replace(/\s+/g, (spaces, at, all) => {
+    const isSeen = spaces === " " && at > 0 && at < all.length - 1;
+    return isSeen ? spaces : escaped(spaces);
+  });
+
+/**
+ * The name of a key or field as pages show it. It is never blank, so a link or heading with it can be seen and read aloud.
+ * @param {Api.Bytes} bytes
+ */
+export const label = (bytes) => spelled(bytes) || "(empty)";
 
 /** What a letter after a backslash stands for. @type {Record<string, number>} */
 const ESCAPED = { 0: 0, n: 10, r: 13, t: 9, a: 7, b: 8, "\\": 92, '"': 34, "'": 39 };

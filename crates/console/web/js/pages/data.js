@@ -1,6 +1,6 @@
 // The data browser: keys by pattern, as a list or by the parts of their names, and the value of one.
 import * as actions from "../actions/data.js";
-import { fromQuoted, id, quoted } from "../core/bytes.js";
+import { fromQuoted, fromText, id, label, quoted } from "../core/bytes.js";
 import * as format from "../core/format.js";
 import { read, write } from "../core/prefs.js";
 import { setQuery } from "../core/router.js";
@@ -195,8 +195,7 @@ function progress(search) {
  * @param {string} [prefix] that stands above it
  */
 function row(info, chosen, choose, depth, prefix = "") {
-  const name = quoted(info.key);
-  const shown = prefix && name.startsWith(prefix) ? name.slice(prefix.length) || "(empty)" : name;
+  const rest = "text" in info.key ? fromText(info.key.text.slice(prefix.length)) : info.key;
   const isChosen = chosen !== null && id(chosen) === id(info.key);
   return h(
     "li",
@@ -208,11 +207,11 @@ function row(info, chosen, choose, depth, prefix = "") {
         class: "key",
         style: { "--depth": depth },
         "aria-current": isChosen ? "true" : null,
-        title: name,
+        title: label(info.key),
         onclick: () => choose(info.key),
       },
       h("span", { class: ["kind", info.type] }, info.type),
-      h("span", { class: "name mono" }, shown),
+      h("span", { class: "name mono" }, label(rest)),
       info.ttl_ms ? h("span", { class: "ttl" }, format.duration(info.ttl_ms)) : null,
     ),
   );
@@ -249,7 +248,7 @@ function tree(search, open, chosen, choose, refresh) {
             onclick: toggle,
           },
           icon(isOpen ? "down" : "next"),
-          h("span", { class: "name mono" }, `${folder.name || "(empty)"}${SEPARATOR}`),
+          h("span", { class: "name mono" }, `${label(fromText(folder.name))}${SEPARATOR}`),
           h("span", { class: "ttl" }, format.count(folder.count)),
         ),
       );

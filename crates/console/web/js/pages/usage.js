@@ -1,6 +1,6 @@
 // What uses an instance: slow commands, clients, the keys that are used most, the largest ones, and memory by the beginning of names.
 import * as data from "../api/data.js";
-import { quoted } from "../core/bytes.js";
+import { fromQuoted, fromText, label, quoted } from "../core/bytes.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
 import { link, setQuery } from "../core/router.js";
@@ -54,8 +54,9 @@ export const Page =
 function keyLink(instance, key, db) {
   // Of a long name only the beginning is known.
   const isWhole = !/\.\.\.\(\d+ bytes\)$/.test(key);
-  const href = isWhole ? link("/instances/{name}/data", { name: instance, db: db || null, key }) : null;
-  return h(isWhole ? "a" : "span", { class: "mono", href }, key);
+  // As bytes, because `link` leaves empty text out.
+  const href = isWhole ? link("/instances/{name}/data", { name: instance, db: db || null, key: fromText(key) }) : null;
+  return h(isWhole ? "a" : "span", { class: "mono", href }, label(fromQuoted(key)));
 }
 
 /** @type {View.Make<{ name: string }>} */
@@ -320,12 +321,11 @@ const Prefixes = (self, { name }) => {
 function prefixTable(name, rows) {
   const most = Math.max(1, ...rows.map((one) => one.memory_bytes));
   const keys = (/** @type {Api.Prefix} */ one) => {
-    const text = quoted(one.prefix);
-    if (!text) return "All other names";
+    if (!quoted(one.prefix)) return "All other names";
     return h(
       "a",
       { class: "mono", href: link("/instances/{name}/data", { name, match: searchFor(one.prefix) }) },
-      text,
+      label(one.prefix),
     );
   };
   const share = (/** @type {Api.Prefix} */ one) =>

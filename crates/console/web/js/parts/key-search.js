@@ -1,6 +1,6 @@
 // Looks for keys bit by bit: a config server looks at a bounded number of keys for each request, so that clients do not notice.
 import * as data from "../api/data.js";
-import { fromArray, fromQuoted, quoted, toArray } from "../core/bytes.js";
+import { fromArray, fromQuoted, spelled, toArray } from "../core/bytes.js";
 
 const PAGE_KEYS = 200;
 /** One search goes on by itself until it has so many keys, or has asked so often. */
@@ -36,7 +36,7 @@ export function patternOf(text) {
  * What to type to find the names that begin with these bytes.
  * @param {Api.Bytes} prefix
  */
-export const searchFor = (prefix) => quoted(prefix).replace(/[*?]/g, "\\$&");
+export const searchFor = (prefix) => spelled(prefix).replace(/[*?]/g, "\\$&");
 
 export class KeySearch {
   /** @param {() => void} tell something has changed */

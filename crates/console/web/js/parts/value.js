@@ -2,7 +2,7 @@
 import * as actions from "../actions/data.js";
 import * as data from "../api/data.js";
 import * as clock from "../core/clock.js";
-import { fromArray, fromText, id, quoted, toArray } from "../core/bytes.js";
+import { fromArray, fromText, id, label, quoted, spelled, toArray } from "../core/bytes.js";
 import * as edits from "../core/edits.js";
 import * as format from "../core/format.js";
 import { may } from "../core/session.js";
@@ -75,7 +75,7 @@ const KINDS = {
     rows: (/** @type {Api.HashItem[]} */ items, key) =>
       items.map(({ field, value }) => ({
         key: id(field),
-        name: h("span", { class: "mono" }, quoted(field)),
+        name: h("span", { class: "mono" }, label(field)),
         value,
         change: (next) => edits.changeField(key, field, value, next),
         remove: ["HDEL", key, field],
@@ -183,13 +183,12 @@ export const Value = (self) => {
   return (props) => {
     reader.show(props);
     const { page, items, cut, error, isBusy } = reader;
-    const name = quoted(props.key);
     const head = h(
       "header",
       null,
       iconButton("back", "Back to the keys", props.close, { class: "icon-button only-narrow" }),
-      h("h2", { class: "mono" }, name),
-      iconButton("copy", "Copy the name", () => void copy(name)),
+      h("h2", { class: "mono" }, label(props.key)),
+      iconButton("copy", "Copy the name", () => void copy(quoted(props.key))),
       iconButton("refresh", "Read it again", again),
     );
     if (!page) return h("section", { class: "panel value-panel" }, head, error ? fault(error, again) : loading(5));
@@ -255,7 +254,7 @@ function string(spot, page, items, again) {
   };
   const edit =
     may("operator") && !page.cursor
-      ? button("Edit…", () => editBytes(`Value of ${quoted(spot.key)}`, bytes, save), { small: true })
+      ? button("Edit…", () => editBytes(`Value of ${label(spot.key)}`, bytes, save), { small: true })
       : null;
   return part(BytesView, { bytes, tools: edit });
 }
@@ -301,7 +300,7 @@ function rowsOf(page, items, cut) {
 function elements(spot, page, rows, again) {
   const kind = KINDS[page.type];
   if (!kind) return h("p", { class: "muted" }, `Values of the type ${page.type} are not shown here.`);
-  const name = quoted(spot.key);
+  const name = label(spot.key);
   const add = () =>
     ask(`Add to ${name}`, {
       fields: kind.fields,
@@ -345,8 +344,8 @@ function elements(spot, page, rows, again) {
  * @param {() => void} again
  */
 function element(spot, row, hasName, again) {
-  const name = quoted(spot.key);
-  const text = quoted(row.value);
+  const name = label(spot.key);
+  const text = quoted(row.value).trim() ? quoted(row.value) : spelled(row.value);
   const { change, remove } = row;
   const run = async (/** @type {(string | Api.Bytes)[]} */ words) => {
     await actions.change(spot, words);
