@@ -7,9 +7,6 @@ use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
 use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 
-/// A process with this much CPU time counts as working, us in a second. It is low because the core may be shared.
-const WORKING_US: f64 = 250_000.0;
-
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
 const MANY_PER_SECOND: f64 = 20.0;
 
@@ -36,11 +33,27 @@ fn master(shard: &ShardStatus) -> Option<&NodeStatus> {
     nodes.find(|node| Some(node.id) == shard.master && node.state != StateWord::Down)
 }
 
-/// The sum of these figures over all places where clients are.
+/// The sum of these rates over all places where clients are.
 fn sum(facts: &Facts<'_>, instance: &InstanceStatus, names: &[&str]) -> f64 {
     let places = endpoints(instance);
-    let of_place = |place: &String| names.iter().map(|name| facts.figure(place, name)).sum::<f64>();
+    let of_place = |place: &String| names.iter().map(|name| facts.rate(place, name)).sum::<f64>();
     places.iter().map(of_place).sum()
+}
+
+/// The sign of an instance where one of the places with clients has told nothing new.
+fn unknown(facts: &Facts<'_>, instance: &InstanceStatus) -> Option<Sign> {
+    let is_late = endpoints(instance).iter().any(|place| facts.is_too_busy_to_answer(place));
+    is_late.then(|| Sign::of_instance(&instance.name, String::new()).unknown())
+}
+
+/// The same for the master of a shard.
+fn unknown_of_shard(
+    facts: &Facts<'_>,
+    instance: &InstanceStatus,
+    shard: &ShardStatus,
+) -> Option<Sign> {
+    let is_late = facts.is_too_busy_to_answer(&master(shard)?.id.to_string());
+    is_late.then(|| of_shard(instance, shard, String::new()).unknown())
 }
 
 /// A sign for each instance whose clients do so much of something, each second.
@@ -49,7 +62,8 @@ fn of_clients(scene: &Scene<'_>, names: &[&str], what: &str) -> Vec<Sign> {
         let rate = sum(scene.facts, instance, names);
         let message = format!("{} {what} a second", number(rate.round()));
         let is_some = rate > 0.0 && scene.bound.is_near(rate);
-        is_some.then(|| Sign::of_instance(&instance.name, message).with(rate))
+        let seen = is_some.then(|| Sign::of_instance(&instance.name, message).with(rate));
+        unknown(scene.facts, instance).or(seen)
     };
     scene.instances().filter_map(sign).collect()
 }
@@ -94,7 +108,7 @@ fn memory(facts: &Facts<'_>, shard: &ShardStatus) -> Option<Memory> {
     let limit = Limit::of(facts, &master, "memory_limit_bytes");
     let text =
         format!("its master {master} uses {} of {} (maxmemory)", size(used), size(limit.value));
-    let evicted = facts.figure(&master, "keys_evicted");
+    let evicted = facts.rate(&master, "keys_evicted");
     let room = ROOM_BYTES.min(limit.value / 20.0);
     let is_full = used + room > limit.value || facts.figure(&master, "memory_refusals") > 0.0;
     let percent = percent(used, limit.value);
@@ -115,11 +129,15 @@ pub(super) fn memory_high(scene: &Scene<'_>) -> Vec<Sign> {
 pub(super) fn memory_full(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |(instance, shard): (&InstanceStatus, &ShardStatus)| {
         let found = memory(scene.facts, shard)?;
+        let policy = policy(scene.facts, instance);
         // While keys go, there is room.
-        let is_stuck = found.evicted == 0.0 && policy(scene.facts, instance) != Policy::AllGo;
+        let is_stuck = found.evicted == 0.0 && policy != Policy::AllGo;
         let message = format!("writes are refused: {}", found.text);
         let sign = of_shard(instance, shard, message).within(found.limit);
-        (found.is_full && is_stuck).then_some(sign)
+        let seen = (found.is_full && is_stuck).then_some(sign);
+        // Without new figures nobody knows whether keys go, or commands are refused.
+        let is_sure = seen.is_some() && policy == Policy::Refuse;
+        unknown_of_shard(scene.facts, instance, shard).filter(|_| !is_sure).or(seen)
     };
     scene.shards().filter_map(sign).collect()
 }
@@ -130,7 +148,8 @@ pub(super) fn eviction(scene: &Scene<'_>) -> Vec<Sign> {
         let Memory { limit, evicted, text, .. } = found;
         let message =
             format!("{} keys a second are removed to make room: {text}", number(evicted.ceil()));
-        (evicted > 0.0).then(|| of_shard(instance, shard, message).within(limit))
+        let seen = (evicted > 0.0).then(|| of_shard(instance, shard, message).within(limit));
+        unknown_of_shard(scene.facts, instance, shard).or(seen)
     };
     scene.shards().filter_map(sign).collect()
 }
@@ -166,11 +185,11 @@ pub(super) fn wrong_passwords(scene: &Scene<'_>) -> Vec<Sign> {
 pub(super) fn slow_commands(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |(instance, shard): (&InstanceStatus, &ShardStatus)| {
         let master = master(shard)?.id.to_string();
-        let rate = scene.facts.figure(&master, "slow_commands");
+        let rate = scene.facts.rate(&master, "slow_commands");
         let count = number(rate.round());
         let message = format!("{count} commands a second are in the slow log of {master}");
         let sign = of_shard(instance, shard, message).with(rate);
-        scene.bound.is_near(rate).then_some(sign)
+        unknown_of_shard(scene.facts, instance, shard).or(scene.bound.is_near(rate).then_some(sign))
     };
     scene.shards().filter_map(sign).collect()
 }
@@ -190,7 +209,7 @@ pub(super) fn script_busy(scene: &Scene<'_>) -> Vec<Sign> {
 /// How long commands that read (or write) take somewhere, ms, and how many of them take as long.
 fn latency(facts: &Facts<'_>, place: &str, kind: &str) -> (f64, &'static str) {
     let figure = |end: &str| facts.figure(place, &format!("latency_{kind}_us{end}"));
-    let rate = figure("");
+    let rate = facts.rate(place, &format!("latency_{kind}_us"));
     let (us, part) = if rate >= MANY_PER_SECOND {
         (figure("_p99"), "one of a hundred")
     } else if rate > 0.0 {
@@ -211,21 +230,17 @@ pub(super) fn latency_high(scene: &Scene<'_>) -> Vec<Sign> {
         let message =
             format!("{part} commands that {kind} takes {} ms at {place}", number(ms.round()));
         let sign = Sign::of_instance(&instance.name, message).with(ms);
-        scene.bound.is_near(ms).then_some(sign)
+        unknown(scene.facts, instance).or(scene.bound.is_near(ms).then_some(sign))
     };
     scene.instances().filter_map(sign).collect()
 }
 
 /// How much of its time the thread of a node works.
-///
-/// A busy node answers late, so the figures of one second may cover much more or less time, or none.
 fn busy_percent(facts: &Facts<'_>, node: &str) -> f64 {
-    let figure = |name: &str| facts.figure(node, name);
-    let (busy, idle) = (figure("executor_busy_us"), figure("executor_idle_us"));
-    // A node of version 0.1.0 never tells figures, and one that is stopped takes no CPU time.
-    let is_too_busy_to_answer =
-        busy + idle == 0.0 && figure("memory_used_bytes") > 0.0 && figure("cpu_us") >= WORKING_US;
-    if is_too_busy_to_answer { 100.0 } else { percent(busy, busy + idle) }
+    if facts.is_too_busy_to_answer(node) {
+        return 100.0;
+    }
+    percent(facts.figure(node, "executor_busy_us"), facts.covered_us(node))
 }
 
 pub(super) fn cpu_saturated(scene: &Scene<'_>) -> Vec<Sign> {

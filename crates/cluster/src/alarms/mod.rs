@@ -9,9 +9,11 @@
 //!
 //! Invariants
 //! - Nothing is raised because nothing is known: a new leader waits for reports.
+//! - A node that is too busy to tell its figures does not make the wait for an alarm begin again.
 //! - What is raised is in the state, so the next leader goes on and tells nobody twice.
 //! - An alarm that comes back again and again takes longer each time until it counts as over.
 
+mod figures;
 mod hosts;
 mod instances;
 mod load;
@@ -61,12 +63,6 @@ pub struct Gap {
 }
 
 impl Facts<'_> {
-    /// The newest figure of a process or host; 0 may have been left out.
-    fn figure(&self, subject: &str, name: &str) -> f64 {
-        let figures = self.latest.subjects.get(subject);
-        figures.and_then(|figures| figures.get(name)).copied().unwrap_or(0.0)
-    }
-
     /// See [`age_ms`].
     fn age_ms(&self, at: UnixMs) -> u64 {
         age_ms(at, self.at)

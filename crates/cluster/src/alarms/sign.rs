@@ -119,6 +119,8 @@ pub(crate) struct Sign {
     /// Where planned work would explain it.
     pub(crate) shard: Option<ShardId>,
     pub(crate) host: Option<String>,
+    /// The value is not known at the moment. That raises nothing and keeps nothing raised, but a wait that has begun goes on.
+    pub(crate) is_unknown: bool,
 }
 
 impl Sign {
@@ -143,6 +145,10 @@ impl Sign {
 
     pub(super) fn with(self, value: f64) -> Sign {
         Sign { value, ..self }
+    }
+
+    pub(super) fn unknown(self) -> Sign {
+        Sign { is_unknown: true, ..self }
     }
 
     pub(super) fn within(self, limit: Limit) -> Sign {

@@ -103,7 +103,9 @@ impl Watch {
     ) -> (Vec<NewAlarm>, BTreeMap<u64, &'a Sign>) {
         let state = &facts.desired.alarms;
         let planned = Planned::of(facts, &self.memory);
-        let is_reached = |(setting, sign): &&(Setting, Sign)| setting.bound.is_reached(sign.value);
+        let is_reached = |(setting, sign): &&(Setting, Sign)| {
+            !sign.is_unknown && setting.bound.is_reached(sign.value)
+        };
         let reached: BTreeSet<(&str, &str)> = signs
             .iter()
             .filter(is_reached)
@@ -112,6 +114,11 @@ impl Watch {
         let (mut new, mut held, mut pending) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for (setting, sign) in signs {
             let rule = setting.rule;
+            let key = (rule.name, sign.subject.clone(), sign.occasion);
+            if sign.is_unknown {
+                pending.extend(self.pending.get(&key).map(|since| (key, *since)));
+                continue;
+            }
             let alarm = alarm_of(setting, sign);
             if let Some(known) = state.raised.values().find(|known| known.what.is_same(&alarm)) {
                 let is_near_only = !setting.bound.is_reached(sign.value);
@@ -127,7 +134,6 @@ impl Watch {
             if !setting.bound.is_reached(sign.value) || is_explained || is_old {
                 continue;
             }
-            let key = (rule.name, sign.subject.clone(), sign.occasion);
             let since = self.pending.get(&key).copied().unwrap_or(facts.now);
             if facts.now.ms_since(since) >= setting.seconds * 1000 {
                 new.push(alarm);

@@ -261,6 +261,38 @@ fn an_alarm_waits_before_it_is_raised_and_before_it_is_over() {
     assert_eq!(kinds, [EventKind::AlarmRaised, EventKind::AlarmOver].repeat(2));
 }
 
+/// The alarms after 20 s in which the master never rests, and tells its figures in every fourth second only.
+fn alarms_of_a_late_node(lines: &str, rates: &[(&str, f64)]) -> Vec<String> {
+    let mut scene = Scene::read(&format!("{lines}{WELL}"));
+    let mut watch = Watch::new(scene.world.now);
+    scene.set("node-1", "memory_used_bytes", 100.0);
+    scene.set("node-1", "cpu_us", 900_000.0);
+    for covered_seconds in [0.0, 0.0, 0.0, 4.0].repeat(5) {
+        for (name, rate) in rates.iter().chain(&[("executor_busy_us", 1_000_000.0)]) {
+            scene.set("node-1", name, rate * covered_seconds);
+        }
+        scene.pass(1000);
+        scene.step(&mut watch);
+    }
+    raised(&scene.world.desired)
+}
+
+#[test]
+fn a_node_that_answers_late_raises_the_same_alarms() {
+    let slow = "metric node-1 latency_read_us_p99 80000\n";
+    let full = "metric node-1 memory_limit_bytes 100\nparam maxmemory-policy volatile-lru\n";
+    for (lines, rate, expect) in [
+        ("", ("slow_commands", 3.0), vec!["slow-commands a"]),
+        ("", ("slow_commands", 1.0), vec![]),
+        ("", ("connections", 50_000.0), vec!["connection-flood a"]),
+        (slow, ("latency_read_us", 30.0), vec!["latency-high a"]),
+        (full, ("keys_evicted", 10.0), vec!["eviction a"]),
+        (full, ("keys_evicted", 0.0), vec!["memory-full a"]),
+    ] {
+        assert_eq!(alarms_of_a_late_node(lines, &[rate]), expect, "{rate:?}");
+    }
+}
+
 #[test]
 fn an_alarm_is_over_at_once_when_people_raise_the_limit() {
     let mut scene = Scene::read(WELL);

@@ -1,0 +1,41 @@
+//! The newest figures, as rules read them.
+//!
+//! A node that is busy with slow commands answers late. Its figures of one second then cover several seconds, or none.
+
+use super::Facts;
+
+const SECOND_US: f64 = 1_000_000.0;
+
+/// A process with this much CPU time counts as working, us in a second. It is low because the core may be shared.
+const WORKING_US: f64 = 250_000.0;
+
+/// Figures that cover less time than this, us, are too few for a rate.
+const COVERED_US_MIN: f64 = 250_000.0;
+
+impl Facts<'_> {
+    /// The newest figure of a process or host; 0 may have been left out.
+    pub(super) fn figure(&self, subject: &str, name: &str) -> f64 {
+        let figures = self.latest.subjects.get(subject);
+        figures.and_then(|figures| figures.get(name)).copied().unwrap_or(0.0)
+    }
+
+    /// How much a counter of a node or proxy grows in a second.
+    pub(super) fn rate(&self, process: &str, name: &str) -> f64 {
+        let covered_us = self.covered_us(process);
+        let seconds = if covered_us < COVERED_US_MIN { 1.0 } else { covered_us / SECOND_US };
+        self.figure(process, name) / seconds
+    }
+
+    /// Whether a node works, and has told nothing new for that reason. Its rates are unknown then, not 0.
+    pub(super) fn is_too_busy_to_answer(&self, node: &str) -> bool {
+        // Proxies and nodes of version 0.1.0 do not tell this figure.
+        let has_answered = self.figure(node, "memory_used_bytes") > 0.0;
+        let is_working = self.figure(node, "cpu_us") >= WORKING_US;
+        has_answered && is_working && self.covered_us(node) < COVERED_US_MIN
+    }
+
+    /// The time that the newest figures of a node cover, by its own clock. 0 for other processes.
+    pub(super) fn covered_us(&self, node: &str) -> f64 {
+        self.figure(node, "executor_busy_us") + self.figure(node, "executor_idle_us")
+    }
+}
