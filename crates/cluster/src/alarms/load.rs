@@ -10,6 +10,9 @@ use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
 const MANY_PER_SECOND: f64 = 20.0;
 
+/// From this part of its time on, a node counts as mostly working.
+const MOSTLY_PERCENT: f64 = 50.0;
+
 /// What is full of the whole, in percent; 0 where there is no limit.
 pub(super) fn percent(part: f64, whole: f64) -> f64 {
     if whole > 0.0 { 100.0 * part / whole } else { 0.0 }
@@ -220,6 +223,12 @@ fn latency(facts: &Facts<'_>, place: &str, kind: &str) -> (f64, &'static str) {
     (us / 1000.0, part)
 }
 
+/// Whether a node has mostly worked, and no command that reads or writes has ended: a long one may be running.
+fn is_amid_command(facts: &Facts<'_>, place: &str) -> bool {
+    let ended = facts.figure(place, "latency_read_us") + facts.figure(place, "latency_write_us");
+    ended == 0.0 && busy_percent(facts, place) >= MOSTLY_PERCENT
+}
+
 pub(super) fn latency_high(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |instance: &InstanceStatus| {
         let places = endpoints(instance);
@@ -230,6 +239,9 @@ pub(super) fn latency_high(scene: &Scene<'_>) -> Vec<Sign> {
         let message =
             format!("{part} commands that {kind} takes {} ms at {place}", number(ms.round()));
         let sign = Sign::of_instance(&instance.name, message).with(ms);
+        if places.iter().any(|place| is_amid_command(scene.facts, place)) {
+            return Some(sign.unknown());
+        }
         unknown(scene.facts, instance).or(scene.bound.is_near(ms).then_some(sign))
     };
     scene.instances().filter_map(sign).collect()

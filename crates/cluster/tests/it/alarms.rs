@@ -294,6 +294,23 @@ fn a_node_that_answers_late_raises_the_same_alarms() {
 }
 
 #[test]
+fn latency_stays_high_while_a_long_command_runs() {
+    for (busy_us, expect) in [(900_000.0, vec!["latency-high a"]), (1_000.0, vec![])] {
+        let mut scene = Scene::read(WELL);
+        let mut watch = Watch::new(scene.world.now);
+        scene.set("node-1", "latency_read_us_p50", 400_000.0);
+        scene.set("node-1", "executor_busy_us", busy_us);
+        scene.set("node-1", "executor_idle_us", 1_000_000.0 - busy_us);
+        for ended in [2.0, 3.0, 0.0].repeat(4) {
+            scene.set("node-1", "latency_read_us", ended);
+            scene.pass(1000);
+            scene.step(&mut watch);
+        }
+        assert_eq!(raised(&scene.world.desired), expect, "{busy_us}");
+    }
+}
+
+#[test]
 fn an_alarm_is_over_at_once_when_people_raise_the_limit() {
     let mut scene = Scene::read(WELL);
     scene.hurry();
