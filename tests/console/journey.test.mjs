@@ -12,6 +12,8 @@ const PASSWORD = "a long password";
 /** Nobody has tidied this up before it was stored. */
 const MARKUP = "<img src=x onerror=\"document.title='taken over'\"><b>bold</b>";
 const INSTANCE = "shop";
+/** Of a key and of its field. It takes several lines on every screen. */
+const LONG_NAME = "long".repeat(150);
 const PAGES = [
   "",
   "new",
@@ -20,6 +22,7 @@ const PAGES = [
   `instances/${INSTANCE}/charts`,
   `instances/${INSTANCE}/data`,
   `instances/${INSTANCE}/data?key=greeting`,
+  `instances/${INSTANCE}/data?key=${LONG_NAME}`,
   `instances/${INSTANCE}/commands`,
   ...["slow", "clients", "hot", "big", "prefixes"].map((view) => `instances/${INSTANCE}/usage?view=${view}`),
   `instances/${INSTANCE}/backups`,
@@ -234,6 +237,7 @@ test("keys with blank names can be seen and opened", async () => {
   const padding = "x".repeat(10_000);
   await send("HSET", "", "", "", " ", " ", "padding", padding);
   await send("MSET", " ", padding, " :a", "x");
+  await send("HSET", LONG_NAME, LONG_NAME, "x");
   const links = [
     ["(empty)", "hash"],
     ["\\x20", "string"],

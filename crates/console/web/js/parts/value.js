@@ -187,7 +187,8 @@ export const Value = (self) => {
       "header",
       null,
       iconButton("back", "Back to the keys", props.close, { class: "icon-button only-narrow" }),
-      h("h2", { class: "mono" }, label(props.key)),
+      // A long name scrolls, also by keyboard.
+      h("h2", { class: "mono", tabindex: 0 }, label(props.key)),
       iconButton("copy", "Copy the name", () => void copy(quoted(props.key))),
       iconButton("refresh", "Read it again", again),
     );
