@@ -9,7 +9,7 @@ const SECOND_US: f64 = 1_000_000.0;
 /// A process with this much CPU time counts as working, us in a second. It is low because the core may be shared.
 const WORKING_US: f64 = 250_000.0;
 
-/// Figures that cover less time than this, us, are too few for a rate.
+/// A rate needs figures that cover at least this time, us.
 const COVERED_US_MIN: f64 = 250_000.0;
 
 impl Facts<'_> {
@@ -26,7 +26,7 @@ impl Facts<'_> {
         self.figure(process, name) / seconds
     }
 
-    /// Whether a node works, and has told nothing new for that reason. Its rates are unknown then, not 0.
+    /// Whether a node is too busy to report new figures. Its rates are then unknown, not 0.
     pub(super) fn is_too_busy_to_answer(&self, node: &str) -> bool {
         // Proxies and nodes of version 0.1.0 do not tell this figure.
         let has_answered = self.figure(node, "memory_used_bytes") > 0.0;

@@ -10,7 +10,7 @@ use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
 const MANY_PER_SECOND: f64 = 20.0;
 
-/// From this part of its time on, a node counts as mostly working.
+/// A node counts as mostly working if it is busy for at least this part of the time.
 const MOSTLY_PERCENT: f64 = 50.0;
 
 /// What is full of the whole, in percent; 0 where there is no limit.
@@ -43,7 +43,7 @@ fn sum(facts: &Facts<'_>, instance: &InstanceStatus, names: &[&str]) -> f64 {
     places.iter().map(of_place).sum()
 }
 
-/// The sign of an instance where one of the places with clients has told nothing new.
+/// An unknown sign for the instance, if one of its endpoints is too busy to report.
 fn unknown(facts: &Facts<'_>, instance: &InstanceStatus) -> Option<Sign> {
     let is_late = endpoints(instance).iter().any(|place| facts.is_too_busy_to_answer(place));
     is_late.then(|| Sign::of_instance(&instance.name, String::new()).unknown())

@@ -119,7 +119,7 @@ pub(crate) struct Sign {
     /// Where planned work would explain it.
     pub(crate) shard: Option<ShardId>,
     pub(crate) host: Option<String>,
-    /// The value is not known at the moment. That raises nothing and keeps nothing raised, but a wait that has begun goes on.
+    /// The value is not known at the moment. The sign neither raises nor holds an alarm, but a wait that has begun goes on.
     pub(crate) is_unknown: bool,
 }
 

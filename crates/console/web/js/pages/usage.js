@@ -54,7 +54,7 @@ export const Page =
 function keyLink(instance, key, db) {
   // Of a long name only the beginning is known.
   const isWhole = !/\.\.\.\(\d+ bytes\)$/.test(key);
-  // As bytes, because `link` leaves empty text out.
+  // The key is passed as bytes, because `link` leaves out an empty string.
   const href = isWhole ? link("/instances/{name}/data", { name: instance, db: db || null, key: fromText(key) }) : null;
   return h(isWhole ? "a" : "span", { class: "mono", href }, label(fromQuoted(key)));
 }
