@@ -1,15 +1,32 @@
-//! Data that released versions have stored opens whole.
+//! What released versions have stored opens whole, and what they offered is still there.
+//!
+//! `tests/released/README.md` says what is in the data, and how to add another version.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::POLLUX;
 
-/// `tests/released/README.md` says what is in the data, and how to add that of another version.
-#[test]
-fn processes_open_the_data_of_released_versions() {
-    let check = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/check.sh");
-    let output = Command::new(check).arg(POLLUX).output().unwrap();
+/// Runs a script of `tests/released`. It must succeed, and must have checked something.
+fn check(script: &str, cases: &[&str]) {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released").join(script);
+    let output = Command::new(script).arg(POLLUX).args(cases).output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && report.starts_with("ok "), "{report}");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && report.starts_with("ok "), "{report}\n{errors}");
+}
+
+#[test]
+fn processes_open_the_data_of_0_1_0() {
+    check("check.sh", &["0.1.0"]);
+}
+
+#[test]
+fn processes_open_the_data_of_0_2_0() {
+    check("check.sh", &["0.2.0"]);
+}
+
+#[test]
+fn processes_offer_the_interface_of_released_versions() {
+    check("interface.py", &[]);
 }
