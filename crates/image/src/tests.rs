@@ -351,7 +351,7 @@ fn redis_check_rdb_accepts_our_file() {
     for is_compressing in [false, true] {
         write_file(&path, is_compressing);
         let check = Command::new("redis-check-rdb").arg(&path).stdin(Stdio::null()).output();
-        let Ok(output) = check else { return };
+        let Some(output) = testkit::needs::needs("redis-check-rdb", check) else { return };
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{text}");
         assert!(text.contains("RDB looks OK"), "{text}");

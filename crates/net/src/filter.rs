@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn each_word_of_an_ipv6_address_counts() {
         // Some machines have IPv6 switched off.
-        if TcpListener::bind("[::1]:0").is_err() {
+        if testkit::needs::needs("IPv6", TcpListener::bind("[::1]:0")).is_none() {
             return;
         }
         let others = ["0.0.0.0/0", "1::1", "0:0:1::1", "::1:0:0:1", "::2/127", "0:0:0:1::/64"];
@@ -157,7 +157,9 @@ mod tests {
 
     #[test]
     fn the_longest_filter_can_replace_another() {
-        let Ok(listener) = TcpListener::bind("[::1]:0") else { return };
+        let Some(listener) = testkit::needs::needs("IPv6", TcpListener::bind("[::1]:0")) else {
+            return;
+        };
         let address = |number| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, number]).into();
         let networks: Vec<Network> = (0..).map(address).take(NETWORKS_MAX).collect();
         for _ in 0..2 {

@@ -519,7 +519,7 @@ mod tests {
             let is_refusal = error.raw_os_error().is_none_or(|number| refusals.contains(&number));
             assert!(is_refusal, "{error}");
         }
-        made.ok()
+        testkit::needs::needs("io_uring", made)
     }
 
     /// Both ends of a connection.

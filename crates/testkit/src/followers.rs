@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use redis::sentinel::{SentinelClient, SentinelServerType};
 
+use crate::needs::{needs, python};
 use crate::site::Site;
 use crate::wait::{DEADLINE, eventually, within};
 
@@ -171,8 +172,9 @@ pub struct Programs {
 impl Programs {
     /// As `./test` arranges it.
     pub fn from_environment() -> Programs {
-        let path = |name: &str| std::env::var_os(name).map(PathBuf::from);
-        Programs { python: path("POLLUX_TEST_PYTHON"), node: path("POLLUX_TEST_NODE") }
+        let node = std::env::var_os("POLLUX_TEST_NODE").map(PathBuf::from);
+        let node = needs("ioredis", node.ok_or("POLLUX_TEST_NODE is not set"));
+        Programs { python: python(), node }
     }
 }
 

@@ -16,6 +16,7 @@ pub mod history;
 pub mod hosts;
 pub mod machines;
 pub mod moves;
+pub mod needs;
 pub mod network;
 pub mod oracle;
 pub mod ports;

@@ -11,8 +11,7 @@ use crate::rig::{append, check_directory, group, open, options, owner};
 
 /// Of tmpfs; a system without one has no log buffer.
 fn place() -> Option<tempfile::TempDir> {
-    let memory = Path::new("/dev/shm");
-    memory.is_dir().then(|| tempfile::tempdir_in(memory).unwrap())
+    testkit::needs::needs("/dev/shm", tempfile::tempdir_in("/dev/shm"))
 }
 
 fn start(path: &Path, place: &Path, disk: &Arc<FaultyDisk>) -> Appender {

@@ -88,7 +88,7 @@ fn redis_benchmark_with_and_without_pipelining() {
 
 /// What an application does with redis-py. Runs where `POLLUX_TEST_PYTHON` names a Python that has it, as `./test` arranges it.
 pub(super) fn redis_py(site: &Site) {
-    let Some(python) = std::env::var_os("POLLUX_TEST_PYTHON") else { return };
+    let Some(python) = testkit::needs::python() else { return };
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/clients/redis_py.py");
     let mut application = Command::new(python);
     application.args([script, "127.0.0.1", &site.port().to_string()]);

@@ -6,6 +6,7 @@ use serde_json::Value;
 use testkit::history::clients::{Clients, Plan};
 use testkit::history::judge::{Claim, judge};
 use testkit::machines::{CLIENTS, Machines, NAMES};
+use testkit::needs::needs;
 
 use super::POLLUX;
 
@@ -14,13 +15,7 @@ const PORT: &str = "6401";
 
 #[test]
 fn a_master_that_is_cut_off_is_followed_and_never_answers_beside_its_successor() {
-    let mut machines = match Machines::found(POLLUX) {
-        Ok(machines) => machines,
-        Err(why) => {
-            eprintln!("skipped, as there can be no hosts of our own here: {why}");
-            return;
-        }
-    };
+    let Some(mut machines) = needs("three hosts", Machines::found(POLLUX)) else { return };
     let create = ["instance", "create", "sync", "--port", PORT, "--replicas", "2"];
     let settings = ["--durability", "sync", "--set", "protected-mode=no"];
     machines.run(&[&create[..], &settings].concat()).unwrap();

@@ -46,7 +46,7 @@ fn client_libraries_follow_the_master() {
 /// Runs where `POLLUX_TEST_PYTHON` names a Python with redis-py, as `./test` arranges it.
 #[test]
 fn redis_py_finds_master_and_replicas() {
-    let Some(python) = Programs::from_environment().python else { return };
+    let Some(python) = testkit::needs::python() else { return };
     let site = Site::running(POLLUX, &["--replicas", "2"]);
     let sentinel = site.sentinel();
     let (_, port) = sentinel.rsplit_once(':').unwrap();

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use testkit::history::clients::{Clients, Plan};
 use testkit::history::judge::{Claim, judge};
 use testkit::machines::{CLIENTS, Machines, NAMES};
+use testkit::needs::needs;
 use testkit::site::signal;
 
 use super::POLLUX;
@@ -34,13 +35,7 @@ fn refusal(machines: &Machines, args: &[&str]) -> String {
 
 #[test]
 fn an_address_goes_with_its_master_from_host_to_host() {
-    let mut machines = match Machines::found(POLLUX) {
-        Ok(machines) => machines,
-        Err(why) => {
-            eprintln!("skipped, as there can be no hosts of our own here: {why}");
-            return;
-        }
-    };
+    let Some(mut machines) = needs("three hosts", Machines::found(POLLUX)) else { return };
     let create =
         |name, port, address| ["instance", "create", name, "--port", port, "--vip", address];
     let settings = ["--durability", "sync", "--set", "protected-mode=no"];

@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_disk_that_refuses_is_told_and_does_not_stop_the_reader() {
         let full = Path::new("/dev/full");
-        if !full.exists() {
+        if testkit::needs::needs("/dev/full", full.metadata()).is_none() {
             return;
         }
         let directory = tempfile::tempdir().unwrap();

@@ -28,7 +28,7 @@ pub(super) struct S3 {
 impl S3 {
     /// `None`: no Python is named that has it. `./test` installs one.
     pub(super) fn start() -> Option<S3> {
-        let python = std::env::var_os("POLLUX_TEST_PYTHON")?;
+        let python = testkit::needs::python()?;
         let address = free_address();
         let child = Command::new(python)
             .args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &address.port().to_string()])

@@ -1,6 +1,5 @@
 //! Cluster-aware clients at the nodes, while others use the proxies.
 
-use std::env;
 use std::process::Command;
 
 use base::Slot;
@@ -161,7 +160,7 @@ fn redis_cli_follows_and_is_content(instance: &Instance<'_>) {
 
 /// Runs where `POLLUX_TEST_PYTHON` names a Python with redis-py, as `./test` arranges it.
 fn the_cluster_client_of_redis_py_works(instance: &Instance<'_>) {
-    let Some(python) = env::var_os("POLLUX_TEST_PYTHON") else { return };
+    let Some(python) = testkit::needs::python() else { return };
     let masters = instance.masters();
     let (host, port) = masters[1].rsplit_once(':').unwrap();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/clients/redis_py_cluster.py");
