@@ -29,6 +29,7 @@ mod recovery;
 mod scaling;
 mod servers;
 mod stalls;
+mod storm;
 mod suite;
 mod takeovers;
 mod tidy;
@@ -104,6 +105,8 @@ tasks:
           (--help lists its options)
   scaling more and fewer shards, and another edition, under load: what clients notice, and whether all data is there
           (--help lists its options)
+  storm   random operations together with random faults on three hosts: nothing may be lost, and every backup must restore
+          (--help lists its options; needs root, iproute2 and cc)
   tenants what the clients of one instance notice while another one of its host is at full load
           (--help lists its options; needs root and redis-benchmark)
   failover, switchover
@@ -136,6 +139,7 @@ fn main() -> ExitCode {
         Some("tenants") => awake::during(|| stalls::tenants::run(&root(), &args)),
         Some("flood") => awake::during(|| flood::run(&root(), &args)),
         Some("follow") => follow::run(&root(), &args),
+        Some("storm") => storm::run(&root(), &args),
         Some("suite") => suite::run(&root(), &args),
         Some("footprint") => footprint::run(&root(), &args),
         Some("instructions") => instructions::run(&root(), &args),

@@ -12,6 +12,7 @@ pub mod disk;
 pub mod faults;
 #[cfg(feature = "followers")]
 pub mod followers;
+pub mod handicap;
 pub mod history;
 pub mod hosts;
 pub mod machines;

@@ -18,9 +18,10 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::network::Network;
+use crate::handicap::Handicap;
+use crate::network::{Door, Network};
 use crate::site::{kill_in, pids_in, pids_of_in, signal};
-use crate::small_disk::SmallDisk;
+use crate::small_disk::{MountNamespace, SmallDisk};
 use crate::wait::within;
 
 /// Names of the hosts, in the order of their numbers.
@@ -28,10 +29,8 @@ pub const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Number of the place for clients, which is no host of the cluster.
 pub const CLIENTS: usize = 3;
 
-/// Of each host; logs are allotted in pieces of 64 MiB.
-const DISK_BYTES: u64 = 1 << 30;
-/// A command of the operator that takes longer is given up, seconds.
-const COMMAND_SECONDS: &str = "30";
+/// A command of the operator that takes longer is given up.
+const COMMAND_TIME: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(250);
 /// For an orderly end of a host's programs, as init systems give it.
 const SHUTDOWN: Duration = Duration::from_secs(30);
@@ -51,7 +50,36 @@ pub struct Machines {
 struct Machine {
     dir: PathBuf,
     disk: SmallDisk,
+    handicap: Option<Handicap>,
     programs: Vec<Program>,
+}
+
+/// What each host has.
+#[derive(Clone, Copy, Debug)]
+pub struct Hardware {
+    /// Logs are allotted in pieces of 64 MiB.
+    pub disk_bytes: u64,
+    /// Its clock can be set and its disk slowed down: see [`Machines::handicap`].
+    pub has_handicap: bool,
+}
+
+/// Runs `pollux` on one host. Another thread can use it while [`Machines`] breaks things.
+#[derive(Clone, Debug)]
+pub struct Terminal {
+    binary: String,
+    dir: PathBuf,
+    disk: MountNamespace,
+    door: Door,
+}
+
+impl Terminal {
+    /// Runs `pollux` with these arguments, and kills it after `patience`.
+    pub fn pollux(&self, args: &[&str], patience: Duration) -> Output {
+        let mut command = self.disk.command();
+        command.args(["timeout", "-s", "KILL", &patience.as_secs().to_string(), &self.binary]);
+        command.args(args).arg("--dir").arg(&self.dir).stdin(Stdio::null());
+        self.door.on(|| command.output()).expect("nsenter is part of util-linux")
+    }
 }
 
 /// What whoever owns the host starts, and starts again when it ends.
@@ -72,14 +100,21 @@ pub struct Master {
 impl Machines {
     /// A new cluster without an instance. An error says what is missing on this machine.
     pub fn found(binary: &str) -> Result<Machines, String> {
+        Machines::found_on(binary, Hardware { disk_bytes: 1 << 30, has_handicap: false })
+    }
+
+    /// The same on other hardware.
+    pub fn found_on(binary: &str, hardware: Hardware) -> Result<Machines, String> {
         let network = Network::make(NAMES.len() + 1)?;
         let mut machines = Vec::new();
         for (host, name) in NAMES.iter().enumerate() {
             let path = network.dir().join(name);
             std::fs::create_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-            let disk = network.on(host, || SmallDisk::mount(&path, DISK_BYTES));
+            let disk = network.on(host, || SmallDisk::mount(&path, hardware.disk_bytes));
             let disk = disk.ok_or("a tmpfs cannot be mounted")?;
-            machines.push(Machine { dir: path, disk, programs: Vec::new() });
+            let handicap = hardware.has_handicap.then(|| Handicap::new(network.dir(), name));
+            let handicap = handicap.transpose().map_err(|error| format!("cc: {error}"))?;
+            machines.push(Machine { dir: path, disk, handicap, programs: Vec::new() });
         }
         let mut machines = Machines { binary: binary.to_owned(), machines, network };
         let first = machines.network.address(0);
@@ -129,7 +164,7 @@ impl Machines {
     /// Starts what does not run on a host, as its init system does. Returns what had ended by itself.
     pub fn start(&mut self, host: usize) -> Vec<String> {
         let mut ended = Vec::new();
-        let Machine { disk, programs, .. } = &mut self.machines[host];
+        let Machine { disk, handicap, programs, .. } = &mut self.machines[host];
         for program in programs {
             if let Some(child) = &mut program.child {
                 match child.try_wait().expect("our child") {
@@ -147,6 +182,9 @@ impl Machines {
             };
             let mut command = disk.command();
             command.arg(&self.binary).args(&program.words);
+            if let Some(handicap) = handicap {
+                handicap.apply(&mut command);
+            }
             command.stdin(Stdio::null()).stdout(output()).stderr(output()).process_group(0);
             let child = self.network.on(host, || command.spawn());
             program.child = Some(child.expect("nsenter is part of util-linux"));
@@ -154,13 +192,20 @@ impl Machines {
         ended
     }
 
+    /// The operator's terminal on a host.
+    pub fn terminal(&self, host: usize) -> Terminal {
+        let machine = &self.machines[host];
+        Terminal {
+            binary: self.binary.clone(),
+            dir: machine.dir.join("data"),
+            disk: machine.disk.namespace(),
+            door: self.network.door(host),
+        }
+    }
+
     /// Runs `pollux` with these arguments on a host.
     pub fn pollux_on(&self, host: usize, args: &[&str]) -> Output {
-        let machine = &self.machines[host];
-        let mut command = machine.disk.command();
-        command.args(["timeout", "-s", "KILL", COMMAND_SECONDS, &self.binary]).args(args);
-        command.arg("--dir").arg(machine.dir.join("data")).stdin(Stdio::null());
-        self.network.on(host, || command.output()).expect("nsenter is part of util-linux")
+        self.terminal(host).pollux(args, COMMAND_TIME)
     }
 
     /// The same on the first host that can do it; the last answer when none can.
@@ -290,6 +335,11 @@ impl Machines {
     /// The disk of a host.
     pub fn disk(&self, host: usize) -> &SmallDisk {
         &self.machines[host].disk
+    }
+
+    /// The clock of a host, and the speed of its disk.
+    pub fn handicap(&self, host: usize) -> &Handicap {
+        self.machines[host].handicap.as_ref().expect("founded on hardware that has handicaps")
     }
 
     /// Copies the disks, with all logs and data, to a directory.

@@ -146,6 +146,18 @@ impl Network {
         }
     }
 
+    /// Limits how fast a host sends, in kbit/s; `None` lifts the limit.
+    pub fn throttle(&self, host: usize, kbit: Option<usize>) {
+        let change = match kbit {
+            Some(kbit) => format!("add dev eth0 root tbf rate {kbit}kbit burst 16k latency 400ms"),
+            None => "del dev eth0 root".to_owned(),
+        };
+        let mut tc = Command::new("tc");
+        tc.args(["-n", &self.spaces[host], "qdisc"]).args(change.split(' '));
+        let output = tc.output().expect("tc is part of iproute2");
+        assert!(output.status.success(), "tc: {}", String::from_utf8_lossy(&output.stderr));
+    }
+
     fn lead(&self, from: usize, to: usize, card: &str) {
         assert_ne!(from, to, "a host reaches itself");
         self.ip_in(from, &[self.neighbour(to, card)]).expect("a namespace of ours");
@@ -166,13 +178,7 @@ impl Network {
 
     /// Does something on a host, and returns when it is done.
     pub fn on<T: Send>(&self, host: usize, act: impl FnOnce() -> T + Send) -> T {
-        let door = self.door(host);
-        let there = || {
-            door.enter();
-            act()
-        };
-        thread::scope(|scope| scope.spawn(there).join())
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        self.door(host).on(act)
     }
 }
 
@@ -181,6 +187,16 @@ impl Network {
 pub struct Door(PathBuf);
 
 impl Door {
+    /// Does something on the host, and returns when it is done.
+    pub fn on<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
+        let there = || {
+            self.enter();
+            act()
+        };
+        thread::scope(|scope| scope.spawn(there).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
     /// Puts the calling thread on the host, for good: its connections and the programs that it starts are there.
     pub fn enter(&self) {
         let space = File::open(&self.0).expect("a namespace of ours");
@@ -271,12 +287,8 @@ mod tests {
 
     #[test]
     fn links_are_cut_one_way_and_nothing_stays_behind() {
-        let network = match Network::make(3) {
-            Ok(network) => network,
-            Err(why) => {
-                eprintln!("skipped: {why}");
-                return;
-            }
+        let Some(network) = crate::needs::needs("network namespaces", Network::make(3)) else {
+            return;
         };
         assert!(reaches(&network, 0, 1) && reaches(&network, 1, 0));
         network.cut(0, 1);

@@ -14,6 +14,8 @@ use std::process::{Child, Command, Stdio};
 
 use binlog::{Disk as _, RealDisk};
 
+use crate::needs::needs;
+
 /// See the module. The disk is gone with this and with the last process that was started in it.
 #[derive(Debug)]
 pub struct SmallDisk {
@@ -44,15 +46,17 @@ impl SmallDisk {
         let mut stderr = holder.stderr.take().expect("it is piped");
         stderr.read_to_string(&mut why).expect("a pipe can be read");
         holder.wait().expect("our child");
-        eprintln!("skipped, as a small disk cannot be mounted here: {}", why.trim());
-        None
+        needs("the right to mount a small disk", Err(why.trim()))
     }
 
     /// How a program is started that sees the disk; it takes the program and its arguments.
     pub fn command(&self) -> Command {
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--mount=/proc/{}/ns/mnt", self.holder.id()));
-        command
+        self.namespace().command()
+    }
+
+    /// The mount namespace that has the disk.
+    pub(crate) fn namespace(&self) -> MountNamespace {
+        MountNamespace(self.holder.id())
     }
 
     /// The files of the disk, for this process.
@@ -75,6 +79,19 @@ impl SmallDisk {
             }
         }
         ballast
+    }
+}
+
+/// A mount namespace, by the pid of the process that keeps it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MountNamespace(u32);
+
+impl MountNamespace {
+    /// A command that takes a program and its arguments, and runs the program in the namespace.
+    pub(crate) fn command(self) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--mount=/proc/{}/ns/mnt", self.0));
+        command
     }
 }
 

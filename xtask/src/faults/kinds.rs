@@ -28,6 +28,8 @@ pub(crate) struct Scene<'a> {
     pub(crate) machines: &'a mut Machines,
     pub(crate) masters: Vec<Master>,
     pub(crate) random: Random,
+    /// No fault lasts longer.
+    pub(crate) longest: Duration,
 }
 
 pub(crate) const KINDS: &[Kind] = &[
@@ -99,12 +101,12 @@ pub(crate) const KINDS: &[Kind] = &[
         strike: reboot_all,
     },
     Kind {
-        name: "storm",
+        name: "several",
         what: "several of these, each right behind the one before",
-        strike: storm,
+        strike: several,
     },
 ];
-/// How many there are without `storm`, the last.
+/// How many there are without `several`, the last.
 const SINGLE: usize = KINDS.len() - 1;
 
 impl Scene<'_> {
@@ -118,7 +120,7 @@ impl Scene<'_> {
     }
 
     /// Instances with their master on a host.
-    fn on(&self, host: usize) -> Struck {
+    pub(crate) fn on(&self, host: usize) -> Struck {
         let masters = self.masters.iter().filter(|master| master.host == host);
         masters.map(|master| master.instance.clone()).collect()
     }
@@ -142,9 +144,11 @@ impl Scene<'_> {
             _ => self.random.between(15, 60),
         };
         Duration::from_millis((1000 * seconds + self.random.between(0, 999)) as u64)
+            .min(self.longest)
     }
 
-    fn last(&mut self) {
+    /// Lets the fault last.
+    pub(crate) fn last(&mut self) {
         thread::sleep(self.duration());
     }
 
@@ -272,7 +276,7 @@ fn reboot_all(scene: &mut Scene<'_>) -> Struck {
     scene.all()
 }
 
-fn storm(scene: &mut Scene<'_>) -> Struck {
+fn several(scene: &mut Scene<'_>) -> Struck {
     let mut struck = Struck::new();
     for _ in 0..scene.random.between(3, 5) {
         let kind = scene.random.pick(&KINDS[..SINGLE]);

@@ -112,7 +112,8 @@ fn strike(
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is later than 1970");
     let unix_ms = u64::try_from(since.as_millis()).expect("it is not that late");
     let at = Moment { clock: Instant::now(), unix_ms };
-    let struck = (kind.strike)(&mut Scene { machines, masters, random: Random::new(seed) });
+    let mut scene = Scene { machines, masters, random: Random::new(seed), longest: Duration::MAX };
+    let struck = (kind.strike)(&mut scene);
     wait_for_writes(machines, clients)?;
     machines.wait_ready(PATIENCE)?;
     wait_for_writes(machines, clients)?;
@@ -138,14 +139,7 @@ fn first_event(events: &[Value], instance: &str, from_ms: u64) -> Option<Duratio
 
 /// Leaves what a failed round says in a directory that stays.
 pub(crate) fn keep(machines: &Machines, failure: &Failure) -> Result<PathBuf> {
-    let dir = tempfile::Builder::new().prefix("pollux-faults-").tempdir()?.keep();
-    machines.save(&dir);
-    for (args, file) in
-        [(&["status"][..], "status.txt"), (&["events", "--limit", "500"], "events.txt")]
-    {
-        std::fs::write(dir.join(file), machines.pollux(args).stdout)?;
-    }
-    std::fs::write(dir.join("why.txt"), &failure.why)?;
+    let dir = keep_hosts(machines, &failure.why)?;
     for ((name, _), seen) in INSTANCES.iter().zip(&failure.seen) {
         let path = dir.join(format!("{name}.history"));
         let mut file =
@@ -156,5 +150,18 @@ pub(crate) fn keep(machines: &Machines, failure: &Failure) -> Result<PathBuf> {
         writeln!(file, "lists {:?}\nrefusals {:#?}", seen.lists, seen.refusals)?;
         file.flush()?;
     }
+    Ok(dir)
+}
+
+/// Copies the disks of all hosts, the status and the events to a new directory that stays.
+pub(crate) fn keep_hosts(machines: &Machines, why: &str) -> Result<PathBuf> {
+    let dir = tempfile::Builder::new().prefix("pollux-faults-").tempdir()?.keep();
+    machines.save(&dir);
+    for (args, file) in
+        [(&["status"][..], "status.txt"), (&["events", "--limit", "500"], "events.txt")]
+    {
+        std::fs::write(dir.join(file), machines.pollux(args).stdout)?;
+    }
+    std::fs::write(dir.join("why.txt"), why)?;
     Ok(dir)
 }

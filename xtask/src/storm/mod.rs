@@ -1,0 +1,270 @@
+//! The storm: random operations together with random faults, on three hosts that are short of CPU, while every write is checked.
+//!
+//! ```text
+//!   writers     all types, through proxies and directly --> ledger <-- compared after each operation
+//!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
+//!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
+//!   afterwards  health becomes "well" by itself; every listed backup is restored and compared
+//! ```
+//!
+//! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
+
+mod faults;
+mod ledger;
+mod operations;
+mod operator;
+mod values;
+mod writers;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use serde_json::Value;
+use testkit::cluster::list;
+use testkit::machines::{CLIENTS, Hardware, Machines, NAMES};
+use testkit::random::Random;
+
+use crate::faults::kinds::Kind;
+use crate::faults::round::keep_hosts;
+use crate::flags;
+use crate::servers::binary;
+use ledger::{Ledger, Time};
+use operations::{OPERATIONS, Operation};
+use operator::{Counts, Operator};
+use writers::{Route, Writer};
+
+const USAGE: &str = "\
+usage: cargo xtask storm [--minutes N] [--seed N] [--operations LIST] [--faults LIST] [--busy N] [--bin PATH]
+
+Makes three hosts in network namespaces, with an instance of the cluster edition and durability sync. Clients write all types, through
+proxies and directly. An operator runs random operations while random faults strike. Fails if a write is lost, doubled or back from the
+dead, if a backup does not restore the data of its moment, if a command keeps failing without faults, or if health is not \"well\" at
+the end. A failed run leaves the disks of the hosts in a directory, and names it.
+
+It needs root, iproute2 and cc, on x86-64. Nothing outside of its own namespaces is touched.
+
+  --minutes N        for how long operations begin (5)
+  --seed N           of operations and faults (1). With an odd seed backups are in a shared directory, else on each host
+  --operations LIST  only these, separated by commas
+  --faults LIST      only these, or `none`
+  --busy N           threads that take CPU time away (one for each core)
+  --bin PATH         a pollux binary that is already built
+
+example: cargo xtask storm --minutes 10 --seed 7 --operations shards --faults slow-disk,kill-one
+";
+
+const INSTANCE: &str = "storm";
+const PORT: u16 = 6400;
+/// Six shards, a restored copy and a replaced instance need their logs at the same time.
+const HARDWARE: Hardware = Hardware { disk_bytes: 3 << 30, has_handicap: true };
+const WRITERS: [Route; 4] = [Route::Endpoint, Route::Endpoint, Route::Direct, Route::Direct];
+/// These alarms rightly stay for up to ten minutes after the last fault, and health is not "well" while an alarm is raised.
+const ALARMS_OF_THE_PAST: [&str; 4] =
+    ["node-restarts", "full-syncs", "latency-high", "slow-commands"];
+
+struct Options {
+    minutes: u64,
+    seed: u64,
+    operations: Vec<&'static Operation>,
+    faults: Vec<&'static Kind>,
+    busy: usize,
+}
+
+/// What the threads of a storm share.
+struct Storm {
+    begun: Instant,
+    /// Addresses of the hosts.
+    hosts: Vec<String>,
+    /// Where the endpoint may be.
+    endpoints: Vec<String>,
+    /// The nodes' own addresses for clients, as the operator saw them last.
+    nodes: Mutex<Vec<String>>,
+    ledger: Mutex<Ledger>,
+    /// Writers share this lock from a request to its reply. The operator takes it to pause them.
+    writing: RwLock<()>,
+    /// No new fault begins.
+    is_calm: AtomicBool,
+    is_over: AtomicBool,
+    /// The first thing that went wrong.
+    failure: Mutex<Option<String>>,
+}
+
+impl Storm {
+    fn now(&self) -> Time {
+        self.begun.elapsed()
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Relaxed)
+    }
+
+    fn fail(&self, why: String) {
+        self.log(format_args!("FAILED: {why}"));
+        locked(&self.failure).get_or_insert(why);
+        self.is_over.store(true, Ordering::Relaxed);
+    }
+
+    fn has_failed(&self) -> bool {
+        locked(&self.failure).is_some()
+    }
+
+    /// Prints a line with the time as the hosts' logs have it.
+    #[expect(clippy::print_stdout, reason = "a storm takes minutes")]
+    fn log(&self, line: fmt::Arguments<'_>) {
+        println!("{} {line}", base::calendar::DateTime::of(base::clock::unix_ms()));
+    }
+}
+
+/// Ends a storm when dropped, so that a panic in one thread does not leave the other threads running.
+struct Ending<'s>(&'s Storm);
+
+impl Drop for Ending<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The instance of the storm in a status; null if it is missing.
+fn instance(status: &Value) -> &Value {
+    let found = list(&status["instances"]).iter().find(|one| one["name"] == INSTANCE);
+    found.unwrap_or(&Value::Null)
+}
+
+fn usage() -> String {
+    let row = |name: &str, what: &str| format!("  {name:<13} {what}\n");
+    let operations: String = OPERATIONS.iter().map(|one| row(one.name, one.what)).collect();
+    let faults: String = faults::kinds().map(|one| row(one.name, one.what)).collect();
+    format!("{USAGE}\noperations:\n{operations}\nfaults:\n{faults}")
+}
+
+/// The rows that a list names; all rows without a list.
+fn choose<T: Copy>(
+    rows: Vec<T>,
+    name: fn(T) -> &'static str,
+    list: Option<&str>,
+) -> Result<Vec<T>> {
+    let Some(list) = list else { return Ok(rows) };
+    let find = |word| rows.iter().copied().find(|row| name(*row) == word);
+    let words = list.split(',').filter(|word| *word != "none");
+    words.map(|word| find(word).with_context(|| format!("nothing is called {word}"))).collect()
+}
+
+pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
+    let told = flags::read(&usage(), args, |flags| {
+        let operations = flags.take::<String>("--operations")?;
+        let kinds = flags.take::<String>("--faults")?;
+        let options = Options {
+            minutes: flags.take("--minutes")?.unwrap_or(5),
+            seed: flags.take("--seed")?.unwrap_or(1),
+            operations: choose(OPERATIONS.iter().collect(), |one| one.name, operations.as_deref())?,
+            faults: choose(faults::kinds().collect(), |one| one.name, kinds.as_deref())?,
+            busy: flags.take("--busy")?.unwrap_or(thread::available_parallelism()?.get()),
+        };
+        ensure!(!options.operations.is_empty(), "a storm needs an operation");
+        Ok((options, flags.take::<PathBuf>("--bin")?))
+    })?;
+    let Some((options, named)) = told else { return Ok(()) };
+    let bin = binary(root, named)?.to_string_lossy().into_owned();
+    let mut machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
+    let storm = Storm {
+        begun: Instant::now(),
+        hosts: (0..NAMES.len()).map(|host| machines.network.address(host)).collect(),
+        endpoints: machines.endpoints(PORT),
+        nodes: Mutex::default(),
+        ledger: Mutex::default(),
+        writing: RwLock::default(),
+        is_calm: AtomicBool::new(false),
+        is_over: AtomicBool::new(false),
+        failure: Mutex::default(),
+    };
+    // Threads inherit the network of the thread that starts them.
+    let clients = machines.network.door(CLIENTS);
+    let (counts, faults) = clients.on(|| play(&storm, &mut machines, &options));
+    let Counts { operations, repeated, moves, restores, comparisons } = counts;
+    storm.log(format_args!(
+        "seed {}: {} writes, {faults} faults, {operations} operations ({repeated} steps repeated), {moves} moves, \
+         {restores} restores, {comparisons} comparisons of all keys",
+        options.seed,
+        locked(&storm.ledger).acknowledged,
+    ));
+    let Some(why) = locked(&storm.failure).take() else { return Ok(()) };
+    bail!("{why}\nlogs and data: {}", keep_hosts(&machines, &why)?.display())
+}
+
+/// Runs the storm, and returns its counts and the number of faults. A failure is left in `storm`.
+fn play(storm: &Storm, machines: &mut Machines, options: &Options) -> (Counts, u64) {
+    let mut seeds = Random::new(options.seed);
+    let store = match options.seed % 2 {
+        0 => "own".to_owned(),
+        _ => format!("shared:{}", machines.network.dir().join("store").display()),
+    };
+    let terminals = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
+    let mut operator = Operator::new(storm, terminals, store, seeds.next_u64());
+    if let Err(error) = create(&mut operator) {
+        storm.fail(format!("{error:#}"));
+        return (operator.counts, 0);
+    }
+    let faults = thread::scope(|scope| {
+        let _ending = Ending(storm);
+        for _ in 0..options.busy {
+            scope.spawn(|| {
+                while !storm.is_over() {
+                    std::hint::spin_loop();
+                }
+            });
+        }
+        for (number, route) in WRITERS.into_iter().enumerate() {
+            let writer = Writer::new(storm, route, &number.to_string(), seeds.next_u64());
+            scope.spawn(|| writer.run());
+        }
+        let seed = seeds.next_u64();
+        let faults = scope.spawn(move || faults::run(storm, machines, &options.faults, seed));
+        let time = Duration::from_secs(60 * options.minutes);
+        if let Err(error) = operations::run(&mut operator, &options.operations, time) {
+            storm.fail(format!("{error:#}"));
+        }
+        storm.is_over.store(true, Ordering::Relaxed);
+        faults.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    });
+    if !storm.has_failed()
+        && let Err(error) = afterwards(&mut operator)
+    {
+        storm.fail(format!("after the storm: {error:#}"));
+    }
+    (operator.counts, faults)
+}
+
+/// Creates the instance, and writes its resting keys.
+fn create(operator: &mut Operator<'_>) -> Result<()> {
+    // Small logs make checkpoints frequent. The operator's own mistakes need no event.
+    operator.run(&format!(
+        "instance create {INSTANCE} --port {PORT} --edition cluster --shards 2 --proxies 2 --replicas 1 --durability sync \
+         --set protected-mode=no --set auto-aof-rewrite-min-size=1mb --set mass-removal-percent=0"
+    ))?;
+    operator.command(&format!("backup policy {INSTANCE} --store {}", operator.store))?;
+    for rule in ALARMS_OF_THE_PAST {
+        operator.command(&format!("alarm silence --rule {rule} --for 7d"))?;
+    }
+    operator.compare()?;
+    Writer::new(operator.storm, Route::Endpoint, "rest", 0).fill();
+    ensure!(locked(&operator.storm.ledger).acknowledged > 0, "no write was acknowledged");
+    Ok(())
+}
+
+/// Nobody helps: health becomes "well" by itself, replicas equal their masters, and every backup holds its moment.
+fn afterwards(operator: &mut Operator<'_>) -> Result<()> {
+    operator.insist(operations::delete_others)?;
+    operator.command("health")?;
+    operator.compare()?;
+    operator.command(&format!("instance verify {INSTANCE}"))?;
+    operations::restore_all(operator)
+}

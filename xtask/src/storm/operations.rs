@@ -1,0 +1,217 @@
+//! The operations of a storm, as a table. A new operation of Pollux gets a row here.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+use testkit::client::{Client, Response};
+use testkit::cluster::list;
+use testkit::machines::NAMES;
+
+use super::ledger::Window;
+use super::operator::Operator;
+use super::{INSTANCE, PORT, locked};
+
+pub(super) struct Operation {
+    pub(super) name: &'static str,
+    pub(super) what: &'static str,
+    /// How often it is chosen, beside the others.
+    weight: usize,
+    run: fn(&mut Operator<'_>) -> Result<()>,
+}
+
+pub(super) const OPERATIONS: &[Operation] = &[
+    Operation { name: "shards", what: "1 to 6 shards", weight: 8, run: shards },
+    Operation { name: "size", what: "more or fewer proxies and replicas", weight: 1, run: size },
+    Operation { name: "edition", what: "the standard edition, and back", weight: 1, run: edition },
+    Operation { name: "drain", what: "a host is drained and undrained", weight: 1, run: drain },
+    Operation { name: "failover", what: "a master hands over", weight: 2, run: failover },
+    Operation { name: "parameter", what: "encodings change", weight: 1, run: parameter },
+    Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
+    Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
+    Operation { name: "in-place", what: "a restore in place", weight: 1, run: in_place },
+    Operation { name: "keys", what: "a restore of keys", weight: 1, run: keys },
+];
+
+const SHARDS_MAX: usize = 6;
+/// Restored instances take turns in these ports. Their nodes listen 10000 above, so the ports are far apart.
+const RESTORED_PORTS: [u16; 4] = [6500, 6600, 6700, 6800];
+/// The key that a restore into the running instance has to remove. It is in no ledger.
+const MISTAKE: &str = "mistake";
+
+/// Runs operations until `time` has passed, and compares the data after each of them.
+pub(super) fn run(operator: &mut Operator<'_>, from: &[&Operation], time: Duration) -> Result<()> {
+    let lots: Vec<&Operation> = from.iter().flat_map(|one| vec![*one; one.weight]).collect();
+    let end = operator.storm.now() + time;
+    operator.look()?;
+    while operator.storm.now() < end && !operator.storm.has_failed() {
+        let operation = *operator.random.pick(&lots);
+        (operation.run)(operator)
+            .and_then(|()| operator.look())
+            .and_then(|_| operator.compare())
+            .with_context(|| format!("operation {}", operation.name))?;
+        operator.counts.operations += 1;
+    }
+    Ok(())
+}
+
+fn shards(operator: &mut Operator<'_>) -> Result<()> {
+    let now = list(&operator.look()?["shards"]).len();
+    let others: Vec<usize> = (1..=SHARDS_MAX).filter(|count| *count != now).collect();
+    let wanted = *operator.random.pick(&others);
+    // Without the flag a wrong clock or a full disk refuses the scaling, and no move meets them.
+    let force = if operator.random.chance(50) { " --force" } else { "" };
+    operator.command(&format!("instance scale {INSTANCE} --shards {wanted}{force}"))
+}
+
+fn size(operator: &mut Operator<'_>) -> Result<()> {
+    let (proxies, replicas) = (operator.random.between(1, 3), operator.random.between(1, 2));
+    operator
+        .command(&format!("instance scale {INSTANCE} --proxies {proxies} --replicas {replicas}"))
+}
+
+fn edition(operator: &mut Operator<'_>) -> Result<()> {
+    operator.command(&format!("instance scale {INSTANCE} --shards 1"))?;
+    for (edition, options) in [("standard", ""), ("cluster", " --proxies 2")] {
+        let line = format!("instance set {INSTANCE} --edition {edition}{options}");
+        operator.storm.log(format_args!("pollux {line}"));
+        operator.insist(|operator| {
+            let status = operator.look()?;
+            match status["edition"] == edition && status["becomes"].is_null() {
+                true => Ok(()),
+                false => operator.run(&line).map(drop),
+            }
+        })?;
+        operator.compare()?;
+    }
+    Ok(())
+}
+
+fn drain(operator: &mut Operator<'_>) -> Result<()> {
+    // With two replicas each of the three hosts is needed.
+    operator.command(&format!("instance scale {INSTANCE} --replicas 1"))?;
+    let host = *operator.random.pick(&NAMES);
+    operator.command(&format!("host drain {host}"))?;
+    operator.command(&format!("host undrain {host}"))
+}
+
+fn failover(operator: &mut Operator<'_>) -> Result<()> {
+    operator.insist(|operator| {
+        let status = operator.look()?;
+        let shard = operator.random.pick(list(&status["shards"]));
+        let replica = list(&shard["nodes"]).iter().find(|node| node["id"] != shard["master"]);
+        let target = replica.and_then(|node| node["id"].as_str()).context("no replica")?;
+        let line = format!("instance failover {INSTANCE} --target {target}");
+        operator.storm.log(format_args!("pollux {line}"));
+        operator.run(&line).map(drop)
+    })
+}
+
+fn parameter(operator: &mut Operator<'_>) -> Result<()> {
+    let name = *operator.random.pick(&["hash", "set", "zset"]);
+    let entries = *operator.random.pick(&[0, 4, 128]);
+    operator.command(&format!("instance set {INSTANCE} {name}-max-listpack-entries={entries}"))
+}
+
+/// Makes a backup, and returns its id.
+fn backup(operator: &mut Operator<'_>) -> Result<String> {
+    operator.storm.log(format_args!("pollux backup create {INSTANCE}"));
+    // A repeated command may get the backup that the first command began.
+    let from = operator.storm.now();
+    let made = operator.insist(|operator| operator.json(&format!("backup create {INSTANCE}")))?;
+    let id = made["id"].as_str().context("a backup has an id")?.to_owned();
+    operator.backups.insert(id.clone(), Window { from, until: operator.storm.now() });
+    Ok(id)
+}
+
+fn restore(operator: &mut Operator<'_>) -> Result<()> {
+    let made: Vec<String> = operator.backups.keys().cloned().collect();
+    let id = match made.is_empty() || operator.random.chance(50) {
+        true => backup(operator)?,
+        false => operator.random.pick(&made).clone(),
+    };
+    restore_and_compare(operator, &id)
+}
+
+/// Restores every complete backup that the store lists.
+pub(super) fn restore_all(operator: &mut Operator<'_>) -> Result<()> {
+    let line = format!("backup list {INSTANCE} --store {}", operator.store);
+    let listed = operator.insist(|operator| operator.json(&line))?;
+    let complete = list(&listed).iter().filter(|backup| backup["is_complete"] == true);
+    let mut ids: Vec<&str> = complete.filter_map(|backup| backup["id"].as_str()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    for id in operator.backups.keys() {
+        ensure!(ids.contains(&id.as_str()), "backup {id} was made, and is not listed: {ids:?}");
+    }
+    ids.iter().try_for_each(|id| restore_and_compare(operator, id))
+}
+
+/// Restores a backup as a new instance, compares the instance with the ledger, and deletes it.
+fn restore_and_compare(operator: &mut Operator<'_>, id: &str) -> Result<()> {
+    let number = operator.counts.restores;
+    let port = RESTORED_PORTS[number as usize % RESTORED_PORTS.len()];
+    let line = format!("restore {INSTANCE} --backup {id} --as restored-{number} --port {port}");
+    operator.storm.log(format_args!("pollux {line}"));
+    operator.insist(|operator| {
+        delete_others(operator)?;
+        operator.run(&line)
+    })?;
+    let (contents, read) = operator.read(port)?;
+    // Pollux makes backups by itself, too: those may be of any earlier moment.
+    let any_time = Window { from: Duration::ZERO, until: read.from };
+    let window = operator.backups.get(id).copied().unwrap_or(any_time);
+    let mut wrong = locked(&operator.storm.ledger).judge_cut(&contents, window);
+    wrong.retain(|line| operator.backups.contains_key(id) || !line.starts_with(MISTAKE));
+    operator.accept(&format!("backup {id}"), &wrong)?;
+    operator.counts.restores += 1;
+    operator.insist(delete_others)
+}
+
+/// Deletes all instances except that of the storm. An error while one of them is left.
+pub(super) fn delete_others(operator: &mut Operator<'_>) -> Result<()> {
+    let status = operator.json("status")?;
+    let is_other = |other: &&Value| other["name"] != INSTANCE && other["deleting"] != true;
+    for other in list(&status["instances"]).iter().filter(is_other) {
+        let name = other["name"].as_str().context("an instance has a name")?;
+        operator.run(&format!("instance delete {name} --now --yes"))?;
+    }
+    Ok(())
+}
+
+fn in_place(operator: &mut Operator<'_>) -> Result<()> {
+    undo_mistake(operator, "--in-place")?;
+    // The replaced instance would keep its disk space for a day.
+    let line = format!("instance delete {INSTANCE} --deleted --yes");
+    operator.insist(|operator| match list(&operator.json("instance list --deleted")?) {
+        [] => Ok(()),
+        _ => operator.run(&line).map(drop),
+    })
+}
+
+fn keys(operator: &mut Operator<'_>) -> Result<()> {
+    undo_mistake(operator, "--keys *")
+}
+
+/// Makes a backup and then a mistake, and restores the backup into the running instance. The writers pause, so the ledger stays true.
+fn undo_mistake(operator: &mut Operator<'_>, how: &str) -> Result<()> {
+    let storm = operator.storm;
+    let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let id = backup(operator)?;
+    let (contents, _) = operator.read(PORT)?;
+    let victim = contents.keys().find(|key| key.contains(":rest:")).context("no resting key")?;
+    let commands: [&[&[u8]]; 2] =
+        [&[b"SET", MISTAKE.as_bytes(), b"1"], &[b"DEL", victim.as_bytes()]];
+    for command in commands {
+        operator.insist(|_| {
+            let mut clients = storm.endpoints.iter().map(|address| Client::connect(address));
+            let reply = clients.find_map(Result::ok).context("no endpoint")?.call(command)?;
+            ensure!(!matches!(reply, Response::Error(_)), "{reply:?}");
+            Ok(())
+        })?;
+    }
+    operator.command(&format!("restore {INSTANCE} --backup {id} {how}"))?;
+    operator.counts.restores += 1;
+    operator.look().map(drop)
+}

@@ -1,0 +1,161 @@
+//! The operator of a storm: runs commands of `pollux`, reads instances, and insists on what failed.
+//!
+//! A step may fail while things are broken. The faults then pause, and the step must succeed: there is always a way out.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use base::SlotSet;
+use serde_json::Value;
+use testkit::client::Client;
+use testkit::cluster::list;
+use testkit::machines::Terminal;
+use testkit::random::Random;
+
+use super::ledger::{Contents, Window};
+use super::{INSTANCE, PORT, Storm, instance, locked, values};
+
+/// A command that takes longer is killed; its operation goes on.
+const COMMAND_TIME: Duration = Duration::from_secs(90);
+/// Without faults a step that has failed must succeed within this time.
+const PATIENCE: Duration = Duration::from_secs(180);
+const REPEAT_AFTER: Duration = Duration::from_secs(2);
+const REPLY_TIME: Duration = Duration::from_secs(15);
+/// Wrong keys that are printed.
+const SHOWN_MAX: usize = 10;
+
+/// What a storm has done.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    pub(super) operations: u64,
+    /// Steps that failed at first.
+    pub(super) repeated: u64,
+    /// Pairs of shards between which slots have moved. Moves that were begun again count once.
+    pub(super) moves: u64,
+    pub(super) restores: u64,
+    pub(super) comparisons: u64,
+}
+
+pub(super) struct Operator<'s> {
+    pub(super) storm: &'s Storm,
+    pub(super) random: Random,
+    pub(super) counts: Counts,
+    /// The store of the backups, as `--store` takes it.
+    pub(super) store: String,
+    /// When each backup was made that the operator has asked for.
+    pub(super) backups: BTreeMap<String, Window>,
+    terminals: Vec<Terminal>,
+    /// The slots of each shard at the last look.
+    slots: BTreeMap<String, SlotSet>,
+}
+
+impl<'s> Operator<'s> {
+    pub(super) fn new(
+        storm: &'s Storm,
+        terminals: Vec<Terminal>,
+        store: String,
+        seed: u64,
+    ) -> Operator<'s> {
+        let (counts, backups, slots) = Default::default();
+        Operator { storm, random: Random::new(seed), counts, store, backups, terminals, slots }
+    }
+
+    /// Runs a command once, on any host, and returns its output.
+    pub(super) fn run(&mut self, line: &str) -> Result<String> {
+        let words: Vec<&str> = line.split(' ').collect();
+        let output = self.random.pick(&self.terminals).pollux(&words, COMMAND_TIME);
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let said = if errors.is_empty() { printed.as_str() } else { errors.trim() };
+        ensure!(output.status.success(), "`pollux {line}` ended with {}: {said}", output.status);
+        Ok(printed)
+    }
+
+    pub(super) fn json(&mut self, line: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.run(&format!("{line} --json"))?)?)
+    }
+
+    /// Repeats a step until it succeeds. No new fault begins after its first failure.
+    pub(super) fn insist<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
+        let mut outcome = step(self);
+        let Err(first) = &outcome else { return outcome };
+        self.storm.log(format_args!("to be repeated: {first:#}"));
+        self.counts.repeated += 1;
+        let was_calm = self.storm.is_calm.swap(true, Ordering::Relaxed);
+        let begun = Instant::now();
+        while outcome.is_err() && begun.elapsed() < PATIENCE && !self.storm.has_failed() {
+            thread::sleep(REPEAT_AFTER);
+            outcome = step(self);
+        }
+        self.storm.is_calm.store(was_calm, Ordering::Relaxed);
+        outcome.with_context(|| format!("no success after {PATIENCE:?} without new faults"))
+    }
+
+    /// Runs a command that can be repeated until it succeeds.
+    pub(super) fn command(&mut self, line: &str) -> Result<()> {
+        self.storm.log(format_args!("pollux {line}"));
+        self.insist(|operator| operator.run(line)).map(drop)
+    }
+
+    /// The status of the instance. Counts the moves since the last look, and gives the writers the addresses of the nodes.
+    pub(super) fn look(&mut self) -> Result<Value> {
+        let status = self.insist(|operator| {
+            let status = operator.json("status")?;
+            ensure!(instance(&status).is_object(), "the status has no instance {INSTANCE}");
+            Ok(instance(&status).clone())
+        })?;
+        let shards = list(&status["shards"]);
+        let slots = shards.iter().filter_map(|shard| {
+            Some((shard["id"].as_str()?.to_owned(), shard["slots"].as_str()?.parse().ok()?))
+        });
+        let slots: BTreeMap<String, SlotSet> = slots.collect();
+        // A restore in place replaces all shards, and moves nothing.
+        if slots.keys().any(|shard| self.slots.contains_key(shard)) {
+            for (giver, had) in &self.slots {
+                let others = slots.iter().filter(|(taker, _)| *taker != giver);
+                let takers = others.filter(|(_, has)| has.iter().any(|slot| had.contains(slot)));
+                self.counts.moves += takers.count() as u64;
+            }
+        }
+        self.slots = slots;
+        let nodes = shards.iter().flat_map(|shard| list(&shard["nodes"]));
+        let nodes = nodes.filter(|_| status["edition"] == "cluster");
+        *locked(&self.storm.nodes) =
+            nodes.filter_map(|node| node["readable"].as_str().map(str::to_owned)).collect();
+        Ok(status)
+    }
+
+    /// Reads all data of the instance at a port, and says when that was.
+    pub(super) fn read(&mut self, port: u16) -> Result<(Contents, Window)> {
+        self.insist(|operator| {
+            let (storm, mut errors) = (operator.storm, Vec::new());
+            for address in &storm.hosts {
+                let from = storm.now();
+                let client = Client::connect_within(&format!("{address}:{port}"), REPLY_TIME);
+                match client.and_then(|mut client| values::contents(&mut client)) {
+                    Ok(contents) => return Ok((contents, Window { from, until: storm.now() })),
+                    Err(error) => errors.push(format!("{address}: {error}")),
+                }
+            }
+            bail!("the data at port {port} cannot be read: {}", errors.join("; "))
+        })
+    }
+
+    /// Compares the running instance with the ledger.
+    pub(super) fn compare(&mut self) -> Result<()> {
+        let (contents, window) = self.read(PORT)?;
+        let wrong = locked(&self.storm.ledger).judge(&contents, window);
+        self.accept("the running instance", &wrong)
+    }
+
+    /// Counts a comparison, which fails if it has found wrong keys.
+    pub(super) fn accept(&mut self, subject: &str, wrong: &[String]) -> Result<()> {
+        self.counts.comparisons += 1;
+        let shown = wrong[..wrong.len().min(SHOWN_MAX)].join("\n  ");
+        ensure!(wrong.is_empty(), "{} keys of {subject} are wrong:\n  {shown}", wrong.len());
+        Ok(())
+    }
+}
