@@ -20,7 +20,7 @@ const USAGE: &str = "\
 usage: cargo xtask instructions [--save true]
 
 Counts, by callgrind, the instructions that a node takes for GET, SET, INCR, HSET and ZADD at pipeline 1 and 16, and fails if one
-takes more than xtask/instructions.txt allows. Without valgrind (Debian: valgrind) nothing is counted.
+takes more than xtask/instructions.txt allows. It needs valgrind (Debian: valgrind).
 
   --save true  writes new bounds instead: what is counted now, and 5 % more
 ";
@@ -38,11 +38,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     let told = flags::read(USAGE, args, |flags| Ok(flags.take("--save")?.unwrap_or(false)))?;
     let Some(is_saving) = told else { return Ok(()) };
     if Command::new("valgrind").arg("--version").output().is_err() {
-        ensure!(!is_saving, "valgrind is not installed (Debian: valgrind)");
-        eprintln!(
-            "instructions: valgrind is not installed (Debian: valgrind), so nothing is counted"
-        );
-        return Ok(());
+        bail!("valgrind is not installed (Debian: valgrind)");
     }
     let program = build_example(root, "hot_path")?;
     let scratch = scratch()?;
