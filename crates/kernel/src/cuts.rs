@@ -149,7 +149,9 @@ impl Drawer {
             }
             (_, Heard::Nothing) => Act::Nothing,
             (Stage::Asking { .. }, Heard::Ready(others)) => {
-                if !own.has_written && !others.iter().any(|other| other.has_written) {
+                // A newer mark than its own is of a cut that was given up: the writes before it are in no cut yet.
+                let is_open = |other: &Ready| other.has_written || other.newest > own.newest;
+                if !own.has_written && !others.iter().any(is_open) {
                     return self.give_up();
                 }
                 let number = number_of(own, &others);

@@ -467,6 +467,15 @@ fn a_cut_is_drawn_once_a_second_if_anything_was_written() {
 }
 
 #[test]
+fn a_cut_that_was_given_up_is_drawn_again_without_new_writes() {
+    let (mut drawer, at) = (Drawer::default(), |ms| Tick(0).plus_ms(ms));
+    let own = Some(ready(5_000, 3_000, false));
+    assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
+    let marked = Heard::Ready(vec![ready(5_000, 4_000, false)]);
+    assert_eq!(drawer.step(at(1), marked, own), Act::Hold(5_030));
+}
+
+#[test]
 fn a_cut_that_takes_too_long_is_given_up() {
     let at = |ms| Tick(0).plus_ms(ms);
     let own = Some(ready(5_000, 7_000, true));
