@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { connection, sentence, url } from "../../crates/console/web/js/core/api.js";
 import * as bytes from "../../crates/console/web/js/core/bytes.js";
 import { isSecret, replyText, wordsOf } from "../../crates/console/web/js/core/command-line.js";
+import { stateBefore } from "../../crates/console/web/js/core/events.js";
 import * as format from "../../crates/console/web/js/core/format.js";
 import * as health from "../../crates/console/web/js/core/health.js";
 import { match } from "../../crates/console/web/js/core/router.js";
@@ -13,6 +14,19 @@ import { patternOf, searchFor, treeOf } from "../../crates/console/web/js/parts/
 import { frameOf, ticksOf } from "../../crates/console/web/js/parts/plot.js";
 
 const check = (run, rows) => rows.forEach(([given, expected]) => assert.deepEqual(run(given), expected, String(given)));
+
+test("the button of an event restores what its command restores", () => {
+  const event = (words) => `FLUSHALL by user --op removed 9 keys. To undo it: \`pollux restore a ${words} --in-place\``;
+  check(stateBefore, [
+    [event("--op 1-47 --timeline shard-3"), { target: { op: "1-47" }, timeline: "shard-3" }],
+    [
+      event("--at 1970-01-01T00:00:01.234Z --shard-ops shard-0:1-7,shard-2:2-9 --timeline shard-0"),
+      { target: { at: 1234 }, timeline: "shard-0", shard_ops: { "shard-0": "1-7", "shard-2": "2-9" } },
+    ],
+    [event("--op 1-47"), { target: { op: "1-47" } }],
+    ["instance a deleted", null],
+  ]);
+});
 
 test("numbers, sizes and durations are short", () => {
   check(format.short, [

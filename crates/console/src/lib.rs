@@ -58,6 +58,7 @@ const TABLE: &[(&str, &[u8])] = embed![
     "js/core/clock.js",
     "js/core/command-line.js",
     "js/core/edits.js",
+    "js/core/events.js",
     "js/core/feeds.js",
     "js/core/format.js",
     "js/core/health.js",

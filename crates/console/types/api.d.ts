@@ -314,6 +314,9 @@ declare namespace Api {
   }
   interface RestoreRequest {
     target: Target;
+    timeline?: string;
+    shard_ops?: Record<string, string>;
+    force?: boolean;
     into: Destination;
     shift_expiry?: boolean;
     dry_run?: boolean;
@@ -332,6 +335,7 @@ declare namespace Api {
     removed: number;
     equal: number;
     examples: Examples;
+    warnings?: string[];
   }
   interface Examples {
     added: string[];

@@ -24,12 +24,13 @@ function destination(name, values) {
 /**
  * Brings data back as of a moment, or of a backup.
  * @param {string} name
- * @param {Api.Target} target
+ * @param {import("../core/events.js").State} state
  * @param {string} what `2026-12-21 10:00:05`, or the name of the backup
  */
-export function restore(name, target, what) {
+export function restore(name, state, what) {
   const request = (/** @type {Values} */ values) => ({
-    target,
+    ...state,
+    ...(values.into === "keys" && values.force === true ? { force: true } : {}),
     into: destination(name, values),
     shift_expiry: values.shift_expiry === true,
   });
@@ -86,6 +87,7 @@ function restoreFields(name) {
     },
     { name: "pattern", label: "Pattern", mono: true, placeholder: "cart:*", when: isKeys },
     { name: "keep_new", label: "Keep keys that were not there then", type: "check", when: isKeys },
+    { name: "force", label: "Restore them also if they do not fit into the memory", type: "check", when: isKeys },
     {
       name: "shift_expiry",
       label: "Give keys the time that they had left then",
@@ -140,7 +142,7 @@ function planned(name, values, found) {
       ["Removed", found.examples.removed],
     ]);
     return note(
-      found.removed > 0 ? "look" : "info",
+      found.removed > 0 || found.warnings ? "look" : "info",
       h(
         "p",
         null,
@@ -149,6 +151,7 @@ function planned(name, values, found) {
       examples
         .filter(([, keys]) => keys.length > 0)
         .map(([label, keys]) => h("p", { key: label }, `${label}: `, h("code", null, keys.slice(0, 5).join(", ")))),
+      (found.warnings ?? []).map((text) => h("p", { key: text }, `Warning: ${text}`)),
     );
   }
   const where = values.into === "in-place" ? `${name} itself` : found.instance;

@@ -19,12 +19,14 @@ export const Page = (self, { values: { name } }) => {
   const backups = feed(self, () => instances.backups(name), 15_000);
   const deleted = feed(self, () => instances.deleted());
   const choose = (/** @type {number} */ at) => setQuery({ at: Math.round(at / 1000) * 1000 });
+  const undo = (/** @type {import("../core/events.js").State} */ state, /** @type {Api.Event} */ event) =>
+    void actions.restore(name, state, `the moment before event ${event.id}`);
 
   return () => {
     const recovery = feeds.instance(name)?.recovery;
     const chosen = Number(place().query.get("at")) || null;
     const wasReplaced = (deleted.value ?? []).some((one) => one.name === name && one.why.includes("restore"));
-    const go = () => chosen && actions.restore(name, { at: chosen }, format.time(chosen));
+    const go = () => chosen && actions.restore(name, { target: { at: chosen } }, format.time(chosen));
     const canRestore = may("operator");
     const tools = canRestore
       ? [
@@ -42,7 +44,7 @@ export const Page = (self, { values: { name } }) => {
       section(
         "Restore to a moment",
         recovery?.from_ms
-          ? part(Moment, { instance: name, recovery, at: chosen, choose })
+          ? part(Moment, { instance: name, recovery, at: chosen, choose, undo: canRestore ? undo : null })
           : empty(
               "There is no archive yet",
               "A few seconds after the first write each moment can be restored, if the policy has a recovery window.",
@@ -122,7 +124,7 @@ function list(name, backups) {
   ];
   if (may("operator")) {
     const buttons = (/** @type {Api.Backup} */ one) => [
-      button("Restore…", () => actions.restore(name, { backup: one.id }, one.id), {
+      button("Restore…", () => actions.restore(name, { target: { backup: one.id } }, one.id), {
         small: true,
         kind: "quiet",
         disabled: one.check?.outcome === "damaged",

@@ -1,6 +1,7 @@
 // The choice of a moment to restore: on a chart of the writes, with what happened, or typed to the second.
 import * as operation from "../api/operation.js";
 import * as clock from "../core/clock.js";
+import { stateBefore } from "../core/events.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
@@ -9,6 +10,8 @@ import { button, prose } from "./basics.js";
 import { chart } from "./chart.js";
 import { newCursor } from "./painter.js";
 import { marksOf } from "./happened.js";
+
+/** @typedef {import("../core/events.js").State} State */
 
 const HOUR = 3_600_000;
 const POINTS = 300;
@@ -19,6 +22,7 @@ const POINTS = 300;
  * @property {Api.RecoveryStatus} recovery
  * @property {number | null} at
  * @property {(at: number) => void} choose
+ * @property {((state: State, event: Api.Event) => void) | null} undo restores the state before an event; null: not allowed
  */
 
 /** @type {View.Make<MomentProps>} */
@@ -46,7 +50,7 @@ export const Moment = (self, first) => {
   };
 
   return (props) => {
-    const { instance, recovery, at, choose } = props;
+    const { instance, recovery, at, choose, undo } = props;
     const [oldest, newest] = [recovery.from_ms ?? end(), recovery.to_ms ?? end()];
     const answer = writes.value;
     const events = feeds.events.value ?? [];
@@ -77,9 +81,14 @@ export const Moment = (self, first) => {
       "div",
       { class: "stack" },
       events
-        .filter((event) => event.instance === instance && event.at_ms >= oldest && event.kind === "keys-removed")
+        .filter(
+          (event) =>
+            event.instance === instance &&
+            event.at_ms >= Math.min(oldest, end() - 24 * HOUR) &&
+            event.kind === "keys-removed",
+        )
         .slice(-3)
-        .map((event) => removal(event, choose)),
+        .map((event) => removal(event, undo)),
       chart({ ...common, title: "Writes", unit: perSecond, lines: [written], height: 150 }, "writes"),
       chart({ ...common, title: "Keys", unit: format.short, lines: [keys], height: 110 }, "keys"),
       h("div", { class: "moment" }, typed(props, newest), spans(oldest, newest, show)),
@@ -91,10 +100,11 @@ export const Moment = (self, first) => {
 /**
  * Many keys went at once: most likely it is this that somebody wants to undo.
  * @param {Api.Event} event
- * @param {(at: number) => void} choose
+ * @param {MomentProps["undo"]} undo
  */
-function removal(event, choose) {
-  const before = button("Choose the moment before it", () => choose(event.at_ms - 1000), { small: true });
+function removal(event, undo) {
+  const state = stateBefore(event.message);
+  const before = state && undo && button("Restore the state before it…", () => undo(state, event), { small: true });
   const text = event.message.split(" To undo it")[0];
   return h(
     "div",
