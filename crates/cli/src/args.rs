@@ -31,7 +31,8 @@ pub(crate) use backup::Backup;
 pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use instance::{
-    CloneInstance, Create, Delete, Failover, Instance, Scale, Set, TopKeys, Undelete, User, Verify,
+    CloneInstance, Create, Delete, Erase, Failover, Instance, Scale, Set, TopKeys, Undelete, User,
+    Verify,
 };
 pub(crate) use recover::Recover;
 pub(crate) use spec::Spec;

@@ -118,6 +118,7 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
         args::Instance::Create(args) => create(args).await,
         args::Instance::Delete(args) => recycle_bin::delete_as_asked(&args).await,
         args::Instance::Undelete(args) => recycle_bin::undelete(&args).await,
+        args::Instance::Erase(args) => recycle_bin::erase(&args).await,
         args::Instance::Clone(args) => recover::clone(&args).await,
         args::Instance::Hotkeys(args) => top_keys::hot(&args).await,
         args::Instance::Bigkeys(args) => top_keys::big(&args).await,

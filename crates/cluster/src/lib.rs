@@ -36,6 +36,7 @@ pub mod recovery;
 pub mod recycle_bin;
 pub mod relocation;
 mod resharding;
+pub mod restore;
 pub mod rotation;
 pub mod routes;
 pub mod scaling;

@@ -16,6 +16,7 @@ use crate::observed::{FRESH_MS, Observed};
 use crate::placement::{Spot, best_for_proxy};
 use crate::ports;
 use crate::relocation::{open_hosts, why_leave};
+use crate::restore;
 use crate::state::{Command, Conversion, Instance, Proxy, State};
 
 /// A proxy that does not serve for so long, ms, is not named to clients any more. Its agent starts it in less.
@@ -59,6 +60,9 @@ fn rearrange(
     instance: &Instance,
     now: Tick,
 ) -> Option<Command> {
+    if let Some(homes) = restore::proxy_homes(desired, observed, instance, now) {
+        return restore::rehome_proxy(desired, instance, &homes);
+    }
     let wanted = usize::from(instance.proxies);
     let why = |proxy: &Proxy| why_leave(desired, observed, &proxy.host, now);
     let (stay, leave): (Vec<&Proxy>, Vec<&Proxy>) =

@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::observed::Observed;
 use crate::state::{BackupChange, Command, Instance, Restoration, SeededShard, Shard, State};
-use crate::vip;
+use crate::{restore, vip};
 
 /// An instance that is to take the place of `NAME` is called `NAME` with this behind it, which nobody else can be.
 const STAND_IN: &str = ".restored";
@@ -136,8 +136,6 @@ pub fn restoration(desired: &State, joined: &Joined, wish: Wish<'_>) -> Restorat
     let mut specs = desired.all_specs().into_iter();
     let spec = specs.find(|spec| Some(&spec.name) == described.spec.as_ref());
     let spec = spec.filter(|spec| (spec.edition() == Edition::Cluster) == is_cluster);
-    let origin = desired.instances.get(&then.name);
-    let policy = origin.map(|instance| desired.backups_of(&instance.name).policy);
     let seeded = |shard: &ShardPlan| SeededShard {
         seed: Seed {
             store: wish.store.to_owned(),
@@ -170,7 +168,7 @@ pub fn restoration(desired: &State, joined: &Joined, wish: Wish<'_>) -> Restorat
         proxies: if is_cluster { described.proxies.max(1) } else { 0 },
         users: described.users.clone(),
         spec,
-        policy: policy.unwrap_or_default(),
+        policy: described.policy.clone().unwrap_or_default(),
         taken: wish.taken.clone(),
         replaces: wish.replaces.map(str::to_owned),
         what: format!("the data of {} as of {}", then.name, base::calendar::DateTime::of(*at_ms)),
@@ -209,6 +207,7 @@ fn is_as_safe(
     !new.deleting
         && !old.deleting
         && serves(desired, observed, new, now)
+        && restore::has_same_proxies(desired, observed, new, now)
         && shards(desired, new).all(has_enough)
 }
 
@@ -312,6 +311,7 @@ pub fn sum(outcomes: impl IntoIterator<Item = KeysOutcome>) -> KeysOutcome {
         sum.examples.added.extend(one.examples.added);
         sum.examples.changed.extend(one.examples.changed);
         sum.examples.removed.extend(one.examples.removed);
+        restore::add_memory(&mut sum.memory, one.memory);
         sum
     };
     outcomes.into_iter().fold(KeysOutcome::default(), add)

@@ -108,6 +108,12 @@ pub(crate) enum OutOfReach {
         .0.position, DateTime::of(.0.at_ms), .1.position, DateTime::of(.1.at_ms)
     )]
     Gap(Point, Point),
+    #[error(
+        "the log in the archive has a hole: the ops between {} and {}, of {}, are missing, and no image follows. \
+         The newest state before the hole is that of --at {}",
+        .0.position, .1.position, DateTime::of(.1.at_ms), DateTime::of(.0.at_ms)
+    )]
+    Hole(Point, Point),
     #[error("op {wanted} was lost by a failover: the shard went on with op {found} in its place")]
     Discarded { wanted: Position, found: Position },
 }
@@ -343,7 +349,7 @@ impl Line {
     pub(crate) fn find(&self, at: UnixMs) -> Result<Place, OutOfReach> {
         let refuse = || self.refuse(|point| point.at_ms.cmp(&at));
         let span = self.spans.iter().rfind(|span| span.from.at_ms <= at).ok_or_else(refuse)?;
-        if at > span.to.at_ms && self.spans.last() != Some(span) {
+        if at > span.to.at_ms && (self.spans.last() != Some(span) || self.after_hole().is_some()) {
             return Err(refuse());
         }
         let (least, most) = (span.from.position.opid, span.to.position.opid);
@@ -356,6 +362,13 @@ impl Line {
             before = leg.newest;
         }
         Ok(Place::Op(most))
+    }
+
+    /// The first op of the log that follows the last span after a hole. No image lets a recovery reach it.
+    fn after_hole(&self) -> Option<Point> {
+        let end = self.spans.last().map_or(0, |span| span.to.position.opid);
+        let leg = self.legs.iter().find(|leg| leg.first > end + 1)?;
+        Some(self.point(leg.first, leg.file.from))
     }
 
     /// Says where the spans are in relation to a point that is in none. `compare`: a point with the wanted one.
@@ -371,7 +384,10 @@ impl Line {
             Some(next) => {
                 OutOfReach::Gap(told(self.spans[next - 1].to), told(self.spans[next].from))
             }
-            None => OutOfReach::After(told(last.to)),
+            None => match self.after_hole() {
+                Some(next) => OutOfReach::Hole(told(last.to), told(next)),
+                None => OutOfReach::After(told(last.to)),
+            },
         }
     }
 }

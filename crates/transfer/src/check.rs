@@ -2,14 +2,16 @@
 //!
 //! ```text
 //!   image, log --each against its sum--> restored in memory, up to op n --digests--> equal to those in the log?
+//!                                      on to the cut, if there is one ------> its keys are counted
 //! ```
 //!
+//! Before that the store alone must lead a restore to these files, with all slots that the part should have.
 //! Where there is no room for the data everything is read all the same. Whatever is wrong is told with the name of its file.
 
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::{Position, UnixMs};
+use base::{Position, Slot, SlotSet, UnixMs};
 use cluster::api::{Check, CheckOutcome};
 use store::Store as Data;
 use store::digest::SlotDigests;
@@ -18,11 +20,13 @@ use wire::effect::Effect;
 use crate::catalog::Leg;
 use crate::error::TransferError;
 use crate::head::{Seal, Sealed};
+use crate::listing::Listing;
 use crate::manifest::{CheckNote, FORMAT, Manifest, NamedFile};
 use crate::memory;
 use crate::names::{FileName, LogName, ShardFolder};
+use crate::plan::slots_of_backup;
 use crate::progress::Progress;
-use crate::records::LogReader;
+use crate::records::{LogReader, records};
 use crate::restore::{self, Source};
 use crate::store::Store;
 use crate::sum::{Sum, Summed};
@@ -36,8 +40,8 @@ const NAMED_COUNT_MAX: usize = 10;
 /// Tests what a shard has of a backup, and writes down what came of it.
 pub(crate) fn check(
     store: &Store,
+    listing: &Listing,
     manifest: &Manifest,
-    memory_bytes: u64,
     now: UnixMs,
     progress: &mut Progress<'_>,
 ) -> Result<CheckNote, TransferError> {
@@ -47,7 +51,8 @@ pub(crate) fn check(
             format!("backup {id} was made by a newer version, and cannot be read by this one");
         return Err(TransferError::Refused(why));
     }
-    let needed_bytes = match memory_bytes {
+    let image = listing.route_of(manifest).and_then(|route| route.image);
+    let needed_bytes = match image.map_or(0, |image| image.note.memory_bytes) {
         0 => manifest.bytes().saturating_mul(MEMORY_PER_FILE),
         known => known,
     };
@@ -59,6 +64,7 @@ pub(crate) fn check(
         legs: manifest.legs(u64::MAX),
         data: has_room.then(restore::empty),
         digests: None,
+        restored: None,
         wrong: Vec::new(),
     };
     progress.expect(manifest.bytes());
@@ -66,11 +72,42 @@ pub(crate) fn check(
     for file in &manifest.files {
         checking.file(file, progress)?;
     }
-    let note = checking.judge(now);
+    let slots = match slots_of_backup(store, listing, manifest) {
+        Err(error) if error.is_damage() => {
+            checking.wrong.push(error.to_string());
+            SlotSet::all()
+        }
+        slots => slots?,
+    };
+    if checking.wrong.is_empty() {
+        checking.wrong.extend(obstacle(listing, manifest, &slots));
+    }
+    let note = checking.judge(&slots, now);
     let text = serde_json::to_vec(&note).expect("a description is JSON");
     let file = manifest.folder().file(&FileName::Check(manifest.id.clone()));
     store.put(&file, &text)?;
     Ok(note)
+}
+
+/// What keeps a restore from the data although all files of the manifest are sound.
+fn obstacle(listing: &Listing, manifest: &Manifest, slots: &SlotSet) -> Option<String> {
+    if let Some(file) = listing.missing(manifest) {
+        return Some(format!("the description of {file} is missing or damaged"));
+    }
+    let (route, end) = (listing.route_of(manifest)?, manifest.end().opid);
+    let mut next = route.image.map_or(0, |image| image.position.opid) + 1;
+    for leg in &route.legs {
+        if leg.first != next {
+            break;
+        }
+        next = leg.last + 1;
+    }
+    if next <= end {
+        return Some(format!("op {next} is in none of its files"));
+    }
+    let is_alone = manifest.instance.shards.len() <= 1 && manifest.cut.is_none();
+    (is_alone && *slots != SlotSet::all())
+        .then(|| format!("its only shard has {} of {} slots", slots.len(), Slot::COUNT))
 }
 
 struct Checking<'c> {
@@ -83,6 +120,8 @@ struct Checking<'c> {
     data: Option<Data>,
     /// Those that the log has.
     digests: Option<SlotDigests>,
+    /// Those of the restored data at the same op.
+    restored: Option<SlotDigests>,
     wrong: Vec<String>,
 }
 
@@ -149,14 +188,31 @@ impl Checking<'_> {
         Ok(rest.sum())
     }
 
+    /// Replays whole groups, and takes the digests of the data when it has come to their op.
     fn apply(&mut self, file: &str, leg: &Leg, groups: &[u8]) -> Result<(), TransferError> {
+        let of = self.manifest.position.opid;
+        let is_after = |opid: u64| opid > of && (leg.first..=leg.last).contains(&opid);
+        let mut rest = groups;
+        if self.restored.is_none() {
+            let before = records(groups).take_while(|(it, _)| !is_after(it.head.opid.get()));
+            let (before, after) = groups.split_at(before.map(|(_, own)| own.len()).sum());
+            self.replay(file, leg, before)?;
+            if !after.is_empty() {
+                self.restored = self.data.as_ref().map(SlotDigests::of_store);
+            }
+            rest = after;
+        }
+        self.replay(file, leg, rest)
+    }
+
+    fn replay(&mut self, file: &str, leg: &Leg, groups: &[u8]) -> Result<(), TransferError> {
         let Some(data) = &mut self.data else { return Ok(()) };
-        let (end, digests_at) = (self.manifest.position.opid, self.manifest.digests_at);
-        let digests = &mut self.digests;
+        let (of, digests_at) = (self.manifest.position.opid, self.manifest.digests_at);
+        let (end, digests) = (self.manifest.end().opid, &mut self.digests);
         let replayed = data.replay(groups, |head, effect| {
             let opid = head.opid.get();
             if let Effect::DigestEnd { at, digests: told } = &effect
-                && (opid, *at) == (digests_at, end)
+                && (opid, *at) == (digests_at, of)
             {
                 *digests = SlotDigests::decode(told);
             }
@@ -165,9 +221,12 @@ impl Checking<'_> {
         replayed.map(drop).map_err(|error| TransferError::damaged(file, error))
     }
 
-    fn judge(mut self, now: UnixMs) -> CheckNote {
-        let keys = self.data.as_ref().map_or(0, |data| data.len() as u64);
-        let (outcome, why) = match (&self.data, &self.digests) {
+    /// `slots`: those that a restore keeps.
+    fn judge(mut self, slots: &SlotSet, now: UnixMs) -> CheckNote {
+        let count =
+            |data: &Data| (0..data.databases()).map(|db| data.db(db).len_in(slots) as u64).sum();
+        let keys = self.data.as_ref().map_or(0, count);
+        let (outcome, why) = match (&self.data, self.restored.as_ref().zip(self.digests.as_ref())) {
             _ if !self.wrong.is_empty() => {
                 let more = self.wrong.len().saturating_sub(NAMED_COUNT_MAX);
                 self.wrong.truncate(NAMED_COUNT_MAX);
@@ -180,8 +239,8 @@ impl Checking<'_> {
             (Some(_), None) => {
                 (CheckOutcome::Read, Some("the log has no digests to compare it with".to_owned()))
             }
-            (Some(data), Some(digests)) => {
-                let found = SlotDigests::of_store(data).differences(digests);
+            (Some(_), Some((restored, digests))) => {
+                let found = restored.differences(digests);
                 if found.is_empty() {
                     (CheckOutcome::Verified, None)
                 } else {

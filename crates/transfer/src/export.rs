@@ -18,7 +18,7 @@ use crate::error::TransferError;
 use crate::listing::Listing;
 use crate::manifest::Manifest;
 use crate::memory;
-use crate::plan::slots_at;
+use crate::plan::slots_of_backup;
 use crate::progress::Progress;
 use crate::restore;
 use crate::store::Store;
@@ -51,12 +51,10 @@ pub(crate) fn export(
     progress.expect(route.bytes());
     progress.begin("restoring the data");
     let mut data = restore::whole(store, listing.folder, &route, progress)?;
-    if let Some(slots) = slots_at(store, listing, backup.position.opid)? {
-        remove_others(&mut data, &slots);
-    }
+    remove_others(&mut data, &slots_of_backup(store, listing, backup)?);
     progress.begin("writing the file");
     let info = SnapshotInfo {
-        position: backup.position,
+        position: route.end,
         now: backup.at_ms,
         lead_ms,
         memory_bytes: 0,

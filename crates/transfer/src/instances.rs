@@ -1,7 +1,7 @@
 //! Finds instances in a store, and the shards that they have there.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use base::{ClusterId, ShardId, UnixMs};
 use cluster::api::{Backup, Check, CheckOutcome, Description};
@@ -10,6 +10,7 @@ use crate::error::TransferError;
 use crate::listing::Listing;
 use crate::manifest::About;
 use crate::names::{FileName, InstanceFolder, ShardFolder, is_backup_id};
+use crate::settings;
 use crate::store::Store;
 
 /// Those of one cluster, or of all.
@@ -45,6 +46,23 @@ pub(crate) fn describe(
         Err(error) if error.is_missing() => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// The newest description of an instance: `instance.json`, or where that is missing or damaged, the newest record of settings or manifest.
+pub(crate) fn identify(
+    store: &Store,
+    folder: InstanceFolder,
+) -> Result<Option<Description>, TransferError> {
+    match describe(store, folder) {
+        Ok(Some(about)) => return Ok(Some(about.instance)),
+        Err(error) if !error.is_damage() => return Err(error),
+        Ok(None) | Err(_) => {}
+    }
+    let shards = shards(store, folder)?;
+    let recorded = settings::at(store, &shards.iter().collect::<Vec<_>>(), UnixMs(u64::MAX))?;
+    let manifests = shards.iter().flat_map(|shard| shard.catalog.backups.values());
+    let newest = manifests.max_by_key(|manifest| manifest.at_ms);
+    Ok(recorded.or_else(|| newest.map(|manifest| manifest.instance.clone())))
 }
 
 /// Where its shards are.
@@ -85,36 +103,23 @@ impl Named {
     }
 }
 
-/// Who has had a name, in the order in which they got it; at least one. `cluster`: whose instances they are; `None`: of the cluster `own`, or
-/// else of the only other one that has any.
+/// The instances that have had a name, by cluster and in the order in which they got it; at least one. `cluster`: only those of this one.
 pub(crate) fn named(
     store: &Store,
-    own: ClusterId,
     cluster: Option<ClusterId>,
     name: &str,
-) -> Result<Vec<Named>, TransferError> {
-    let mut found: Vec<Named> = Vec::new();
+) -> Result<BTreeMap<ClusterId, Vec<Named>>, TransferError> {
+    let mut found: BTreeMap<ClusterId, Vec<Named>> = BTreeMap::new();
     for folder in folders(store, cluster)? {
-        if let Some(about) = describe(store, folder)? {
-            found.extend(Named::find(&about.instance, folder, name));
+        let Some(instance) = identify(store, folder)? else { continue };
+        for named in Named::find(&instance, folder, name) {
+            found.entry(folder.cluster).or_default().push(named);
         }
     }
-    if cluster.is_none() && found.iter().any(|found| found.folder.cluster == own) {
-        found.retain(|found| found.folder.cluster == own);
+    if found.is_empty() {
+        return Err(TransferError::Refused(format!("{} has no instance '{name}'", store.name())));
     }
-    let clusters: BTreeSet<ClusterId> = found.iter().map(|found| found.folder.cluster).collect();
-    let refused = |text: String| Err(TransferError::Refused(text));
-    if clusters.is_empty() {
-        return refused(format!("{} has no instance '{name}'", store.name()));
-    }
-    if clusters.len() > 1 {
-        let all: Vec<String> = clusters.iter().map(ClusterId::to_string).collect();
-        let all = all.join(", ");
-        return refused(format!(
-            "several clusters have an instance '{name}' there, name one: {all}"
-        ));
-    }
-    found.sort_by_key(|found| found.from);
+    found.values_mut().for_each(|named| named.sort_by_key(|named| named.from));
     Ok(found)
 }
 
@@ -155,7 +160,8 @@ fn whole(shards: &[Listing], store: &str) -> Vec<Backup> {
             let manifest = shard.catalog.backups.get(&part.id);
             let count = manifest.map_or(0, |manifest| manifest.instance.shards.len());
             let Some(backup) = backups.iter_mut().find(|backup| backup.id == part.id) else {
-                backups.push(Backup { newest_shard: None, ..part });
+                let cluster = Some(shard.folder.instance.cluster);
+                backups.push(Backup { newest_shard: None, cluster, ..part });
                 continue;
             };
             backup.shards.extend(part.shards);

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::check::check;
+use crate::erase::erase;
 use crate::error::TransferError;
 use crate::export::export;
 use crate::instances::{self, worse};
@@ -115,6 +116,10 @@ fn do_task(
         TransferTask::Export { store, id, shard, file } => {
             export_part(&open(store)?, id, *shard, Path::new(file), progress).map(answer)
         }
+        TransferTask::Erase { store, erasure } => {
+            progress.begin("removing the archive");
+            erase(&open(store)?, order.cluster, erasure).map(answer)
+        }
         TransferTask::Delete { store, id } => {
             let store = open(store)?;
             for folder in instances::parts(&store, id)? {
@@ -148,10 +153,7 @@ fn check_part(
     id: &str,
     progress: &mut Progress<'_>,
 ) -> Result<CheckNote, TransferError> {
-    let manifest = part(listing, id)?;
-    let image = listing.route_of(manifest).and_then(|route| route.image);
-    let memory_bytes = image.map_or(0, |image| image.note.memory_bytes);
-    check(store, manifest, memory_bytes, clock::unix_ms(), progress)
+    check(store, listing, part(listing, id)?, clock::unix_ms(), progress)
 }
 
 fn export_part(

@@ -16,6 +16,7 @@
 mod archive;
 mod catalog;
 mod check;
+mod erase;
 mod error;
 mod export;
 mod follow;
@@ -33,6 +34,7 @@ mod rebuild;
 mod records;
 mod restore;
 mod retention;
+mod settings;
 mod store;
 mod sum;
 mod sweep;

@@ -126,19 +126,32 @@ impl Listing {
         Ok(described.ok())
     }
 
-    /// What a recovery up to an op reads, without these images. The end of a backup counts also where the history went on without it.
+    /// What a recovery up to an op reads, without these images. At the end of a backup these are the files that its test has read, if
+    /// they are there. That end counts also where the history went on without it.
     pub(crate) fn route_to(
         &self,
         end: Position,
         without: &[Position],
     ) -> Result<Route, OutOfReach> {
+        let is_usable = |backup: &&Manifest| {
+            backup.end() == end && backup.image().is_none_or(|image| !without.contains(&image))
+        };
+        let backups = || self.catalog.backups.values().filter(is_usable);
+        let mut sound = backups().filter(|backup| self.is_sound(backup));
+        if let Some(route) = sound.find_map(|backup| self.route_of(backup)) {
+            return Ok(route);
+        }
         let line = self.catalog.line();
         let route = line.check(end).and_then(|()| line.route(end.opid, without));
-        route.or_else(|refused| {
-            let backups = self.catalog.backups.values();
-            let mut backups = backups.filter(|backup| backup.position == end);
-            backups.find_map(|backup| self.route_of(backup)).ok_or(refused)
-        })
+        // A read of the backup names the file that is missing.
+        route.or_else(|refused| backups().find_map(|backup| self.route_of(backup)).ok_or(refused))
+    }
+
+    /// Whether all files of a backup are there, and no test has found it damaged.
+    fn is_sound(&self, backup: &Manifest) -> bool {
+        let note = self.catalog.checks.get(&backup.id);
+        note.is_none_or(|note| note.check.outcome != CheckOutcome::Damaged)
+            && self.missing(backup).is_none()
     }
 
     /// What a backup names. `None`: its image has no description any more.
@@ -150,12 +163,12 @@ impl Listing {
             Some(position) => Some(find(position)?),
             None => None,
         };
-        let end = backup.position;
+        let end = backup.end();
         Some(Route { image, legs: backup.legs(end.opid), end })
     }
 
     /// A file that a backup needs, and that is not there as it was.
-    fn missing(&self, manifest: &Manifest) -> Option<String> {
+    pub(crate) fn missing(&self, manifest: &Manifest) -> Option<String> {
         let is_there = |name: &str, bytes: u64| match name.parse() {
             Ok(FileName::Log(name)) => self.catalog.logs.get(&name) == Some(&bytes),
             Ok(FileName::Image(position)) => {
@@ -196,7 +209,9 @@ impl Listing {
             is_complete: manifest.instance.shards.len() <= 1,
             newest_shard: manifest.instance.shards.last().copied(),
             at_ms,
-            position: manifest.position,
+            position: manifest.end(),
+            cut: manifest.cut.as_ref().map(|cut| cut.number),
+            cluster: None,
             bytes: manifest.bytes(),
             keys: note.map_or(0, |note| note.keys),
             check,

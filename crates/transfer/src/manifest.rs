@@ -71,16 +71,35 @@ pub(crate) struct Manifest {
     pub shard: ShardId,
     /// The instance as it was.
     pub instance: Description,
-    /// The data is that after this op,
+    /// The digests are those of the data after this op. Without a cut the backup ends here.
     pub position: Position,
+    /// The time of the state that a restore brings back.
     pub at_ms: UnixMs,
-    /// and its digests are in the record with this OpID. 0: there are none.
+    /// The OpID of the record with the digests. 0: there are none.
     pub digests_at: u64,
-    /// An image, unless the log begins with the first op; then the log, up to the digests.
+    /// An image, unless the log begins with the first op; then the log, up to the digests and the cut.
     pub files: Vec<NamedFile>,
+    /// Where all shards of the backup end together. `None`: there is one shard, or each ends at its own `position`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<ShardCut>,
+}
+
+/// A cut in the log of one shard.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct ShardCut {
+    pub number: u64,
+    /// The op of its mark.
+    pub position: Position,
+    /// The slots that the shard had then.
+    pub slots: SlotSet,
 }
 
 impl Manifest {
+    /// The last op of a restore.
+    pub(crate) fn end(&self) -> Position {
+        self.cut.as_ref().map_or(self.position, |cut| cut.position)
+    }
+
     pub(crate) fn folder(&self) -> ShardFolder {
         let instance = InstanceFolder { cluster: self.cluster, timeline: self.timeline };
         instance.shard(self.shard)

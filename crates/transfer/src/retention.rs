@@ -190,6 +190,10 @@ mod tests {
             params: Default::default(),
             users: Default::default(),
             hash_seed: 0,
+            id: None,
+            earlier: Vec::new(),
+            policy: None,
+            access: None,
             shards: Default::default(),
         };
         let sum = Sum { bytes: 1, sha256: String::new() };
@@ -199,6 +203,7 @@ mod tests {
         let files = std::iter::once(image).chain(logs);
         let files = files.map(|name| NamedFile { name: name.to_string(), sum: sum.clone() });
         Manifest {
+            cut: None,
             format: FORMAT,
             id: id.into(),
             cluster: ClusterId(1),

@@ -53,6 +53,11 @@ pub(crate) enum Instance {
     #[command(after_help = "Examples:\n  pollux instance undelete cache\n  \
                             pollux instance undelete cache --as old-cache --port 6401")]
     Undelete(Undelete),
+    /// Remove a deleted instance for good, with its archive and its backups
+    #[command(after_help = "Examples:\n  pollux instance erase cache --yes\n  \
+                            pollux instance erase cache --store s3://backups/pollux --yes\n\n\
+                            All deleted instances of that name go. An instance that runs is not touched.")]
+    Erase(Erase),
     /// Make a new instance with the data of another one, which keeps running
     #[command(after_help = "Examples:\n  pollux instance clone shop staging\n  \
                             pollux instance clone shop yesterday --at '1d ago' --port 6401\n\n\
@@ -340,6 +345,23 @@ pub(crate) struct Undelete {
     /// Another port for the endpoint
     #[arg(long, value_parser = port)]
     pub(crate) port: Option<u16>,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Erase {
+    /// Name that the instance had
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) at: At,
+    /// Look into this store too, besides those that instances use
+    #[arg(long, value_name = "STORE")]
+    pub(crate) store: Option<String>,
+    /// Confirm that nothing can bring the data back
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,

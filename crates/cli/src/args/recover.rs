@@ -1,6 +1,6 @@
 //! `pollux restore`
 
-use base::{ClusterId, Position};
+use base::{ClusterId, Position, ShardId};
 use clap::Args;
 
 use super::{At, number, port};
@@ -31,6 +31,13 @@ pub(crate) struct Recover {
     /// As it was after this op, which `pollux events` names
     #[arg(long, value_name = "EPOCH-OPID", value_parser = op, group = "state")]
     pub(crate) op: Option<Position>,
+    /// The timeline of the op or the time, as `pollux events` names it. Each restore in place begins a new one
+    #[arg(long, value_name = "TIMELINE", value_parser = shard, conflicts_with_all = ["from", "undo"])]
+    pub(crate) timeline: Option<ShardId>,
+    /// With --at: these shards end exactly at these ops, as `pollux events` names them
+    #[arg(long, value_name = "SHARD:OP,...", value_parser = shard_op, value_delimiter = ',', requires = "at",
+          conflicts_with_all = ["op", "backup", "from", "undo"])]
+    pub(crate) shard_ops: Vec<(ShardId, Position)>,
     /// As it was when this backup was made: see `pollux backup list`
     #[arg(long, value_name = "ID", group = "state")]
     pub(crate) backup: Option<String>,
@@ -63,6 +70,9 @@ pub(crate) struct Recover {
     /// Only show what would change
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// With --keys: also if they do not fit into maxmemory. With --undo: also if keys were restored since
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Let keys expire later, by the time that has passed since
     #[arg(long)]
     pub(crate) shift_expiry: bool,
@@ -80,6 +90,15 @@ pub(crate) struct Recover {
 fn op(text: &str) -> Result<Position, String> {
     text.parse()
         .map_err(|_| "an op is written EPOCH-OPID, such as 1-4711; see `pollux events`".into())
+}
+
+fn shard(text: &str) -> Result<ShardId, String> {
+    text.parse().map_err(|_| "it is written like shard-4; see `pollux events`".into())
+}
+
+fn shard_op(text: &str) -> Result<(ShardId, Position), String> {
+    let (id, position) = text.split_once(':').ok_or("it is written like shard-4:1-4711")?;
+    Ok((shard(id)?, op(position)?))
 }
 
 fn cluster_id(text: &str) -> Result<ClusterId, String> {

@@ -230,10 +230,12 @@ fn text_of_all(backups: &[Backup]) -> String {
         return "there are no backups; make one with `pollux backup create NAME`, or look into a store with `pollux backup list --store own`"
             .to_owned();
     }
-    let mut table = table(&["BACKUP", "INSTANCE", "TIME", "SIZE", "KEYS", "STATE", "HOST"]);
+    let mut titles = vec!["BACKUP", "INSTANCE", "TIME", "SIZE", "KEYS", "STATE", "HOST"];
+    titles.extend(backups.iter().find_map(|backup| backup.cluster).map(|_| "CLUSTER"));
+    let mut table = table(&titles);
     super::sharded::align_right(&mut table, &[3, 4]);
     for backup in backups {
-        table.add_row([
+        let cells = [
             backup.id.clone(),
             backup.instance.clone(),
             utc(backup.at_ms.0),
@@ -241,7 +243,13 @@ fn text_of_all(backups: &[Backup]) -> String {
             or_dash(backup.known_keys().map(|keys| keys.to_string())),
             worth(backup).to_owned(),
             or_dash(backup.host.clone()),
-        ]);
+        ];
+        table.add_row(
+            cells
+                .into_iter()
+                .chain(backup.cluster.map(|id| id.to_string()))
+                .collect::<Vec<String>>(),
+        );
     }
     trimmed(&table)
 }

@@ -41,6 +41,9 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
         target,
         store: args.store.clone().map(store_name),
         cluster: args.cluster,
+        timeline: args.timeline,
+        shard_ops: args.shard_ops.iter().copied().collect(),
+        force: args.force,
         into: Destination::InPlace,
         shift_expiry: args.shift_expiry,
         dry_run: args.dry_run,
@@ -69,6 +72,9 @@ pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
         target: args.at.map_or(Target::Newest, |Moment(at)| Target::At(at)),
         store: None,
         cluster: None,
+        timeline: None,
+        shard_ops: BTreeMap::new(),
+        force: false,
         into: Destination::New { name, endpoint: None, port: args.port },
         shift_expiry: false,
         dry_run: false,
@@ -152,7 +158,10 @@ fn restored_text(name: &str, restored: &Restored, request: &RestoreRequest) -> S
 }
 
 async fn undo(client: &Client, dir: &Path, args: &Recover) -> Result<()> {
-    let asked = client.undo_restore(&args.name).await;
+    let asked = match args.force {
+        true => client.force_undo_restore(&args.name).await,
+        false => client.undo_restore(&args.name).await,
+    };
     let restored: Restored = jobs::result(client, dir, asked, args.json).await?;
     match args.json {
         true => say_json(&restored),
@@ -181,7 +190,7 @@ async fn restore_keys(
 }
 
 fn keys_text(outcome: &KeysOutcome, is_dry: bool) -> String {
-    let KeysOutcome { added, changed, removed, equal, examples } = outcome;
+    let KeysOutcome { added, changed, removed, equal, examples, warnings, .. } = outcome;
     let verb = if is_dry { "would be" } else { "were" };
     let mut text = format!(
         "{added} keys {verb} added, {changed} changed, {removed} removed; {equal} are as they were"
@@ -193,6 +202,9 @@ fn keys_text(outcome: &KeysOutcome, is_dry: bool) -> String {
     ];
     for (what, names) in lists.into_iter().filter(|(_, names)| !names.is_empty()) {
         text.push_str(&format!("\n  {what}: {}", names.join(", ")));
+    }
+    for warning in warnings {
+        text.push_str(&format!("\nwarning: {warning}"));
     }
     text
 }
@@ -287,6 +299,9 @@ mod tests {
             target: Target::Newest,
             store: None,
             cluster: None,
+            timeline: None,
+            shard_ops: BTreeMap::new(),
+            force: false,
             into,
             shift_expiry: false,
             dry_run: false,

@@ -1,13 +1,15 @@
-//! `pollux instance delete`, `undelete` and `list --deleted`.
+//! `pollux instance delete`, `undelete`, `erase` and `list --deleted`.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::{DeletedInstance, Undelete};
+use base::text::size;
+use cluster::api::{DeletedInstance, EraseRequest, Erased, Undelete};
 use cluster::client::{Client, ClientError};
 
+use super::backup::store_name;
 use super::set::tell_when_served;
-use super::{connect, unreachable};
+use super::{connect, jobs, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
@@ -49,7 +51,11 @@ pub(super) async fn delete(client: &Client, name: &str) -> Result<(), ClientErro
 
 async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
     client.remove_instance(name).await?;
-    until_gone(client, name, None).await
+    until_gone(client, name, None).await?;
+    say(format_args!(
+        "its archive and backups stay: `pollux instance erase {name} --yes` removes them"
+    ));
+    Ok(())
 }
 
 async fn remove_deleted(client: &Client, name: &str) -> Result<(), ClientError> {
@@ -94,6 +100,42 @@ pub(super) async fn undelete(args: &args::Undelete) -> Result<()> {
     say(format_args!("instance {} is back; endpoint {}", back.name, back.endpoint));
     tell_when_served(&client, &back.name).await;
     Ok(())
+}
+
+pub(super) async fn erase(args: &args::Erase) -> Result<()> {
+    let (name, dir) = (&args.name, &args.at.dir);
+    if !args.yes {
+        bail!(Trouble::usage(
+            format!(
+                "this would remove the deleted instance {name} with its archive and its backups, for good"
+            ),
+            "say --yes if that is meant",
+        ));
+    }
+    let client = connect(dir)?;
+    let asked =
+        client.erase(name, &EraseRequest { store: args.store.clone().map(store_name) }).await;
+    let erased: Erased = jobs::result(&client, dir, asked, args.json).await?;
+    match args.json {
+        true => say_json(&erased),
+        false => say(erased_text(name, &erased)),
+    }
+    Ok(())
+}
+
+fn erased_text(name: &str, Erased { files, bytes, left, stores, .. }: &Erased) -> String {
+    let stores = stores.iter().map(|store| if store.is_empty() { "own" } else { store });
+    let stores = stores.collect::<Vec<&str>>().join(", ");
+    let size = size(*bytes as f64);
+    let mut text = format!(
+        "the deleted instance {name} is erased: {files} files, {size}\nsearched stores: {stores}; --store names another"
+    );
+    for timeline in left {
+        text.push_str(&format!(
+            "\nwarning: timeline {timeline} of that name stays, because it may be the past of another instance"
+        ));
+    }
+    text
 }
 
 pub(super) async fn list(at: &args::At, json: bool) -> Result<()> {

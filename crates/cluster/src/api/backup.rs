@@ -13,7 +13,9 @@ use base::{Durability, Incarnation, NodeId, Position, ShardId, SlotSet, UnixMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Edition;
+use super::{
+    AccessRules, BackupCut, CutOffer, EarlierPart, Edition, Erasure, PlanNotes, ShardMemory,
+};
 
 /// Seconds of a day.
 const DAY: u64 = 86_400;
@@ -119,6 +121,8 @@ pub struct BackupOrder {
     pub id: String,
     /// It is good for an op whose digests were ordered since then.
     pub since_ms: UnixMs,
+    #[serde(default)]
+    pub cut: BackupCut,
 }
 
 /// What is needed to create the instance again.
@@ -144,6 +148,18 @@ pub struct Description {
     pub users: BTreeMap<String, String>,
     pub hash_seed: u64,
     pub shards: BTreeSet<ShardId>,
+    /// The ID of the instance: its first timeline. `None`: written by 0.2.0.
+    #[serde(default)]
+    pub id: Option<ShardId>,
+    /// Timelines that restores in place have replaced, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<ShardId>,
+    /// `None`: written by 0.2.0.
+    #[serde(default)]
+    pub policy: Option<BackupPolicy>,
+    /// Who may connect, with the networks of groups. `None`: written by 0.2.0, or the list is too long.
+    #[serde(default)]
+    pub access: Option<AccessRules>,
 }
 
 /// A name that an instance had until it was deleted, or another one took its place. It has come back with another name.
@@ -189,6 +205,8 @@ pub enum TransferTask {
     Verify { store: String, id: String },
     /// Writes a dump.rdb to a new file on this host. Answer: [`Exported`].
     Export { store: String, id: String, shard: Option<ShardId>, file: String },
+    /// Removes the archives of deleted instances. Answer: [`Erased`](super::Erased).
+    Erase { store: String, erasure: Erasure },
     /// Removes a backup. Answer: `()`.
     Delete { store: String, id: String },
     /// Brings keys of a running instance to what they were. Answer: [`KeysOutcome`].
@@ -196,12 +214,17 @@ pub enum TransferTask {
 }
 
 /// Whose data is restored.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Origin {
     /// `None`: this cluster; if it has no such instance in the store, the only other one that has.
     #[serde(default)]
     pub cluster: Option<base::ClusterId>,
     pub instance: String,
+    /// See [`RestoreRequest`].
+    #[serde(default)]
+    pub timeline: Option<ShardId>,
+    #[serde(default)]
+    pub shard_ops: BTreeMap<ShardId, Position>,
 }
 
 /// A master of the running instance, to which keys are written.
@@ -227,6 +250,8 @@ pub struct RecoveryPlan {
     pub at_ms: UnixMs,
     /// About so much must be read.
     pub bytes: u64,
+    #[serde(default)]
+    pub notes: PlanNotes,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -282,6 +307,12 @@ pub struct ArchiveState {
     pub lag_ms: Option<u64>,
     #[serde(default)]
     pub needs: LogNeed,
+    /// While a backup waits for its cut.
+    #[serde(default)]
+    pub cut_offer: Option<CutOffer>,
+    /// Backups of the timelines that restores in place have replaced. Newest first.
+    #[serde(default)]
+    pub earlier: Vec<EarlierPart>,
     #[serde(default)]
     pub bytes: u64,
     /// Newest first, 64 at most.
@@ -308,6 +339,12 @@ pub struct Backup {
     /// Of a part: the newest shard that the instance had then. Shards that came later have no part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newest_shard: Option<ShardId>,
+    /// The cut at which all shards end. `None`: there was one shard, or each has a moment of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<u64>,
+    /// The cluster that made the backup. Only the list of a store has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<base::ClusterId>,
     pub at_ms: UnixMs,
     /// Of the first shard.
     pub position: Position,
@@ -394,6 +431,15 @@ pub struct RestoreRequest {
     /// Of this other cluster. Only needed where several have an instance of that name in the store.
     #[serde(default)]
     pub cluster: Option<base::ClusterId>,
+    /// The timeline that the target belongs to. Each restore in place begins a new one, which uses the same ops again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<ShardId>,
+    /// With a time as target: these shards end exactly at these ops, and the others at that time. Events name them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shard_ops: BTreeMap<ShardId, Position>,
+    /// Restore keys although they do not fit into `maxmemory`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
     pub into: Destination,
     /// Deadlines of keys are later by the time that has passed since.
     #[serde(default)]
@@ -442,6 +488,11 @@ pub struct KeysOutcome {
     pub equal: u64,
     /// Names of some, 10 of each kind at most, as text.
     pub examples: Examples,
+    /// Of the shards that have `maxmemory`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub memory: Vec<ShardMemory>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]

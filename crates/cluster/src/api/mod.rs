@@ -28,6 +28,7 @@ mod moves;
 mod node;
 mod people;
 mod proxy;
+mod recovery;
 mod scaling;
 mod settings;
 mod source;
@@ -93,6 +94,9 @@ pub use people::{
 };
 pub use proxy::{
     ProxyOrder, ProxyReport, ProxyState, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest,
+};
+pub use recovery::{
+    BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
 };
 pub use scaling::{MoveStatus, ScalingStatus};
 pub use settings::{ChangeUser, InstanceSettings, SettingsChange, Wish};

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, ShardId};
 
-use crate::api::{ArchiveOrder, BackupOrder, LogNeed, is_shared};
+use crate::api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
 use crate::observed::Observed;
 use crate::state::{Backups, Instance, Node, Shard, State};
 
@@ -27,7 +27,11 @@ pub(crate) fn order(
     if archiver(desired, shard, host) != Some(node.id) {
         return None;
     }
-    let backup = ordered.map(|backup| BackupOrder { id: backup.id, since_ms: backup.since });
+    let backup = ordered.map(|backup| BackupOrder {
+        id: backup.id,
+        since_ms: backup.since,
+        cut: BackupCut::Without,
+    });
     Some(ArchiveOrder { policy, instance: desired.description_of(instance)?, backup })
 }
 

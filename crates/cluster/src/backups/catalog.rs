@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::ShardId;
 
-use crate::api::{Backup, Check, CheckOutcome, is_shared};
+use crate::api::{ArchiveState, Backup, Check, CheckOutcome, EarlierPart, is_shared};
 use crate::observed::Observed;
 use crate::state::{Instance, State};
 
@@ -32,19 +32,25 @@ struct Parts<'a> {
     places: BTreeMap<String, Place>,
 }
 
-/// The backups of an instance, the newest first.
+impl<'a> Parts<'a> {
+    fn add(&mut self, host: &str, archive: &ArchiveState, shard: ShardId, part: &'a Backup) {
+        let place = self.places.entry(host.to_owned()).or_default();
+        place.store.clone_from(&archive.store);
+        place.shards.insert(shard);
+        let known = self.by_shard.entry(shard).or_insert(part);
+        if worth(part) > worth(known) {
+            *known = part;
+        }
+    }
+}
+
+/// The backups of the present timeline of an instance, the newest first.
 pub fn find_all(observed: &Observed, instance: &Instance) -> Vec<Found> {
     let mut all: BTreeMap<(ShardId, &str), Parts<'_>> = BTreeMap::new();
     for (host, archive) in observed.backups.archives(instance) {
         for backup in &archive.backups {
             let parts = all.entry((backup.timeline, backup.id.as_str())).or_default();
-            let place = parts.places.entry(host.to_owned()).or_default();
-            place.store.clone_from(&archive.store);
-            place.shards.insert(archive.shard);
-            let known = parts.by_shard.entry(archive.shard).or_insert(backup);
-            if worth(backup) > worth(known) {
-                *known = backup;
-            }
+            parts.add(host, archive, archive.shard, backup);
         }
     }
     let mut found: Vec<Found> =
@@ -53,9 +59,30 @@ pub fn find_all(observed: &Observed, instance: &Instance) -> Vec<Found> {
     found
 }
 
+/// The same with the backups from before restores in place. They can be restored, but do not protect the present data.
+pub fn find_listed(observed: &Observed, instance: &Instance) -> Vec<Found> {
+    let mut earlier: BTreeMap<(ShardId, &str), (usize, Parts<'_>)> = BTreeMap::new();
+    for (host, archive) in observed.backups.archives(instance) {
+        for EarlierPart { part, parts_count } in &archive.earlier {
+            let Some(shard) = part.shards.first() else { continue };
+            let (count, parts) = earlier.entry((part.timeline, part.id.as_str())).or_default();
+            *count = (*count).max(*parts_count);
+            parts.add(host, archive, *shard, part);
+        }
+    }
+    let mut found = find_all(observed, instance);
+    for (count, parts) in earlier.into_values() {
+        let Some(mut one) = put_together(parts, instance) else { continue };
+        one.backup.is_complete = one.backup.shards.len() >= count;
+        found.push(one);
+    }
+    found.sort_by_key(|found| std::cmp::Reverse(found.backup.at_ms));
+    found
+}
+
 /// The backup with this ID, of whichever instance.
 pub fn find(desired: &State, observed: &Observed, id: &str) -> Option<Found> {
-    let all = desired.instances.values().flat_map(|instance| find_all(observed, instance));
+    let all = desired.instances.values().flat_map(|instance| find_listed(observed, instance));
     all.into_iter().find(|found| found.backup.id == id)
 }
 

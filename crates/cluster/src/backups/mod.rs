@@ -10,6 +10,7 @@
 mod archivers;
 mod catalog;
 mod concerns;
+mod cut;
 mod due;
 mod policy;
 mod removals;
@@ -20,8 +21,9 @@ use base::Tick;
 
 pub use archivers::needs;
 pub(crate) use archivers::order;
-pub use catalog::{Found, Place, find, find_all};
+pub use catalog::{Found, Place, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};
+pub use cut::with_cut;
 pub use due::{id_now, is_made, trouble};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
@@ -44,6 +46,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         if is_kept {
             plan.extend(removals::note(desired, observed, instance, now));
             plan.extend(due::next(desired, observed, instance, now));
+            plan.extend(cut::retry(desired, observed, instance));
             plan.extend(concerns::note_late(desired, observed, instance, now));
         }
     }

@@ -87,6 +87,22 @@ impl Client {
         self.call(Method::DELETE, &path, None::<&()>, &ONCE).await
     }
 
+    /// The same, although keys were restored since.
+    pub async fn force_undo_restore(&self, name: &str) -> Result<JobStatus, ClientError> {
+        let path = format!("{}/restore?force=true", instance(name));
+        self.call(Method::DELETE, &path, None::<&()>, &ONCE).await
+    }
+
+    /// `POST /v1/deleted/{name}/erase`; the result is an [`Erased`](crate::api::Erased).
+    pub async fn erase(
+        &self,
+        name: &str,
+        request: &crate::api::EraseRequest,
+    ) -> Result<JobStatus, ClientError> {
+        let path = format!("/v1/deleted/{}/erase", plain(name));
+        self.call(Method::POST, &path, Some(request), &ONCE).await
+    }
+
     /// `GET /v1/jobs/{id}`
     pub async fn job(&self, id: u64) -> Result<JobStatus, ClientError> {
         self.call(Method::GET, &format!("/v1/jobs/{id}"), None::<&()>, &PLAIN).await

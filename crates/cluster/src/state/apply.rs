@@ -100,6 +100,7 @@ impl State {
             Command::AdvanceTrust { stage, newest } => self.advance_trust(at, *stage, newest),
             Command::ChangeBackups(change) => self.change_backups(at, change),
             Command::ChangeOperation(change) => self.change_operation(at, change),
+            Command::ChangeRecovery(change) => self.change_recovery(at, change),
         }
     }
 

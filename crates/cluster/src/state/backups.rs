@@ -16,7 +16,7 @@ use base::text::size;
 use base::{NodeId, Position, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-use super::recovery::Restoration;
+use super::recovery::{KeysRestored, Restoration};
 use super::recycle_bin::{Keep, Undeletion};
 use super::{Instance, Rejected, State};
 use crate::api::{BackupPolicy, Description, EventKind, FormerName, Removal};
@@ -32,6 +32,12 @@ pub struct Backups {
     pub former: Vec<FormerName>,
     /// The folder of the instance in a store, if the shard that it is named after is gone.
     pub timeline: Option<ShardId>,
+    /// The ID of the instance, if it is not its timeline: a restore in place keeps the ID, and begins a new timeline.
+    pub id: Option<ShardId>,
+    /// Timelines that restores in place have replaced, the oldest first.
+    pub earlier: Vec<ShardId>,
+    /// The newest restore of keys into the running instance.
+    pub keys_restored: Option<KeysRestored>,
     /// The backup that is being made.
     pub ordered: Option<OrderedBackup>,
     /// The newest time of the schedule for which one was ordered.
@@ -149,6 +155,10 @@ impl State {
             users: instance.settings.users.clone(),
             hash_seed: shards().next()?.hash_seed,
             shards: shards().map(|shard| shard.id).collect(),
+            id: self.id_of(instance),
+            earlier: backups.map(|it| it.earlier.clone()).unwrap_or_default(),
+            policy: Some(backups.map(|it| it.policy.clone()).unwrap_or_default()),
+            access: self.described_access(self.access.instances.get(&instance.name)),
         })
     }
 
@@ -172,7 +182,7 @@ impl State {
             BackupChange::NoteRemovals { instance, removals } => {
                 self.note_removals(at, instance, removals)
             }
-            BackupChange::Restore(restoration) => self.restore_instance(at, restoration),
+            BackupChange::Restore(restoration) => self.restore_instance(at, restoration, None),
             BackupChange::Exchange { name } => self.exchange(at, name),
             BackupChange::Discard { name, keep } => self.discard(at, name, keep),
             BackupChange::Undelete(undeletion) => self.undelete(at, undeletion),
@@ -308,7 +318,8 @@ impl State {
         instance: &str,
         removals: &BTreeMap<ShardId, Removal>,
     ) -> Result<Option<u64>, Rejected> {
-        let shards = self.living(instance)?.shards.len();
+        let living = self.living(instance)?;
+        let (shards, timeline) = (living.shards.len(), self.timeline_of(living));
         let known = self.backups_of(instance).removals;
         let is_new = |(shard, removal): (&ShardId, &Removal)| {
             known.get(shard).is_none_or(|known| *known < removal.before)
@@ -324,14 +335,19 @@ impl State {
         let keys: u64 = removals.values().map(|removal| removal.keys).sum();
         let before: u64 = removals.values().map(|removal| removal.keys_before).sum();
         let Removal { command, user, client, at_ms, .. } = first;
-        // An op is one of a shard: several go back to a time together.
+        // Shards that have removed nothing go back to the time.
         let place = match shards {
             1 => format!("--op {}", first.before),
-            _ => format!("--at {}", DateTime::of(UnixMs(at_ms.0.saturating_sub(1)))),
+            _ => {
+                let ops = removals.iter().map(|(shard, it)| format!("{shard}:{}", it.before));
+                let time = DateTime::of(UnixMs(at_ms.0.saturating_sub(1)));
+                format!("--at {time} --shard-ops {}", ops.collect::<Vec<String>>().join(","))
+            }
         };
+        let timeline = timeline.map(|it| format!(" --timeline {it}")).unwrap_or_default();
         let message = format!(
             "{command} by user {user} from {client} removed {keys} of {before} keys of {instance}. To undo it: \
-             `pollux restore {instance} {place} --in-place`"
+             `pollux restore {instance} {place}{timeline} --in-place`"
         );
         Ok(Some(self.leave_instance_event(at, EventKind::KeysRemoved, instance, message)))
     }

@@ -477,6 +477,8 @@ pub enum Command {
     ChangeBackups(BackupChange),
     /// People, alarms, access rules, and the audit log.
     ChangeOperation(OperationChange),
+    /// Restores, as far as 0.2.0 does not know them.
+    ChangeRecovery(super::RecoveryChange),
 }
 
 impl From<BackupChange> for Command {

@@ -75,7 +75,7 @@ pub use operation::{
 };
 pub use proxies::Proxy;
 pub use recall::EndpointOwner;
-pub use recovery::{Restoration, SeededShard};
+pub use recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};
 pub use recycle_bin::{Deleted, Keep, Undeletion};
 pub use restore::REVISIONS_MAX;
 pub use settings::{CHANGES_COUNT_MAX, Settings};

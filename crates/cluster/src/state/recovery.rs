@@ -18,12 +18,42 @@ use serde::{Deserialize, Serialize};
 
 use super::creation::{Ports, Seat, hosts_for_proxies};
 use super::recycle_bin::{Deleted, Keep};
-use super::{Backups, Command, Instance, Leftover, Limits, Rejected, Settings, Shard, State};
-use crate::api::{BackupPolicy, Edition, EventKind, Seed, Spec};
+use super::{
+    Backups, Command, Instance, InstanceAccess, Leftover, Limits, Rejected, Settings, Shard, State,
+};
+use crate::api::{AccessRules, BackupPolicy, Edition, EventKind, Seed, Spec};
 use crate::placement::{Spot, spread_to_homes};
 
 /// For so long the state before a restore in place can be brought back, ms.
 const UNDO_MS: u64 = 86_400_000;
+/// Replaced timelines of an instance that are remembered.
+const EARLIER_COUNT_MAX: usize = 16;
+/// The longest allow-list that a description holds. Descriptions are part of the orders of each host, ten times a second.
+const DESCRIBED_NETWORKS_COUNT_MAX: usize = 1_000;
+
+/// Raft names these by their number: later versions add theirs to [`Command`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RecoveryChange {
+    /// A new instance with data of a store, and with this allow-list from its first moment on.
+    Restore { restoration: Box<Restoration>, access: InstanceAccess },
+    /// Keys of the running instance are about to be restored.
+    NoteKeys { instance: String, restored: KeysRestored },
+}
+
+/// A restore of keys into a running instance.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KeysRestored {
+    /// Nothing was written before this time.
+    pub at: UnixMs,
+    pub pattern: String,
+    pub db: Option<u16>,
+}
+
+impl From<RecoveryChange> for Command {
+    fn from(change: RecoveryChange) -> Command {
+        Command::ChangeRecovery(change)
+    }
+}
 
 /// A new instance that begins with data of a store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -66,10 +96,45 @@ impl State {
         instance.shards.iter().any(|shard| self.seeds.contains_key(shard))
     }
 
+    /// The ID of an instance: its first timeline. No other instance of the cluster ever has it.
+    pub fn id_of(&self, instance: &Instance) -> Option<ShardId> {
+        let noted = self.backups.get(&instance.name).and_then(|backups| backups.id);
+        noted.or_else(|| self.timeline_of(instance))
+    }
+
+    /// An allow-list as backups hold it. `None`: it is too long.
+    pub fn described_access(&self, rules: Option<&InstanceAccess>) -> Option<AccessRules> {
+        let Some(rules) = rules else { return Some(AccessRules::default()) };
+        let networks = self.networks_of(rules).take(DESCRIBED_NETWORKS_COUNT_MAX + 1);
+        let networks: Vec<_> = networks.copied().collect();
+        let is_short = networks.len() <= DESCRIBED_NETWORKS_COUNT_MAX;
+        is_short.then_some(AccessRules { version: 0, networks, limits: rules.limits })
+    }
+
+    pub(super) fn change_recovery(
+        &mut self,
+        at: UnixMs,
+        change: &RecoveryChange,
+    ) -> Result<Option<u64>, Rejected> {
+        match change {
+            RecoveryChange::Restore { restoration, access } => {
+                self.restore_instance(at, restoration, Some(access))
+            }
+            RecoveryChange::NoteKeys { instance, restored } => {
+                self.living(instance)?;
+                let backups = self.backups.entry(instance.clone()).or_default();
+                backups.keys_restored = Some(restored.clone());
+                Ok(None)
+            }
+        }
+    }
+
+    /// `access`: the allow-list of the new instance; `None`: that of the instance which `wanted` names.
     pub(super) fn restore_instance(
         &mut self,
         at: UnixMs,
         wanted: &Restoration,
+        access: Option<&InstanceAccess>,
     ) -> Result<Option<u64>, Rejected> {
         if !matches!(wanted.instance, Command::CreateInstance { .. }) {
             return Err(Rejected::Conflict("only an instance can be restored".to_owned()));
@@ -92,7 +157,8 @@ impl State {
             let name = instance.name.clone();
             let policy = wanted.policy.clone();
             state.backups.insert(name.clone(), Backups { policy, ..Backups::default() });
-            state.give_access(&name, state.access_of(&wanted.access_of));
+            let access = access.cloned().or_else(|| state.access_of(&wanted.access_of));
+            state.give_access(&name, access);
             let limits = wanted.spec.clone().map(Limits::new);
             state.limits.extend(limits.map(|limits| (name.clone(), limits)));
             let event = state.add_instance(at, instance);
@@ -225,7 +291,13 @@ impl State {
         self.give_access(new, former.access.clone());
         let policy = former.backups.policy.clone();
         let backups = self.backups.remove(name).unwrap_or_default();
-        self.backups.insert(new.clone(), Backups { policy, since: at, ..backups });
+        let timeline = backups.timeline.or(instance.shards.first().copied());
+        let earlier = former.backups.earlier.iter().copied().chain(former.timeline());
+        let mut earlier: Vec<ShardId> = earlier.filter(|it| Some(*it) != timeline).collect();
+        earlier.drain(..earlier.len().saturating_sub(EARLIER_COUNT_MAX));
+        let (id, keys_restored) = (former.id(), None);
+        let backups = Backups { policy, since: at, id, earlier, keys_restored, ..backups };
+        self.backups.insert(new.clone(), backups);
         let version = instance.settings.version.max(former.instance.settings.version) + 1;
         let Instance { settings, .. } = &former.instance;
         let renamed = Instance {

@@ -79,6 +79,16 @@ pub struct Undeletion {
 }
 
 impl Deleted {
+    /// Its folder in a store.
+    pub fn timeline(&self) -> Option<ShardId> {
+        self.backups.timeline.or(self.instance.shards.first().copied())
+    }
+
+    /// See [`State::id_of`].
+    pub fn id(&self) -> Option<ShardId> {
+        self.backups.id.or(self.timeline())
+    }
+
     fn has_data_on(&self, host: &str) -> bool {
         self.nodes.iter().any(|node| node.host == host)
     }

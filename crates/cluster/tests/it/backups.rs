@@ -228,6 +228,10 @@ fn a_restored_instance_takes_the_place_of_the_running_one_and_back() {
     assert_eq!(shop.settings.users, former.settings.users, "settings stay those of the name");
     assert!(restored.iter().all(|id| state.shards[id].instance == "shop"));
     assert_eq!(state.proxies_of("shop").count(), 1);
+    let described = state.description_of(shop).expect("a description");
+    let first = former.shards[0];
+    assert_eq!((described.id, described.timeline), (Some(first), restored[0]), "a new timeline");
+    assert_eq!(described.earlier, [first]);
     assert!(state.replacing.is_empty() && !state.instances.contains_key(name));
     refusal(&mut state, exchange.clone());
 
@@ -248,6 +252,7 @@ fn a_restored_instance_takes_the_place_of_the_running_one_and_back() {
     assert_eq!(shop.shards, former.shards);
     let described = state.description_of(shop).expect("a description");
     let names: Vec<&str> = described.former.iter().map(|former| former.name.as_str()).collect();
+    assert_eq!((described.id, &described.earlier[..]), (Some(first), &restored[..1]));
     assert_eq!(names, ["shop"], "for who wants to know what it had before");
     assert_eq!(
         state.newest_deleted("shop", |_| true).map(|it| &it.1.instance.shards),
@@ -279,7 +284,7 @@ fn people_hear_once_who_removed_many_keys_and_how_to_undo_it() {
     assert_eq!(
         message(&state),
         "FLUSHALL by user default from 10.0.0.9:4711 removed 10 of 12 keys of cache. To undo it: \
-         `pollux restore cache --op 1-4711 --in-place`"
+         `pollux restore cache --op 1-4711 --timeline shard-0 --in-place`"
     );
     assert_eq!(state.events.back().map(|event| event.kind), Some(EventKind::KeysRemoved));
     refusal(&mut state, flush);
@@ -289,7 +294,9 @@ fn people_hear_once_who_removed_many_keys_and_how_to_undo_it() {
     change(&mut state, note("shop", &removals)).expect("news");
     let told = message(&state);
     assert!(told.contains("removed 20 of 24 keys"), "{told}");
-    assert!(told.contains("--at 2026-11-21T12:14:56.788Z --in-place"), "before the first: {told}");
+    let place =
+        "--at 2026-11-21T12:14:56.788Z --shard-ops shard-0:1-7,shard-2:1-9 --timeline shard-0";
+    assert!(told.contains(place), "before the first: {told}");
 }
 
 #[test]

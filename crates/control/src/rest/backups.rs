@@ -57,7 +57,7 @@ pub(super) async fn change_policy(
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<Backup>>, Failure> {
     let found = app.controller.with(|state, observed, _| {
-        let all = state.instances.values().flat_map(|it| backups::find_all(observed, it));
+        let all = state.instances.values().flat_map(|it| backups::find_listed(observed, it));
         all.map(|found| found.backup).collect::<Vec<Backup>>()
     })?;
     Ok(Json(newest_first(found)))
@@ -68,7 +68,7 @@ pub(super) async fn list_of(
     Path(name): Path<String>,
 ) -> Result<Json<Vec<Backup>>, Failure> {
     let found = app.controller.with(|state, observed, _| {
-        let found = backups::find_all(observed, state.instances.get(&name)?);
+        let found = backups::find_listed(observed, state.instances.get(&name)?);
         Some(found.into_iter().map(|found| found.backup).collect())
     })?;
     Ok(Json(found.ok_or_else(|| no_instance(&name))?))

@@ -69,7 +69,11 @@ pub(super) async fn sync(
             revision: state.revision,
             cluster: app.cluster,
             secret: app.secret.to_string(),
-            nodes: orders(state, &host).into_iter().chain(removals(state, &report)).collect(),
+            nodes: orders(state, &host)
+                .into_iter()
+                .map(|order| backups::with_cut(state, observed, order))
+                .chain(removals(state, &report))
+                .collect(),
             proxies: proxy_orders(state, &host),
             routes: maps.new,
             same_routes: maps.same,

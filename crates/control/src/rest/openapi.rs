@@ -53,6 +53,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
         "integer",
         "The most items to return; for keys it is approximate. Of events: the oldest ones after `after`, or without that the newest; 100 unless something else is said, 1000 at most.",
     ),
+    ("force", "boolean", "`true`: do it although a check refuses it."),
     (
         "lost",
         "boolean",

@@ -12,25 +12,31 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
+use base::calendar::DateTime;
 use base::{ClusterId, ShardId, Tick, UnixMs};
 use cluster::api::{
-    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysOutcome, KeysRequest, Origin,
-    RecoveryPlan, RestoreRequest, Restored, Target, TargetNode, TransferTask, check_bind,
-    is_instance_name, is_shared,
+    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysRequest, Origin, RestoreRequest,
+    Restored, ScaleRequest, Target, check_bind, is_instance_name, is_shared,
 };
 use cluster::observed::Observed;
 use cluster::recovery::{self, Damage, Joined, Wish, stand_in};
-use cluster::state::{BackupChange, Command, Shard, State as Desired, Undeletion};
+use cluster::restore::{Inheritance, inheritance};
+use cluster::state::{
+    BackupChange, Command, InstanceAccess, KeysRestored, RecoveryChange, State as Desired,
+    Undeletion,
+};
 use cluster::{backups, ports};
-use futures_util::future::join_all;
+use serde::Deserialize;
 
-use super::backups::{JobAnswer, worker, workers};
-use super::commit::commit;
+use super::backups::JobAnswer;
+use super::commit::{UPGRADE_HINT, check_understood, commit};
 use super::deleted::until_stopped;
 use super::instances::{no_instance, silent_hosts, taken_ports};
 use super::jobs::{self, Job};
-use super::{App, free, parse};
+use super::restore_keys::restore_keys;
+use super::restore_plan::{PLANNED, plan};
+use super::{App, free, parse, scale};
 
 /// Held from the choice of a free port until the instance has it: else the next one would choose the same.
 static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -38,6 +44,8 @@ static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// What was just written is in the store within some seconds, unless something is in the way.
 const ARCHIVED_MAX: Duration = Duration::from_secs(60);
+/// The same before a restore in place, for the data that it replaces. The recycle bin has that data too, so the restore goes on.
+const REPLACED_MAX: Duration = Duration::from_secs(10);
 /// Where a master is missing for longer than this, nothing new is written, and what the store has is the newest there is.
 const UNLED_MAX: Duration = Duration::from_secs(10);
 /// A restore is given up when a host has been in trouble for this long.
@@ -46,12 +54,8 @@ const TROUBLE_MAX: Duration = Duration::from_secs(120);
 const REMOVED_MAX: Duration = Duration::from_secs(15);
 /// Clocks of people may be ahead by so much, ms.
 const AHEAD_MS: u64 = 60_000;
-/// Hosts agree on a time in as many rounds as there are different ones, which are few.
-const ROUNDS_MAX: usize = 8;
 /// Ports of instances begin here, where none is known.
 const PORT_FIRST: u16 = 6379;
-/// By then the plan is made.
-const PLANNED: u8 = 10;
 
 /// What is restored from where.
 struct Source {
@@ -71,6 +75,10 @@ pub(super) async fn restore(
         && at > now.plus_ms(AHEAD_MS)
     {
         return Err(ApiError::new(ErrorCode::Invalid, "that time is yet to come").into());
+    }
+    if !request.shard_ops.is_empty() && !matches!(request.target, Target::At(_)) {
+        let text = "ops of shards need a time as target, for the other shards";
+        return Err(ApiError::new(ErrorCode::Invalid, text).into());
     }
     if let (Target::Backup(id), None) = (&request.target, &request.store) {
         check_sound(&app, id)?;
@@ -154,53 +162,129 @@ fn check_new(app: &App, name: &str, endpoint: Option<&str>) -> Result<(), ApiErr
 }
 
 async fn carry_out(job: &Job, source: Source) -> Result<serde_json::Value, ApiError> {
-    let Source { name, store, request } = source;
     let now = job.app.controller.with(|_, observed, _| observed.backups.time)?;
-    if request.cluster.is_none() && request.store.is_none() {
-        until_archived(job, &name, &request.target, now).await?;
-    }
-    let origin = Origin { cluster: request.cluster, instance: name.clone() };
-    let joined = plan(job, &store, &origin, &request.target).await?;
+    let (mut joined, mut warnings) = find(job, &source, now).await?;
+    let Source { name, store, request } = source;
     let at = joined.plan.at_ms;
     let shift_ms = if request.shift_expiry { now.0.saturating_sub(at.0) } else { 0 };
-    if let Destination::Keys(keys) = request.into {
-        let keys = KeysRequest {
-            shift_ms: keys.shift_ms.max(shift_ms),
-            dry_run: keys.dry_run || request.dry_run,
-            ..keys
-        };
-        return Ok(to_value(restore_keys(job, &name, &store, &joined, &keys).await?));
-    }
     let (new, endpoint, replaces) = match request.into {
+        Destination::Keys(keys) => {
+            let keys = KeysRequest {
+                shift_ms: keys.shift_ms.max(shift_ms),
+                dry_run: keys.dry_run || request.dry_run,
+                ..keys
+            };
+            let mut outcome =
+                restore_keys(job, (&name, &store), &joined, (&keys, request.force)).await?;
+            outcome.warnings.extend(warnings);
+            return Ok(to_value(outcome));
+        }
         Destination::New { name, endpoint, .. } => (name, endpoint, None),
-        Destination::InPlace | Destination::Keys(_) => (stand_in(&name), None, Some(name.clone())),
+        Destination::InPlace => (stand_in(&name), None, Some(name.clone())),
     };
-    let mut restored = Restored {
-        instance: replaces.clone().unwrap_or_else(|| new.clone()),
-        endpoint: None,
-        at_ms: at,
-        shards: joined.plan.shards.len(),
-        bytes: joined.plan.bytes,
-        warnings: lost_access(&job.app, &name, &new)?.into_iter().collect(),
-    };
-    if !request.dry_run {
-        let cluster = joined.plan.cluster.or(request.cluster).unwrap_or(job.app.cluster);
-        let wanted = Wanted { origin: name, store, cluster, new, endpoint, replaces, shift_ms };
-        restored.endpoint = Some(create(job, joined, &wanted).await?);
+    let cluster = joined.plan.cluster.or(request.cluster).unwrap_or(job.app.cluster);
+    let (mut access, mut shards_now) = (None, None);
+    if replaces.is_some() {
+        shards_now = wanted_shards(&job.app, &name)?;
+    } else {
+        let from = (store.as_str(), cluster == job.app.cluster);
+        let then = &mut joined.plan.instance;
+        let Inheritance { policy, access: list, warnings: more } =
+            job.app.controller.with(|state, _, _| inheritance(state, then, from, &new))?;
+        (then.policy, access) = (Some(policy), list);
+        warnings.extend(more);
     }
-    Ok(to_value(restored))
+    let (shards, bytes) = (joined.plan.shards.len(), joined.plan.bytes);
+    let instance = replaces.clone().unwrap_or_else(|| new.clone());
+    let mut served = None;
+    if !request.dry_run {
+        if replaces.is_some() {
+            // So that the timeline which ends now can be restored up to its last writes.
+            let archived = until_archived(job, &name, &Target::Newest, now);
+            _ = tokio::time::timeout(REPLACED_MAX, archived).await;
+        }
+        let wanted =
+            Wanted { origin: name, store, cluster, new, endpoint, replaces, shift_ms, access };
+        served = Some(create(job, joined, &wanted).await?);
+    }
+    if let Some(wanted) = shards_now.filter(|wanted| usize::from(*wanted) != shards) {
+        warnings.push(scale_back(&job.app, &instance, (shards, wanted), request.dry_run).await);
+    }
+    Ok(to_value(Restored { instance, endpoint: served, at_ms: at, shards, bytes, warnings }))
 }
 
-/// A warning, if the cluster no longer knows who was allowed to connect to `origin`.
-fn lost_access(app: &App, origin: &str, new: &str) -> Result<Option<String>, ApiError> {
-    let is_known = app.controller.with(|state, _, _| {
-        state.instances.contains_key(origin) || state.newest_deleted(origin, |_| true).is_some()
+/// The data that the request means, and warnings for the user. `now`: when it was asked for.
+async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<String>), ApiError> {
+    let Source { name, store, request } = source;
+    let RestoreRequest { target, cluster, timeline, shard_ops, .. } = request;
+    let (instance, shard_ops) = (name.clone(), shard_ops.clone());
+    let mut origin = Origin { cluster: *cluster, instance, timeline: *timeline, shard_ops };
+    let (present, since) = job.app.controller.with(|state, _, _| {
+        let present = state.instances.get(name).and_then(|it| state.timeline_of(it));
+        (present, state.backups_of(name).since)
     })?;
-    Ok((!is_known).then(|| {
-        format!(
-            "backups do not say who may connect. If {origin} had a list of networks, give it again: `pollux access allow {new} NETWORK`"
-        )
-    }))
+    let is_own = cluster.is_none() && request.store.is_none();
+    if is_own && timeline.is_none_or(|timeline| Some(timeline) == present) {
+        until_archived(job, name, target, now).await?;
+        // A host with a store of its own may know only an earlier timeline.
+        let is_present = match target {
+            Target::At(at) => *at >= since,
+            Target::Newest => true,
+            Target::Op(_) | Target::Backup(_) => false,
+        };
+        if is_present {
+            origin.timeline = present;
+        }
+    }
+    let (joined, mut warnings) = plan(job, store, &origin, target).await?;
+    let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
+    let others = others.collect::<Vec<String>>().join(", ");
+    if others.is_empty() {
+        return Ok((joined, warnings));
+    }
+    if request.store.is_some() {
+        let own = job.app.cluster;
+        let text = format!(
+            "several clusters have an instance '{name}' there: {others}, and this one, {own}"
+        );
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(
+            "name one with --cluster; `pollux backup list --store STORE` shows their backups",
+        ));
+    }
+    if timeline.is_none() && !matches!(target, Target::Backup(_)) {
+        warnings.push(format!(
+            "this is the data of this cluster. The store also has an instance '{name}' of {others}: --store and --cluster restore that"
+        ));
+    }
+    Ok((joined, warnings))
+}
+
+/// The number of shards that an instance has, or is being scaled to.
+fn wanted_shards(app: &App, name: &str) -> Result<Option<u16>, ApiError> {
+    app.controller.with(|state, _, _| {
+        let shards = state.instances.get(name)?.shards.len();
+        u16::try_from(state.scalings.get(name).map_or(shards, |it| it.parts.len())).ok()
+    })
+}
+
+/// Data comes back in the shards that it had. This gives the instance its present number again, and says so.
+async fn scale_back(app: &App, name: &str, (then, now): (usize, u16), is_dry: bool) -> String {
+    let fact = format!(
+        "the data comes back in the shards of then ({then}), and {name} had {now} before the restore"
+    );
+    if is_dry {
+        return format!("{fact}: it would be scaled to {now} afterwards");
+    }
+    let request = ScaleRequest { shards: Some(now), ..ScaleRequest::default() };
+    match scale::order(app, name, &request).await {
+        Ok(_) => {
+            format!("{fact}: it is being scaled to {now} while it serves; see `pollux status`")
+        }
+        Err(error) => format!(
+            "{fact}. It stays so, because {}: see `pollux instance scale {name} --shards {now}`",
+            error.message
+        ),
+    }
 }
 
 /// The instance that is to have the data.
@@ -214,12 +298,14 @@ struct Wanted {
     endpoint: Option<String>,
     replaces: Option<String>,
     shift_ms: u64,
+    /// Its allow-list. `None`: that of the origin, as the cluster knows it.
+    access: Option<InstanceAccess>,
 }
 
 /// Creates the instance, and waits until it serves; where. Where hosts have stores of their own, a damaged copy of the data is left out, and
 /// another one taken.
 async fn create(job: &Job, mut joined: Joined, wanted: &Wanted) -> Result<String, ApiError> {
-    let Wanted { origin, store, cluster, new, endpoint, replaces, shift_ms } = wanted;
+    let Wanted { origin, store, cluster, new, endpoint, replaces, shift_ms, access } = wanted;
     loop {
         let choosing = CHOOSING.lock().await;
         let named = endpoint;
@@ -242,7 +328,16 @@ async fn create(job: &Job, mut joined: Joined, wanted: &Wanted) -> Result<String
             };
             recovery::restoration(state, &joined, wish)
         })?;
-        match commit(&job.app, BackupChange::Restore(Box::new(restoration))).await {
+        let restoration = Box::new(restoration);
+        let command = match access.clone() {
+            Some(access) => {
+                let command = Command::from(RecoveryChange::Restore { restoration, access });
+                check_understood(&job.app, &command, UPGRADE_HINT).await?;
+                command
+            }
+            None => BackupChange::Restore(restoration).into(),
+        };
+        match commit(&job.app, command).await {
             Err(_) if named.is_none() && is_taken(&job.app, &endpoint)? => continue,
             committed => _ = committed?,
         }
@@ -305,65 +400,6 @@ async fn until_archived(
         job.tell(0, "waits until the newest changes are in the store")?;
         tokio::time::sleep(LOOK_EVERY).await;
     }
-}
-
-/// Finds where the recovery ends. Hosts with stores of their own may have a part of the shards each.
-async fn plan(
-    job: &Job,
-    store: &str,
-    origin: &Origin,
-    target: &Target,
-) -> Result<Joined, ApiError> {
-    let hosts = match is_shared(store) {
-        true => vec![worker(&job.app, store)?],
-        false => workers(&job.app, store)?,
-    };
-    let ask = |host: String, target: Target| ask_for_plan(job, host, (store, origin), target);
-    let (mut plans, mut failures) = (BTreeMap::new(), BTreeMap::new());
-    for (host, plan) in join_all(hosts.into_iter().map(|host| ask(host, target.clone()))).await {
-        match plan {
-            Ok(plan) => {
-                plans.insert(host, plan);
-            }
-            Err(error) => {
-                failures.insert(host, error);
-            }
-        }
-    }
-    for _ in 0..ROUNDS_MAX {
-        let Some(time) = recovery::common_time(&plans) else { break };
-        let later = plans.extract_if(.., |_, plan| plan.at_ms > time);
-        let later: Vec<String> = later.map(|(host, _)| host).collect();
-        if later.is_empty() {
-            break;
-        }
-        let again = later.into_iter().map(|host| ask(host, Target::At(time)));
-        for (host, plan) in join_all(again).await {
-            plans.extend(plan.ok().map(|plan| (host, plan)));
-        }
-    }
-    recovery::join(&plans).ok_or_else(|| match failures.len() {
-        0 => ApiError::new(
-            ErrorCode::Conflict,
-            "the hosts do not have all slots as of one time: a host that has some of them may be silent",
-        ),
-        1 => failures.into_values().next().expect("there is one"),
-        _ => {
-            let all = failures.iter().map(|(host, error)| format!("host {host}: {}", error.message));
-            ApiError::new(ErrorCode::Conflict, all.collect::<Vec<String>>().join("; "))
-        }
-    })
-}
-
-async fn ask_for_plan(
-    job: &Job,
-    host: String,
-    (store, origin): (&str, &Origin),
-    target: Target,
-) -> (String, Result<RecoveryPlan, ApiError>) {
-    let task = TransferTask::Plan { store: store.to_owned(), source: origin.clone(), target };
-    let plan = job.ask(&host, task, (0, PLANNED)).await;
-    (host, plan)
 }
 
 /// The address at which an instance listens, or has listened, and its port: what is made of it stands there as well.
@@ -500,48 +536,37 @@ async fn give_up(job: &Job, wanted: &Wanted, why: &str) -> Result<ApiError, ApiE
     ))
 }
 
-/// Brings keys of the running instance to what they were.
-async fn restore_keys(
-    job: &Job,
-    name: &str,
-    store: &str,
-    joined: &Joined,
-    keys: &KeysRequest,
-) -> Result<KeysOutcome, ApiError> {
-    let nodes = job.app.controller.with(|state, observed, now| {
-        let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
-        let shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
-        let target = |shard: &Shard| {
-            let master = observed.live_master(state, shard, now)?;
-            let address = state.nodes.get(&master.node)?.address.clone()?;
-            Some(TargetNode {
-                shard: shard.id,
-                node: master.node,
-                incarnation: master.incarnation,
-                address,
-                slots: shard.slots.clone(),
-            })
-        };
-        let nodes: Option<Vec<TargetNode>> = shards.map(target).collect();
-        let no_master = || {
-            let text = format!("a shard of {name} has no master at present");
-            ApiError::new(ErrorCode::NotEligible, text).hint("`pollux status` says why")
-        };
-        nodes.ok_or_else(no_master)
-    })??;
-    let mut outcomes = Vec::new();
-    for (host, plan) in joined.by_host() {
-        let (store, plan) = (store.to_owned(), Box::new(plan));
-        let (keys, nodes) = (keys.clone(), nodes.clone());
-        let task = TransferTask::Keys { store, plan, keys, nodes };
-        outcomes.push(job.ask::<KeysOutcome>(&host, task, (PLANNED, 99)).await?);
-    }
-    Ok(recovery::sum(outcomes))
+#[derive(Deserialize)]
+pub(super) struct Undoing {
+    /// Also if keys were restored since.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Refuses to undo a restore in place if the newest restore is one of keys: the user means that one.
+fn check_newest(app: &App, name: &str) -> Result<(), ApiError> {
+    // A restore in place clears the note.
+    let keys = app.controller.with(|state, _, _| state.backups_of(name).keys_restored)?;
+    let Some(KeysRestored { at, pattern, db }) = keys else { return Ok(()) };
+    let (at, pattern) = (DateTime::of(at), pattern.replace('\'', "'\\''"));
+    let db = db.map_or(String::new(), |db| format!(" --db {db}"));
+    let text =
+        format!("the last restore of {name} was one of keys, which --undo does not take back");
+    Err(ApiError::new(ErrorCode::Conflict, text).hint(format!(
+        "`pollux restore {name} --at {at} --keys '{pattern}'{db}` does that; --undo --force takes back the last restore in place"
+    )))
 }
 
 /// The state before the last restore in place comes back, and what is there now can be brought back in the same way.
-pub(super) async fn undo(State(app): State<App>, Path(name): Path<String>) -> JobAnswer {
+pub(super) async fn undo(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    Query(Undoing { force }): Query<Undoing>,
+) -> JobAnswer {
     check_living(&app, &name)?;
+    if !force {
+        check_newest(&app, &name)?;
+    }
     let former = app.controller.with(|state, _, _| {
         let former = state.newest_deleted(&name, |gone| gone.is_replaced);
         former.map(|(number, gone)| (number, gone.at, gone.shards.len()))

@@ -90,11 +90,12 @@ fn of_backups(table: Table) -> Table {
         .add(Route::post("/v1/backups/{id}/verify", OPERATOR, "Test a backup by restoring it").gives::<JobStatus>(), backups::verify)
         .add(Route::post("/v1/backups/{id}/export", OPERATOR, "Make an RDB file of a backup").takes::<ExportBackup>().gives::<JobStatus>(), backups::export)
         .add(Route::post("/v1/instances/{name}/restore", OPERATOR, "Bring data back").takes::<RestoreRequest>().gives::<JobStatus>(), recovery::restore)
-        .add(Route::delete("/v1/instances/{name}/restore", OPERATOR, "Bring back what was there before the last restore in place").gives::<JobStatus>(), recovery::undo)
+        .add(Route::delete("/v1/instances/{name}/restore", OPERATOR, "Bring back what was there before the last restore in place").query(&["force"]).gives::<JobStatus>(), recovery::undo)
         .add(Route::get("/v1/jobs/{id}", VIEWER, "How far a job is, and its result, with keys for those who may see data").gives::<JobStatus>(), jobs::show)
         .add(Route::get("/v1/deleted", Anyone, "Deleted instances that can come back").gives::<Vec<DeletedInstance>>(), deleted::list)
         .add(Route::post("/v1/deleted/{name}", OPERATOR, "Bring a deleted instance back").takes::<Undelete>().gives::<InstanceSummary>(), deleted::undelete)
         .add(Route::delete("/v1/deleted/{name}", ADMINISTRATOR, "Remove the data of deleted instances of that name for good; one that runs stays"), deleted::remove)
+        .add(Route::post("/v1/deleted/{name}/erase", ADMINISTRATOR, "Remove deleted instances of that name for good, with their archives and backups").takes::<cluster::api::EraseRequest>().gives::<JobStatus>(), super::erase::erase)
 }
 
 /// What agents and config servers ask for.

@@ -185,6 +185,9 @@ fn reaches_others(actor: &Actor, template: &str, body: &Bytes, store: impl Fn() 
                 change.store.is_some_and(|wanted| wanted != store())
             })
         }
+        "/v1/deleted/{name}/erase" => {
+            parse(body).is_ok_and(|request: cluster::api::EraseRequest| request.store.is_some())
+        }
         "/v1/deleted/{name}" => parse(body)
             .is_ok_and(|request: Undelete| request.name.is_some_and(|name| !actor.sees(&name))),
         // A host has nodes of others, too.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use base::{ClusterId, Epoch, Position, ShardId, SlotSet};
 use cluster::api::{
-    ArchiveState, Backup, BackupFile, ChangeBackupPolicy, Check, CheckOutcome, Description,
-    Destination, Edition, ErrorCode, ExportBackup, Exported, FindBackups, InstanceStatus,
-    JobResult, JobState, JobStatus, KeysOutcome, KeysRequest, LogNeed, Point, RecoveryPlan,
-    RestoreRequest, Restored, Role, ShardPlan, Target, TransferJob, TransferReport, TransferTask,
-    Undelete,
+    ArchiveState, Backup, BackupFile, ChangeAccess, ChangeBackupPolicy, Check, CheckOutcome,
+    Description, Destination, Edition, EraseRequest, Erased, ErrorCode, ExportBackup, Exported,
+    FindBackups, InstanceStatus, JobResult, JobState, JobStatus, KeysOutcome, KeysRequest, LogNeed,
+    PlanNotes, Point, RecoveryPlan, RestoreRequest, Restored, Role, ShardMemory, ShardPlan, Target,
+    TransferJob, TransferReport, TransferTask, Undelete,
 };
 use cluster::client::{Client, ClientError};
 use serde::de::DeserializeOwned;
@@ -31,10 +31,18 @@ struct Site {
     trouble: Option<String>,
     /// What is wrong with the data that new nodes begin with.
     damage: Option<String>,
+    notes: PlanNotes,
+    /// What a restore of keys finds of the memory, and how often keys were written.
+    memory: Vec<ShardMemory>,
+    writes_count: usize,
 }
 
 /// An instance with one node that has data, and whose log is archived.
 async fn running() -> (Single, Site) {
+    running_with(&[]).await
+}
+
+async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
     let world = single().await;
     let client = &world.client;
     let mut site = Site {
@@ -43,10 +51,15 @@ async fn running() -> (Single, Site) {
         backups: BTreeMap::new(),
         trouble: None,
         damage: None,
+        notes: PlanNotes::default(),
+        memory: Vec::new(),
+        writes_count: 0,
     };
     site.host.writes = 1;
     site.host.exchange(client).await.expect("join");
-    client.create_instance(&instance(NAME, 0, 7000)).await.expect("create");
+    let mut wanted = instance(NAME, 0, 7000);
+    wanted.params.extend(params.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+    client.create_instance(&wanted).await.expect("create");
     eventually("the archive to be known", async || {
         site.turn(client).await;
         client.instance(NAME).await.ok()?.recovery?.from_ms
@@ -103,6 +116,8 @@ impl Site {
                 gaps: Vec::new(),
                 lag_ms: Some(0),
                 needs: LogNeed::After(END.opid),
+                cut_offer: None,
+                earlier: Vec::new(),
                 bytes: 10,
                 backups: its.cloned().collect(),
                 error: None,
@@ -133,7 +148,8 @@ impl Site {
                     instance,
                     shards: vec![shard],
                     at_ms,
-                    bytes: 10
+                    bytes: 10,
+                    notes: self.notes.clone()
                 })
             }
             TransferTask::List { .. } => json!([backup("old-1", ShardId(7))]),
@@ -144,7 +160,15 @@ impl Site {
             TransferTask::Delete { id, .. } => json!(self.backups.remove(&id).map(drop)),
             TransferTask::Keys { keys, nodes, .. } => {
                 assert_eq!((keys.pattern.as_str(), nodes.len()), ("cart:*", 1));
-                json!(KeysOutcome { changed: 3, ..KeysOutcome::default() })
+                self.writes_count += usize::from(!keys.dry_run);
+                json!(KeysOutcome {
+                    changed: 3,
+                    memory: self.memory.clone(),
+                    ..KeysOutcome::default()
+                })
+            }
+            TransferTask::Erase { erasure, .. } => {
+                json!(Erased { timelines: erasure.deleted, ..Erased::default() })
             }
         }
     }
@@ -196,6 +220,8 @@ fn backup(id: &str, shard: ShardId) -> Backup {
         shards: vec![shard],
         is_complete: false,
         newest_shard: None,
+        cut: None,
+        cluster: None,
         at_ms: now(),
         position: END,
         bytes: 10,
@@ -213,7 +239,18 @@ fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> Option<ErrorCode>
 fn newest(into: Destination) -> RestoreRequest {
     let (store, cluster): (Option<String>, Option<ClusterId>) = (None, None);
     let target = Target::Newest;
-    RestoreRequest { target, store, cluster, into, shift_expiry: false, dry_run: false }
+    let (timeline, shard_ops) = (None, BTreeMap::new());
+    RestoreRequest {
+        target,
+        store,
+        cluster,
+        timeline,
+        shard_ops,
+        force: false,
+        into,
+        shift_expiry: false,
+        dry_run: false,
+    }
 }
 
 #[tokio::test]
@@ -291,6 +328,10 @@ async fn what_a_store_has_becomes_an_instance_or_takes_the_place_of_one() {
     let keys = newest(Destination::Keys(keys));
     let outcome = site.result::<KeysOutcome>(client, client.restore(NAME, &keys)).await;
     assert_eq!(outcome.map(|outcome| outcome.changed), Ok(3));
+    let refused = client.undo_restore(NAME).await.expect_err("the last restore is one of keys");
+    assert_eq!(refused.code(), Some(ErrorCode::Conflict), "{refused}");
+    let undone = site.result::<Restored>(client, client.force_undo_restore(NAME)).await;
+    undone.expect("the restore in place is taken back");
     world.server.stop().await;
 }
 
@@ -376,5 +417,78 @@ async fn mistakes_are_told_before_anything_is_done() {
     let idle = client.find_backups(&store).await;
     assert_eq!(code(idle), Some(ErrorCode::Conflict), "no worker was heard of");
     assert_eq!(code(client.job(1).await), Some(ErrorCode::NotFound));
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn keys_that_do_not_fit_are_refused_before_any_is_written() {
+    let (world, mut site) = running_with(&[("maxmemory", "4kb")]).await;
+    let client = &world.client;
+    let (used_bytes, max_bytes, added_bytes) = (3 << 10, 4 << 10, 2 << 10);
+    let (shard, freed_bytes) = (ShardId(0), 0);
+    site.memory =
+        vec![ShardMemory { shard, used_bytes, max_bytes, added_bytes, freed_bytes, evicts: true }];
+    let keys = KeysRequest { pattern: "cart:*".into(), ..KeysRequest::default() };
+    let keys = newest(Destination::Keys(keys));
+    for dry_run in [true, false] {
+        let request = RestoreRequest { dry_run, ..keys.clone() };
+        let why = site.result::<KeysOutcome>(client, client.restore(NAME, &request)).await;
+        let why = why.expect_err("refused");
+        assert!(why.contains("needs 2 KiB more and has 1 KiB free"), "{why}");
+    }
+    assert_eq!(site.writes_count, 0);
+    let forced = RestoreRequest { force: true, ..keys };
+    let done = site.result::<KeysOutcome>(client, client.restore(NAME, &forced)).await;
+    assert_eq!(done.expect("restored").warnings.len(), 1);
+    assert!(site.writes_count > 0);
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_instance_that_is_gone_comes_back_with_its_policy_and_its_allow_list() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let keep = ChangeBackupPolicy { keep_seconds: Some(30 * 86_400), ..Default::default() };
+    let policy = client.change_backup_policy(NAME, &keep).await.expect("a policy");
+    let allow = ChangeAccess { allow: vec!["10.1.0.0/16".into()], ..ChangeAccess::default() };
+    site.during(client, client.change_access(NAME, &allow)).await.expect("a list");
+    site.turn(client).await;
+    site.during(client, client.remove_instance(NAME)).await.expect("for good");
+    eventually("the instance to be gone", async || {
+        site.turn(client).await;
+        client.status().await.expect("status").instances.is_empty().then_some(())
+    })
+    .await;
+    let new = newest(Destination::New { name: "back".into(), endpoint: None, port: None });
+
+    site.notes.other_clusters.insert(ClusterId(0xabc));
+    let from_store = RestoreRequest { store: Some("shared:/backups".into()), ..new.clone() };
+    let why = site.result::<Restored>(client, client.restore(NAME, &from_store)).await;
+    let why = why.expect_err("another cluster has that name in the store");
+    assert!(why.contains(&ClusterId(0xabc).to_string()), "{why}");
+
+    site.notes = PlanNotes::default();
+    let made = site.result::<Restored>(client, client.restore(NAME, &new)).await;
+    assert_eq!(made.expect("restored").warnings, [""; 0]);
+    assert_eq!(client.backup_policy("back").await.expect("a policy"), policy);
+    assert_eq!(client.access("back").await.expect("a list").networks, allow.allow);
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn only_deleted_instances_are_erased() {
+    let (world, mut site) = running().await;
+    let (client, request) = (&world.client, EraseRequest::default());
+    let in_place = newest(Destination::InPlace);
+    site.result::<Restored>(client, client.restore(NAME, &in_place)).await.expect("restored");
+    let why = site.result::<Erased>(client, client.erase(NAME, &request)).await;
+    assert!(
+        why.as_ref().is_err_and(|why| why.contains("nothing of a deleted instance")),
+        "{why:?}"
+    );
+    site.during(client, client.delete_instance(NAME)).await.expect("delete");
+    let erased = site.result::<Erased>(client, client.erase(NAME, &request)).await;
+    assert_eq!(erased.expect("erased").timelines, [0, 1].map(ShardId).into());
+    assert!(client.deleted().await.expect("a list").is_empty());
     world.server.stop().await;
 }

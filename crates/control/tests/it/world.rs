@@ -235,7 +235,12 @@ impl Host {
             certificates: Vec::new(),
             cluster: CLUSTER,
             host: self.name.clone(),
-            agent: Agent { start: self.start, pid: 1, seq: self.seq, version: "0.2.0".into() },
+            agent: Agent {
+                start: self.start,
+                pid: 1,
+                seq: self.seq,
+                version: env!("CARGO_PKG_VERSION").into(),
+            },
             place: Place::default(),
             revision: self.orders.revision,
             nodes: self.nodes.values().cloned().collect(),

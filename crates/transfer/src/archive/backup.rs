@@ -2,25 +2,30 @@
 //!
 //! ```text
 //!   order --> digests in the log, begun since then --> image before them, log up to them, in the store --> manifest
+//!                 of several shards: --> offer the cuts after them --> the leader names one --> log up to it --^
 //! ```
 
 use std::io;
+use std::task::Poll;
 use std::time::Instant;
 
-use base::{Position, UnixMs};
+use base::{Position, SlotSet, UnixMs};
 use binlog::Survey;
-use cluster::api::BackupOrder;
+use cluster::api::{BackupCut, BackupOrder, CutOffer};
 
 use super::digests::{Digests, Search};
 use super::{Archiver, ms_since};
 use crate::catalog::{Leg, Route};
 use crate::error::TransferError;
-use crate::manifest::{FORMAT, Manifest, NamedFile};
+use crate::manifest::{FORMAT, Manifest, NamedFile, ShardCut};
 use crate::names::{FileName, LogName, is_backup_id};
+use crate::plan::slots_at;
 use crate::sum::{Sum, Summed};
 
 /// Clocks of two hosts may differ by this much, ms.
 const SKEW_MS: u64 = 5_000;
+/// Shards draw a cut each second. When all have waited this long for one, each ends at its own digests, ms.
+const CUT_WAIT_MS: u64 = 120_000;
 
 /// A backup that was ordered and is not in the store yet.
 #[derive(Debug)]
@@ -33,6 +38,23 @@ pub(super) struct Pending {
     lead_ms: i64,
     search: Search,
     digests: Option<Digests>,
+    /// When the config servers ordered digests last.
+    since_ms: UnixMs,
+    /// The instance had several shards when the order came.
+    was_sharded: bool,
+    /// From the moment in which the digests are in the archive.
+    ends: Option<Ends>,
+    /// The instance has lost its other shards since the digests were taken.
+    needs_digests: bool,
+}
+
+/// Where a part can end after its digests.
+#[derive(Debug)]
+struct Ends {
+    since: Instant,
+    /// The slots of the shard after the last record that was read.
+    slots: SlotSet,
+    cuts: Vec<ShardCut>,
 }
 
 impl Pending {
@@ -49,11 +71,13 @@ impl Archiver {
         let is_due =
             |order: &&BackupOrder| is_backup_id(&order.id) && !backups.contains_key(&order.id);
         let order = self.order.backup.as_ref().filter(is_due);
-        let Some(BackupOrder { id, since_ms }) = order else {
+        let Some(BackupOrder { id, since_ms, .. }) = order else {
             self.backup = None;
             return;
         };
-        let known = self.backup.as_ref().filter(|pending| pending.id == *id);
+        let is_outdated =
+            |pending: &Pending| pending.needs_digests && pending.since_ms != *since_ms;
+        let known = self.backup.as_ref().filter(|it| it.id == *id && !is_outdated(it));
         let lead_ms = self.listing.catalog.signature.map_or(0, |signature| signature.lead_ms);
         if known.is_some_and(|pending| pending.lead_ms == lead_ms) {
             return;
@@ -66,7 +90,30 @@ impl Archiver {
         let ago_ms = age_ms.saturating_add(ms_since(heard_at)).saturating_add(SKEW_MS);
         let since = UnixMs(now.0.saturating_add_signed(lead_ms).saturating_sub(ago_ms));
         let (id, search) = (id.clone(), Search::new(since));
-        self.backup = Some(Pending { id, heard_at, age_ms, lead_ms, search, digests: None });
+        self.backup = Some(Pending {
+            id,
+            heard_at,
+            age_ms,
+            lead_ms,
+            search,
+            digests: None,
+            since_ms: *since_ms,
+            was_sharded: self.order.instance.shards.len() > 1,
+            ends: None,
+            needs_digests: false,
+        });
+    }
+
+    /// The cuts at which the ordered backup can end.
+    pub(super) fn cut_offer(&self) -> Option<CutOffer> {
+        let Pending { id, ends, needs_digests, .. } = self.backup.as_ref()?;
+        let ends = ends.as_ref()?;
+        Some(CutOffer {
+            id: id.clone(),
+            cuts: ends.cuts.iter().map(|cut| (cut.number, cut.slots.len())).collect(),
+            is_overdue: ms_since(ends.since) >= CUT_WAIT_MS,
+            needs_digests: *needs_digests,
+        })
     }
 
     pub(super) fn find_digests(&mut self, survey: &Survey) -> Result<(), TransferError> {
@@ -84,14 +131,11 @@ impl Archiver {
         let Some(digests) = digests.filter(|digests| digests.stand_at <= place) else {
             return Ok(());
         };
+        let Poll::Ready(cut) = self.find_end(survey, &digests, place)? else { return Ok(()) };
         self.merge(survey, true)?;
-        let Some(route) = self.route_to(&digests) else {
-            // The next ones may do: this archive begins after these.
-            if let Some(pending) = &mut self.backup {
-                pending.digests = None;
-            }
-            let why = format!("backup {id} waits: the archive begins after op {}", digests.of);
-            return Err(TransferError::Refused(why));
+        let last = cut.as_ref().map_or(digests.stand_at, |cut| cut.position.opid);
+        let Some(route) = self.route_to(&digests, last) else {
+            return Err(self.wait_for_next(&digests));
         };
         let mut files = Vec::new();
         if let Some(image) = route.image {
@@ -111,9 +155,10 @@ impl Archiver {
             shard: self.shard,
             instance: self.order.instance.clone(),
             position: self.history.position(digests.of),
-            at_ms: digests.at_ms,
+            at_ms: cut.as_ref().map_or(digests.at_ms, |cut| UnixMs(cut.number)),
             digests_at: digests.stand_at,
             files,
+            cut,
         };
         let text = serde_json::to_vec_pretty(&manifest).expect("a manifest is JSON");
         self.store.put(&folder.file(&FileName::Backup(id.clone())), &text)?;
@@ -123,13 +168,67 @@ impl Archiver {
         Ok(())
     }
 
-    /// The files that have the data up to the digests, and these.
-    fn route_to(&self, digests: &Digests) -> Option<Route> {
+    /// The cut at which the part ends; `None`: it ends at its digests. `place`: the last op in the archive.
+    fn find_end(
+        &mut self,
+        survey: &Survey,
+        digests: &Digests,
+        place: u64,
+    ) -> Result<Poll<Option<ShardCut>>, TransferError> {
+        if self.backup.as_ref().is_some_and(|pending| pending.ends.is_none()) {
+            let slots = match self.route_to(digests, digests.stand_at) {
+                Some(_) => slots_at(&self.store, &self.listing, digests.stand_at)?,
+                None => None,
+            };
+            let Some(slots) = slots else { return Err(self.wait_for_next(digests)) };
+            if let Some(pending) = &mut self.backup {
+                pending.ends = Some(Ends { since: Instant::now(), slots, cuts: Vec::new() });
+            }
+        }
+        let wanted = self.order.backup.as_ref().map_or(BackupCut::Without, |order| order.cut);
+        let Some(Pending { search, ends: Some(ends), was_sharded, needs_digests, .. }) =
+            &mut self.backup
+        else {
+            return Ok(Poll::Pending);
+        };
+        if wanted == BackupCut::Without {
+            let is_left_alone = *was_sharded && self.order.instance.shards.len() == 1;
+            *needs_digests = is_left_alone
+                && slots_at(&self.store, &self.listing, digests.of)? != Some(SlotSet::all());
+            return Ok(if *needs_digests { Poll::Pending } else { Poll::Ready(None) });
+        }
+        search.find_cuts(survey, place, (&mut ends.slots, &mut ends.cuts))?;
+        // A failover may have cut the log.
+        ends.cuts.retain(|cut| self.history.position(cut.position.opid) == cut.position);
+        let BackupCut::At(number) = wanted else { return Ok(Poll::Pending) };
+        Ok(match ends.cuts.iter().find(|cut| cut.number >= number) {
+            Some(cut) if cut.number == number => Poll::Ready(Some(cut.clone())),
+            // This log does not have it after the digests. A restore warns that the parts are of different moments.
+            Some(_) => Poll::Ready(None),
+            None if ms_since(ends.since) >= CUT_WAIT_MS && ends.cuts.is_empty() => {
+                Poll::Ready(None)
+            }
+            None => Poll::Pending,
+        })
+    }
+
+    /// The archive begins after these digests. The next ones may do.
+    fn wait_for_next(&mut self, digests: &Digests) -> TransferError {
+        let id = self.backup.as_mut().map(|pending| {
+            (pending.digests, pending.ends) = (None, None);
+            pending.id.clone()
+        });
+        let (id, op) = (id.unwrap_or_default(), digests.of);
+        TransferError::Refused(format!("backup {id} waits: the archive begins after op {op}"))
+    }
+
+    /// The files that have the data up to the digests, and the log from there to the op `last`.
+    fn route_to(&self, digests: &Digests, last: u64) -> Option<Route> {
         let line = self.listing.catalog.line();
         let is_later = |position: &Position| position.opid > digests.of;
         let images = line.images().iter().map(|image| image.position);
         let later: Vec<Position> = images.filter(is_later).collect();
-        line.route(digests.stand_at, &later).ok()
+        line.route(last, &later).ok()
     }
 
     /// That of a file of log. One that was written by an earlier process is read for it.

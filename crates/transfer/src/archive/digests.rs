@@ -1,4 +1,4 @@
-//! Finds the digests in the log of a node by which a backup can be checked.
+//! Finds the digests in the log of a node by which a backup can be checked, and the cuts after them.
 //!
 //! ```text
 //!   ... | n | DigestBegin(n) | ......... | DigestEnd(n, digests) | ...
@@ -7,13 +7,17 @@
 
 use std::ops::ControlFlow;
 
-use base::{OpId, UnixMs};
+use base::{OpId, Position, SlotSet, UnixMs};
 use binlog::Survey;
 use wire::effect::{Effect, only_key};
 use wire::record::Record;
 
 use crate::error::TransferError;
 use crate::follow::{files_from, unless_gone};
+use crate::manifest::ShardCut;
+
+/// Cuts that are kept after the digests: those of an hour, in which the other shards take theirs.
+const CUTS_COUNT_MAX: usize = 3_600;
 
 /// Digests that a log has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +47,49 @@ impl Search {
 
     /// Looks at what was written since the last call.
     pub(super) fn look(&mut self, survey: &Survey) -> Result<Option<Digests>, TransferError> {
+        let mut found = None;
+        self.walk(survey, u64::MAX, |search, record| {
+            found = search.add(record);
+            if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(found)
+    }
+
+    /// Adds the cuts after the digests, up to the op `last`. `slots`: those of the shard, which follow the log.
+    pub(super) fn find_cuts(
+        &mut self,
+        survey: &Survey,
+        last: u64,
+        (slots, cuts): (&mut SlotSet, &mut Vec<ShardCut>),
+    ) -> Result<(), TransferError> {
+        self.walk(survey, last, |_, record| {
+            if cuts.len() >= CUTS_COUNT_MAX {
+                return ControlFlow::Break(());
+            }
+            let mark = only_key(record.payload).is_none().then(|| Effect::decode(record.payload));
+            match mark {
+                Some(Ok(Effect::Cut { number })) => {
+                    let position =
+                        Position { epoch: record.head.epoch, opid: record.head.opid.get() };
+                    cuts.push(ShardCut { number, position, slots: slots.clone() });
+                }
+                Some(Ok(Effect::Owns { slots: text, .. })) => {
+                    let owned = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+                    *slots = owned.unwrap_or_default();
+                }
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Shows each new record up to the op `last` once, until `each` has enough.
+    fn walk(
+        &mut self,
+        survey: &Survey,
+        last: u64,
+        mut each: impl FnMut(&mut Search, &Record<'_>) -> ControlFlow<()>,
+    ) -> Result<(), TransferError> {
         let from = match self.next {
             Some(next) => next,
             None => first_since(survey, self.since)?,
@@ -51,20 +98,21 @@ impl Search {
         for file in files_from(survey, from) {
             let Some(mut walk) = unless_gone(file.walk())? else { continue };
             walk.skip_to(from);
-            let mut found = None;
+            let mut flow = ControlFlow::Continue(());
             walk.run(&mut |record, _| {
-                if record.head.opid < from {
-                    return ControlFlow::Continue(());
+                if record.head.opid.get() > last {
+                    flow = ControlFlow::Break(());
+                } else if record.head.opid >= from {
+                    self.next = Some(record.head.opid.next());
+                    flow = each(self, record);
                 }
-                self.next = Some(record.head.opid.next());
-                found = self.add(record);
-                if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                flow
             })?;
-            if found.is_some() {
-                return Ok(found);
+            if flow.is_break() {
+                break;
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     fn add(&mut self, record: &Record<'_>) -> Option<Digests> {

@@ -17,6 +17,7 @@ mod backup;
 mod digests;
 mod follow;
 mod merge;
+mod past;
 mod tidy;
 mod upload;
 
@@ -113,6 +114,7 @@ pub struct Archiver {
     whole_at: Option<(UnixMs, Instant)>,
     image: Option<JoinHandle<Result<Option<Image>, TransferError>>>,
     backup: Option<Pending>,
+    past: past::Past,
     tidied_at: Option<UnixMs>,
     /// Files that others have taken the place of, since when that was seen.
     replaced: BTreeMap<FileName, UnixMs>,
@@ -165,6 +167,7 @@ impl Archiver {
             whole_at: None,
             image: None,
             backup: None,
+            past: past::Past::default(),
             tidied_at: None,
             replaced: BTreeMap::new(),
             shortened: None,
@@ -199,6 +202,7 @@ impl Archiver {
         self.tidy(now)?;
         self.describe()?;
         self.sign(now)?;
+        self.keep_past(now)?;
         self.take_image()?;
         self.expect_backup(now);
         let is_at_rest = std::mem::take(&mut self.is_at_rest);
@@ -380,6 +384,8 @@ impl Archiver {
             gaps: gaps.map(|pair| (told(pair[0].to), told(pair[1].from))).collect(),
             lag_ms: self.whole_at.map(|(_, at)| ms_since(at)),
             needs: self.needs,
+            cut_offer: self.cut_offer(),
+            earlier: self.past.backups.clone(),
             bytes: self.listing.catalog.bytes(),
             backups,
             error: self.error.clone(),

@@ -4,7 +4,7 @@
 //!   image, log --only wanted keys--> memory --compare--> masters of the instance: RESTORE, UNLINK where they differ
 //! ```
 //!
-//! A key whose time would be up by now stays as it is.
+//! A key whose time would be up by now stays as it is. Keys are removed first, which makes room for the others.
 
 mod link;
 mod now;
@@ -15,8 +15,8 @@ mod wanted;
 use std::collections::BTreeSet;
 
 use base::{ClusterId, Slot, UnixMs};
-use cluster::api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, TargetNode};
-use store::{Entry, Value};
+use cluster::api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, ShardMemory, TargetNode};
+use store::{Db, Entry, Value};
 use wire::resp::response::Response;
 
 use crate::error::TransferError;
@@ -67,10 +67,23 @@ pub(crate) fn bring_back(
     }
     progress.begin("comparing them with those of the instance");
     let mut outcome = KeysOutcome::default();
+    // Changes that the masters have confirmed.
+    let mut done = 0;
     for master in running.masters {
-        let link = Link::open(master, running.cluster, running.access)?;
-        let mut work = Work { link, master, pasts: &pasts, wanted: &wanted, request, now };
-        work.run(&mut outcome)?;
+        let worked = Link::open(master, running.cluster, running.access).and_then(|link| {
+            let (pasts, wanted, done) = (&pasts[..], &wanted, &mut done);
+            let (added_bytes, freed_bytes) = (0, 0);
+            Work { link, master, pasts, wanted, request, now, done, added_bytes, freed_bytes }
+                .run(&mut outcome)
+        });
+        match worked {
+            Err(error) if !request.dry_run => {
+                return Err(TransferError::Refused(format!(
+                    "the restore stopped after at least {done} keys were written or removed, and the same command goes on with the rest: {error}"
+                )));
+            }
+            worked => worked?,
+        }
     }
     Ok(outcome)
 }
@@ -83,11 +96,22 @@ struct Work<'w> {
     wanted: &'w Wanted,
     request: &'w KeysRequest,
     now: UnixMs,
+    /// Keys that were written or removed, at all masters.
+    done: &'w mut u64,
+    added_bytes: u64,
+    freed_bytes: u64,
 }
 
 impl Work<'_> {
     fn run(&mut self, outcome: &mut KeysOutcome) -> Result<(), TransferError> {
-        for db in self.databases()? {
+        let memory = now::memory(&mut self.link, self.master.shard)?;
+        let databases = self.databases()?;
+        let keep_new = self.request.keep_new;
+        for db in databases.iter().filter(|_| !keep_new) {
+            self.link.call(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.remove(*db, outcome)?;
+        }
+        for db in databases {
             self.link.call(&[b"SELECT", db.to_string().as_bytes()])?;
             for past in self.pasts {
                 let entries = past.entries(db, &self.master.slots);
@@ -99,10 +123,9 @@ impl Work<'_> {
                     self.write(past, entries, outcome)?;
                 }
             }
-            if !self.request.keep_new {
-                self.remove(db, outcome)?;
-            }
         }
+        let (added_bytes, freed_bytes) = (self.added_bytes, self.freed_bytes);
+        outcome.memory.extend(memory.map(|it| ShardMemory { added_bytes, freed_bytes, ..it }));
         Ok(())
     }
 
@@ -136,7 +159,7 @@ impl Work<'_> {
             }
             let (print, payload) = now::wanted(entry, past.times());
             let (count, examples) = match found {
-                Some(found) if found == print => {
+                Some((found, _)) if found == print => {
                     outcome.equal += 1;
                     continue;
                 }
@@ -144,6 +167,9 @@ impl Work<'_> {
                 None => (&mut outcome.added, &mut outcome.examples.added),
             };
             note(entry.key(), count, examples);
+            // A key that shrinks may come after the one that needs its room, so it frees nothing here.
+            let bytes = Db::usage_of(entry, 0) as u64;
+            self.added_bytes += bytes.saturating_sub(found.map_or(0, |(_, bytes)| bytes));
             if self.request.dry_run {
                 continue;
             }
@@ -158,7 +184,9 @@ impl Work<'_> {
                 self.link.say(&words);
             }
         }
-        self.link.hear().map(drop)
+        self.link.hear()?;
+        *self.done = changes(outcome);
+        Ok(())
     }
 
     /// Removes what was not there.
@@ -175,17 +203,26 @@ impl Work<'_> {
                     continue;
                 }
                 note(key, &mut outcome.removed, &mut outcome.examples.removed);
-                if !self.request.dry_run {
-                    self.link.say(&[b"UNLINK", key]);
+                match self.request.dry_run {
+                    true => self.link.say(&[b"MEMORY", b"USAGE", key]),
+                    false => self.link.say(&[b"UNLINK", key]),
                 }
             }
-            self.link.hear()?;
+            let replies = self.link.hear()?;
+            if self.request.dry_run {
+                self.freed_bytes += replies.iter().map(now::bytes_of).sum::<u64>();
+            }
+            *self.done = changes(outcome);
             cursor = next.as_bytes().unwrap_or(b"0").to_vec();
             if cursor == b"0" {
                 return Ok(());
             }
         }
     }
+}
+
+fn changes(outcome: &KeysOutcome) -> u64 {
+    outcome.added + outcome.changed + outcome.removed
 }
 
 fn note(key: &[u8], count: &mut u64, examples: &mut Vec<String>) {

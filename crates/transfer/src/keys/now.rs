@@ -1,6 +1,7 @@
 //! What keys of the running instance are like now.
 
-use base::{Times, UnixMs};
+use base::{ShardId, Times, UnixMs};
+use cluster::api::ShardMemory;
 use image::{decode, encode};
 use store::{Entry, Thresholds, digest};
 use wire::rdb::dump;
@@ -35,18 +36,47 @@ pub(super) fn of_payload(payload: &[u8]) -> Option<u64> {
     Some(digest::of_value(body.value()))
 }
 
-/// What these keys are like; `None`: they are not there.
-pub(super) fn look(link: &mut Link, keys: &[&[u8]]) -> Result<Vec<Option<Print>>, TransferError> {
+/// The memory of a shard before the restore. `None`: it has no `maxmemory`.
+pub(super) fn memory(
+    link: &mut Link,
+    shard: ShardId,
+) -> Result<Option<ShardMemory>, TransferError> {
+    let info = link.call(&[b"INFO", b"memory"])?;
+    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+    let field =
+        |name: &str| info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    let number = |name: &str| field(name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    let max_bytes = number("maxmemory");
+    Ok((max_bytes > 0).then(|| ShardMemory {
+        shard,
+        used_bytes: number("used_memory").saturating_sub(number("mem_not_counted_for_evict")),
+        max_bytes,
+        added_bytes: 0,
+        freed_bytes: 0,
+        evicts: field("maxmemory_policy").is_some_and(|policy| policy != "noeviction"),
+    }))
+}
+
+/// The bytes in a reply to MEMORY USAGE.
+pub(super) fn bytes_of(usage: &Response) -> u64 {
+    match usage {
+        Response::Integer(bytes) => u64::try_from(*bytes).unwrap_or(0),
+        _ => 0,
+    }
+}
+
+/// What these keys are like, and the memory that each takes; `None`: it is not there.
+pub(super) fn look(
+    link: &mut Link,
+    keys: &[&[u8]],
+) -> Result<Vec<Option<(Print, u64)>>, TransferError> {
     for key in keys {
         link.say(&[b"MEMORY", b"USAGE", key]);
         link.say(&[b"PEXPIRETIME", key]);
     }
     let facts = link.hear()?;
     let (facts, _) = facts.as_chunks::<2>();
-    let is_large = |size: &Response| match size {
-        Response::Integer(bytes) => usize::try_from(*bytes).is_ok_and(|bytes| bytes > LARGE_BYTES),
-        _ => false,
-    };
+    let is_large = |size: &Response| bytes_of(size) > LARGE_BYTES as u64;
     for (key, [size, _]) in keys.iter().zip(facts) {
         if !is_large(size) {
             link.say(&[b"DUMP", key]);
@@ -64,7 +94,7 @@ pub(super) fn look(link: &mut Link, keys: &[&[u8]]) -> Result<Vec<Option<Print>>
             Response::Integer(at) => u64::try_from(*at).ok().map(UnixMs),
             _ => None,
         };
-        prints.push(digest.map(|digest| Print { digest, deadline }));
+        prints.push(digest.map(|digest| (Print { digest, deadline }, bytes_of(size))));
     }
     Ok(prints)
 }

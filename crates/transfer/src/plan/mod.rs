@@ -3,22 +3,31 @@
 //! ```text
 //!   one shard        the last group that is not newer than the time
 //!   several shards   the newest cut that all of them have, and that is not newer
+//!   a backup         the end that each of its parts names
 //! ```
 
 mod cuts;
 mod shard;
 
-use base::{ClusterId, Position, SlotSet, UnixMs};
-use cluster::api::{Description, Origin, RecoveryPlan, ShardPlan, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::calendar::DateTime;
+use base::{ClusterId, Epoch, Position, ShardId, SlotSet, UnixMs};
+use cluster::api::{Description, Origin, PlanNotes, RecoveryPlan, ShardPlan, Target};
 
 use crate::catalog::OutOfReach;
 use crate::error::TransferError;
 use crate::instances::{self, Named};
 use crate::listing::Listing;
+use crate::manifest::Manifest;
 use crate::names::InstanceFolder;
+use crate::settings;
 use crate::store::Store;
 use cuts::Cut;
 use shard::{End, Shard};
+
+/// A restore of several shards ends up to this long before the time asked for, ms.
+const CUT_EVERY_MS: u64 = 1_000;
 
 /// A shard that is part of the answer: which one, where it ends, what it has there.
 type Part = (usize, End, SlotSet);
@@ -31,6 +40,7 @@ struct Search<'s> {
     instance: Description,
     folder: InstanceFolder,
     shards: Vec<Shard>,
+    notes: PlanNotes,
 }
 
 /// Where a recovery of `source` ends. `own`: this cluster. `is_partial`: the store may lack shards, which others have.
@@ -41,38 +51,136 @@ pub(crate) fn plan(
     target: &Target,
     is_partial: bool,
 ) -> Result<RecoveryPlan, TransferError> {
-    let mut named = instances::named(store, own, source.cluster, &source.instance)?;
+    let mut named = instances::named(store, source.cluster, &source.instance)?;
     let open = |found| Search::open(store, is_partial, found);
-    match target {
-        Target::At(_) | Target::Newest => {
-            let time = if let Target::At(time) = target { *time } else { UnixMs(u64::MAX) };
-            // The one that had the name then; when nobody had it, the last one before.
-            let at = named.partition_point(|found| found.from <= time).saturating_sub(1);
-            let found = named.swap_remove(at);
-            let time = found.until.map_or(time, |until| until.min(time));
-            open(found)?.up_to(time)
-        }
-        Target::Op(position) => {
-            // It may be one of the time before a restore in place.
-            let mut refused = None;
-            for found in named.into_iter().rev() {
-                match open(found)?.behind(*position) {
-                    Err(TransferError::OutOfReach(why)) => refused = refused.or(Some(why)),
-                    plan => return plan,
-                }
-            }
-            Err(refused.unwrap_or(OutOfReach::Empty).into())
-        }
-        Target::Backup(id) => {
-            for found in named.into_iter().rev() {
+    let refused = |text: String| Err(TransferError::Refused(text));
+    if let Target::Backup(id) = target {
+        // Its ID tells the cluster, unless two have made a backup in the same second.
+        let mut plans = BTreeMap::new();
+        for (cluster, named) in named {
+            for found in of_timeline(named, source.timeline).into_iter().rev() {
                 if let Some(plan) = open(found)?.of_backup(id)? {
-                    return Ok(plan);
+                    plans.insert(cluster, plan);
+                    break;
                 }
             }
-            let text = format!("{} has no backup '{id}' of this instance", store.name());
-            Err(TransferError::Refused(text))
+        }
+        let clusters: BTreeSet<ClusterId> = plans.keys().copied().collect();
+        return match plans.remove(&own).or_else(|| plans.into_values().next()) {
+            None => refused(format!("{} has no backup '{id}' of this instance", store.name())),
+            Some(_) if clusters.len() > 1 && !clusters.contains(&own) => refused(format!(
+                "several clusters have a backup '{id}' there: {}",
+                choice(&clusters)
+            )),
+            Some(mut plan) => {
+                plan.notes.other_clusters = clusters;
+                plan.notes.other_clusters.retain(|cluster| Some(*cluster) != plan.cluster);
+                Ok(plan)
+            }
+        };
+    }
+    let only = named.keys().next().copied().filter(|_| named.len() == 1);
+    let chosen = named.remove(&only.unwrap_or(own));
+    let others: BTreeSet<ClusterId> = named.into_keys().collect();
+    let name = &source.instance;
+    let Some(chosen) = chosen else {
+        return refused(format!(
+            "several clusters have an instance '{name}' there: {}",
+            choice(&others)
+        ));
+    };
+    match in_cluster(open, of_timeline(chosen, source.timeline), source, target) {
+        Ok(mut plan) => {
+            plan.notes.other_clusters = others;
+            Ok(plan)
+        }
+        Err(error) if others.is_empty() => Err(error),
+        Err(error) => refused(format!(
+            "{error}. Other clusters have an instance '{name}' there too: {}",
+            choice(&others)
+        )),
+    }
+}
+
+fn choice(clusters: &BTreeSet<ClusterId>) -> String {
+    let all: Vec<String> = clusters.iter().map(ClusterId::to_string).collect();
+    format!("name one with --cluster: {}", all.join(", "))
+}
+
+/// Leaves only the wanted timeline, once, with all of its history.
+fn of_timeline(named: Vec<Named>, wanted: Option<ShardId>) -> Vec<Named> {
+    let Some(wanted) = wanted else { return named };
+    let found = named.into_iter().rfind(|found| found.folder.timeline == wanted);
+    found.map(|found| Named { until: None, ..found }).into_iter().collect()
+}
+
+/// The plan for a time or an op. `named`: the timelines that have had the name in one cluster, the oldest first.
+fn in_cluster<'s>(
+    open: impl Fn(Named) -> Result<Search<'s>, TransferError>,
+    mut named: Vec<Named>,
+    source: &Origin,
+    target: &Target,
+) -> Result<RecoveryPlan, TransferError> {
+    if let (Some(timeline), true) = (source.timeline, named.is_empty()) {
+        let text = format!("the store has no timeline {timeline} of '{}'", source.instance);
+        return Err(TransferError::Refused(text));
+    }
+    let time = match target {
+        Target::Op(position) => return of_op(open, named, *position),
+        Target::At(time) => *time,
+        Target::Newest | Target::Backup(_) => UnixMs(u64::MAX),
+    };
+    // The one that had the name then; when nobody had it, the last one before.
+    let at = named.partition_point(|found| found.from <= time).saturating_sub(1);
+    let found = named.swap_remove(at);
+    let time = found.until.map_or(time, |until| until.min(time));
+    match source.shard_ops.is_empty() {
+        true => open(found)?.up_to(time),
+        false => open(found)?.up_to_ops(time, &source.shard_ops),
+    }
+}
+
+/// A restore in place uses ops again. Timelines that have the op with the same time have it from their common past.
+fn of_op<'s>(
+    open: impl Fn(Named) -> Result<Search<'s>, TransferError>,
+    named: Vec<Named>,
+    wanted: Position,
+) -> Result<RecoveryPlan, TransferError> {
+    let (mut plans, mut failure): (Vec<RecoveryPlan>, _) = (Vec::new(), None);
+    for found in named.into_iter().rev() {
+        match open(found)?.behind(wanted) {
+            Ok(plan) if plans.iter().any(|other| other.at_ms == plan.at_ms) => {}
+            Ok(plan) => plans.push(plan),
+            Err(error @ (TransferError::OutOfReach(_) | TransferError::Refused(_))) => {
+                failure = failure.or(Some(error));
+            }
+            Err(error) => return Err(error),
         }
     }
+    if plans.len() > 1 {
+        let one = |plan: &RecoveryPlan| {
+            format!("{} (written at {})", plan.instance.timeline, DateTime::of(plan.at_ms))
+        };
+        let all = plans.iter().map(one).collect::<Vec<String>>().join(", ");
+        let text =
+            format!("several timelines have an op {wanted}; add --timeline with one of: {all}");
+        return Err(TransferError::Refused(text));
+    }
+    plans.pop().ok_or_else(|| failure.unwrap_or(OutOfReach::Empty.into()))
+}
+
+/// The slots that a shard has in its part of a backup.
+pub(crate) fn slots_of_backup(
+    store: &Store,
+    listing: &Listing,
+    backup: &Manifest,
+) -> Result<SlotSet, TransferError> {
+    if let Some(cut) = &backup.cut {
+        return Ok(cut.slots.clone());
+    }
+    let of_image = || listing.route_of(backup)?.image?.note.slots;
+    let slots = slots_at(store, listing, backup.position.opid)?;
+    Ok(slots.or_else(of_image).unwrap_or_else(SlotSet::all))
 }
 
 /// The slots that a shard had with an op; `None`: the shard went on without that op.
@@ -94,7 +202,7 @@ impl<'s> Search<'s> {
         Named { instance, folder, .. }: Named,
     ) -> Result<Search<'s>, TransferError> {
         let shards = instances::shards(store, folder)?.into_iter().map(Shard::new).collect();
-        Ok(Search { store, is_partial, instance, folder, shards })
+        Ok(Search { store, is_partial, instance, folder, shards, notes: PlanNotes::default() })
     }
 
     /// With an op, and the others of its group. It says everything if its shard had all slots then, whatever the instance has now.
@@ -112,7 +220,14 @@ impl<'s> Search<'s> {
             }
         }
         match (whole.len(), has_parts) {
-            (1, _) => self.answer(whole),
+            (1, _) => {
+                // The data stayed so until the next op, and the settings count that it had last.
+                let (number, end, _) = &whole[0];
+                let next = Position { epoch: Epoch(0), opid: end.position.opid + 1 };
+                let next = self.shards[*number].end_of_group(self.store, next);
+                let until = next.map_or(UnixMs(u64::MAX), |next| next.written_ms);
+                self.answer_as_of(whole, until)
+            }
             (0, false) => Err(refused.unwrap_or(OutOfReach::Empty).into()),
             _ => {
                 let why = format!(
@@ -123,28 +238,103 @@ impl<'s> Search<'s> {
         }
     }
 
-    /// `None`: it has no such backup.
-    fn of_backup(self, id: &str) -> Result<Option<RecoveryPlan>, TransferError> {
-        let parts = self.shards.iter().enumerate().filter_map(|(at, shard)| {
-            let manifest = shard.listing.catalog.backups.get(id)?;
-            Some((at, manifest, shard.line.to_system(manifest.at_ms)))
-        });
-        let Some((at, manifest, at_ms)) = parts.min_by_key(|(.., at_ms)| *at_ms) else {
-            return Ok(None);
-        };
-        if manifest.instance.shards.len() > 1 {
-            // Its parts end at different times: what all of them have is a cut.
-            return self.up_to(at_ms).map(Some);
+    /// `None`: it has no such backup. Whether the parts have all slots together, the config servers check.
+    fn of_backup(mut self, id: &str) -> Result<Option<RecoveryPlan>, TransferError> {
+        let (mut parts, mut then): (Vec<Part>, _) = (Vec::new(), None);
+        for (number, Shard { listing, line, .. }) in self.shards.iter().enumerate() {
+            let Some(manifest) = listing.catalog.backups.get(id) else { continue };
+            then.get_or_insert_with(|| manifest.instance.clone());
+            let slots = slots_of_backup(self.store, listing, manifest)?;
+            if slots.is_empty() {
+                continue;
+            }
+            if slots != SlotSet::all() {
+                self.notes.cuts.insert(manifest.cut.as_ref().map(|cut| cut.number));
+            }
+            let at_ms = line.to_system(manifest.at_ms);
+            parts.push((number, End { position: manifest.end(), at_ms, written_ms: at_ms }, slots));
         }
-        let end = End { position: manifest.position, at_ms, written_ms: at_ms };
-        self.answer(vec![(at, end, SlotSet::all())]).map(Some)
+        if parts.is_empty() {
+            return Ok(None);
+        }
+        self.answer(parts, then).map(Some)
+    }
+
+    /// The shards in `ops` end at their op, and the others at the time.
+    fn up_to_ops(
+        mut self,
+        at: UnixMs,
+        ops: &BTreeMap<ShardId, Position>,
+    ) -> Result<RecoveryPlan, TransferError> {
+        let has = |id: &ShardId| self.shards.iter().any(|shard| shard.listing.folder.shard == *id);
+        if let Some(id) = ops.keys().find(|id| !self.is_partial && !has(id)) {
+            let timeline = self.folder.timeline;
+            return Err(TransferError::Refused(format!("timeline {timeline} has no {id}")));
+        }
+        let mut parts: Vec<Part> = Vec::new();
+        for (number, shard) in self.shards.iter_mut().enumerate() {
+            let op = ops.get(&shard.listing.folder.shard);
+            let end = match op {
+                Some(op) => shard.end_of_group(self.store, *op),
+                None => shard.end_at(self.store, at),
+            };
+            match end {
+                Ok(end) => {
+                    let slots = shard.slots_at(self.store, end.position.opid)?;
+                    parts.push((number, End { at_ms: at, ..end }, slots));
+                }
+                // It was not there yet. If it was, its slots are missing in the plan.
+                Err(TransferError::OutOfReach(OutOfReach::Empty | OutOfReach::Before(_)))
+                    if op.is_none() => {}
+                Err(TransferError::OutOfReach(why)) if self.is_partial => {
+                    self.notes.holes.push(format!("{}: {why}", shard.listing.folder.shard));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        parts.retain(|(_, _, slots)| !slots.is_empty());
+        if parts.is_empty() {
+            let why = self.notes.holes.pop().map(TransferError::Refused);
+            return Err(why.unwrap_or(OutOfReach::Empty.into()));
+        }
+        self.answer_as_of(parts, at)
+    }
+
+    /// Leaves out the shards whose log has a hole at that time: an older cut must not pass for the state asked for. That is an error unless
+    /// other hosts may have these shards.
+    fn leave_out_holes(&mut self, at: UnixMs) -> Result<(), TransferError> {
+        let is_alone = self.shards.len() == 1;
+        let mut first = None;
+        for mut shard in std::mem::take(&mut self.shards) {
+            if let Err(why @ (OutOfReach::Gap(last, _) | OutOfReach::Hole(last, _))) =
+                shard.line.find(shard.line.to_shard(at))
+                && at > last.at_ms.plus_ms(CUT_EVERY_MS)
+            {
+                let text = format!("{}: {why}", shard.listing.folder.shard);
+                let has_slots = !shard.slots_at(self.store, last.position.opid)?.is_empty();
+                if is_alone {
+                    return Err(why.into());
+                } else if has_slots && !self.is_partial {
+                    return Err(TransferError::Refused(text));
+                }
+                first.get_or_insert_with(|| text.clone());
+                self.notes.holes.push(text);
+            } else {
+                self.shards.push(shard);
+            }
+        }
+        match first {
+            Some(text) if self.shards.is_empty() => Err(TransferError::Refused(text)),
+            _ => Ok(()),
+        }
     }
 
     /// The newest state that is not newer than a time.
-    fn up_to(mut self, at: UnixMs) -> Result<RecoveryPlan, TransferError> {
+    fn up_to(mut self, asked: UnixMs) -> Result<RecoveryPlan, TransferError> {
+        self.leave_out_holes(asked)?;
         let (mut parts, mut refused): (Vec<Part>, Option<OutOfReach>) = (Vec::new(), None);
         for (number, shard) in self.shards.iter_mut().enumerate() {
-            match shard.end_at(self.store, at) {
+            match shard.end_at(self.store, asked) {
                 Ok(end) => {
                     let slots = shard.slots_at(self.store, end.position.opid)?;
                     parts.push((number, end, slots));
@@ -159,11 +349,11 @@ impl<'s> Search<'s> {
         if let [(_, _, slots)] = &parts[..]
             && *slots == SlotSet::all()
         {
-            return self.answer(parts);
+            return self.answer_as_of(parts, asked);
         }
         // After the last write there is no cut.
         let written = parts.iter().map(|(_, end, _)| end.written_ms).max().unwrap_or_default();
-        let at = at.min(written.plus_ms(cuts::LATE_MS));
+        let at = asked.min(written.plus_ms(cuts::LATE_MS));
         let cut = cuts::newest(self.store, &mut self.shards, at, self.is_partial)?;
         if let Some(Cut { number, ends }) = cut {
             let part = |(at, opid, slots): (usize, u64, SlotSet)| {
@@ -172,7 +362,10 @@ impl<'s> Search<'s> {
                 (at, End { position, at_ms, written_ms }, slots)
             };
             let parts = ends.into_iter().map(part).collect();
-            return self.answer(parts);
+            return self.answer_as_of(parts, asked);
+        }
+        if let Some(hole) = self.notes.holes.pop() {
+            return Err(TransferError::Refused(hole));
         }
         Err(match refused {
             Some(why) => why.into(),
@@ -184,7 +377,23 @@ impl<'s> Search<'s> {
         })
     }
 
-    fn answer(self, parts: Vec<Part>) -> Result<RecoveryPlan, TransferError> {
+    /// The plan with the settings that the instance had at a time.
+    fn answer_as_of(self, parts: Vec<Part>, at: UnixMs) -> Result<RecoveryPlan, TransferError> {
+        let shards: Vec<&Listing> =
+            parts.iter().map(|(at, ..)| &self.shards[*at].listing).collect();
+        let then = match at {
+            UnixMs(u64::MAX) => None,
+            at => settings::at(self.store, &shards, at)?,
+        };
+        self.answer(parts, then)
+    }
+
+    /// `then`: the description of that time; `None`: the newest one counts.
+    fn answer(
+        self,
+        parts: Vec<Part>,
+        then: Option<Description>,
+    ) -> Result<RecoveryPlan, TransferError> {
         let at_ms = parts.iter().map(|(_, end, _)| end.at_ms).min().unwrap_or_default();
         let (mut shards, mut bytes) = (Vec::new(), 0);
         for (at, End { position: end, .. }, slots) in parts {
@@ -193,6 +402,21 @@ impl<'s> Search<'s> {
             shards.push(ShardPlan { shard: listing.folder.shard, end, slots });
         }
         let cluster = Some(self.folder.cluster);
-        Ok(RecoveryPlan { cluster, instance: self.instance, shards, at_ms, bytes })
+        let newest = self.instance;
+        let instance = match then {
+            // The policy is about the future, so the newest one counts.
+            Some(then) => Description {
+                name: newest.name,
+                since_ms: newest.since_ms,
+                former: newest.former,
+                id: newest.id,
+                earlier: newest.earlier,
+                policy: newest.policy.or(then.policy),
+                access: if then.id.is_some() { then.access } else { newest.access },
+                ..then
+            },
+            None => newest,
+        };
+        Ok(RecoveryPlan { cluster, instance, shards, at_ms, bytes, notes: self.notes })
     }
 }

@@ -26,7 +26,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use base::{ClusterId, NodeId};
-use cluster::api::{ArchiveState, Backup, TransferReport, WorkerOrders};
+use cluster::api::{ArchiveState, Backup, CutOffer, EarlierPart, TransferReport, WorkerOrders};
 
 use crate::archive::Uploads;
 use jobs::Jobs;
@@ -204,12 +204,13 @@ impl Desk {
 }
 
 /// What is told at once of an archive: whether anything can be restored, its backups, and what is in the way.
-type News<'r> = (NodeId, bool, &'r [Backup], Option<&'r str>);
+type News<'r> =
+    (NodeId, bool, &'r [Backup], Option<&'r str>, Option<&'r CutOffer>, &'r [EarlierPart]);
 
 /// How far archives reach changes all the time.
 fn news(archive: &ArchiveState) -> News<'_> {
-    let ArchiveState { node, reach, backups, error, .. } = archive;
-    (*node, reach.is_some(), &backups[..], error.as_deref())
+    let ArchiveState { node, reach, backups, error, cut_offer, earlier, .. } = archive;
+    (*node, reach.is_some(), &backups[..], error.as_deref(), cut_offer.as_ref(), &earlier[..])
 }
 
 fn is_same_news(one: &TransferReport, other: &TransferReport) -> bool {

@@ -204,6 +204,8 @@ impl Keeper {
             gaps: Vec::new(),
             lag_ms: None,
             needs: LogNeed::Unknown,
+            cut_offer: None,
+            earlier: Vec::new(),
             bytes: 0,
             backups: Vec::new(),
             error: Some(error),

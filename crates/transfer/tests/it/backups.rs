@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use base::{ShardId, SlotSet, UnixMs};
 use cluster::api::{
-    Backup, BackupOrder, Check, CheckOutcome, Exported, JobWork, Origin, RecoveryPlan, Target,
-    TransferTask,
+    Backup, BackupCut, BackupOrder, Check, CheckOutcome, Exported, JobWork, Origin, RecoveryPlan,
+    Target, TransferTask,
 };
 use image::FileLoader;
 use store::{Graveyard, Rng, Store as Data, digest};
@@ -47,7 +47,8 @@ fn wait_for_backup(node: &Node, archiver: &mut Archiver) {
 }
 
 fn order(node: &Node, archiver: &mut Archiver) {
-    let order = BackupOrder { id: ID.to_owned(), since_ms: UnixMs(node.clock) };
+    let order =
+        BackupOrder { id: ID.to_owned(), since_ms: UnixMs(node.clock), cut: BackupCut::Without };
     archiver.obey(node.archive(Some(order)).order);
 }
 
@@ -90,7 +91,7 @@ fn a_backup_is_the_data_whose_digests_are_in_the_log() {
     assert_eq!((tested.outcome, &tested.why), (CheckOutcome::Verified, &None));
     assert_eq!(list(&store)[0].check, Some(tested));
 
-    let source = Origin { cluster: None, instance: "shop".to_owned() };
+    let source = Origin { instance: "shop".to_owned(), ..Origin::default() };
     let target = Target::Backup(ID.to_owned());
     let plan = TransferTask::Plan { store: String::new(), source, target };
     let plan: RecoveryPlan = task(&store, plan).unwrap();
@@ -110,7 +111,7 @@ fn a_clock_that_was_set_holds_up_no_backup() {
     node.settle(&mut archiver);
     // The system's clock is a day ahead of the shard's from now on. The order comes before the node has written that down.
     let since_ms = UnixMs(node.clock + DAY_MS);
-    let order = BackupOrder { id: ID.to_owned(), since_ms };
+    let order = BackupOrder { id: ID.to_owned(), since_ms, cut: BackupCut::Without };
     archiver.obey(node.archive(Some(order)).order);
     archiver.look(since_ms);
     binlog::keep_lead(&node.log_dir(), -DAY_MS.cast_signed()).unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use base::{Incarnation, NodeId, ShardId, UnixMs};
-use cluster::api::{BackupOrder, JobWork};
+use cluster::api::{BackupCut, BackupOrder, JobWork};
 use store::digest;
 use testkit::site::files_in;
 use testkit::wait::until;
@@ -15,7 +15,7 @@ use crate::node::{CLUSTER, Node, job, rebuild, seed};
 
 /// Has it look until there is a backup or an error; whether it is a backup.
 fn work(node: &Node, store: Arc<Store>) -> bool {
-    let order = BackupOrder { id: "b".to_owned(), since_ms: UnixMs(0) };
+    let order = BackupOrder { id: "b".to_owned(), since_ms: UnixMs(0), cut: BackupCut::Without };
     let archive = node.archive(Some(order));
     let mut archiver = Archiver::new(CLUSTER, archive, store, Uploads::default());
     let mut state = archiver.state();

@@ -60,7 +60,7 @@ fn sample(dir: &Path) -> (PathBuf, Vec<Cut>) {
 }
 
 fn plan(store: &str, own: &Path, target: Target) -> Result<RecoveryPlan, String> {
-    let source = Origin { cluster: None, instance: "shop".to_owned() };
+    let source = Origin { instance: "shop".to_owned(), ..Origin::default() };
     let task = TransferTask::Plan { store: store.to_owned(), source, target };
     let plan = job(own, JobWork::Task(task))?;
     Ok(serde_json::from_value(plan).unwrap())

@@ -6,4 +6,5 @@ mod broken;
 mod cuts;
 mod node;
 mod points;
+mod restorable;
 mod worker;

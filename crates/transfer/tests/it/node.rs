@@ -52,6 +52,10 @@ fn describe(shard: u32) -> Description {
         users: BTreeMap::new(),
         hash_seed: 1,
         shards: [ShardId(shard)].into(),
+        id: Some(ShardId(0)),
+        earlier: Vec::new(),
+        policy: None,
+        access: None,
     }
 }
 

@@ -13,7 +13,7 @@ use crate::node::{BEGIN, Moment, Node, job, rebuild, seed};
 const THREADS: usize = 4;
 
 fn plan(own_store: &Path, target: Target) -> Result<RecoveryPlan, String> {
-    let source = Origin { cluster: None, instance: "shop".to_owned() };
+    let source = Origin { instance: "shop".to_owned(), ..Origin::default() };
     let task = TransferTask::Plan { store: String::new(), source, target };
     Ok(serde_json::from_value(job(own_store, JobWork::Task(task))?).unwrap())
 }

@@ -1,0 +1,39 @@
+//! Which archives belong to the deleted instances of a name.
+
+use std::collections::BTreeSet;
+
+use crate::api::Erasure;
+use crate::state::{Instance, State};
+
+/// What workers remove to erase `name`, and from which stores. The error says why that is not possible now.
+pub fn erasure(desired: &State, name: &str) -> Result<(Erasure, BTreeSet<String>), String> {
+    let living = desired.instances.get(name);
+    if living.is_some_and(|instance| instance.deleting) {
+        return Err(format!("instance {name} is still being deleted: try again when it is gone"));
+    }
+    let id = living.and_then(|instance| desired.id_of(instance));
+    let mut erasure = Erasure { name: name.to_owned(), living: id, ..Erasure::default() };
+    // 0.2.0 did not note the ID when it restored an instance in place.
+    let is_id_noted = desired.backups_of(name).id.is_some();
+    for gone in desired.recycle_bin.values() {
+        let is_past = gone.is_replaced && id.is_some() && (!is_id_noted || gone.id() == id);
+        match gone.instance.name == name && !is_past {
+            true => erasure.deleted.extend(gone.timeline()),
+            false => erasure.kept.extend(gone.timeline()),
+        }
+    }
+    for instance in desired.instances.values() {
+        let earlier = desired.backups_of(&instance.name).earlier.into_iter();
+        erasure.kept.extend(earlier.filter(|timeline| !erasure.deleted.contains(timeline)));
+        erasure.kept.extend(desired.timeline_of(instance));
+    }
+    let is_restored = |instance: &&Instance| desired.is_restoring(instance);
+    if let Some(instance) = desired.instances.values().find(is_restored) {
+        let name = &instance.name;
+        return Err(format!("instance {name} is being restored: try again when it has its data"));
+    }
+    let deleted = desired.recycle_bin.values().filter(|gone| gone.instance.name == name);
+    let policies = desired.backups.values().chain(deleted.map(|gone| &gone.backups));
+    let stores = policies.map(|backups| backups.policy.store.clone()).chain([String::new()]);
+    Ok((erasure, stores.collect()))
+}

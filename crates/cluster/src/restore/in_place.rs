@@ -1,0 +1,89 @@
+//! An instance that takes the place of another one gets its proxies on the same hosts, so that the addresses of clients stay valid.
+
+use base::{ProxyId, Tick};
+
+use crate::observed::Observed;
+use crate::relocation::open_hosts;
+use crate::state::{Command, Instance, State};
+
+/// The hosts on which the proxies of `new` must be: one entry for each proxy of the instance that it replaces, on hosts that take new
+/// proxies. `None`: any hosts will do.
+pub(crate) fn proxy_homes<'a>(
+    desired: &'a State,
+    observed: &Observed,
+    new: &Instance,
+    now: Tick,
+) -> Option<Vec<&'a str>> {
+    let replaced = desired.replacing.get(&new.name).filter(|_| new.proxies > 0)?;
+    let open = open_hosts(desired, observed, now);
+    let hosts = desired.proxies.values().filter(|proxy| proxy.instance == *replaced);
+    let hosts = hosts.map(|proxy| proxy.host.as_str()).filter(|host| open.contains(host));
+    Some(hosts.collect::<Vec<&str>>()).filter(|homes| !homes.is_empty())
+}
+
+/// The next step towards proxies on `homes`. `None`: they are there, and nowhere else.
+pub(crate) fn rehome_proxy(desired: &State, new: &Instance, homes: &[&str]) -> Option<Command> {
+    let (mut missing, mut spare) = (homes.to_vec(), None);
+    for proxy in desired.proxies_of(&new.name) {
+        match missing.iter().position(|host| *host == proxy.host) {
+            Some(at) => _ = missing.swap_remove(at),
+            None => spare = Some(proxy.id),
+        }
+    }
+    let reason = "clients keep the addresses that they have".to_owned();
+    match missing.first() {
+        Some(host) => Some(Command::AddProxy {
+            proxy: ProxyId(desired.proxies_made + 1),
+            instance: new.name.clone(),
+            host: (*host).to_owned(),
+            reason,
+        }),
+        None => spare.map(|proxy| Command::RemoveProxy { proxy, reason }),
+    }
+}
+
+/// Whether `new` has its proxies where the instance that it replaces has them.
+pub(crate) fn has_same_proxies(
+    desired: &State,
+    observed: &Observed,
+    new: &Instance,
+    now: Tick,
+) -> bool {
+    let homes = proxy_homes(desired, observed, new, now);
+    homes.is_none_or(|homes| rehome_proxy(desired, new, &homes).is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::state::Proxy;
+
+    #[test]
+    fn proxies_come_to_the_old_hosts_before_others_go() {
+        let new = json!({
+            "name": "new", "edition": "cluster", "endpoint": "host:1", "params": {}, "shards": [], "deleting": false,
+        });
+        let new: Instance = serde_json::from_value(new).expect("an instance");
+        for (hosts, expect) in [
+            (&["c", "a"][..], "add on a"),
+            (&["c", "a", "a"], "remove 0"),
+            (&["a", "a", "a"], "remove 2"),
+            (&["a", "a"], "nothing"),
+        ] {
+            let mut desired = State::default();
+            for (id, host) in (0..).map(ProxyId).zip(hosts) {
+                let (instance, host) = ("new".to_owned(), (*host).to_owned());
+                desired.proxies.insert(id, Proxy { id, instance, host, serves: true });
+            }
+            let step = match rehome_proxy(&desired, &new, &["a", "a"]) {
+                Some(Command::AddProxy { host, .. }) => format!("add on {host}"),
+                Some(Command::RemoveProxy { proxy, .. }) => format!("remove {}", proxy.0),
+                Some(other) => panic!("{other:?}"),
+                None => "nothing".to_owned(),
+            };
+            assert_eq!(step, expect, "{hosts:?}");
+        }
+    }
+}

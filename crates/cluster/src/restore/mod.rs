@@ -1,0 +1,13 @@
+//! Decisions around a restore, besides the data itself (`crate::recovery`). Pure.
+
+mod erasure;
+mod in_place;
+mod inheritance;
+mod keys;
+mod plans;
+
+pub use erasure::erasure;
+pub(crate) use in_place::{has_same_proxies, proxy_homes, rehome_proxy};
+pub use inheritance::{Inheritance, inheritance};
+pub use keys::{add_memory, misfit};
+pub use plans::{align, has_each_slot_once, keep_one_timeline, notes};

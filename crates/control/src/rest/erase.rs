@@ -1,0 +1,113 @@
+//! `POST /v1/deleted/{name}/erase`: deleted instances go for good, with their archives and backups.
+
+use std::collections::BTreeSet;
+
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use cluster::api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
+use cluster::state::BackupChange;
+use cluster::{backups, restore};
+
+use super::backups::{JobAnswer, workers};
+use super::commit::commit;
+use super::jobs::{self, Job};
+use super::{App, parse};
+
+pub(super) async fn erase(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    let request: EraseRequest =
+        if body.is_empty() { EraseRequest::default() } else { parse(&body)? };
+    let found = app.controller.with(|state, _, _| restore::erasure(state, &name))?;
+    let (erasure, mut stores) = found.map_err(|why| ApiError::new(ErrorCode::Conflict, why))?;
+    if let Some(store) = request.store {
+        backups::check_store(&store).map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+        stores.insert(store);
+    }
+    jobs::begin(
+        &app,
+        "waits for a worker",
+        |job| async move { carry_out(&job, &erasure, stores).await },
+    )
+}
+
+/// The recycle bin is emptied last: it knows the stores, should a second attempt be needed.
+async fn carry_out(
+    job: &Job,
+    erasure: &Erasure,
+    stores: BTreeSet<String>,
+) -> Result<Erased, ApiError> {
+    let (mut all, mut failures) = (Erased::default(), Vec::new());
+    for store in &stores {
+        for host in hosts_for(&job.app, store)? {
+            match erase_on(job, &host, store, erasure).await {
+                Ok(Erased { timelines, files, bytes, left, .. }) => {
+                    all.timelines.extend(timelines);
+                    all.left.extend(left);
+                    (all.files, all.bytes) = (all.files + files, all.bytes + bytes);
+                }
+                Err(error) => failures.push(format!("host {host}: {}", error.message)),
+            }
+        }
+    }
+    let name = &erasure.name;
+    if !failures.is_empty() {
+        let (files, failures) = (all.files, failures.join("; "));
+        let text = format!("{name} may not be erased everywhere ({files} files are): {failures}");
+        return Err(ApiError::new(ErrorCode::Conflict, text)
+            .hint("run the command again when that is mended; a host that is lost for good: `pollux host remove`"));
+    }
+    let numbers = job.app.controller.with(|state, _, _| {
+        let deleted =
+            state.recycle_bin.iter().filter_map(|(number, gone)| Some((*number, gone.timeline()?)));
+        deleted.filter(|(_, timeline)| erasure.deleted.contains(timeline)).collect::<Vec<_>>()
+    })?;
+    for (number, timeline) in numbers {
+        commit(&job.app, BackupChange::Purge { number }).await?;
+        all.timelines.insert(timeline);
+    }
+    if all.timelines.is_empty() {
+        let text = format!("nothing of a deleted instance {name:?} was found that can be erased");
+        return Err(ApiError::new(ErrorCode::NotFound, text).hint(match erasure.living {
+            Some(_) => format!(
+                "the instance that runs is not touched: `pollux instance delete {name} --yes` first"
+            ),
+            None => {
+                "if it had a store that no instance uses now, name that with --store".to_owned()
+            }
+        }));
+    }
+    Ok(Erased { stores, ..all })
+}
+
+/// One host for a store that all reach, and otherwise every host.
+fn hosts_for(app: &App, store: &str) -> Result<Vec<String>, ApiError> {
+    match is_shared(store) {
+        true => Ok(workers(app, store)?.into_iter().take(1).collect()),
+        false => app.controller.with(|state, _, _| state.hosts.keys().cloned().collect()),
+    }
+}
+
+async fn erase_on(
+    job: &Job,
+    host: &str,
+    store: &str,
+    erasure: &Erasure,
+) -> Result<Erased, ApiError> {
+    let version = job
+        .app
+        .controller
+        .with(|_, observed, _| observed.hosts.get(host).map(|seen| seen.agent.version.clone()))?;
+    // An older agent could not read its orders with this task in them.
+    let why = match version {
+        Some(version) if version == env!("CARGO_PKG_VERSION") => {
+            let task = TransferTask::Erase { store: store.to_owned(), erasure: erasure.clone() };
+            return job.ask(host, task, (0, 99)).await;
+        }
+        Some(version) => format!("its agent runs version {version}, and the config server another"),
+        None => "it is silent".to_owned(),
+    };
+    Err(ApiError::new(ErrorCode::Conflict, why))
+}
