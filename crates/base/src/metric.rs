@@ -93,7 +93,7 @@ pub const METRICS: &[Metric] = &[
     metric("commands_read", COUNT, "np", Whole::SumAtEndpoint, "Commands that read keys"),
     metric("commands_write", COUNT, "np", Whole::SumAtEndpoint, "Commands that write keys"),
     metric("commands_other", COUNT, "np", Whole::SumAtEndpoint, "Other commands"),
-    metric("latency_read_us", TIMES, "np", Whole::SumAtEndpoint, "Time that a command which reads takes: at a node its execution, at a proxy until the reply is there"),
+    metric("latency_read_us", TIMES, "np", Whole::SumAtEndpoint, "Time that a command which reads takes: from its arrival until its reply may leave, waiting included"),
     metric("latency_write_us", TIMES, "np", Whole::SumAtEndpoint, "The same of commands that write"),
     metric("latency_other_us", TIMES, "np", Whole::SumAtEndpoint, "The same of other commands"),
     metric("errors", COUNT, "np", Whole::SumAtEndpoint, "Error replies"),
