@@ -1,7 +1,7 @@
 //! The vocabulary: names and units that every crate shares.
 //!
-//! Nothing in here logs or spawns, and only [`clock`], [`file`] and [`random`] ask the operating system for anything. A
-//! type lives here when two crates that may not import each other must agree on it.
+//! Nothing in here logs or spawns, and only [`clock`], [`file`], [`text_file`] and [`random`] ask the operating system for
+//! anything. A type lives here when two crates that may not import each other must agree on it.
 
 pub mod access;
 pub mod allocation;
@@ -10,6 +10,7 @@ pub mod clock;
 pub mod crc16;
 pub mod disk;
 pub mod durability;
+pub mod duration;
 pub mod endpoint;
 pub mod extended;
 pub mod file;
@@ -29,9 +30,11 @@ pub mod routes;
 mod schema;
 #[cfg(feature = "serde")]
 mod serial;
+pub mod size;
 pub mod slot;
 mod slot_set;
 pub mod text;
+pub mod text_file;
 pub mod time;
 
 /// The version of Redis whose commands and replies are spoken here.

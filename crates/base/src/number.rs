@@ -36,40 +36,18 @@ pub fn parse_i64(text: &[u8]) -> Option<i64> {
     if negative { 0i64.checked_sub_unsigned(value) } else { i64::try_from(value).ok() }
 }
 
-/// Bytes of `10`, `1kb`, `5G`, ...; `None` for anything else and for what does not fit.
+/// Bytes of `10`, `1kb`, `5G`, ...: the part of the grammar of [sizes](crate::size) that Redis knows. It is for CONFIG SET and for
+/// stored parameters; what users type elsewhere is read by [`size::parse`](crate::size::parse).
 pub fn parse_memory(text: &str) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor: u64 = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" => 1000,
-        "kb" => 1 << 10,
-        "m" => 1_000_000,
-        "mb" => 1 << 20,
-        "g" => 1_000_000_000,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(factor)
+    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit()).to_ascii_lowercase();
+    let is_known = matches!(unit.as_str(), "" | "b" | "k" | "kb" | "m" | "mb" | "g" | "gb");
+    crate::size::parse(text).filter(|_| is_known)
 }
 
 /// Bytes of a line in a table of /proc: `VmRSS:     1234 kB`. `field`: the line begins with it.
 pub fn parse_proc_bytes(table: &str, field: &str) -> Option<u64> {
     let line = table.lines().find_map(|line| line.strip_prefix(field))?;
     line.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1 << 10)
-}
-
-/// Milliseconds of `250`, `250ms`, `1s`, `2min`, ...; `None` for anything else and for what does not fit.
-pub fn parse_ms(text: &str) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let factor: u64 = match unit.to_ascii_lowercase().as_str() {
-        "" | "ms" => 1,
-        "s" => 1000,
-        "min" => 60_000,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
 /// A float as strict as Redis reads one: everything that C's `strtod` takes (decimal, hexadecimal,
@@ -502,18 +480,6 @@ mod tests {
     fn sizes_as_redis_shows_them() {
         let shown = [0, 1023, 1024, 990_928, 23 << 30, u64::MAX].map(format_bytes);
         assert_eq!(shown, ["0B", "1023B", "1.00K", "967.70K", "23.00G", "16.00E"]);
-    }
-
-    #[test]
-    fn times_have_units() {
-        let check = |text: &str, expect| assert_eq!(parse_ms(text), expect, "{text}");
-        check("250", Some(250));
-        check("250ms", Some(250));
-        check("2S", Some(2000));
-        check("1min", Some(60_000));
-        for wrong in ["", "s", "1.5s", "-1", "1 s", "1h", "99999999999999999999"] {
-            check(wrong, None);
-        }
     }
 
     #[test]

@@ -12,6 +12,20 @@ pub fn shortened(text: &str, bytes_max: usize) -> String {
     format!("{}{MORE}", &text[..end])
 }
 
+/// The text for a terminal. Control characters other than tab and line feed, and characters that reorder text, are shown as escapes of
+/// JSON (`\u001b`). So JSON keeps its meaning, too.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        let reorders = matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        match reorders || (c.is_control() && !matches!(c, '\t' | '\n')) {
+            true => shown.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => shown.push(c),
+        }
+    }
+    shown
+}
+
 /// `1.07 MiB`: three digits that count, and no zeros at the end, as the console shows sizes.
 pub fn size(bytes: f64) -> String {
     let mut units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"].into_iter();
@@ -66,6 +80,13 @@ mod tests {
         ] {
             assert_eq!(shortened(text, 8), expect, "{text}");
         }
+    }
+
+    #[test]
+    fn escape_codes_are_shown_and_not_obeyed() {
+        assert_eq!(printable("j\u{f6}rgen\t\\\n"), "j\u{f6}rgen\t\\\n");
+        let shown = printable("\x1b[2J\r\x07\x7f\u{9b}\u{202e}");
+        assert_eq!(shown, r"\u001b[2J\u000d\u0007\u007f\u009b\u202e");
     }
 
     #[test]

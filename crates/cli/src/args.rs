@@ -38,8 +38,8 @@ pub(crate) use recover::Recover;
 pub(crate) use spec::Spec;
 pub(crate) use top::Top;
 pub(crate) use user::Person;
-pub(crate) use value::number;
-use value::{address, name, on_or_off, one_or_three, own_address, port, seconds, size};
+use value::{address, name, on_or_off, one_or_three, own_address, port, seconds, size, timeout};
+pub(crate) use value::{keyword, number};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -357,8 +357,8 @@ pub(crate) enum Trust {
     Rotate {
         #[command(flatten)]
         at: At,
-        /// How long to wait until it is done, in seconds
-        #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = number::<u64>(.., 60))]
+        /// How long to wait until it is done: seconds, or a duration such as 5m
+        #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = timeout(.., 60))]
         timeout: u64,
     },
 }
@@ -408,7 +408,7 @@ pub(crate) struct Dump {
     /// Directory of a node, its binlog directory, or one file of records, such as a discarded tail
     #[arg(value_name = "DIR | FILE")]
     pub(crate) path: PathBuf,
-    /// First record: an OpID, a time (2026-11-21T12:00:00Z), or unix milliseconds (1795262400000ms)
+    /// First record: an OpID, a time (2026-11-21T12:00:00Z, '10m ago'), or unix milliseconds (1795262400000ms)
     #[arg(long, value_name = "PLACE")]
     pub(crate) from: Option<Place>,
     /// Last record, in the same forms

@@ -24,7 +24,7 @@ mod terminal;
 mod up;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -53,7 +53,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Standard error may be closed; the exit code still tells.
-            let _ = writeln!(io::stderr(), "pollux: {}", out::with_causes(&error));
+            out::say_error(format_args!("pollux: {}", out::with_causes(&error)));
             ExitCode::from(exit_code(&error))
         }
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use base::UnixMs;
 use base::calendar::DateTime;
+use base::text::printable;
 use comfy_table::Table;
 use comfy_table::presets::NOTHING;
 use serde::Serialize;
@@ -31,9 +32,15 @@ pub(crate) fn say_json(value: &impl Serialize) {
     write_line(io::stdout().lock(), text.expect("the contract's types always have a JSON form"));
 }
 
-/// That nobody reads it any more (`pollux status | head -1`, a terminal that was closed) is no error of ours.
+/// Writes one line to standard error.
+pub(crate) fn say_error(line: impl std::fmt::Display) {
+    write_line(io::stderr().lock(), line);
+}
+
+/// Names and reasons come from other users, so control characters are escaped. A closed pipe or terminal (`pollux status | head -1`) is
+/// not an error.
 fn write_line(mut out: impl Write, line: impl std::fmt::Display) {
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    let _ = writeln!(out, "{}", printable(&line.to_string())).and_then(|()| out.flush());
 }
 
 /// An error with its causes on one line, each told once: many an error tells its cause itself.
@@ -119,6 +126,20 @@ mod tests {
         assert_eq!(with_causes(&silent), text);
         let told = anyhow::Error::from(io()).context(text);
         assert_eq!(with_causes(&told), text);
+    }
+
+    #[test]
+    fn escape_codes_do_not_reach_the_terminal() {
+        let written = |line: &str| {
+            let mut out = Vec::new();
+            write_line(&mut out, line);
+            String::from_utf8(out).unwrap()
+        };
+        let reason = "a\x1b[2J\u{9b}\r";
+        assert_eq!(written(reason), "a\\u001b[2J\\u009b\\u000d\n");
+        let json = written(&serde_json::to_string(reason).unwrap());
+        assert!(json.is_ascii(), "{json:?}");
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), reason);
     }
 
     #[test]

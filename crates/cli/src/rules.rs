@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use acl::changed_rules;
 use cluster::settings::Rules;
-use kernel::config::{instance, is_secret};
+use kernel::config::{instance, is_secret, similar_name};
 
 /// Tells which of the parameters an instance keeps without doing anything by them; `None`: none of them.
 pub(crate) fn without_effect<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {
@@ -19,6 +19,10 @@ pub(crate) struct NodeRules;
 impl Rules for NodeRules {
     fn name(&self, name: &str) -> Option<&'static str> {
         instance::known_name(name)
+    }
+
+    fn similar_name(&self, name: &str) -> Option<&'static str> {
+        similar_name(name)
     }
 
     fn is_secret(&self, name: &str) -> bool {
@@ -43,5 +47,19 @@ impl Rules for NodeRules {
         let param = |name: &str| params.get(name).map_or("", String::as_str);
         let opens_channels = param("acl-pubsub-default").eq_ignore_ascii_case("allchannels");
         changed_rules(name, current, rules, param("requirepass"), opens_channels)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::settings::first_params;
+
+    use super::*;
+
+    #[test]
+    fn the_refusal_of_a_mistyped_parameter_suggests_a_name() {
+        let params = BTreeMap::from([("maxmemmory".to_owned(), "1gb".to_owned())]);
+        let refusal = first_params(&params, &NodeRules).unwrap_err();
+        assert_eq!(refusal, "there is no parameter \"maxmemmory\"; did you mean maxmemory?");
     }
 }

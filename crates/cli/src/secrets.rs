@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use base::text_file;
 use kernel::config::is_secret;
 use rustix::io::{FdFlags, fcntl_setfd};
 
@@ -52,8 +53,7 @@ static INPUT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 /// Reads standard input up to its end.
 pub(crate) fn read_input() -> io::Result<Vec<u8>> {
-    let mut text = Vec::new();
-    io::stdin().read_to_end(&mut text)?;
+    let text = text_file::read_raw(io::stdin())?;
     INPUT.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&text);
     Ok(text)
 }
@@ -227,18 +227,22 @@ fn add_from_environment(words: &mut Vec<OsString>) {
 
 /// The secret for the option `name`. No message repeats the name of the file: it may be the secret itself, by mistake.
 fn first_line(name: &str, file: &Path) -> Result<OsString, Trouble> {
-    let read = if file == Path::new("-") { read_input() } else { fs::read(file) };
+    let read = match file == Path::new("-") {
+        true => read_input(),
+        false => fs::File::open(file).and_then(text_file::read_raw),
+    };
     let text = read.map_err(|error| {
         let text = format!("--{name}-file: the file cannot be read: {error}");
         Trouble::usage(text, "give the path of a file whose first line is the secret")
     })?;
-    let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let line = text_file::first_line(&text).map_err(|error| {
+        Trouble::usage(format!("--{name}-file: {error}"), "nothing was changed")
+    })?;
     if line.is_empty() {
         let text = format!("--{name}-file: the first line of the file is empty");
         return Err(Trouble::usage(text, "write the secret there"));
     }
-    Ok(OsString::from_vec(line.to_vec()))
+    Ok(line.into())
 }
 
 #[cfg(test)]
@@ -254,6 +258,20 @@ mod tests {
         let is_found = |line: &str| has(&words(line), "--user");
         assert!(is_found("pollux notify mail --user u") && is_found("pollux notify mail --user=u"));
         assert!(!is_found("pollux notify mail --username=u"));
+    }
+
+    #[test]
+    fn a_secret_is_what_the_editor_shows() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("secret");
+        let read = |bytes: &[u8]| {
+            fs::write(&file, bytes).unwrap();
+            first_line("token", &file).map_err(|trouble| trouble.what)
+        };
+        assert_eq!(read(b"\xef\xbb\xbfs 1 \r\n").unwrap(), "s 1 ");
+        assert_eq!(read(b"\xff\xfe\xe4\0s\0\r\0\n\0").unwrap(), "\u{e4}s");
+        assert!(read(b"\xe4s\n").unwrap_err().contains("not UTF-8"));
+        assert!(read(b"\xef\xbb\xbf\r\n").unwrap_err().contains("is empty"));
     }
 
     #[test]

@@ -80,7 +80,7 @@ impl ShapeArgs {
 }
 
 pub(crate) fn edition(text: &str) -> Result<Edition, String> {
-    match text {
+    match crate::args::keyword(text).as_str() {
         "standard" => Ok(Edition::Standard),
         "single" => Ok(Edition::Single),
         "cluster" => Ok(Edition::Cluster),

@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use base::ClusterId;
 use base::endpoint::VIP;
+use base::percent::encode_segment;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -242,8 +243,11 @@ impl Client {
     /// Names the person who calls in every request: `user@host`.
     #[must_use]
     pub fn called_by(self, who: &str) -> Client {
-        // More than that is no header.
-        let letter = |c: char| if c.is_ascii_graphic() { c } else { '_' };
+        // A header takes only ASCII. Other letters are encoded, so that two names stay two.
+        let letter = |c: char| match c.is_ascii_graphic() {
+            true => c.to_string(),
+            false => encode_segment(&c.to_string()),
+        };
         Client { by: Some(who.chars().map(letter).collect()), ..self }
     }
 
@@ -540,6 +544,7 @@ impl Client {
         body: Option<&B>,
         manner: &Manner,
     ) -> Result<A, ClientError> {
+        check_path(path)?;
         self.search().await;
         let wait = manner.wait.unwrap_or(self.wait);
         let deadline = Instant::now() + wait;
@@ -740,12 +745,19 @@ fn host(name: &str) -> String {
     format!("/v1/hosts/{}", plain(name))
 }
 
-/// A name is checked by the server; here it only must not become another path.
+/// A name as one segment of a path. The server gets exactly this name, and checks it.
 fn plain(name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-    match name {
-        "." | ".." => "_".to_owned(),
-        name => name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect(),
+    encode_segment(name)
+}
+
+/// Refuses the names `.` and `..`: the parser of URLs would make another path of them.
+fn check_path(path: &str) -> Result<(), ApiError> {
+    let mut segments = path.split('?').next().unwrap_or_default().split('/');
+    match segments.find(|segment| matches!(*segment, "." | "..")) {
+        Some(name) => {
+            Err(ApiError::new(ErrorCode::NotFound, format!("{name:?} is not a valid name")))
+        }
+        None => Ok(()),
     }
 }
 

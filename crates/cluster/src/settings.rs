@@ -23,6 +23,11 @@ pub trait Rules: std::fmt::Debug + Sync {
     /// The name that a parameter has in the table of nodes; `None`: they know none of this name.
     fn name(&self, name: &str) -> Option<&'static str>;
 
+    /// The parameter that an unknown name most likely means.
+    fn similar_name(&self, _name: &str) -> Option<&'static str> {
+        None
+    }
+
     /// Whether the value must not be shown.
     fn is_secret(&self, name: &str) -> bool;
 
@@ -187,7 +192,7 @@ impl Plan<'_> {
             }
             // What an older version took although no node knows it can be taken out.
             None if self.params.contains_key(name) => name,
-            None => return Err(unknown(name)),
+            None => return Err(unknown(name, self.rules)),
         };
         if self.take(known).is_some() {
             self.follow_password(known, "")?;
@@ -262,11 +267,12 @@ impl Plan<'_> {
 }
 
 fn known_name(name: &str, rules: &dyn Rules) -> Result<&'static str, String> {
-    rules.name(name).ok_or_else(|| unknown(name))
+    rules.name(name).ok_or_else(|| unknown(name, rules))
 }
 
-fn unknown(name: &str) -> String {
-    format!("there is no parameter {name:?}")
+fn unknown(name: &str, rules: &dyn Rules) -> String {
+    let suggestion = rules.similar_name(name).map(|similar| format!("; did you mean {similar}?"));
+    format!("there is no parameter {name:?}{}", suggestion.unwrap_or_default())
 }
 
 fn shortened(text: &str) -> String {

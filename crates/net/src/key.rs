@@ -13,7 +13,6 @@
 //! of encryption (DES, keys derived with MD5) are refused.
 
 use std::fmt;
-use std::fs;
 use std::num::NonZeroU32;
 use std::path::Path;
 
@@ -22,6 +21,7 @@ use aws_lc_rs::cipher::{
 };
 use aws_lc_rs::iv::FixedLength;
 use aws_lc_rs::pbkdf2;
+use base::text_file;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
@@ -57,7 +57,9 @@ impl fmt::Debug for Password {
 /// Reads the key in a file. The password is of no concern when the key is not encrypted.
 pub(crate) fn read(path: &Path, password: &Password) -> Result<PrivateKeyDer<'static>, TlsError> {
     let read = |error| TlsError::Read { path: path.to_owned(), error };
-    let text = fs::read_to_string(path).map_err(read)?;
+    let text = text_file::read(path).map_err(read)?;
+    // Comments outside of the key may have any encoding.
+    let text = String::from_utf8_lossy(&text);
     if !text.contains(ENCRYPTED) {
         let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
         return key.map_err(|error| unreadable(path, error));
@@ -213,7 +215,7 @@ MC4CAQAwBQYDK2VwBCIEIKrcImxcjVywNSE9PEqxx9kUCgv+D4wu6Z+eW05gUFk8
     fn key(text: &str, password: &str) -> Result<Vec<u8>, TlsError> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
-        fs::write(&path, text).unwrap();
+        std::fs::write(&path, text).unwrap();
         read(&path, &Password(password.to_owned())).map(|key| key.secret_der().to_vec())
     }
 

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acl::Acl;
+use base::duration::parse_ms;
 use base::limits::{BULK_BYTES_DEFAULT, DATABASES_MAX};
-use base::number::{parse_memory, parse_ms};
+use base::number::parse_memory;
 use net::{Backend, Pace};
 
 use crate::order::ProxyOrder;

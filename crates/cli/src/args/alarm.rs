@@ -1,10 +1,10 @@
 //! `pollux alarm` and `pollux notify`
 
+use base::duration::parse_seconds;
 use clap::{Args, Subcommand, ValueEnum};
 use cluster::api::Severity;
 
 use super::{At, seconds};
-use crate::moment;
 
 /// Longest time that something must be so before an alarm is raised, seconds.
 const LASTS_MAX: u64 = 86_400;
@@ -235,7 +235,7 @@ fn threshold(text: &str) -> Result<f64, String> {
 }
 
 fn lasts(text: &str) -> Result<u64, String> {
-    let seconds = moment::seconds(text).filter(|seconds| *seconds <= LASTS_MAX);
+    let seconds = parse_seconds(text).filter(|seconds| *seconds <= LASTS_MAX);
     seconds.ok_or_else(|| "a time is written 0s, 90s, 10m or 1h; at most 1d".to_owned())
 }
 

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use base::ShardId;
+use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
 
 use super::{At, size};
-use crate::moment;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
@@ -93,7 +93,7 @@ pub(crate) struct Policy {
     /// az://...; `own`: `backups` in the directory of each host
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<String>,
-    /// When backups are made, as in crontab; `off`: only by `pollux backup create`
+    /// When backups are made, as in crontab, in UTC: '0 3 * * *', @daily; `off`: only by `pollux backup create`
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,
     /// How long backups are kept: 12h, 7d
@@ -111,11 +111,11 @@ pub(crate) struct Policy {
 }
 
 fn span(text: &str) -> Result<u64, String> {
-    moment::seconds(text).ok_or_else(|| "a time, such as 12h or 7d".to_owned())
+    parse_seconds(text).ok_or_else(|| "a time, such as 12h or 7d".to_owned())
 }
 
 fn span_or_off(text: &str) -> Result<u64, String> {
-    if text == "off" { Ok(0) } else { span(text) }
+    if super::keyword(text) == "off" { Ok(0) } else { span(text) }
 }
 
 fn shard(text: &str) -> Result<ShardId, String> {

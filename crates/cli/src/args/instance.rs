@@ -7,7 +7,7 @@ use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
 use cluster::api::{Edition, HOST_BIND, check_bind};
 
-use super::{At, address, name, number, on_or_off, port};
+use super::{At, address, keyword, name, number, on_or_off, port, timeout};
 use crate::moment::Moment;
 use crate::operate::Cutover;
 use crate::shape::{ShapeArgs, edition};
@@ -241,6 +241,9 @@ pub(crate) enum User {
         name: String,
         #[command(flatten)]
         at: At,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
 }
 
@@ -264,8 +267,8 @@ pub(crate) struct Verify {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) at: At,
-    /// How long the comparison may take, in seconds
-    #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = number::<u64>(1..=604_800, 3600))]
+    /// How long the comparison may take: seconds, or a duration such as 2h
+    #[arg(long, default_value_t = 3600, value_name = "SECONDS", value_parser = timeout(1..=604_800, 3600))]
     pub(crate) timeout: u64,
     /// Print the outcome as JSON
     #[arg(long)]
@@ -395,8 +398,8 @@ pub(crate) struct Failover {
     /// The node that should become master [default: the best replica]
     #[arg(long, value_name = "NODE", value_parser = node)]
     pub(crate) target: Option<NodeId>,
-    /// How long the target may take to catch up, in seconds
-    #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = number::<u64>(1..=3600, 30))]
+    /// How long the target may take to catch up: seconds, or a duration such as 2m
+    #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = timeout(1..=3600, 30))]
     pub(crate) timeout: u64,
     /// If no complete copy is left, accept one that may lack acknowledged writes
     #[arg(long)]
@@ -407,7 +410,7 @@ pub(crate) struct Failover {
 }
 
 fn durability(text: &str) -> Result<Durability, String> {
-    text.parse().map_err(|_| "async, sync or strict".into())
+    keyword(text).parse().map_err(|_| "async, sync or strict".into())
 }
 
 fn node(text: &str) -> Result<NodeId, String> {
@@ -435,7 +438,7 @@ fn vip_or_none(text: &str) -> Result<String, String> {
 
 pub(super) fn parameter(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        Some((name, value)) if !name.is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
         _ => Err("a parameter is written NAME=VALUE, for example maxmemory=1gb".into()),
     }
 }

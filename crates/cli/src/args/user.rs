@@ -1,10 +1,10 @@
 //! `pollux user`: people, and tokens of programs.
 
+use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
 use cluster::api::PersonRole;
 
 use super::{At, on_or_off};
-use crate::moment;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Person {
@@ -191,17 +191,17 @@ pub(crate) struct CreateToken {
 
 fn role(text: &str) -> Result<PersonRole, String> {
     let all = [PersonRole::Viewer, PersonRole::Operator, PersonRole::Administrator];
-    let role = all.into_iter().find(|role| role.to_string() == text);
+    let role = all.into_iter().find(|role| role.to_string() == super::keyword(text));
     role.ok_or_else(|| "viewer, operator or administrator".to_owned())
 }
 
 fn link_seconds(text: &str) -> Result<u64, String> {
-    let seconds = moment::seconds(text).filter(|seconds| (60..=7 * 86_400).contains(seconds));
+    let seconds = parse_seconds(text).filter(|seconds| (60..=7 * 86_400).contains(seconds));
     seconds.ok_or_else(|| "a time is written 90s, 30m, 1h or 7d; 1m to 7d".to_owned())
 }
 
 fn token_seconds(text: &str) -> Result<u64, String> {
-    let seconds = moment::seconds(text).filter(|seconds| (60..=3660 * 86_400).contains(seconds));
+    let seconds = parse_seconds(text).filter(|seconds| (60..=3660 * 86_400).contains(seconds));
     seconds.ok_or_else(|| "a time is written 30m, 1h or 90d; 1m to 3660d".to_owned())
 }
 

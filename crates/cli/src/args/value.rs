@@ -7,11 +7,9 @@ use std::ops::{Bound, RangeBounds};
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use base::number::parse_memory;
+use base::duration::parse_seconds;
 use clap::Command;
 use cluster::api::{INVITE_SECONDS_MAX, is_name};
-
-use crate::moment;
 
 /// Passes negative numbers to the parsers of options, which say what is wanted. Otherwise clap takes the `-1` of `--port -1` for an
 /// option that does not exist. Options for texts and paths are left out: their parsers would accept it.
@@ -34,7 +32,7 @@ where
     T: FromStr + PartialOrd + Display + Clone + Send + Sync + 'static,
 {
     move |text: &str| {
-        let number = text.parse::<T>().ok().filter(|number| range.contains(number));
+        let number = text.trim().parse::<T>().ok().filter(|number| range.contains(number));
         number.ok_or_else(|| match (range.start_bound(), range.end_bound()) {
             (Bound::Included(least), Bound::Included(most)) => {
                 format!("a number from {least} to {most}, such as {example}")
@@ -48,10 +46,25 @@ pub(super) fn port(text: &str) -> Result<u16, String> {
     number::<u16>(1..=u16::MAX, 6379)(text)
 }
 
-/// Bytes, with a unit of redis.conf, or as sizes are shown: `64 GiB`.
 pub(super) fn size(text: &str) -> Result<u64, String> {
-    let plain = text.replace(' ', "").to_ascii_lowercase().replace("ib", "b");
-    parse_memory(&plain).ok_or_else(|| "a size, such as 64gb, 512mb or 1048576".to_owned())
+    base::size::parse(text).ok_or_else(|| "a size, such as 64gb, 1.5GiB or 1048576".to_owned())
+}
+
+/// A parser of a timeout within `range`: a number of seconds, or a duration with units.
+pub(super) fn timeout(
+    range: impl RangeBounds<u64> + Clone + Send + Sync + 'static,
+    example: u64,
+) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
+    let number = number(range, example);
+    move |text: &str| {
+        let seconds = parse_seconds(text).map_or_else(|| text.to_owned(), |it| it.to_string());
+        number(&seconds).map_err(|wanted| format!("{wanted}: seconds, or a duration such as 5m"))
+    }
+}
+
+/// A keyword as it is compared: in lower case, without blanks around it.
+pub(crate) fn keyword(text: &str) -> String {
+    text.trim().to_ascii_lowercase()
 }
 
 pub(super) fn name(text: &str) -> Result<String, String> {
@@ -62,11 +75,11 @@ pub(super) fn name(text: &str) -> Result<String, String> {
 }
 
 pub(super) fn address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| "an IP address, such as 10.0.0.1".into())
+    text.trim().parse().map_err(|_| "an IP address, such as 10.0.0.1".into())
 }
 
 pub(super) fn own_address(text: &str) -> Result<IpAddr, String> {
-    match text.parse::<IpAddr>() {
+    match text.trim().parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => {
             Err("one address at which other hosts reach this one, such as 10.0.0.1".into())
         }
@@ -75,15 +88,15 @@ pub(super) fn own_address(text: &str) -> Result<IpAddr, String> {
     }
 }
 
-/// A time in the form `90s`, `30m`, `1h` or `7d`.
+/// A duration from one second to 30 days.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let seconds = moment::seconds(text);
+    let seconds = parse_seconds(text);
     let seconds = seconds.filter(|seconds| (1..=INVITE_SECONDS_MAX).contains(seconds));
     seconds.ok_or_else(|| "a time is written 90s, 30m, 1h or 7d; at most 30d".to_owned())
 }
 
 pub(super) fn one_or_three(text: &str) -> Result<u8, String> {
-    match text {
+    match text.trim() {
         "1" => Ok(1),
         "3" => Ok(3),
         _ => Err("1 or 3 (2 survive no more losses than 1)".into()),
@@ -91,7 +104,7 @@ pub(super) fn one_or_three(text: &str) -> Result<u8, String> {
 }
 
 pub(super) fn on_or_off(text: &str) -> Result<bool, String> {
-    match text {
+    match keyword(text).as_str() {
         "on" => Ok(true),
         "off" => Ok(false),
         _ => Err("on or off".into()),
@@ -124,6 +137,26 @@ mod tests {
             assert_eq!(size(text), Ok(2 << 30), "{text}");
         }
         assert!(size("much").is_err() && size("").is_err() && size("ib").is_err());
+    }
+
+    #[test]
+    fn all_options_take_the_same_forms() {
+        for line in [
+            &["backup", "policy", "a", "--keep", "1w", "--recovery-window", "7 Days"][..],
+            &["backup", "policy", "a", "--space-max", "1.5TB", "--recovery-window", "OFF "],
+            &["alarm", "silence", "--for", "1h30m"],
+            &["alarm", "set", "memory-high", "--for", "10min"],
+            &["user", "token", "create", "a", "--expires", "1 year", "--role", "Operator"],
+            &["instance", "failover", "a", "--timeout", "2m"],
+            &["instance", "set", "a", "--durability", "SYNC", "--port", "6400 "],
+            &["log", "dump", "a", "--from", "10 minutes ago"],
+            &["events", "--since", "yesterday 10:00"],
+        ] {
+            let parsed = Cli::try_parse_from(["pollux"].iter().chain(line));
+            assert!(parsed.is_ok(), "{line:?}: {parsed:?}");
+        }
+        assert_eq!(["90", "1.5m"].map(timeout(1..=90, 30)), [Ok(90), Ok(90)]);
+        assert!(timeout(1..=90, 30)("2m").unwrap_err().contains("from 1 to 90"));
     }
 
     #[test]

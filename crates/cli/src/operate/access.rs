@@ -1,15 +1,14 @@
 //! `pollux access`: who may connect to instances.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail};
 use base::Network;
+use base::text_file::{self, lines};
 use cluster::api::{Access, AccessLimits, ChangeAccess, ChangeGroup};
 use cluster::client::Client;
 use comfy_table::CellAlignment;
-use kernel::config::file::{decode, lines};
 
 use super::{connect, unreachable};
 use crate::args::access::{Entries, GroupAction, SetLimits};
@@ -187,16 +186,10 @@ fn list_text(access: &Access) -> String {
 
 /// Networks of a file, one on each line.
 fn read(file: &Path) -> Result<Vec<String>> {
-    let text = fs::read(file).map_err(|error| {
+    let text = text_file::read(file).map_err(|error| {
         Trouble::new(
             format!("cannot read {}: {error}", file.display()),
             "name a file with a network on each line, such as 10.0.0.0/8",
-        )
-    })?;
-    let text = decode(&text).ok_or_else(|| {
-        Trouble::new(
-            format!("{} is neither UTF-8 nor whole UTF-16 text", file.display()),
-            "save it as UTF-8",
         )
     })?;
     let networks = parse(&text).map_err(|(line, why)| {
@@ -242,7 +235,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("networks.txt");
         for saved in [text.as_bytes(), &utf_16, &latin_1, text.replace('\n', "").as_bytes()] {
-            fs::write(&file, saved).unwrap();
+            std::fs::write(&file, saved).unwrap();
             assert_eq!(read(&file).unwrap(), ["10.1.0.0/16", "10.2.0.1", "2001:db8::/32"]);
         }
         assert_eq!(parse(b"").unwrap(), [""; 0]);

@@ -113,9 +113,8 @@ fn full_name(contact: &Contact) -> String {
 
 /// The first line of standard input.
 fn from_input() -> Result<String> {
-    let text = secrets::read_input()?;
-    let text = String::from_utf8_lossy(&text);
-    let line = text.lines().next().unwrap_or_default().trim();
+    let line = base::text_file::first_line(&secrets::read_input()?)?;
+    let line = line.trim();
     if line.is_empty() {
         let remedy = "its first line is to be the URL or the address";
         bail!(Trouble::usage("standard input is empty", remedy));

@@ -83,6 +83,8 @@ fn entry_text(entry: &AuditEntry) -> String {
     let AuditEntry { number, at_ms, who, from, what, details, result, .. } = entry;
     let from = if from.is_empty() { String::new() } else { format!(" from {from}") };
     let mut text = format!("#{number} {} {who}{from}: {what}: {result}", utc(at_ms.0));
+    // A line break in a name must not look like another entry.
+    text = text.replace('\n', "\\n");
     if !details.is_empty() {
         text.push_str("\n    ");
         text.push_str(details);

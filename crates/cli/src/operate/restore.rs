@@ -1,6 +1,5 @@
 //! `pollux config backup` and `restore`: the state of the config servers as a file, and new config servers from it.
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
@@ -55,7 +54,8 @@ fn contents(backup: &Backup) -> String {
 
 pub(super) async fn restore(args: &args::Restore) -> Result<()> {
     let file = args.file.display();
-    let text = fs::read_to_string(&args.file).with_context(|| format!("cannot read {file}"))?;
+    let text = base::text_file::read_to_string(&args.file)
+        .with_context(|| format!("cannot read {file}"))?;
     let backup = Backup::decode(&text).with_context(|| file.to_string())?;
     check_lost(&backup).await?;
     let from = contents(&backup);

@@ -127,9 +127,13 @@ pub(super) async fn user(command: args::User) -> Result<()> {
             change(&name, ChangeUser { name: user.clone(), rules: None }, &at.dir).await?;
             say(format_args!("{name}: user {user} removed from all nodes"));
         }
-        args::User::List { name, at } => {
+        args::User::List { name, at, json } => {
             let settings = connect(&at.dir)?.instance_settings(&name).await;
             let settings = settings.map_err(|error| unreachable(&at.dir, error))?;
+            if json {
+                say_json(&users_json(&settings));
+                return Ok(());
+            }
             if !settings.users.contains_key("default") {
                 let password = match settings.params.contains_key("requirepass") {
                     true => "its password is `requirepass`",
@@ -143,6 +147,14 @@ pub(super) async fn user(command: args::User) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Each user with its rules, by name. The default user is listed also while it has no rules of its own.
+fn users_json(settings: &InstanceSettings) -> Vec<serde_json::Value> {
+    let password = if has_password(&settings.params, &settings.users) { "#..." } else { "nopass" };
+    let mut users = settings.users.clone();
+    users.entry("default".to_owned()).or_insert_with(|| format!("on {password} ~* &* +@all"));
+    users.iter().map(|(name, rules)| serde_json::json!({"name": name, "rules": rules})).collect()
 }
 
 async fn change(instance: &str, user: ChangeUser, dir: &Path) -> Result<()> {
@@ -166,6 +178,19 @@ fn without_dir(mut rules: Vec<String>, dir: PathBuf) -> (Vec<String>, PathBuf) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_list_of_users_always_has_the_default_user() {
+        let mut settings = InstanceSettings::default();
+        settings.users.insert("alice".into(), "on #... +get".into());
+        let user = |name: &str, rules: &str| serde_json::json!({"name": name, "rules": rules});
+        let expect = [user("alice", "on #... +get"), user("default", "on nopass ~* &* +@all")];
+        assert_eq!(users_json(&settings), expect);
+        settings.params.insert("requirepass".into(), "(hidden)".into());
+        assert_eq!(users_json(&settings)[1], user("default", "on #... ~* &* +@all"));
+        settings.users.insert("default".into(), "off".into());
+        assert_eq!(users_json(&settings)[1], user("default", "off"));
+    }
 
     #[test]
     fn an_instance_without_a_password_is_closed_to_other_hosts() {

@@ -216,7 +216,12 @@ fn configure(words: &[String]) -> Result<Config> {
         let place = lines.get(at).map(|(place, _)| format!("{place}: ")).unwrap_or_default();
         let directive = directives.clone().nth(at);
         let told = directive.map_or_else(|| error.to_string(), |it| without_secrets(it, &error));
-        Trouble::usage(place + &told, PARAMETERS_REMEDY)
+        let misspelt = directive.filter(|_| matches!(error, DirectiveError::Unknown(_)));
+        let remedy = match misspelt.and_then(|it| kernel::config::similar_name(&it.name)) {
+            Some(name) => format!("did you mean {name}? {PARAMETERS_REMEDY}"),
+            None => PARAMETERS_REMEDY.to_owned(),
+        };
+        Trouble::usage(place + &told, remedy)
     })?;
     Ok(config)
 }

@@ -19,11 +19,11 @@ pub fn changed(before: &BackupPolicy, change: &ChangeBackupPolicy) -> Result<Bac
         check_store(store)?;
         policy.store.clone_from(store);
     }
-    if let Some(schedule) = &change.schedule {
+    if let Some(schedule) = change.schedule.as_deref().map(super::schedule::stored_form) {
         if schedule != NEVER {
             schedule.parse::<Schedule>().map_err(|why| format!("schedule: {why}"))?;
         }
-        policy.schedule.clone_from(schedule);
+        policy.schedule = schedule;
     }
     if let Some(seconds) = change.keep_seconds {
         if !(HOUR..=SECONDS_MAX).contains(&seconds) {

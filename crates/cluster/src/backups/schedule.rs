@@ -13,6 +13,8 @@ use std::str::FromStr;
 use base::UnixMs;
 use base::calendar::{DateTime, weekday};
 
+use crate::api::NEVER;
+
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;
 const MINUTES_OF_DAY: u64 = 1_440;
@@ -63,6 +65,21 @@ const FIELDS: [Field; 5] = [
 ];
 
 const SUNDAY_AGAIN: u64 = 7;
+
+/// The schedule as it is stored: without blanks around it, and with five fields for a nickname of crontab(5), which older
+/// config servers do not know.
+pub(super) fn stored_form(text: &str) -> String {
+    let fields = match text.trim().to_ascii_lowercase().as_str() {
+        "@hourly" => "0 * * * *",
+        "@daily" | "@midnight" => "0 0 * * *",
+        "@weekly" => "0 0 * * 0",
+        "@monthly" => "0 0 1 * *",
+        "@yearly" | "@annually" => "0 0 1 1 *",
+        NEVER => NEVER,
+        _ => text.trim(),
+    };
+    fields.to_owned()
+}
 
 impl Field {
     /// The numbers that the text names, as bits.
@@ -216,6 +233,22 @@ mod tests {
             assert_eq!(&text(found.newest(NOW))[..16], newest, "{schedule}");
             assert_eq!(&text(found.before_newest(NOW))[..16], before, "{schedule}");
         }
+    }
+
+    #[test]
+    fn a_nickname_is_stored_as_five_fields() {
+        for (typed, newest) in [
+            ("@hourly", "2026-11-21T12:00"),
+            (" @Daily ", "2026-11-21T00:00"),
+            ("@weekly", "2026-11-15T00:00"),
+            ("@monthly", "2026-11-01T00:00"),
+            ("@yearly", "2026-01-01T00:00"),
+        ] {
+            let schedule: Schedule = stored_form(typed).parse().expect(typed);
+            let at = DateTime::of(schedule.newest(NOW).expect("it was due"));
+            assert_eq!(&at.to_string()[..16], newest, "{typed}");
+        }
+        assert_eq!(["OFF ", "0 3 * * Mon "].map(stored_form), [NEVER, "0 3 * * Mon"]);
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Requests about what happened, and who did it: events and the audit log.
 
 use std::cmp::Reverse;
-use std::fmt::Write as _;
 
 use base::UnixMs;
+use base::percent::encode_value;
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 
@@ -69,25 +69,11 @@ fn query(search: &Search, before: u64) -> String {
     ];
     let names = [("who", &search.who), ("instance", &search.instance)];
     let numbers = numbers.into_iter().filter_map(|(name, it)| Some((name, it?.to_string())));
-    let names = names.into_iter().filter_map(|(name, it)| Some((name, encoded(it.as_ref()?))));
+    let names = names.into_iter().filter_map(|(name, it)| Some((name, encode_value(it.as_ref()?))));
     for (name, value) in numbers.chain(names) {
         text.extend(["&", name, "=", value.as_str()]);
     }
     text
-}
-
-/// As a part of a URL.
-fn encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' | b'~' => {
-                encoded.push(byte.into());
-            }
-            _ => write!(encoded, "%{byte:02X}").expect("a string takes everything"),
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]
@@ -102,7 +88,7 @@ mod tests {
             since: Some(UnixMs(7)),
             limit: None,
         };
-        let who = "cluster%20secret%20%28root%40%C3%A4%29";
+        let who = "cluster%20secret%20%28root@%C3%A4%29";
         let expect = format!("&before=9&from_ms=7&who={who}&instance=shop");
         assert_eq!(query(&search, 9), expect);
         assert_eq!(query(&Search::default(), u64::MAX), "");

@@ -32,10 +32,8 @@ impl ChartRequest<'_> {
     }
 }
 
-/// Names are checked by the server; here they only must not become another request.
 fn listed(names: &[&str]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_' | '/' | ',');
-    names.join(",").chars().map(|c| if is_plain(c) { c } else { '_' }).collect()
+    base::percent::encode_value(&names.join(","))
 }
 
 impl Client {
@@ -63,7 +61,7 @@ mod tests {
     fn a_request_is_one_whatever_the_names() {
         let (subjects, names) = (&["instance/shop", "a&names=x"][..], &["keys"][..]);
         let chart = ChartRequest { subjects, names, points: Some(9), ..ChartRequest::default() };
-        let expect = "/v1/metrics?subjects=instance/shop,a_names_x&names=keys&points=9";
+        let expect = "/v1/metrics?subjects=instance%2Fshop%2Ca%26names%3Dx&names=keys&points=9";
         assert_eq!(chart.path(), expect);
     }
 }

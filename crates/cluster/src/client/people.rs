@@ -5,7 +5,7 @@ use reqwest::Method;
 use super::{CHANGE, Client, ClientError, ONCE, PLAIN, plain};
 use crate::api::{
     ApiToken, ChangePerson, CreateLink, CreateToken, Link, OpenSession, Person, SignInWays,
-    TokenCreated, is_person_name,
+    TokenCreated,
 };
 
 impl Client {
@@ -72,7 +72,5 @@ impl Client {
 }
 
 fn person(name: &str) -> String {
-    // All letters of such a name stand for themselves in a path.
-    let name = name.trim().to_ascii_lowercase();
-    format!("/v1/people/{}", if is_person_name(&name) { name } else { plain(&name) })
+    format!("/v1/people/{}", plain(&name.trim().to_ascii_lowercase()))
 }

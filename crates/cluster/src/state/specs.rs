@@ -61,7 +61,7 @@ impl Limits {
             BANDWIDTH => self.spec.bandwidth,
             _ => return None,
         };
-        let is_above = limit > 0 && parse_memory(value).is_some_and(|value| value > limit);
+        let is_above = limit > 0 && base::size::parse(value).is_some_and(|value| value > limit);
         is_above.then(|| {
             format!("{name}: specification {} allows {limit}, not {value}", self.spec.name)
         })

@@ -194,7 +194,9 @@ async fn read(
     let bytes_max = body_bytes_max(route.map_or("", |route| route.path), is_known);
     let (parts, body) = request.into_parts();
     match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, bytes_max)).await {
-        Ok(Ok(body)) => Ok((parts, body)),
+        Ok(Ok(body)) if parts.uri.path().starts_with("/v1/raft/") => Ok((parts, body)),
+        // Decoded here, once: the check of rights, the audit log and the handler must read the same JSON.
+        Ok(Ok(body)) => Ok((parts, base::text_file::decode(&body).map_or(body, Bytes::from))),
         Ok(Err(_)) => {
             let text = format!("the body breaks off, or is larger than {bytes_max} bytes");
             Err(ApiError::new(ErrorCode::TooLarge, text))

@@ -234,7 +234,9 @@ fn too_often(text: &str, wait: Duration) -> ApiError {
 /// A request body that must be JSON of a known shape.
 fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
-        ApiError::new(ErrorCode::Invalid, format!("the body is not valid: {error}"))
+        let encoding = base::text_file::utf8(body).err();
+        let cause = encoding.map_or_else(|| error.to_string(), |encoding| encoding.to_string());
+        ApiError::new(ErrorCode::Invalid, format!("the body is not valid: {cause}"))
     })
 }
 

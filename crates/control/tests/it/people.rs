@@ -173,6 +173,41 @@ async fn every_route_keeps_to_its_rule() {
 }
 
 #[tokio::test]
+async fn a_name_reaches_the_server_as_it_was_typed() {
+    let world = single().await;
+    let (client, change) = (&world.client, ChangePerson::default());
+    for name in ["j_rgen", "a+b@example.com"] {
+        assert_eq!(client.set_person(name, &change).await.expect("added").name, name);
+    }
+    for name in ["j\u{f6}rgen", "j/rgen", "j%5frgen", "j_rgen?", "j_rgen#", "x/../j_rgen", ".."] {
+        let refusal = client.set_person(name, &change).await.expect_err(name).to_string();
+        assert!(refusal.contains(&format!("{name:?}")), "{refusal}");
+        client.delete_person(name).await.expect_err(name);
+    }
+    assert_eq!(client.people().await.expect("a list").len(), 2);
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_body_is_read_as_windows_saves_it() {
+    let world = single().await;
+    add(&world.client, "ann", PersonRole::Administrator, &[]).await;
+    let browser = Browser::with_password(world.ports[0], "ann").await;
+    let json = "\u{feff}{\r\n\"role\": \"operator\"\r\n}\r\n";
+    let utf_16 = json.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (name, body) in [("bob", json.as_bytes().to_vec()), ("eve", utf_16)] {
+        let request = browser.request(Method::PUT, &format!("/v1/people/{name}"));
+        request.body(body).send().await.expect("an answer");
+        assert_eq!(world.client.person(name).await.expect(name).role, PersonRole::Operator);
+    }
+    let latin_1 = &b"{\"password\": \"correct h\xf6rse\"}"[..];
+    let answer = browser.request(Method::PUT, "/v1/people/bob").body(latin_1).send().await;
+    let error: ApiError = answer.expect("an answer").json().await.expect("an ApiError");
+    assert!(error.message.contains("line 1 is not UTF-8"), "{error}");
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn somebody_of_another_instance_sees_nothing_of_this_one() {
     let world = with_people().await;
     let otto = Browser::with_password(world.ports[0], "otto").await;

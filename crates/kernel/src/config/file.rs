@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base::glob;
+use base::text_file::{self, EncodingError, decode, lines};
 use wire::resp::request::split_line;
 
 use super::{Config, PARAMETERS, index_of, others};
@@ -71,8 +72,8 @@ pub enum ReadError {
     UnbalancedQuotes(Place),
     #[error("{place}: `{name}` has bytes that are not UTF-8: save the file as UTF-8")]
     NotText { place: Place, name: String },
-    #[error("{path} is neither UTF-8 nor whole UTF-16 text")]
-    Encoding { path: PathBuf },
+    #[error("{path}: {source}")]
+    Encoding { path: PathBuf, source: EncodingError },
     #[error("{path}: include within include, more than {INCLUDES_MAX} deep")]
     IncludedTooDeep { path: PathBuf },
     #[error("cannot read {path}: {source}")]
@@ -96,7 +97,8 @@ fn read_included(path: &Path, depth: u32) -> Result<Vec<(Place, Directive)>, Rea
     if depth > INCLUDES_MAX {
         return Err(ReadError::IncludedTooDeep { path: path.to_owned() });
     }
-    let text = fs::read(path).map_err(|source| ReadError::Io { path: path.to_owned(), source })?;
+    let text = fs::File::open(path).and_then(text_file::read_raw);
+    let text = text.map_err(|source| ReadError::Io { path: path.to_owned(), source })?;
     let mut directives = Vec::new();
     for (place, directive) in parse_lines(&text, path)? {
         if !directive.name.eq_ignore_ascii_case("include") {
@@ -136,7 +138,8 @@ pub fn parse(text: &str) -> Result<Vec<Directive>, ReadError> {
 
 /// The directives of a file's bytes, each with its line. Comments may have any encoding.
 pub fn parse_lines(text: &[u8], path: &Path) -> Result<Vec<(Place, Directive)>, ReadError> {
-    let text = decode(text).ok_or_else(|| ReadError::Encoding { path: path.to_owned() })?;
+    let text =
+        decode(text).map_err(|source| ReadError::Encoding { path: path.to_owned(), source })?;
     let file: Arc<Path> = Arc::from(path);
     let mut directives = Vec::new();
     for (index, line) in lines(&text).enumerate() {
@@ -156,34 +159,6 @@ pub fn parse_lines(text: &[u8], path: &Path) -> Result<Vec<(Place, Directive)>, 
         }
     }
     Ok(directives)
-}
-
-/// A file as editors save it, without a byte order mark and in an encoding that has ASCII in it. `None`: it is half of UTF-16.
-pub fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (units, is_little_endian) = match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => return Some(text.to_vec()),
-        [0xff, 0xfe, units @ ..] => (units, true),
-        [0xfe, 0xff, units @ ..] => (units, false),
-        // Without a mark: every file begins with a character of ASCII.
-        [first, 0, ..] if *first != 0 => (bytes, true),
-        [0, second, ..] if *second != 0 => (bytes, false),
-        text => return Some(text.to_vec()),
-    };
-    let (pairs, rest) = units.as_chunks::<2>();
-    let unit = |pair: &[u8; 2]| match is_little_endian {
-        true => u16::from_le_bytes(*pair),
-        false => u16::from_be_bytes(*pair),
-    };
-    let text = char::decode_utf16(pairs.iter().map(unit));
-    let text = text.collect::<Result<String, _>>().ok().filter(|_| rest.is_empty())?;
-    Some(text.into_bytes())
-}
-
-/// Lines that end as on Unix, Windows, or old Macs.
-pub fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
-    let text = text.strip_suffix(&[end]).unwrap_or(text);
-    text.split(move |byte| *byte == end).map(|line| line.strip_suffix(b"\r").unwrap_or(line))
 }
 
 /// Words of a line as redis.conf quotes them: `"..."` with `\n \r \t \b \a \xHH \\ \"`, `'...'` with
@@ -276,8 +251,8 @@ impl Config {
 
     /// Replaces the configuration file. Its permissions stay, as there may be a password in it.
     pub fn rewrite(&self, path: &Path, users: &[String], is_all: bool) -> io::Result<()> {
-        let old = match fs::read(path) {
-            Ok(text) => decode(&text).ok_or(io::ErrorKind::InvalidData)?,
+        let old = match text_file::read(path) {
+            Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(error),
         };

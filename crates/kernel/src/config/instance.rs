@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::kind::Kind;
 use super::others::WITHOUT_EFFECT;
 use super::{Change, Config, PARAMETERS, index_of};
 
@@ -27,12 +28,19 @@ pub fn known_name(name: &str) -> Option<&'static str> {
 /// default.
 pub fn check_value(name: &str, value: &str, current: Option<&str>) -> Result<String, String> {
     let row = &PARAMETERS[index_of(name.as_bytes()).ok_or("there is no such parameter")?];
-    let kept = row.kind.normalize(value, current.unwrap_or(row.default))?;
+    let value = row.kind.portable(value);
+    let kept = row.kind.normalize(&value, current.unwrap_or(row.default));
+    let kept = kept.map_err(|problem| match row.kind {
+        Kind::Memory { .. } if base::size::parse(&value).is_none() => {
+            format!("{problem}, such as 512mb or 1.5GiB")
+        }
+        _ => problem,
+    })?;
     if row.change == Change::Fixed && kept != row.default {
         return Err("not available in this edition".to_owned());
     }
-    // Units stay as a person wrote them. Of classes that are not named the limits stay as they are.
-    Ok(if name == "client-output-buffer-limit" { kept } else { value.to_owned() })
+    // Units stay as the user wrote them, if Redis knows them. Of classes that are not named the limits stay as they are.
+    Ok(if name == "client-output-buffer-limit" { kept } else { value })
 }
 
 /// Whether an instance can get another value of the parameter while its nodes run.
@@ -118,13 +126,23 @@ mod tests {
     fn values_are_checked_and_kept_as_written() {
         for (name, value, want) in [
             ("maxmemory", "2gb", Ok("2gb")),
-            ("maxmemory", "2gib", Err("argument must be a memory value")),
+            ("maxmemory", "2G ", Ok("2G")),
+            ("maxmemory", "2GiB", Ok("2gb")),
+            ("maxmemory", "1.5 GB", Ok("1536mb")),
+            ("maxmemory", "1tb", Ok("1024gb")),
+            ("maxmemory", "1,5gb", Err("argument must be a memory value, such as 512mb or 1.5GiB")),
+            ("maxmemory-clients", "512Mi", Ok("512mb")),
+            ("maxmemory-clients", "10% ", Ok("10%")),
+            ("read-replicas-max-lag", "2s", Ok("2s")),
+            ("read-replicas-max-lag", "1m 30s", Ok("90000ms")),
+            ("timeout", " 300 ", Ok("300")),
+            ("requirepass", " 1tb ", Ok(" 1tb ")),
             ("appendonly", "no", Ok("no")),
             ("cluster-enabled", "yes", Err("not available in this edition")),
             (
                 "client-output-buffer-limit",
-                "pubsub 1 1 1",
-                Ok("normal 0 0 0 slave 268435456 67108864 60 pubsub 1 1 1"),
+                "pubsub 1Ki 1 1",
+                Ok("normal 0 0 0 slave 268435456 67108864 60 pubsub 1024 1 1"),
             ),
         ] {
             let got = check_value(name, value, None);

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use base::number::{parse_i64, parse_memory, parse_ms};
+use base::duration::parse_ms;
+use base::number::{parse_i64, parse_memory};
+use base::size;
 
 /// What a parameter's value may be.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +30,7 @@ pub(super) enum Kind {
         min: u64,
         max: u64,
     },
-    /// Milliseconds, with an optional unit (`ms`, `s`, `min`).
+    /// Milliseconds, or a duration with units.
     Time {
         min_ms: u64,
         max_ms: u64,
@@ -85,6 +87,40 @@ impl Kind {
         match self {
             Kind::Events if kept.starts_with('A') => kept.replace('n', "").into(),
             _ => kept.into(),
+        }
+    }
+
+    /// Whether the words are a number and its unit: `1.5 GiB` in a file, without quotes.
+    pub(super) fn is_number_and_unit(self, words: &[String]) -> bool {
+        matches!(self, Kind::Memory { .. } | Kind::MemoryOrPercent | Kind::Time { .. })
+            && matches!(words, [_, unit] if unit.starts_with(char::is_alphabetic))
+    }
+
+    /// A value that a user typed, in a form that CONFIG SET and the nodes of all releases read: `1.5 GiB` becomes `1536mb`. Text that
+    /// has such a form, or is no value at all, loses only the blanks around it. Free text and names keep those, too.
+    pub(super) fn portable(self, text: &str) -> String {
+        let bytes = |text: &str| match (parse_memory(text), size::parse(text)) {
+            (None, Some(bytes)) => size::for_redis(bytes),
+            _ => text.to_owned(),
+        };
+        let trimmed = text.trim();
+        match self {
+            Kind::Text | Kind::Name { .. } => text.to_owned(),
+            Kind::Memory { .. } | Kind::MemoryOrPercent => bytes(trimmed),
+            Kind::OutputLimits => {
+                let word = |(at, word): (usize, &str)| match at % 4 {
+                    1 | 2 => bytes(word),
+                    _ => word.to_owned(),
+                };
+                trimmed.split_ascii_whitespace().enumerate().map(word).collect::<Vec<_>>().join(" ")
+            }
+            Kind::Time { .. } => {
+                let unit = trimmed.trim_start_matches(|c: char| c.is_ascii_digit());
+                let is_portable = choice(unit, &["", "ms", "s", "min"]).is_some();
+                let ms = parse_ms(trimmed).filter(|_| !is_portable);
+                ms.map_or_else(|| trimmed.to_owned(), |ms| format!("{ms}ms"))
+            }
+            _ => trimmed.to_owned(),
         }
     }
 

@@ -192,11 +192,12 @@ impl Config {
         let text = match directive.words.as_slice() {
             [one] => one.clone(),
             words if row.kind.is_list() || row.name == "bind" => words.join(" "),
+            words if row.kind.is_number_and_unit(words) => words.join(" "),
             words if row.name == "replicaof" && words.len() == 2 => words.join(" "),
             _ => return Err(unknown()),
         };
         let wrong = |problem| DirectiveError::Value { line: directive.line(), problem };
-        let mut value = row.kind.normalize(&text, old).map_err(wrong)?;
+        let mut value = row.kind.normalize(&row.kind.portable(&text), old).map_err(wrong)?;
         if row.name == "replicaof" {
             value = master(&value).ok_or_else(|| match directive.words.len() {
                 2 => wrong("Invalid master port".to_owned()),
@@ -366,6 +367,19 @@ fn set_failed(name: &[u8], problem: &str) -> ErrorReply {
 /// Whether the value of this parameter must not be shown in logs.
 pub fn is_secret(name: &[u8]) -> bool {
     index_of(name).is_some_and(|index| PARAMETERS[index].is_secret)
+}
+
+/// The parameter that a mistyped name most likely means. `None`: the name is known, or no parameter is close to it.
+pub fn similar_name(name: &str) -> Option<&'static str> {
+    /// Longer than any parameter; bounds the time of the comparisons.
+    const NAME_BYTES_MAX: usize = 64;
+    if name.len() > NAME_BYTES_MAX || index_of(others::known(name.as_bytes())).is_some() {
+        return None;
+    }
+    let name = name.trim().trim_start_matches('-').to_ascii_lowercase().replace('_', "-");
+    let names = PARAMETERS.iter().flat_map(|row| std::iter::once(row.name).chain(row.alias));
+    let (edits, closest) = names.map(|known| (strsim::osa_distance(&name, known), known)).min()?;
+    (edits <= name.len().div_ceil(4)).then_some(closest)
 }
 
 /// By name or older name, in any case.

@@ -177,6 +177,34 @@ fn directives_of_other_versions_have_no_effect_or_another_name() {
 }
 
 #[test]
+fn files_take_all_sizes_and_config_set_only_those_of_redis() {
+    for line in ["maxmemory 1.5GB", "maxmemory 1.5 GiB", "maxmemory '1536 Mi'"] {
+        assert_eq!(load(line).unwrap().get("maxmemory"), Some("1610612736"), "{line}");
+    }
+    assert!(load("maxmemory 1 000").is_err());
+    for size in ["1.5gb", "1tb", "2gib", "1gb "] {
+        let refusal = set(&mut Config::default(), &[("maxmemory", size)]).unwrap_err();
+        assert!(refusal.ends_with("argument must be a memory value"), "{size}: {refusal}");
+    }
+}
+
+#[test]
+fn a_mistyped_parameter_has_a_suggestion() {
+    for (typed, expect) in [
+        ("maxmemmory", Some("maxmemory")),
+        ("max-memory", Some("maxmemory")),
+        ("MAXMEMORY_POLICY", Some("maxmemory-policy")),
+        ("--timeout", Some("timeout")),
+        ("prot", Some("port")),
+        ("maxmemory", None),
+        ("nonsense", None),
+        ("", None),
+    ] {
+        assert_eq!(super::similar_name(typed), expect, "{typed}");
+    }
+}
+
+#[test]
 fn a_wrong_file_is_refused_with_the_reason() {
     let error = |text: &str| load(text).expect_err(text).to_string();
     let nonsense = r#"unknown parameter 'nonsense "1"' or wrong number of arguments"#;

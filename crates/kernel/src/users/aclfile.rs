@@ -15,9 +15,9 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use acl::{Acl, DEFAULT_USER, RuleError, User, has_spaces, parse_rules};
+use base::text_file::{self, decode, lines};
 use tracing::warn;
 
-use crate::config::file::{decode, lines};
 use crate::config::{Config, Settings};
 
 /// Why a node does not start with the users that it was given.
@@ -81,15 +81,14 @@ fn declared(words: &[String], opens_channels: bool) -> Result<User, UsersError> 
 pub(crate) fn load(settings: &Settings, opens_channels: bool) -> Result<Vec<User>, String> {
     let name = &settings.aclfile;
     let path = path(settings).ok_or_else(|| "no aclfile is configured".to_owned())?;
-    let text = fs::read(path).map_err(|error| {
+    let text = fs::File::open(path).and_then(text_file::read_raw).map_err(|error| {
         format!("Error loading ACLs, opening file '{name}': {}", without_number(&error))
     })?;
     parse(name, &text, opens_channels)
 }
 
 fn parse(name: &str, text: &[u8], opens_channels: bool) -> Result<Vec<User>, String> {
-    let text =
-        decode(text).ok_or_else(|| format!("'{name}' is neither UTF-8 nor whole UTF-16 text"))?;
+    let text = decode(text).map_err(|error| format!("'{name}': {error}"))?;
     let mut reader = Reader { name, opens_channels, users: Vec::new(), errors: String::new() };
     let mut seen = BTreeSet::new();
     for (index, line) in lines(&text).enumerate() {

@@ -247,6 +247,35 @@ fn who_speaks_no_tls_is_sent_away(backend: Backend) {
 }
 
 #[test]
+fn certificates_and_keys_are_read_as_editors_save_them() {
+    let saves: [fn(&str) -> Vec<u8>; 3] = [
+        |pem| format!("\u{feff}{}", pem.replace('\n', "\r\n")).into_bytes(),
+        |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |pem| [&b"friendlyName: B\xfcro\n"[..], pem.as_bytes()].concat(),
+    ];
+    for save in saves {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new("one");
+        let (server, friend) =
+            (authority.issue(dir.path(), "server"), authority.issue(dir.path(), "friend"));
+        for file in [&server.certificate_file, &server.key_file] {
+            std::fs::write(file, save(&std::fs::read_to_string(file).unwrap())).unwrap();
+        }
+        // Two files that were joined: the second one counts as well.
+        let bundle = dir.path().join("bundle.pem");
+        let joined = [save(Authority::new("two").pem()), save(authority.pem())].concat();
+        std::fs::write(&bundle, joined).unwrap();
+        let mut options = options(&server);
+        options.client_certificates = ClientCertificates::Required;
+        options.ca_file = Some(bundle);
+        let echo = Echo::start(Backend::Epoll, TlsAcceptor::load(&options).unwrap());
+        let mut client = echo.client(config(&authority, Some(&friend)));
+        client.write_all(b"x").unwrap();
+        client.read_exact(&mut [0]).unwrap();
+    }
+}
+
+#[test]
 fn files_that_do_not_fit_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new("one");

@@ -64,6 +64,7 @@ impl Screen {
             if at > 0 {
                 page.push_str("\r\n");
             }
+            let line = base::text::printable(line);
             let line = line.as_str();
             match is_header(line) {
                 true => page.extend([BOLD, line, PLAIN, CLEAR_LINE]),
