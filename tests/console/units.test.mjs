@@ -1,6 +1,7 @@
 // What the console computes: sizes and times, bytes, the command line, the axes of charts, the state of an instance.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { connection, sentence, url } from "../../crates/console/web/js/core/api.js";
@@ -14,6 +15,13 @@ import { patternOf, searchFor, treeOf } from "../../crates/console/web/js/parts/
 import { frameOf, ticksOf } from "../../crates/console/web/js/parts/plot.js";
 
 const check = (run, rows) => rows.forEach(([given, expected]) => assert.deepEqual(run(given), expected, String(given)));
+
+/** Rows of a table that the tests of the command line read as well: what is typed, and its number or `null`. */
+function examples(path) {
+  const lines = readFileSync(new URL(`../../crates/${path}`, import.meta.url), "utf8").split("\n");
+  const rows = lines.slice(1, -1).map((line) => line.split("\t"));
+  return rows.map(([text, value]) => [text, value === "refused" ? null : Number(value)]);
+}
 
 test("the button of an event restores what its command restores", () => {
   const event = (words) => `FLUSHALL by user --op removed 9 keys. To undo it: \`pollux restore a ${words} --in-place\``;
@@ -50,17 +58,8 @@ test("numbers, sizes and durations are short", () => {
     [format.DAY, "1 d"],
     [8.5 * format.DAY, "8 d 12 h"],
   ]);
-  check(format.parseBytes, [
-    ["2gb", 2 ** 31],
-    ["512 MiB", 2 ** 29],
-    ["100", 100],
-    ["x", null],
-  ]);
-  check(format.parseDuration, [
-    ["90s", 90_000],
-    ["7d", 7 * format.DAY],
-    ["1 month", null],
-  ]);
+  check(format.parseBytes, examples("base/src/size.tsv"));
+  check(format.parseDuration, examples("base/src/duration.tsv"));
   for (const text of ["7d", "12h", "90s", "0s"]) {
     assert.equal(format.plainDuration(format.parseDuration(text)), text);
   }
@@ -69,12 +68,21 @@ test("numbers, sizes and durations are short", () => {
 test("times are read as they are written", () => {
   const now = Math.floor(Date.now() / 1000) * 1000;
   assert.equal(format.parseTime(format.time(now)), now);
-  check(format.parseTime, [
-    ["2026-02-31 10:00", null],
-    ["yesterday", null],
-  ]);
   assert.equal(format.ago(now - 3 * 60_000, now), "3 min ago");
   assert.equal(format.ago(now + 2 * format.DAY, now), "in 2 d");
+});
+
+test("times are read as the command line reads them", () => {
+  const zone = process.env.TZ;
+  process.env.TZ = "Europe/Berlin";
+  try {
+    const now = Date.parse("2026-12-21T10:00:05+01:00");
+    const rows = examples("cli/src/moment.tsv").map(([text, before]) => [text, before === null ? null : now - before]);
+    check((text) => format.parseTime(text, now), [...rows, ["23:50", null]]);
+  } finally {
+    if (zone === undefined) delete process.env.TZ;
+    else process.env.TZ = zone;
+  }
 });
 
 test("days begin at midnight also when clocks are changed", () => {

@@ -246,7 +246,7 @@ export const changePolicy = (name, policy, done) =>
         label: "Space in the store",
         initial: policy.space_max ? format.plainBytes(policy.space_max) : "0",
         hint: "Such as 50gb. 0: what there is room for.",
-        check: (value) => (format.parseBytes(value) === null ? "A number and kb, mb, gb or tb." : ""),
+        check: (value) => (format.parseBytes(value) === null ? "Such as 500mb or 1.5 TiB." : ""),
       },
     ],
     submit: "Save",

@@ -81,7 +81,7 @@ export function expiry(spot, ttl, done) {
         initial: ttl ? format.plainDuration(ttl) : "1h",
         hint: "Such as 90s, 15m, 12h or 7d.",
         when: (values) => values.when === "later",
-        check: (value) => (format.parseDuration(value) ? "" : "A number and s, m, h or d."),
+        check: (value) => (format.parseDuration(value) ? "" : "Such as 90s, 1h30m or 7 days."),
       },
       {
         name: "at",

@@ -120,18 +120,70 @@ export function time(ms) {
   return ms === null || ms === undefined ? "–" : `${date(ms)} ${clock(ms)}`;
 }
 
+const DAY_PART = /^(?:(\d{4})([-/])(\d\d?)\2(\d\d?)|(yesterday|today|tomorrow))t?\s*/;
+const CLOCK_PART = /^(\d\d?):(\d\d)(?::(\d\d)(?:\.(\d+))?)?\s*/;
+
+/** @param {string | undefined} digits after the point of a number of seconds */
+const millisecondsOf = (digits) => Number((digits ?? "").padEnd(3, "0").slice(0, 3));
+
 /**
- * A time as `time` writes it, with or without the seconds. `null`: it is none.
- * @param {string} text
+ * A time as the command line takes it: `2026-12-21 10:00:05`, `yesterday 10:00`, `10m ago`. `null`: it is none.
+ * `crates/cli/src/moment.tsv` has the examples for the tests of both.
+ * @param {string} typed
+ * @param {number} [now]
  */
-export function parseTime(text) {
-  const found = /^\s*(\d{4})-(\d\d?)-(\d\d?)[T ]+(\d\d?):(\d\d)(?::(\d\d))?\s*$/.exec(text);
-  if (!found) return null;
-  const [year, month, day, hour, minute, second] = found.slice(1).map((part) => Number(part ?? 0));
-  const at = new Date(year, month - 1, day, hour, minute, second);
+export function parseTime(typed, now = present()) {
+  const text = typed.trim().toLowerCase();
+  const at = text === "now" ? Math.floor(now) : (timeAgo(text, now) ?? unixTime(text) ?? calendarTime(text, now));
+  return at !== null && at >= 0 && Number.isSafeInteger(at) ? at : null;
+}
+
+/**
+ * @param {string} text
+ * @param {number} now
+ */
+function timeAgo(text, now) {
+  const span = text.endsWith(" ago") ? parseDuration(text.slice(0, -4)) : null;
+  return span === null ? null : Math.floor(now) - span;
+}
+
+/** @param {string} text */
+function unixTime(text) {
+  if (/^(\d{13}|\d+ms)$/.test(text)) return parseInt(text, 10);
+  const found = /^(?:@(\d+)|(\d{10}))(?:\.(\d+))?$/.exec(text);
+  return found && Number(found[1] ?? found[2]) * SECOND + millisecondsOf(found[3]);
+}
+
+/**
+ * `[day] [time of day] [zone]`, with at least a day or a time of day.
+ * @param {string} text
+ * @param {number} now
+ */
+function calendarTime(text, now) {
+  const day = DAY_PART.exec(text);
+  const afterDay = text.slice(day?.[0].length);
+  const clock = CLOCK_PART.exec(afterDay);
+  const zone = afterDay.slice(clock?.[0].length);
+  const sign = clock && /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/.exec(zone);
+  if (!(day || clock) || !(sign || ["", "z", "utc", "gmt"].includes(zone))) return null;
+  const offset = sign ? Number(`${sign[1]}1`) * (Number(sign[2]) * HOUR + Number(sign[3] ?? 0) * MINUTE) : 0;
+  // What the clocks of the zone show at a time, in the UTC fields of a date.
+  const shown = (/** @type {number} */ ms) =>
+    new Date(ms + (zone === "" ? -new Date(ms).getTimezoneOffset() * MINUTE : offset));
+  const named = new Date(shown(now).getTime() + (day?.[5] === "yesterday" ? -DAY : day?.[5] === "tomorrow" ? DAY : 0));
+  const [year, month, date] = day?.[1]
+    ? [Number(day[1]), Number(day[3]) - 1, Number(day[4])]
+    : [named.getUTCFullYear(), named.getUTCMonth(), named.getUTCDate()];
+  const [hour, minute, second] = [1, 2, 3].map((part) => Number(clock?.[part] ?? 0));
+  const at =
+    zone === ""
+      ? new Date(year, month, date, hour, minute, second).getTime()
+      : Date.UTC(year, month, date, hour, minute, second) - offset;
   // A 31st of June would become the 1st of July, and an hour that clocks leave out the one after it.
-  const isThere = at.getHours() === hour && at.getDate() === day && at.getMonth() === month - 1;
-  return isThere ? at.getTime() : null;
+  const wanted = `${year}-${two(month + 1)}-${two(date)}T${two(hour)}:${two(minute)}:${two(second)}`;
+  // Without a day, a time later than now could mean yesterday as well as today.
+  const isClear = day !== null || at <= now;
+  return isClear && shown(at).toISOString().startsWith(wanted) ? at + millisecondsOf(clock?.[4]) : null;
 }
 
 /**
@@ -159,14 +211,18 @@ export function plural(number, one, many = `${one}s`) {
 }
 
 /**
- * What people type for a size, as redis.conf has it: `2gb`, `512 MiB`, `1000`. `null`: it is none.
+ * A size as the command line takes it: `1000`, `2gb`, `1.5 GiB`. As in redis.conf, `1k` is 1000 and `1kb` is 1024.
+ * `null`: it is none. `crates/base/src/size.tsv` has the examples for the tests of both.
  * @param {string} text
  */
 export function parseBytes(text) {
-  const found = /^\s*([0-9]+(?:\.[0-9]+)?)\s*([kmgt]?)(i?b)?\s*$/i.exec(text);
+  const found = /^(\d+(?:\s\d{3})*)(\.\d+)?\s*(?:([kmgtp])(b|ib?)?|b|bytes?)?$/.exec(text.trim().toLowerCase());
   if (!found) return null;
-  const power = ["", "k", "m", "g", "t"].indexOf(found[2].toLowerCase());
-  return Math.round(Number(found[1]) * 1024 ** power);
+  const [, whole, fraction = "", prefix, binary] = found;
+  if (fraction && !prefix) return null;
+  const factor = prefix ? (binary ? 1024 : 1000) ** ("kmgtp".indexOf(prefix) + 1) : 1;
+  const bytes = Math.round(Number(whole.replace(/\s/g, "") + fraction) * factor);
+  return bytes < 2 ** 64 ? bytes : null;
 }
 
 /**
@@ -185,15 +241,32 @@ export function plainBytes(value) {
   return String(value);
 }
 
+/** @type {[RegExp, number][]} */
+const DURATION_UNITS = [
+  [/^(ms|msec|millis|milliseconds?)$/, 1],
+  [/^(s|secs?|seconds?)$/, SECOND],
+  [/^(m|mins?|minutes?)$/, MINUTE],
+  [/^(h|hrs?|hours?)$/, HOUR],
+  [/^(d|days?)$/, DAY],
+  [/^(w|wks?|weeks?)$/, 7 * DAY],
+  [/^months?$/, 30.44 * DAY],
+  [/^(y|yrs?|years?)$/, 365.25 * DAY],
+];
+
 /**
- * `7d`, `12h`, `90s` as milliseconds. `null`: it is none.
- * @param {string} text
+ * Milliseconds of a duration as the command line takes it: `90s`, `7 days`, `1h30m`. `null`: it is none.
+ * `crates/base/src/duration.tsv` has the examples for the tests of both.
+ * @param {string} typed
  */
-export function parseDuration(text) {
-  const found = /^\s*([0-9]+)\s*(s|min|m|h|d)\s*$/i.exec(text);
-  if (!found) return null;
-  const units = /** @type {Record<string, number>} */ ({ s: SECOND, m: MINUTE, min: MINUTE, h: HOUR, d: DAY });
-  return Number(found[1]) * units[found[2].toLowerCase()];
+export function parseDuration(typed) {
+  const text = typed.trim().toLowerCase().replace(/^\+/, "");
+  if (text === "0") return 0;
+  if (!/^(\d+(\.\d+)?\s*[a-z]+\s*)+$/.test(text)) return null;
+  let ms = 0;
+  for (const [, number, name] of text.matchAll(/([\d.]+)\s*([a-z]+)/g)) {
+    ms += Number(number) * (DURATION_UNITS.find(([names]) => names.test(name))?.[1] ?? NaN);
+  }
+  return Number.isSafeInteger(Math.round(ms)) ? Math.round(ms) : null;
 }
 
 /**

@@ -138,7 +138,7 @@ const silence = (rule, instance, again) =>
         label: "For",
         initial: "2h",
         hint: "Such as 30m, 2h or 3d.",
-        check: (text) => (format.parseDuration(text) ? "" : "A number and m, h or d."),
+        check: (text) => (format.parseDuration(text) ? "" : "Such as 30m, 1h30m or 3 days."),
       },
       { name: "why", label: "Why", optional: true, hint: "Others see it." },
     ],
