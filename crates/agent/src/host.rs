@@ -27,7 +27,6 @@ use cluster::api::{
 };
 use cluster::client::{Client, ClientError};
 use tokio::sync::{Notify, watch};
-use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use trust::{IdentityError, Name};
 
@@ -55,7 +54,7 @@ use crate::vip::{self, Addresses, Brief};
 const PACE: Duration = Duration::from_millis(10);
 /// Pause after a report that nobody took.
 const RETRY: Duration = Duration::from_millis(100);
-/// The config server parks a report for 100 ms; this much later it is not coming back.
+/// The config server parks a report for 100 ms; an answer that has not begun this much later is not coming.
 const SYNC_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long the masters of a host that stops may take to move.
@@ -208,7 +207,7 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
 }
 
 /// To a report.
-type Answer = Result<Result<HostOrders, ClientError>, Elapsed>;
+type Answer = Result<HostOrders, ClientError>;
 
 /// All keepers and the orders they follow.
 struct Keepers {
@@ -469,7 +468,7 @@ impl Keepers {
         let host = Arc::clone(&self.host);
         let is_stranger = host.certificates.as_ref().is_some_and(Certificates::is_stranger);
         let asking = Arc::clone(client);
-        let asked = async move { timeout(SYNC_DEADLINE, asking.sync(&report)).await };
+        let asked = async move { asking.sync_within(&report, SYNC_DEADLINE).await };
         self.questions.ask(self.seq, asked);
         let answer = loop {
             tokio::select! {
@@ -479,7 +478,7 @@ impl Keepers {
                         break answer;
                     }
                     // There was news since.
-                    if let Ok(Ok(orders)) = answer {
+                    if let Ok(orders) = answer {
                         self.take(orders);
                     }
                 }
@@ -492,7 +491,7 @@ impl Keepers {
             }
         };
         let trouble = match answer {
-            Ok(Ok(orders)) => {
+            Ok(orders) => {
                 let (cluster, servers) = (orders.cluster, orders.config_servers.clone());
                 if self.take(orders) {
                     client.learn(&servers);
@@ -501,11 +500,10 @@ impl Keepers {
                 }
                 None
             }
-            Ok(Err(error)) => {
+            Err(error) => {
                 self.is_removed = error.code() == Some(ErrorCode::Removed);
                 Some(error.to_string())
             }
-            Err(_) => Some(format!("no answer in {} ms", SYNC_DEADLINE.as_millis())),
         };
         let pause = if trouble.is_some() { RETRY } else { PACE };
         if trouble != self.trouble {

@@ -12,6 +12,7 @@
 
 mod access;
 mod alarms;
+mod answer;
 pub mod audit;
 mod backups;
 mod charts;
@@ -354,8 +355,17 @@ impl Client {
 
     /// `POST /v1/hosts/{host}/sync`
     pub async fn sync(&self, report: &HostReport) -> Result<HostOrders, ClientError> {
-        self.call(Method::POST, &format!("/v1/hosts/{}/sync", report.host), Some(report), &PLAIN)
-            .await
+        self.sync_within(report, ANSWER_TIMEOUT).await
+    }
+
+    /// The same, where each server has `patience` to begin its answer.
+    pub async fn sync_within(
+        &self,
+        report: &HostReport,
+        patience: Duration,
+    ) -> Result<HostOrders, ClientError> {
+        let path = format!("/v1/hosts/{}/sync", report.host);
+        self.call(Method::POST, &path, Some(report), &Manner { patience, ..PLAIN }).await
     }
 
     /// `POST /v1/hosts/{host}/handover`; answered when the masters of the host are elsewhere, as far as they can be.
@@ -527,11 +537,11 @@ impl Client {
     pub async fn health(&self, address: &str) -> Result<Health, ClientError> {
         match self.ask(address, &Method::GET, "/v1/health", None::<&()>, ANSWER_TIMEOUT).await {
             Ok(answer) => answer.map_err(ClientError::Refused),
-            Err(error) if let Some(why) = trust::explain(&error) => {
+            Err(error) if let Some(why) = error.distrust() => {
                 Err(ClientError::Stranger { address: address.to_owned(), why })
             }
             Err(last) => {
-                Err(ClientError::Unreachable { tried: address.to_owned(), last: why_lost(&last) })
+                Err(ClientError::Unreachable { tried: address.to_owned(), last: last.why() })
             }
         }
     }
@@ -630,12 +640,12 @@ impl Client {
                 // What a token names does not change, so there is nothing to wait for.
                 Err(error)
                     if self.credentials.is_none()
-                        && let Some(why) = trust::explain(&error) =>
+                        && let Some(why) = error.distrust() =>
                 {
                     return Err(ClientError::Stranger { address, why });
                 }
                 Err(error) if error.is_connect() || manner.repeat != Repeat::Never => {
-                    last = why_lost(&error);
+                    last = error.why();
                     self.put_last(&address);
                     if manner.repeat == Repeat::Change && !error.is_connect() {
                         *lost = Some(address.clone());
@@ -644,7 +654,7 @@ impl Client {
                 }
                 Err(error) => {
                     self.put_last(&address);
-                    return Err(ClientError::Unknown { address, last: why_lost(&error) });
+                    return Err(ClientError::Unknown { address, last: error.why() });
                 }
             }
         }
@@ -662,18 +672,12 @@ impl Client {
         path: &str,
         body: Option<&B>,
         patience: Duration,
-    ) -> Result<Result<A, ApiError>, reqwest::Error> {
+    ) -> Result<Result<A, ApiError>, answer::Unanswered> {
         let mut request = self.request(address, method, path, patience);
         if let Some(body) = body {
             request = request.json(body);
         }
-        let response = request.send().await?;
-        let status = response.status();
-        if status.is_success() {
-            return response.json().await.map(Ok);
-        }
-        let body = response.bytes().await?;
-        Ok(Err(serde_json::from_slice(&body).unwrap_or_else(|_| foreign_answer(address, status))))
+        answer::receive(request, address, patience).await
     }
 
     fn request(
@@ -767,9 +771,4 @@ fn foreign_answer(address: &str, status: StatusCode) -> ApiError {
         ErrorCode::Internal,
         format!("{address} is not a config server: it says {status}"),
     )
-}
-
-/// Why a server could not be asked, or gave no answer. Libraries say it in words for programmers.
-fn why_lost(error: &reqwest::Error) -> String {
-    trust::why_unanswered(error, error.is_connect(), error.is_timeout())
 }

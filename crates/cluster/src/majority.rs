@@ -70,6 +70,7 @@ mod tests {
             leader: at == 0,
             voter: at < voters,
             silent_ms: Some(*ms),
+            lag_entries: None,
         };
         let members = silent_ms.iter().enumerate().map(member).collect();
         ClusterStatus { cluster: ClusterId(1), server: 1, leader: Some(1), term: 1, members }

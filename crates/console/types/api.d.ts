@@ -144,6 +144,7 @@ declare namespace Api {
     leader: boolean;
     voter: boolean;
     silent_ms?: number | null;
+    lag_entries?: number | null;
   }
   interface Event {
     id: number;

@@ -26,6 +26,32 @@ pub(crate) struct Member {
     pub(crate) group: Option<GroupId>,
     /// [`LEVEL`](crate::consensus::LEVEL) of its version.
     pub(crate) level: u32,
+    /// Index of the newest entry in its log. Older versions do not say it.
+    #[serde(default)]
+    pub(crate) last_index: Option<u64>,
+}
+
+/// How far the servers' logs are behind the longest one.
+#[derive(Debug, Default)]
+struct Lags {
+    /// End of the longest log at the previous look. Newer entries may just be on their way.
+    longest: u64,
+    /// By server: the end of its log when it last answered, and how many entries it lacks.
+    servers: BTreeMap<ServerId, (u64, u64)>,
+}
+
+impl Lags {
+    /// Takes the ends of the logs that one look has found.
+    fn note(&mut self, ends: impl Iterator<Item = (ServerId, u64)>) {
+        self.servers.extend(ends.map(|(id, end)| (id, (end, 0))));
+        let longest = self.servers.values().map(|(end, _)| *end).max().unwrap_or(0);
+        let needed = std::mem::replace(&mut self.longest, longest).min(longest);
+        self.servers.values_mut().for_each(|(end, lag)| *lag = needed.saturating_sub(*end));
+    }
+
+    fn of(&self, id: ServerId) -> Option<u64> {
+        self.servers.get(&id).map(|(_, lag)| *lag)
+    }
 }
 
 /// See the module.
@@ -34,16 +60,26 @@ pub(crate) struct Roster {
     peers: Peers,
     /// When each last answered, and the level of its commands. `None`: it was first called then, and has not answered yet.
     seen: Mutex<BTreeMap<ServerId, (Awake, Option<u32>)>>,
+    lags: Mutex<Lags>,
     has_looked: AtomicBool,
 }
 
 impl Roster {
     pub(crate) fn new(peers: Peers) -> Roster {
-        Roster { peers, seen: Mutex::default(), has_looked: AtomicBool::new(false) }
+        Roster {
+            peers,
+            seen: Mutex::default(),
+            lags: Mutex::default(),
+            has_looked: AtomicBool::new(false),
+        }
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeMap<ServerId, (Awake, Option<u32>)>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn lags(&self) -> MutexGuard<'_, Lags> {
+        self.lags.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs until it is aborted.
@@ -58,12 +94,14 @@ impl Roster {
     pub(crate) async fn look(&self, consensus: &Consensus) {
         let servers = consensus.servers();
         let others = servers.members.into_iter().filter(|(id, _)| *id != servers.own_id);
-        let ask = |(id, address): (ServerId, String)| async move {
-            Some((id, self.level(id, &address).await?))
-        };
-        let answers = join_all(others.map(ask)).await;
-        let now = clock::awake();
-        self.note(now, answers.into_iter().flatten(), &consensus.servers().members);
+        let ask = |(id, address): (ServerId, String)| async move { self.ask(id, &address).await };
+        let answers: Vec<Member> = join_all(others.map(ask)).await.into_iter().flatten().collect();
+        let (now, members) = (clock::awake(), consensus.servers().members);
+        self.note(now, answers.iter().map(|member| (member.server, member.level)), &members);
+        let ends = answers.iter().filter_map(|member| Some((member.server, member.last_index?)));
+        let mut lags = self.lags();
+        lags.servers.retain(|id, _| members.contains_key(id));
+        lags.note(ends.chain([(servers.own_id, consensus.last_index())]));
         self.has_looked.store(true, Ordering::Relaxed);
     }
 
@@ -89,18 +127,18 @@ impl Roster {
 
     /// Whether the server `id` answers at `address` at this moment.
     pub(crate) async fn is_alive(&self, id: ServerId, address: &str) -> bool {
-        self.level(id, address).await.is_some()
+        self.ask(id, address).await.is_some()
     }
 
-    /// The level of the server `id`, if it is the one that answers. One of an older version refuses the question.
-    async fn level(&self, id: ServerId, address: &str) -> Option<u32> {
+    /// What the server `id` says of itself, if it is the one that answers. The first release refuses the question.
+    async fn ask(&self, id: ServerId, address: &str) -> Option<Member> {
         let request = self.peers.call(Method::GET, address, "/v1/raft/member");
         let answer = request.timeout(ANSWER).send().await.ok()?;
         if !answer.status().is_success() {
-            return Some(0);
+            return Some(Member { server: id, group: None, level: 0, last_index: None });
         }
         let member: Member = answer.json().await.ok()?;
-        (member.server == id).then_some(member.level)
+        (member.server == id).then_some(member)
     }
 
     /// The level of a server that has answered.
@@ -122,6 +160,7 @@ impl Roster {
             leader: servers.leader == Some(*id),
             voter: voters.contains(id),
             silent_ms: Some(silent_ms(*id)),
+            lag_entries: self.lags().of(*id),
         };
         ClusterStatus {
             cluster,
@@ -130,5 +169,23 @@ impl Roster {
             term: servers.term,
             members: servers.members.iter().map(member).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_lags_by_what_another_one_had_a_look_ago() {
+        let mut lags = Lags::default();
+        let mut look = |ends: &[(ServerId, u64)]| {
+            lags.note(ends.iter().copied());
+            [1, 2, 3].map(|id| lags.of(id))
+        };
+        assert_eq!(look(&[(1, 20), (2, 8)]), [Some(0), Some(0), None], "they may be on their way");
+        assert_eq!(look(&[(1, 25), (2, 8), (3, 24)]), [Some(0), Some(12), Some(0)]);
+        assert_eq!(look(&[(1, 25), (3, 25)]), [Some(0), Some(17), Some(0)], "2 is silent");
+        assert_eq!(look(&[(1, 22), (2, 22), (3, 22)]), [Some(0); 3], "a new leader cut the logs");
     }
 }

@@ -16,6 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// Runs until it is aborted; does nothing where this server does not lead. `sentinels` are those that it was started with.
 pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<ServerId, SocketAddr>) {
     loop {
+        let last_index = controller.consensus.last_index();
         tokio::time::sleep(LOOK_EVERY).await;
         let Ok(known) = controller.with(|state, _, _| state.sentinels.clone()) else { continue };
         let members = controller.consensus.servers().members;
@@ -29,7 +30,7 @@ pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<Server
         {
             tracing::debug!(%error, "Sentinel ports are not told yet");
         }
-        if let Err(error) = controller.consensus.promote_learners().await {
+        if let Err(error) = controller.consensus.promote_learners(last_index).await {
             tracing::warn!(%error, "a config server waits for its vote");
         }
     }

@@ -42,6 +42,11 @@ fn servers_text(servers: &ClusterStatus) -> String {
             (true, false, true) => "votes".to_owned(),
             (true, false, false) => "follows".to_owned(),
         };
+        let state = match server.lag_entries {
+            None | Some(0) => state,
+            Some(1) => format!("{state}, 1 change behind"),
+            Some(lag) => format!("{state}, {lag} changes behind"),
+        };
         table.add_row([server.id.to_string(), server.address.clone(), state]);
     }
     let mut text = format!("{}\n{}", trimmed(&table), majority::outlook(servers));
@@ -49,6 +54,13 @@ fn servers_text(servers: &ClusterStatus) -> String {
         text.push_str(
             "\na server that only follows gets a vote when another one joins: their number must be odd",
         );
+    }
+    let lagging = servers.members.iter().filter(|server| server.lag_entries > Some(0));
+    for server in lagging.filter(|server| server.voter && server.answers()) {
+        text.push_str(&format!(
+            "\nconfig server {} is catching up: until it is done, stopping another one can delay changes and failovers",
+            server.id
+        ));
     }
     for server in servers.members.iter().filter(|server| !server.answers()) {
         text.push_str(&format!(
@@ -89,5 +101,12 @@ mod tests {
         assert!(told.contains("stops them"), "{told}");
         servers.members[2].silent_ms = Some(900);
         assert!(servers_text(&servers).contains("the loss of 1"));
+        assert!(!servers_text(&servers).contains("catching up"));
+        servers.members[2].lag_entries = Some(12);
+        let told = servers_text(&servers);
+        assert!(
+            told.contains("votes, 12 changes behind") && told.contains("3 is catching up"),
+            "{told}"
+        );
     }
 }

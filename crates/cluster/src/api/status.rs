@@ -284,6 +284,9 @@ pub struct MemberStatus {
     /// Since it last answered the server that tells this; `None`: that one does not know.
     #[serde(default)]
     pub silent_ms: Option<u64>,
+    /// Changes that it lacks and that another config server has had for a second; `None`: not known.
+    #[serde(default)]
+    pub lag_entries: Option<u64>,
 }
 
 fn yes() -> bool {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use reqwest::Method;
 
-use super::{Client, ClientError, host, why_lost};
+use super::{Client, ClientError, host};
 use crate::api::MetricsReport;
 
 /// An agent reports once a second, and a report that comes later is worth nothing.
@@ -35,7 +35,7 @@ impl Client {
         match told {
             Ok(answer) => answer.map(drop).map_err(ClientError::Refused),
             Err(error) => {
-                Err(ClientError::Unreachable { tried: address.to_owned(), last: why_lost(&error) })
+                Err(ClientError::Unreachable { tried: address.to_owned(), last: error.why() })
             }
         }
     }

@@ -65,7 +65,14 @@ fn restart() -> MoveRecord {
 
 fn server(id: u64, silent_ms: u64) -> MemberStatus {
     let address = format!("10.0.0.{id}:7379");
-    MemberStatus { id, address, leader: id == 1, voter: true, silent_ms: Some(silent_ms) }
+    MemberStatus {
+        id,
+        address,
+        leader: id == 1,
+        voter: true,
+        silent_ms: Some(silent_ms),
+        lag_entries: None,
+    }
 }
 
 impl Scene {

@@ -132,6 +132,7 @@ mod tests {
             leader: false,
             voter: true,
             silent_ms: Some(silent_ms),
+            lag_entries: None,
         };
         let is_first = |server: u64| {
             let members = vec![member(1, 9_000), member(2, 0), member(3, 0)];

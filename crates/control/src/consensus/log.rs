@@ -41,6 +41,8 @@ const PURGED: &str = "purged";
 
 /// Entries that one read for replication returns at most.
 const READ_ENTRIES_MAX: u64 = 256;
+/// The same in stored bytes, unless the first entry alone is larger. A server that lags keeps each batch that has arrived.
+const READ_BYTES_MAX: usize = 256 << 10;
 
 /// Handle to the file; clones share it.
 #[derive(Clone, Debug)]
@@ -143,6 +145,15 @@ impl Store {
     }
 
     pub(super) fn entries(&self, range: impl RangeBounds<u64>) -> io::Result<Vec<Entry>> {
+        self.entries_within(range, usize::MAX)
+    }
+
+    /// The first entries of `range` that fit into `bytes_max`, and at least one.
+    fn entries_within(
+        &self,
+        range: impl RangeBounds<u64>,
+        bytes_max: usize,
+    ) -> io::Result<Vec<Entry>> {
         let transaction = self.file.db.begin_read().map_err(failed)?;
         let log = transaction.open_table(LOG).map_err(failed)?;
         let (first, end) = bounds(&range);
@@ -150,8 +161,13 @@ impl Store {
         if first >= end {
             return Ok(entries);
         }
+        let mut bytes_read = 0;
         for item in log.range(first..end).map_err(failed)? {
             let (index, bytes) = item.map_err(failed)?;
+            bytes_read += bytes.value().len();
+            if bytes_read > bytes_max && !entries.is_empty() {
+                break;
+            }
             let expected = entries.last().map_or(index.value(), |e: &Entry| e.log_id.index + 1);
             if index.value() != expected {
                 let text = format!("the Raft log has a hole before index {}", index.value());
@@ -226,7 +242,7 @@ impl RaftLogReader<TypeConfig> for Store {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.entries(start..end.min(start.saturating_add(READ_ENTRIES_MAX)))
+        self.entries_within(start..end.min(start.saturating_add(READ_ENTRIES_MAX)), READ_BYTES_MAX)
     }
 }
 

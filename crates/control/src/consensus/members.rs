@@ -17,8 +17,6 @@ use super::{Consensus, ServerId};
 
 /// More of them make each commit slower and hardly anything safer.
 pub(crate) const SERVERS_COUNT_MAX: usize = 5;
-/// A learner that lacks no more entries than this has caught up.
-const ENTRIES_BEHIND_MAX: u64 = 200;
 /// A change of the group that no majority confirmed within this is given up; it may still happen.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -38,16 +36,18 @@ impl Consensus {
     }
 
     /// Gives votes to learners, when it is time for that. Called by the leader now and then.
-    pub(crate) async fn promote_learners(&self) -> Result<(), ChangeError> {
+    ///
+    /// `needed`: the end of the log a moment ago. A learner must hold all of that: a few missing entries may be megabytes, and
+    /// nothing is committed while a majority needs a voter that still fetches them.
+    pub(crate) async fn promote_learners(&self, needed: u64) -> Result<(), ChangeError> {
         let next = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let Some(replication) = &metrics.replication else { return Ok(()) };
-            let newest = metrics.last_log_index.unwrap_or(0);
             let membership = metrics.membership_config.membership();
             let is_ready = |id: &ServerId| {
                 let matched = replication.get(id).and_then(|matched| matched.as_ref());
-                matched.is_some_and(|matched| matched.index + ENTRIES_BEHIND_MAX >= newest)
+                matched.is_some_and(|matched| matched.index >= needed)
             };
             let ready: BTreeSet<ServerId> = membership.learner_ids().filter(is_ready).collect();
             voters_to_add(membership.voter_ids().count(), ready)

@@ -86,15 +86,17 @@ type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 /// Raft's times, ms. A follower votes for nobody else while it heard of the leader within `ELECTION_MAX_MS`; leases
 /// of shards build on that.
 ///
-/// An answer that takes longer than one heartbeat is not waited for, and without answers a leader takes no command: so this is also how far
-/// from each other, or how busy, config servers may be.
+/// The answer to a heartbeat must come before the next heartbeat, and without answers a leader takes no command: so this is also how far
+/// from each other, or how busy, config servers may be. Messages with entries get more time (net.rs).
 const HEARTBEAT_MS: u64 = 200;
 const ELECTION_MIN_MS: u64 = 400;
 const ELECTION_MAX_MS: u64 = 700;
 /// Entries after which the state is written as a snapshot and the log is cut.
 const SNAPSHOT_ENTRIES: u64 = 2000;
-/// A command that no majority confirmed within this is reported as of unknown outcome.
+/// A command that no majority confirmed within this is reported as of unknown outcome. A large command gets more time, up to
+/// `PROPOSE_TIMEOUT_MAX`.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROPOSE_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// A stop does not wait longer than this for the last write to the disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -277,6 +279,11 @@ impl Consensus {
         Arc::clone(&self.state.borrow())
     }
 
+    /// Index of the newest entry in this server's log.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
+    }
+
     /// Wakes at each change of the state.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.state.clone()
@@ -337,11 +344,13 @@ impl Consensus {
     pub(crate) async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
         self.check_level(&command).await?;
         let proposal = Proposal { at: clock::unix_ms(), command };
+        let bytes = postcard::to_allocvec(&proposal).map_or(0, |bytes| bytes.len());
+        let patience = (PROPOSE_TIMEOUT + net::transfer_time_max(bytes)).min(PROPOSE_TIMEOUT_MAX);
         let write = self.raft.client_write(proposal);
-        let result = match tokio::time::timeout(PROPOSE_TIMEOUT, write).await {
+        let result = match tokio::time::timeout(patience, write).await {
             Ok(result) => result,
             Err(_) => {
-                let text = format!("no majority in {} s", PROPOSE_TIMEOUT.as_secs());
+                let text = format!("no majority in {} s", patience.as_secs());
                 return Err(ProposeError::Unknown(text));
             }
         };

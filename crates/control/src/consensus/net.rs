@@ -1,8 +1,12 @@
 //! Raft's messages between config servers: `POST /v1/raft/{append,vote,pre-vote,snapshot}`, postcard in and out,
 //! with the cluster's id and secret in the headers, and sender, receiver and their group (identity.rs).
+//!
+//! A message may take the time that Raft allows, plus the time that its bytes need on a very slow line. Heartbeats travel on another
+//! connection meanwhile. When the receiver stops answering them, a long message is given up early.
 
+use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -17,7 +21,7 @@ use openraft::{AnyError, BasicNode, OptionalSend, RaftNetworkFactory, RaftNetwor
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::identity::{Identity, Misdirected};
 use super::{Raft, ServerId, Snapshot, SnapshotMeta, TypeConfig, Vote};
@@ -30,16 +34,51 @@ pub(crate) const BODY_BYTES_MAX: usize = 64 << 20;
 /// long way, and a connection that is given up each time never comes about.
 const QUESTION_MAX: Duration = Duration::from_secs(5);
 
+/// The slowest line that is still waited for: 64 kbit/s.
+const BYTES_PER_SECOND_MIN: u32 = 8 << 10;
+
+/// How long `bytes` may take to reach another config server.
+pub(super) fn transfer_time_max(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / BYTES_PER_SECOND_MIN
+}
+
+/// When each config server last answered any message.
+#[derive(Clone, Debug, Default)]
+struct LastAnswers(Arc<Mutex<BTreeMap<ServerId, Instant>>>);
+
+impl LastAnswers {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ServerId, Instant>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self, server: ServerId) {
+        self.lock().insert(server, Instant::now());
+    }
+
+    /// Returns when `server` has answered nothing for twice as long as a heartbeat may take.
+    async fn silence(&self, server: ServerId) {
+        let mut since = Instant::now();
+        loop {
+            sleep_until(since + 2 * QUESTION_MAX).await;
+            match self.lock().get(&server) {
+                Some(answered) if *answered > since => since = *answered,
+                Some(_) | None => return,
+            }
+        }
+    }
+}
+
 /// Makes connections to other config servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     peers: Peers,
     identity: Arc<Identity>,
+    answers: LastAnswers,
 }
 
 impl Network {
     pub(crate) fn new(identity: Arc<Identity>, peers: Peers) -> Network {
-        Network { peers, identity }
+        Network { peers, identity, answers: LastAnswers::default() }
     }
 }
 
@@ -69,7 +108,7 @@ impl Peer {
     ) -> Result<A, RPCError<TypeConfig>> {
         let body = postcard::to_allocvec(request)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        let patience = option.hard_ttl();
+        let patience = option.hard_ttl() + transfer_time_max(body.len());
         let request =
             self.network.peers.call(Method::POST, &self.address, &format!("/v1/raft/{path}"));
         let request = self
@@ -78,10 +117,12 @@ impl Peer {
             .address(request, self.target)
             .timeout(patience.max(QUESTION_MAX))
             .body(body);
-        let asking = tokio::spawn(async move {
+        let (answers, target) = (self.network.answers.clone(), self.target);
+        let asking = async move {
             let response = request.send().await?;
+            answers.note(target);
             Ok::<_, reqwest::Error>((response.status(), response.bytes().await?))
-        });
+        };
         let too_late = || {
             RPCError::Timeout(Timeout {
                 action: kind,
@@ -90,8 +131,16 @@ impl Peer {
                 timeout: patience,
             })
         };
-        let answer = timeout(patience, asking).await.map_err(|_| too_late())?;
-        let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
+        let answer = if patience < QUESTION_MAX {
+            let answer = timeout(patience, tokio::spawn(asking)).await.map_err(|_| too_late())?;
+            answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?
+        } else {
+            // Not in a task of its own: a long message that is given up must not stay on the line beside its repetition.
+            tokio::select! {
+                answer = asking => answer,
+                () = self.network.answers.silence(target) => return Err(too_late()),
+            }
+        };
         let (status, body) = answer.map_err(|error| match error.is_timeout() {
             true => too_late(),
             false => RPCError::Unreachable(Unreachable::new(&error)),
@@ -196,4 +245,24 @@ where
     let request = postcard::from_bytes(body)?;
     let answer = handle(request).await.map_err(|error| ServeError::Raft(error.to_string()))?;
     Ok(postcard::to_allocvec(&answer)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_message_is_given_up_when_its_receiver_stops_answering() {
+        let (answers, begun) = (LastAnswers::default(), Instant::now());
+        let heartbeats = async {
+            for second in 1..=100 {
+                sleep_until(begun + Duration::from_secs(second)).await;
+                answers.note(if second <= 60 { 2 } else { 3 });
+            }
+        };
+        tokio::select! {
+            () = answers.silence(2) => assert_eq!(begun.elapsed().as_secs(), 70),
+            () = heartbeats => panic!("the answers of another server were counted"),
+        }
+    }
 }

@@ -154,3 +154,87 @@ async fn a_damaged_file_is_refused_or_read_right() {
     }
     assert!(refused > 0);
 }
+
+/// Pause after each 16 KiB on a slow line: about 6 Mbit/s.
+const LINE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Starts config server 2 behind a slow line. Returns its address, and the sizes of the messages that have reached it, by kind.
+async fn distant_server(dir: &Path) -> (Consensus, String, Arrivals) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let address = listener.local_addr().expect("address").to_string();
+    let identity = Arc::new(Identity::open(2, None).expect("no file"));
+    let (path, members) = (dir.join("distant.redb"), Members::Known(BTreeMap::new()));
+    let distant = Consensus::open(&path, identity, &members, ClusterId(1), peers());
+    let (distant, arrivals) = (distant.await.expect("fresh"), Arrivals::default());
+    let (server, noted) = (distant.clone(), Arc::clone(&arrivals));
+    let serve = move |request: axum::extract::Request| {
+        let (server, noted) = (server.clone(), Arc::clone(&noted));
+        async move {
+            let (head, body) = request.into_parts();
+            let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await.expect("a whole body");
+            tokio::time::sleep(LINE_PAUSE * u32::try_from(body.len() >> 14).expect("small")).await;
+            let kind = head.uri.path().trim_start_matches("/v1/raft/");
+            noted.lock().expect("a lock").push((kind.to_owned(), body.len()));
+            let answer = server.serve(kind, &Envelope::read(&head.headers), &body).await;
+            answer.and_then(Result::ok).ok_or(axum::http::StatusCode::CONFLICT)
+        }
+    };
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(serve)).into_future());
+    (distant, address, arrivals)
+}
+
+type Arrivals = Arc<std::sync::Mutex<Vec<(String, usize)>>>;
+
+const LARGE_BYTES: usize = 300 << 10;
+
+/// A leader whose log has three entries of `LARGE_BYTES`.
+async fn leader_with_large_entries(dir: &Path) -> Consensus {
+    let members = Members::Founders(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
+    let path = dir.join("raft.redb");
+    let leader =
+        Consensus::open(&path, identity(), &members, ClusterId(1), peers()).await.expect("fresh");
+    until_it_leads(&leader).await;
+    for id in ["a", "b", "c"] {
+        let expires = base::UnixMs(u64::MAX);
+        let invite = cluster::state::Invite { hash: id.repeat(LARGE_BYTES), expires };
+        leader.propose(Command::Invite { id: id.into(), invite }).await.expect("commit");
+    }
+    leader
+}
+
+/// Waits until the leader knows that server 2 holds its whole log.
+async fn until_caught_up(leader: &Consensus) {
+    eventually_async("server 2 to catch up", async || {
+        let metrics = leader.raft.metrics().borrow_watched().clone();
+        let matched = (*metrics.replication?.get(&2)?)?;
+        (Some(matched.index) == metrics.last_log_index).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_entries_cross_a_slow_line_one_by_one() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let leader = leader_with_large_entries(dir.path()).await;
+    let (_distant, address, arrivals) = distant_server(dir.path()).await;
+    leader.add_learner(2, &address).await.expect("joins");
+    until_caught_up(&leader).await;
+    let largest = arrivals.lock().expect("a lock").iter().map(|(_, bytes)| *bytes).max();
+    assert!((LARGE_BYTES..2 * LARGE_BYTES).contains(&largest.unwrap_or(0)), "{largest:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_crosses_a_slow_line_once() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let leader = leader_with_large_entries(dir.path()).await;
+    let (_distant, address, arrivals) = distant_server(dir.path()).await;
+    leader.raft.trigger().snapshot().await.expect("Raft runs");
+    let metrics = || leader.raft.metrics().borrow_watched().clone();
+    let snapshot = eventually_async("a snapshot", async || metrics().snapshot).await;
+    leader.raft.trigger().purge_log(snapshot.index).await.expect("Raft runs");
+    eventually_async("a shorter log", async || metrics().purged).await;
+    leader.add_learner(2, &address).await.expect("joins");
+    until_caught_up(&leader).await;
+    let arrivals = arrivals.lock().expect("a lock");
+    assert_eq!(arrivals.iter().filter(|(kind, _)| kind == "snapshot").count(), 1, "{arrivals:?}");
+}

@@ -15,7 +15,8 @@ use crate::roster::Member;
 pub(super) async fn member(State(app): State<App>) -> Json<Member> {
     let consensus = &app.controller.consensus;
     let server = consensus.servers().own_id;
-    Json(Member { server, group: consensus.group(), level: LEVEL })
+    let last_index = Some(consensus.last_index());
+    Json(Member { server, group: consensus.group(), level: LEVEL, last_index })
 }
 
 /// A message of Raft.

@@ -70,6 +70,7 @@ async fn one_of_three_is_silent() -> (Vec<String>, mpsc::UnboundedReceiver<(u64,
         leader: id == 3,
         voter: true,
         silent_ms: None,
+        lag_entries: None,
     };
     let members: Vec<MemberStatus> = (1..).zip(&addresses).map(member).collect();
     for (server, listener) in (1..).zip(listeners) {
@@ -95,6 +96,25 @@ async fn one_of_three_is_silent() -> (Vec<String>, mpsc::UnboundedReceiver<(u64,
         });
     }
     (addresses, asked)
+}
+
+#[tokio::test]
+async fn an_answer_that_trickles_in_is_waited_for() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let address = listener.local_addr().expect("address").to_string();
+    // With a second server to ask, the client turns away from a silent one after 0.8 s.
+    let client = Client::new(vec![address, "127.0.0.1:1".to_owned()], CLUSTER, SECRET);
+    let slow_line = async {
+        let (mut stream, _) = listener.accept().await.expect("accept");
+        read_request(&mut stream).await;
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\n").await.expect("written");
+        for byte in b"[          ]" {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            stream.write_u8(*byte).await.expect("the client still listens");
+        }
+    };
+    let (events, ()) = tokio::join!(client.events(0), slow_line);
+    assert!(events.expect("an answer").is_empty());
 }
 
 #[tokio::test]
