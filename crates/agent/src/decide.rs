@@ -4,27 +4,31 @@
 //!              start                    answers
 //!   Gone ----------------> Running ---------------> Running (probed every cycle)
 //!    ^                        |                        |
-//!    |      kill: 30 s without a first answer          | kill: hung_after without an answer
+//!    |      kill: 30 s without progress                | kill: no answer, for as long as its `Duty` allows
 //!    |                        v                        v
 //!    +---------------- Ending (asked, later killed) <--+-- ask to end: removed from the orders
 //! ```
 //!
 //! Invariants
 //! - A process is never started while another one of the same node may run (`Gone` is proof).
+//! - The only copy of a shard is never killed while it makes progress.
 //! - Time that passed while the agent itself did not run counts for nothing: neither sleep of the machine ([`Awake`]) nor a
 //!   pause of the agent ([`Silence`]).
 
 use base::Awake;
 
+use crate::effort::Effort;
+
 /// How long things may take.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// Without an answer from the data path for this long a node is hung, milliseconds.
+    /// Without an answer from the data path for this long a node is hung if others can do its work, milliseconds.
     pub hung_after_ms: u64,
-    /// A node that does not answer but works, by the CPU time of its executor, counts as alive for this long, milliseconds.
+    /// A node that does not answer but works, by the looks at its executor, counts as alive for this long, milliseconds.
     pub busy_ms: u64,
-    /// A new process must answer for the first time within this, milliseconds. It does so before it
-    /// loads data, so this covers only finding the end of its log.
+    /// A process that is starting, or is the only copy, may show no progress at all for this long, milliseconds.
+    pub stuck_ms: u64,
+    /// Progress without an answer keeps a starting process alive for this long, milliseconds.
     pub start_ms: u64,
     /// A node that was asked to end may flush for this long, milliseconds.
     pub end_ms: u64,
@@ -43,7 +47,8 @@ impl Default for Patience {
         Patience {
             hung_after_ms: 2_000,
             busy_ms: 30_000,
-            start_ms: 30_000,
+            stuck_ms: 30_000,
+            start_ms: 600_000,
             end_ms: 30_000,
             backoff_ms: 200,
             backoff_ms_max: 2_000,
@@ -64,13 +69,51 @@ pub enum Wanted {
     Drilled,
 }
 
+/// What would be gained by killing a silent process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Duty {
+    /// It is at work, and others can do that work.
+    Replaceable,
+    /// It is starting, or taking on a new role. The next process would need as long.
+    Starting,
+    /// Nobody else has its data.
+    OnlyCopy,
+}
+
+/// What a look at a silent process counts as.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Credit {
+    /// As good as an answer: the config servers do not hear of the silence either.
+    Answer,
+    /// The agent does not kill it. The config servers hear of the silence, and replace a master if they can.
+    Reprieve,
+    None,
+}
+
+/// `unanswered_ms`: time since the last real answer, or since the start.
+pub(crate) fn credit(
+    duty: Duty,
+    effort: Effort,
+    unanswered_ms: u64,
+    patience: &Patience,
+) -> Credit {
+    let is_early = unanswered_ms < patience.busy_ms;
+    match (duty, effort) {
+        (_, Effort::Stuck) => Credit::None,
+        (_, Effort::Busy) | (Duty::Starting, Effort::Stepping) if is_early => Credit::Answer,
+        (Duty::OnlyCopy, _) => Credit::Reprieve,
+        (Duty::Starting, _) if unanswered_ms < patience.start_ms => Credit::Reprieve,
+        (Duty::Starting | Duty::Replaceable, _) => Credit::None,
+    }
+}
+
 /// What is known of the process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Seen {
     /// Proven not to run. `failures` starts in a row ended before they settled.
     Gone { since: Awake, failures: u32 },
-    /// Started or adopted at `since`; `answered` once it spoke, and has been silent from `silent` on.
-    Running { since: Awake, answered: bool, silent: Awake },
+    /// Started or adopted at `since`; `answered` once it spoke. It has had no credit (see `credit`) from `silent` on.
+    Running { since: Awake, answered: bool, silent: Awake, duty: Duty },
     /// Asked to end at `since`.
     Ending { since: Awake },
     /// Killed; the kernel has not confirmed it yet.
@@ -141,14 +184,18 @@ pub fn decide(wanted: Wanted, seen: Seen, now: Awake, patience: &Patience) -> Ac
                 Action::Nothing
             }
         }
-        (Wanted::Running, Seen::Running { since, answered, silent }) => {
+        (Wanted::Running, Seen::Running { since, answered, silent, duty }) => {
             let silent_ms = now.ms_since(silent);
-            if answered && silent_ms >= patience.hung_after_ms {
-                Action::Kill(KillReason::Hung { silent_ms })
-            } else if !answered && silent_ms >= patience.start_ms {
-                Action::Kill(KillReason::NeverStarted { after_ms: now.ms_since(since) })
-            } else {
+            let limit_ms = match duty {
+                Duty::Replaceable if answered => patience.hung_after_ms,
+                Duty::Replaceable | Duty::Starting | Duty::OnlyCopy => patience.stuck_ms,
+            };
+            if silent_ms < limit_ms {
                 Action::Nothing
+            } else if answered {
+                Action::Kill(KillReason::Hung { silent_ms })
+            } else {
+                Action::Kill(KillReason::NeverStarted { after_ms: now.ms_since(since) })
             }
         }
         (Wanted::Stopped, Seen::Running { .. }) => Action::End,
@@ -226,7 +273,7 @@ mod tests {
     }
 
     fn running(answered: bool, silent: u64) -> Seen {
-        Seen::Running { since: at(0), answered, silent: at(silent) }
+        Seen::Running { since: at(0), answered, silent: at(silent), duty: Duty::Replaceable }
     }
 
     #[test]
@@ -293,8 +340,42 @@ mod tests {
         for ms in (60_100..=62_000).step_by(100) {
             assert_eq!(silence.cycle(at(ms)), None);
         }
-        let seen = Seen::Running { since: at(0), answered: true, silent: silence.since() };
+        let (silent, duty) = (silence.since(), Duty::Replaceable);
+        let seen = Seen::Running { since: at(0), answered: true, silent, duty };
         let action = decide(Wanted::Running, seen, at(62_000), &Patience::default());
         assert_eq!(action, Action::Kill(KillReason::Hung { silent_ms: 2_000 }));
+    }
+
+    /// After how many ms a node is killed that never answers again and always shows this effort; `None`: not within an hour.
+    fn killed_after(duty: Duty, effort: Effort) -> Option<u64> {
+        let (patience, mut silent) = (Patience::default(), at(0));
+        (0..3_600_000).step_by(1_000).find(|ms| {
+            if credit(duty, effort, *ms, &patience) != Credit::None {
+                silent = at(*ms);
+            }
+            let seen = Seen::Running { since: at(0), answered: true, silent, duty };
+            decide(Wanted::Running, seen, at(*ms), &patience) != Action::Nothing
+        })
+    }
+
+    #[test]
+    fn slow_is_not_dead() {
+        let efforts = [Effort::Stuck, Effort::WaitsForDisk, Effort::Stepping, Effort::Busy];
+        for (duty, expect) in [
+            (Duty::Replaceable, [Some(2), Some(2), Some(2), Some(31)]),
+            (Duty::Starting, [Some(30), Some(629), Some(629), Some(629)]),
+            (Duty::OnlyCopy, [Some(30), None, None, None]),
+        ] {
+            let seconds = efforts.map(|effort| killed_after(duty, effort).map(|ms| ms / 1_000));
+            assert_eq!(seconds, expect, "{duty:?}");
+        }
+    }
+
+    #[test]
+    fn the_config_servers_hear_of_a_new_master_whose_disk_hangs() {
+        let credit = |effort, ms| credit(Duty::Starting, effort, ms, &Patience::default());
+        assert_eq!(credit(Effort::Stepping, 5_000), Credit::Answer);
+        assert_eq!(credit(Effort::WaitsForDisk, 5_000), Credit::Reprieve);
+        assert_eq!(credit(Effort::Busy, 30_000), Credit::Reprieve);
     }
 }

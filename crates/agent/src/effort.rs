@@ -1,68 +1,83 @@
-//! Whether a silent process works: the CPU time of its executor.
+//! Whether a silent process makes progress, by what the kernel says of its executor.
 //!
-//! ```text
-//!   answer ------ silent ------ look ---- look ---- look ----> busy_ms: believed no longer
-//!                               |          `- more CPU than at the look before: it works
-//!                               `- the first look only notes the CPU time
-//! ```
+//! | since the look before, the executor | it is |
+//! |---|---|
+//! | has used CPU time, or is waiting for a core now | busy |
+//! | has woken up and gone to sleep again | stepping, as from one fsync to the next |
+//! | is in an uninterruptible sleep | waiting for a disk |
+//! | none of these | stuck: stopped or deadlocked |
 //!
 //! A command over millions of elements keeps the executor from answering for seconds. That is no reason to kill it:
-//! the client would repeat the command, and the next master would be killed for it too. A process that is stopped,
-//! deadlocked, or waits for a disk uses no CPU, so it is found out as soon as without this.
+//! the client would repeat the command, and the next master would be killed for it too. On an overloaded machine an executor
+//! may get less than one clock tick in seconds, so CPU time alone does not show that it works.
 
-use base::Awake;
-
-/// What is known of the work of one process since it answered last.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Effort {
-    answered: Awake,
-    /// CPU time at the last look, in clock ticks.
-    seen: Option<u64>,
+/// One look at the main thread of a process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Thread {
+    /// The letter of proc_pid_stat(5): `R` runnable, `D` uninterruptible, `S` asleep, `T` stopped.
+    pub(crate) state: char,
+    /// CPU time, in clock ticks.
+    pub(crate) ticks: u64,
+    /// How often it has gone to sleep.
+    pub(crate) sleeps: u64,
 }
 
-impl Effort {
-    pub(crate) fn new(now: Awake) -> Effort {
-        Effort { answered: now, seen: None }
+impl Thread {
+    /// From the files `stat` and `status` of the thread.
+    pub(crate) fn parse(stat: &str, status: &str) -> Option<Thread> {
+        let state = stat.rsplit_once(')')?.1.trim_start().chars().next()?;
+        let sleeps = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
+        let sleeps = sleeps.and_then(|count| count.trim().parse().ok()).unwrap_or(0);
+        Some(Thread { state, ticks: crate::process::parse_ticks(stat)?, sleeps })
     }
 
-    /// The process answered: nothing has to be believed.
-    pub(crate) fn answered(&mut self, now: Awake) {
-        *self = Effort::new(now);
+    /// See the module. `before`: the previous look during this silence.
+    pub(crate) fn effort(self, before: Option<Thread>) -> Effort {
+        let before = before.unwrap_or(self);
+        match self.state {
+            'R' => Effort::Busy,
+            _ if self.ticks > before.ticks => Effort::Busy,
+            _ if self.sleeps > before.sleeps => Effort::Stepping,
+            'D' => Effort::WaitsForDisk,
+            _ => Effort::Stuck,
+        }
     }
+}
 
-    /// A look at a silent process, whose executor has used `ticks` of CPU time: whether it has worked since the look
-    /// before, and has not been silent for longer than `busy_ms` in all.
-    pub(crate) fn works(&mut self, ticks: u64, now: Awake, busy_ms: u64) -> bool {
-        let before = self.seen.replace(ticks);
-        before.is_some_and(|before| ticks > before) && now.ms_since(self.answered) < busy_ms
-    }
+/// See the module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Effort {
+    Busy,
+    Stepping,
+    WaitsForDisk,
+    Stuck,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn at(ms: u64) -> Awake {
-        Awake(ms * 1_000_000)
+    fn look(state: char, ticks: u64, sleeps: u64) -> Thread {
+        let stat = format!("7 (a) b) {state} 1 7 7 0 -1 0 0 0 0 0 {ticks} 0 0 0 20 0 1 0 99");
+        let status =
+            format!("nonvoluntary_ctxt_switches:\t3\nvoluntary_ctxt_switches:\t{sleeps}\n");
+        Thread::parse(&stat, &status).unwrap()
     }
 
     #[test]
-    fn only_more_cpu_than_before_is_work() {
-        let mut effort = Effort::new(at(0));
-        assert!(!effort.works(700, at(600), 30_000), "nothing to compare with");
-        assert!(effort.works(710, at(700), 30_000));
-        assert!(!effort.works(710, at(800), 30_000), "stopped");
-        assert!(effort.works(711, at(900), 30_000));
-    }
-
-    #[test]
-    fn work_without_an_answer_is_not_believed_for_ever() {
-        let mut effort = Effort::new(at(0));
-        effort.works(0, at(600), 30_000);
-        assert!(effort.works(2900, at(29_999), 30_000));
-        assert!(!effort.works(3000, at(30_000), 30_000));
-        effort.answered(at(31_000));
-        effort.works(3100, at(31_600), 30_000);
-        assert!(effort.works(3200, at(31_700), 30_000));
+    fn a_starved_or_waiting_thread_is_told_from_a_stuck_one() {
+        let before = Some(look('S', 700, 40));
+        for (now, expect) in [
+            (look('S', 710, 40), Effort::Busy),
+            (look('R', 700, 40), Effort::Busy),
+            (look('S', 700, 41), Effort::Stepping),
+            (look('D', 700, 41), Effort::Stepping),
+            (look('D', 700, 40), Effort::WaitsForDisk),
+            (look('S', 700, 40), Effort::Stuck),
+            (look('T', 700, 40), Effort::Stuck),
+        ] {
+            assert_eq!(now.effort(before), expect, "{now:?}");
+        }
+        assert_eq!(look('S', 700, 40).effort(None), Effort::Stuck, "nothing to compare with");
     }
 }

@@ -25,7 +25,9 @@ use std::time::Duration;
 
 use base::clock::awake;
 use base::{Awake, ClusterId, NodeId};
-use cluster::api::{NodeOrder, NodeReport, NodeState, ProcessId, ProcessState, Role, Seed};
+use cluster::api::{
+    NodeOrder, NodePhase, NodeReport, NodeRole, NodeState, ProcessId, ProcessState, Role, Seed,
+};
 use cluster::client::Client;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Interval, sleep};
@@ -34,7 +36,7 @@ use crate::aside::set_aside;
 use crate::certificates::Certificates;
 use crate::conversation::{self, Courier};
 use crate::courier::{Assignment, NodeProtocol, Peer};
-use crate::decide::{Patience, Wanted};
+use crate::decide::{Duty, Patience, Wanted};
 use crate::drill::Loss;
 use crate::life::{Life, NODE};
 use crate::link::Expected;
@@ -256,6 +258,7 @@ impl Keeper {
         if wanted != Wanted::Running {
             self.seeding = None;
         }
+        self.life.duty = duty(order.map(Arc::as_ref), self.courier.news().state.as_ref());
         if self.life.tend(wanted, awake())
             && let Some(order) = order
         {
@@ -453,6 +456,26 @@ impl Keeper {
     }
 }
 
+/// What the node is to its shard. `state`: its newest answer.
+fn duty(order: Option<&NodeOrder>, state: Option<&NodeState>) -> Duty {
+    let Some(order) = order else { return Duty::Starting };
+    let ready = state.filter(|state| state.phase == NodePhase::Ready && state.epoch == order.epoch);
+    let is_at_work = match &order.role {
+        Role::Master { set, .. } | Role::Fenced { set, .. } => {
+            if set.others(order.node).next().is_none() {
+                return Duty::OnlyCopy;
+            }
+            ready.is_some_and(|state| state.role == NodeRole::Master)
+        }
+        // A replica that does not reach its master may be the last copy.
+        Role::Replica { .. } => {
+            ready.and_then(|state| state.link.as_ref()).is_some_and(|link| link.up)
+        }
+        Role::Wait | Role::Stopped | Role::Killed | Role::Removed => false,
+    };
+    if is_at_work { Duty::Replaceable } else { Duty::Starting }
+}
+
 /// Whether two reports differ only in what moves all the time (OpIDs, nonce, turns, silence).
 fn is_same_news(old: &NodeReport, new: &NodeReport) -> bool {
     let states = match (&old.state, &new.state) {
@@ -493,5 +516,51 @@ fn last_address(file: &Path, ip: IpAddr) -> SocketAddr {
     match last {
         Some(last) if last.ip() == ip && TcpListener::bind(last).is_ok() => last,
         Some(_) | None => any,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{Epoch, Incarnation, ShardId};
+    use cluster::api::LinkState;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_node_is_replaceable_when_it_works_in_its_role_beside_another_copy() {
+        let order: NodeOrder = serde_json::from_value(json!({
+            "node": NodeId(1), "shard": ShardId(0), "instance": "cache", "incarnation": Incarnation(1),
+            "epoch": Epoch(2), "role": Role::Wait, "hash_seed": 0,
+        }))
+        .unwrap();
+        let master = |members: &[u32]| {
+            let members = members.iter().copied().map(NodeId).collect();
+            let set = base::InSyncSet { members, ..Default::default() };
+            Role::Master { endpoint: String::new(), process: ProcessId { pid: 1, started: 1 }, set }
+        };
+        let replica = || Role::Replica { master: NodeId(2), address: String::new() };
+        let (ready, loading) = (NodePhase::Ready, NodePhase::Loading);
+        for (ordered, role, phase, epoch, up, expect) in [
+            (master(&[1, 2]), NodeRole::Master, ready, 2, false, Duty::Replaceable),
+            (master(&[1, 2]), NodeRole::Master, loading, 2, false, Duty::Starting),
+            (master(&[1, 2]), NodeRole::Replica, ready, 1, true, Duty::Starting),
+            (master(&[1]), NodeRole::Master, ready, 2, false, Duty::OnlyCopy),
+            (replica(), NodeRole::Replica, ready, 2, true, Duty::Replaceable),
+            (replica(), NodeRole::Replica, ready, 2, false, Duty::Starting),
+            (replica(), NodeRole::Master, ready, 1, false, Duty::Starting),
+            (Role::Wait, NodeRole::Replica, ready, 2, true, Duty::Starting),
+        ] {
+            let order = NodeOrder { role: ordered, ..order.clone() };
+            let new = NodeState::waiting(ClusterId(1), ShardId(0), NodeId(1), Incarnation(1));
+            let link = Some(LinkState { up, ..LinkState::default() });
+            let state = NodeState { role, phase, epoch: Epoch(epoch), link, ..new };
+            assert_eq!(
+                duty(Some(&order), Some(&state)),
+                expect,
+                "{:?} {role:?} {phase:?}",
+                order.role
+            );
+        }
     }
 }

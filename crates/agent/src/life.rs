@@ -20,9 +20,11 @@ use base::Awake;
 use base::clock::awake;
 use cluster::api::{LastExit, ProcessId, ProcessState};
 
-use crate::decide::{Action, KillReason, Patience, Seen, Silence, Wanted, decide};
+use crate::decide::{
+    Action, Credit, Duty, KillReason, Patience, Seen, Silence, Wanted, credit, decide,
+};
 use crate::directory::create_private;
-use crate::effort::Effort;
+use crate::effort::Thread;
 use crate::process::{self, Exit, Process, Spec};
 
 /// Commands of the program that start a node and a proxy.
@@ -46,6 +48,8 @@ pub(crate) struct Life {
     name: String,
     spec: Spec,
     patience: Patience,
+    /// Its keeper says it before each decision.
+    pub(crate) duty: Duty,
     running: Option<Running>,
     /// Valid while nothing runs.
     ended: ProcessState,
@@ -65,11 +69,34 @@ struct Running {
     /// It answers, and has lived for a while: what was wrong before it is over.
     has_settled: bool,
     silence: Silence,
-    effort: Effort,
+    /// When it last answered, or the agent was last paused.
+    answered_at: Awake,
+    /// The newest look at its executor during this silence.
+    thread: Option<Thread>,
+    /// When progress last kept it from being killed.
+    reprieved_at: Awake,
     /// Memory that it had when that was looked at last, and when that was.
     memory: Option<(u64, Awake)>,
     ending: Option<Awake>,
     killed: Option<KillReason>,
+}
+
+impl Running {
+    fn forget_silence(&mut self, now: Awake) {
+        (self.answered_at, self.thread) = (now, None);
+    }
+
+    /// Looks whether the silent process makes progress.
+    fn look(&mut self, duty: Duty, now: Awake, patience: &Patience) {
+        let Some(thread) = self.process.main_thread() else { return };
+        let effort = thread.effort(self.thread.replace(thread));
+        let duty = if self.has_answered || duty == Duty::OnlyCopy { duty } else { Duty::Starting };
+        match credit(duty, effort, now.ms_since(self.answered_at), patience) {
+            Credit::Answer => self.silence.broken(now),
+            Credit::Reprieve => self.reprieved_at = now,
+            Credit::None => {}
+        }
+    }
 }
 
 /// How the process that belongs to `dir` is started.
@@ -113,6 +140,7 @@ impl Life {
             spec: spec(role, binary, &dir),
             dir,
             patience,
+            duty: Duty::Replaceable,
             running: None,
             ended: ProcessState::Absent,
             ended_at: awake(),
@@ -209,7 +237,7 @@ impl Life {
             pause_ms,
             "the agent itself was paused; samples discarded"
         );
-        running.effort.answered(now);
+        running.forget_silence(now);
         running.ending = running.ending.map(|_| now);
     }
 
@@ -221,7 +249,8 @@ impl Life {
             Some(running) => Seen::Running {
                 since: running.since,
                 answered: running.has_answered,
-                silent: running.silence.since(),
+                silent: running.silence.since().max(running.reprieved_at),
+                duty: self.duty,
             },
         }
     }
@@ -274,7 +303,9 @@ impl Life {
             has_answered: false,
             has_settled: false,
             silence: Silence::new(now),
-            effort: Effort::new(now),
+            answered_at: now,
+            thread: None,
+            reprieved_at: now,
             memory: None,
             ending: None,
             killed: None,
@@ -306,7 +337,7 @@ impl Life {
             let now = awake();
             running.has_answered = true;
             running.silence.broken(now);
-            running.effort.answered(now);
+            running.forget_silence(now);
         }
     }
 
@@ -327,14 +358,10 @@ impl Life {
         {
             running.memory = running.process.memory_bytes().map(|bytes| (bytes, now));
         }
-        // One that is busy with a long command is not hung.
         if let Some(running) = &mut self.running
             && now.ms_since(running.silence.since()) >= LOOK_AFTER_MS
-            && let Some(ticks) = running.process.main_thread_ticks()
-            && running.effort.works(ticks, now, self.patience.busy_ms)
         {
-            tracing::debug!(name = self.name, "busy, not hung");
-            running.silence.broken(now);
+            running.look(self.duty, now, &self.patience);
         }
         if let Err(error) = process::rotate_log(&self.spec.log, process::LOG_BYTES_MAX) {
             self.fail("cannot rotate its log", &error);

@@ -20,10 +20,13 @@ use std::process::{Child, Command, Stdio};
 
 use base::number::parse_proc_bytes;
 use cluster::api::ProcessId;
+use rustix::io::Errno;
 use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, pidfd_open, pidfd_send_signal, waitid,
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, getpid, pidfd_open, pidfd_send_signal, waitid,
 };
 use tokio::io::unix::AsyncFd;
+
+use crate::effort::Thread;
 
 /// The log of a process is rotated when it is longer than this (bytes).
 pub const LOG_BYTES_MAX: u64 = 16 << 20;
@@ -147,7 +150,7 @@ impl Process {
     fn watch(pid: Pid, adopted: bool) -> io::Result<Option<Process>> {
         let fd = match pidfd_open(pid, PidfdFlags::NONBLOCK) {
             Ok(fd) => AsyncFd::new(Pidfd(fd))?,
-            Err(rustix::io::Errno::SRCH) => return Ok(None),
+            Err(Errno::SRCH) => return Ok(None),
             // The kernel answers EINVAL or, since 6.16, ENOENT for a thread; EINVAL may mean the flags as well.
             Err(errno) if is_process(pid) => return Err(errno.into()),
             Err(_) => return Ok(None),
@@ -166,10 +169,11 @@ impl Process {
         self.id.pid
     }
 
-    /// CPU time of the main thread, which is the executor of a node, in clock ticks.
-    pub fn main_thread_ticks(&self) -> Option<u64> {
+    /// A look at the main thread, which is the executor of a node.
+    pub(crate) fn main_thread(&self) -> Option<Thread> {
         let pid = self.pid();
-        parse_ticks(&fs::read_to_string(format!("/proc/{pid}/task/{pid}/stat")).ok()?)
+        let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/task/{pid}/{file}")).ok();
+        Thread::parse(&read("stat")?, &read("status")?)
     }
 
     /// Memory that it has.
@@ -226,11 +230,29 @@ impl Process {
     /// Sends a signal; a process that is gone already is what the caller wants to hear from `exited`.
     pub fn signal(&self, signal: Signal) {
         if let Err(error) = pidfd_send_signal(&self.fd.get_ref().0, signal)
-            && error != rustix::io::Errno::SRCH
+            && error != Errno::SRCH
         {
             tracing::error!(pid = self.pid(), %error, "cannot signal");
         }
     }
+}
+
+/// The kernel lacks a system call without which processes cannot be watched.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the system call {call} fails here ({errno}): Pollux needs Linux 5.10 or newer to watch its processes"
+)]
+pub struct OldKernel {
+    call: &'static str,
+    errno: Errno,
+}
+
+/// Tries the system calls for pidfds on this process. A sandbox may refuse them on a new kernel, too.
+pub fn check_kernel() -> Result<(), OldKernel> {
+    let failed = |call| move |errno| OldKernel { call, errno };
+    let fd = pidfd_open(getpid(), PidfdFlags::NONBLOCK).map_err(failed("pidfd_open"))?;
+    // It does nothing to a process that runs.
+    pidfd_send_signal(&fd, Signal::CONT).map_err(failed("pidfd_send_signal"))
 }
 
 /// Leaves the session and terminal of whoever started us; a no-op when we lead a session already.
@@ -411,8 +433,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let process =
             Process::start(&spec(dir.path(), "sh", &["-c", "while :; do :; done"])).unwrap();
-        let first = process.main_thread_ticks().unwrap();
-        testkit::wait::until("it works", || process.main_thread_ticks().unwrap() > first + 1);
+        let first = process.main_thread().unwrap().ticks;
+        testkit::wait::until("it works", || process.main_thread().unwrap().ticks > first + 1);
         process.kill();
         process.exited().await;
     }

@@ -5,7 +5,7 @@
 
 use base::{NodeId, Tick};
 
-use crate::api::{Cause, NodeState, ScrubState};
+use crate::api::{Cause, MoveRecord, NodeState, ScrubState};
 use crate::backups;
 use crate::conversion;
 use crate::cutover;
@@ -26,6 +26,9 @@ use crate::settle;
 use crate::state::{Command, Mastership, Mismatch, Node, NotedSync, Shard, State, SwitchoverPhase};
 use crate::switchover;
 use crate::vip;
+
+/// The last phase in the record of a promotion. It is added when the new master serves.
+const SERVES: &str = "promote and bind the endpoint";
 
 /// The next commands, in order.
 pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -276,9 +279,23 @@ fn why_suspect(
         let why = format!("it has not become master in {ms} ms: {}", error.unwrap_or_default());
         return Some((Cause::MasterHung, why));
     }
-    (seen.silent_ms >= desired.timing.hung_ms).then(|| {
-        (Cause::MasterHung, format!("it has not answered its agent for {} ms", seen.silent_ms))
-    })
+    (seen.silent_ms >= desired.timing.hung_ms << failed_starts(desired, observed, shard)).then(
+        || (Cause::MasterHung, format!("it has not answered its agent for {} ms", seen.silent_ms)),
+    )
+}
+
+/// How many masters in a row were replaced for their silence before this one, which has not served yet either; 4 at most. Each
+/// doubles the time that a new master gets: where all disks are slow, masters would else replace each other for ever.
+fn failed_starts(desired: &State, observed: &Observed, shard: &Shard) -> usize {
+    if observed.shards.get(&shard.id).is_none_or(|seen| seen.moving.is_none()) {
+        return 0;
+    }
+    let events = desired.events.iter().rev().filter(|event| event.shard == Some(shard.id));
+    let promotions = events.filter_map(|event| event.record.as_ref()).filter(|it| it.to.is_some());
+    let has_failed = |record: &&MoveRecord| {
+        record.cause == Cause::MasterHung && record.timings.iter().all(|it| it.phase != SERVES)
+    };
+    promotions.take_while(has_failed).take(4).count()
 }
 
 /// A master that may be alive is given up only for someone who can take over.
@@ -406,7 +423,7 @@ fn complete_move(
     if state.is_some_and(|state| vip::is_open(desired, observed, state)) {
         let timings = vec![
             timing("commit", moving.committed.ms_since(moving.decided)),
-            timing("promote and bind the endpoint", now.ms_since(moving.committed)),
+            timing(SERVES, now.ms_since(moving.committed)),
         ];
         plan.push(Command::CompleteMove { event: moving.event, timings });
     }

@@ -65,6 +65,40 @@ fn check(name: &str, answer: impl Fn(&World) -> String) {
     assert_eq!(text.trim_end(), found.trim_end(), "{name} (UPDATE=1 rewrites it)");
 }
 
+#[test]
+fn each_master_that_was_too_slow_to_start_doubles_the_time_of_the_next() {
+    use cluster::api::{Cause, Event, EventKind, MoveRecord};
+    use cluster::observed::Moving;
+    for (failed, is_starting, silent_ms, is_replaced) in [
+        (0, true, 3_500, true),
+        (1, true, 6_900, false),
+        (1, true, 7_000, true),
+        (2, true, 13_900, false),
+        (2, false, 3_500, true),
+    ] {
+        let mut world = World::read(&format!(
+            "shard epoch 3 held node-1 pid 10 in-sync node-1,node-2\n\
+             node-1 host a runs 10 master 3 ready at 3-500 silent {silent_ms}\n\
+             node-2 host b runs 20 replica 3 ready at 3-500"
+        ));
+        world.desired.events.extend((0..failed).map(|id| Event {
+            id,
+            at_ms: base::UnixMs(1),
+            kind: EventKind::Failover,
+            instance: None,
+            shard: Some(ShardId(0)),
+            message: String::new(),
+            record: Some(MoveRecord { to: Some(NodeId(1)), ..state::record(Cause::MasterHung) }),
+            drill: None,
+        }));
+        let moving = Moving { event: 0, decided: world.now, committed: world.now };
+        world.observed.shards.entry(ShardId(0)).or_default().moving = is_starting.then_some(moving);
+        let plan = decide(&world.desired, &world.observed, world.now);
+        let found = plan.iter().any(|it| matches!(it, cluster::state::Command::Suspect { .. }));
+        assert_eq!(found, is_replaced, "{failed} {is_starting} {silent_ms}");
+    }
+}
+
 /// An order that comes early after a start is refused, and said again a moment later.
 #[test]
 fn what_passes_by_itself_is_no_error_for_people() {
