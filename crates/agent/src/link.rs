@@ -18,8 +18,8 @@ use wire::resp::response::{Response, ResponseError, ResponseLimits, decode, enco
 
 use crate::obey::in_words;
 
-/// The longest answer is that to TOPKEYS: some ten kilobytes, and half a megabyte if all names are long and hard to read.
-const LIMITS: ResponseLimits = ResponseLimits { bytes_max: 1 << 20, depth_max: 4 };
+/// The longest answer is a state with the rules of a client's ACL SETUSER. Rules that are too long must reach the config servers to be refused.
+const LIMITS: ResponseLimits = ResponseLimits { bytes_max: 16 << 20, depth_max: 4 };
 
 /// The node that we expect at an address.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::api::{ChangeUser, Edition, InstanceSettings};
 use crate::state::{Command, Instance};
 
-/// Longest name, value or list of rules, bytes.
+/// Longest name or value, bytes.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// Longest description of a change, and of who asked for it, characters: both are kept in its history and in an event.
 const SHOWN_CHARS_MAX: usize = 1024;
-/// Parameters and users of one instance: enough for every parameter that redis.conf knows.
-const ENTRIES_COUNT_MAX: usize = 1024;
+/// Names and rules of all users of one instance, bytes: about 100,000 users with a password and a few rules each.
+const USERS_BYTES_MAX: usize = 16 << 20;
 /// The user that every connection starts as.
 const DEFAULT_USER: &str = "default";
 /// Stands for a secret, or for what may be one.
@@ -110,8 +110,14 @@ pub fn change(
     }
     let params = difference(&instance.params, &plan.params);
     let users = difference(&instance.settings.users, &plan.users);
-    if plan.params.len().max(plan.users.len()) > ENTRIES_COUNT_MAX {
-        return Err(format!("at most {ENTRIES_COUNT_MAX} parameters, and as many users"));
+    let bytes = |users: &BTreeMap<String, String>| -> usize {
+        users.iter().map(|(name, rules)| name.len() + rules.len()).sum()
+    };
+    if bytes(&plan.users) > USERS_BYTES_MAX {
+        let limit = USERS_BYTES_MAX >> 20;
+        return Err(format!(
+            "names and rules of all users of an instance may take {limit} MiB; remove some first"
+        ));
     }
     if params.is_empty() && users.is_empty() && !plan.is_renewal {
         return Ok(None);
@@ -237,7 +243,7 @@ impl Plan<'_> {
     fn add_rules(&mut self, name: &str, rules: &[String]) -> Result<(), String> {
         let current = self.users.get(name).map(String::as_str);
         let rules = self.rules.user(&self.params, name, current, rules)?;
-        check_length(name, &rules)?;
+        check_length(name, "")?;
         self.users.insert(name.to_owned(), rules);
         Ok(())
     }

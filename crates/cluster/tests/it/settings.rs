@@ -178,3 +178,15 @@ fn a_state_of_an_earlier_version_has_no_history() {
     let command = change(&old.instances["cache"], &wanted("limit=1"), &Few).expect("possible");
     old.apply(&Proposal { at: UnixMs(1), command: command.expect("new") }).expect("applied");
 }
+
+#[test]
+fn users_are_limited_by_their_total_size_only() {
+    let mut state = world();
+    let many: Vec<String> = (0..2_000).map(|number| format!("user-{number}:on")).collect();
+    let long = format!("user-0:{}", "~".repeat(1 << 20));
+    after(&mut state, &[&many.join(" "), &long]).expect("many users, and long rules");
+    assert_eq!(state.instances["cache"].settings.users.len(), 2_000);
+    let huge = format!("user-1:{}", "~".repeat(15 << 20));
+    let refused = after(&mut state, &[&huge]).map(drop).expect_err("too much");
+    assert!(refused.contains("16 MiB"), "{refused}");
+}
