@@ -7,8 +7,8 @@
 //! | `_redis._tcp.NAME.zone`, `_redis._tcp.replicas.NAME.zone` | the same with ports (SRV) |
 //! | `zone`, `ns1.config.zone` | SOA, NS; the config servers themselves |
 //!
-//! All of it lives for a second. A server that does not know whether its state is the newest answers `SERVFAIL`, so that the next one
-//! is asked, and a zone that is not ours is refused: this is no resolver.
+//! All of it lives for a second. A server that does not know whether its state is the newest answers for instances that still
+//! serve (probe.rs), and `SERVFAIL` for all other names, so that the next server is asked. A zone that is not ours is refused: this is no resolver.
 //!
 //! Anybody may send anything here. Who asks gets one answer of bounded size, and only questions are answered, so that two servers
 //! never talk to each other for ever.
@@ -26,6 +26,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::picture::{self, Master, Replica};
+use super::standing::Standing;
 use super::{Desk, RETRY};
 use crate::consensus::ServerId;
 use crate::strangers::Crowd;
@@ -59,6 +60,8 @@ struct Book<'a> {
     servers: &'a BTreeMap<ServerId, String>,
     /// This server's own address.
     here: String,
+    /// `Some`: the state may be outdated, and only the instances that this knows are told.
+    doubt: Option<Standing>,
 }
 
 /// Serves until it is aborted.
@@ -159,8 +162,10 @@ async fn converse(
 fn respond(desk: &Desk, bytes: &[u8], zone: &Name, here: IpAddr, is_udp: bool) -> Option<Vec<u8>> {
     let state = desk.state();
     let servers = desk.controller.consensus.servers().members;
-    let book = Book { zone, state: &state, servers: &servers, here: here.to_string() };
-    reply(bytes, desk.standing().age().is_some().then_some(&book), zone, is_udp)
+    let doubt = Some(desk.standing()).filter(|standing| standing.age().is_none());
+    let knows_any = doubt.as_ref().is_none_or(|standing| !standing.serving.is_empty());
+    let book = Book { zone, state: &state, servers: &servers, here: here.to_string(), doubt };
+    reply(bytes, knows_any.then_some(&book), zone, is_udp)
 }
 
 /// The answer to the message in `bytes`, as long as the asker can take it.
@@ -194,7 +199,7 @@ fn answer(query: &Message, book: Option<&Book<'_>>, zone: &Name) -> Message {
     answer.metadata.response_code = match (query.queries.as_slice(), book) {
         _ if query.metadata.op_code != OpCode::Query => ResponseCode::NotImp,
         ([question], _) if !zone.zone_of(question.name()) => ResponseCode::Refused,
-        ([question], Some(book)) => {
+        ([question], Some(book)) if book.doubt.is_none() || book.look_up(question).is_some() => {
             answer.metadata.authoritative = true;
             let found = book.look_up(question);
             let code = if found.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
@@ -206,7 +211,7 @@ fn answer(query: &Message, book: Option<&Book<'_>>, zone: &Name) -> Message {
             }
             code
         }
-        ([_], None) => ResponseCode::ServFail,
+        ([_], _) => ResponseCode::ServFail,
         _ => ResponseCode::FormErr,
     };
     answer
@@ -278,7 +283,8 @@ impl Book<'_> {
     }
 
     fn master(&self, instance: &str) -> Option<Master> {
-        picture::master(self.state, instance, &self.here)
+        let is_known = self.doubt.as_ref().is_none_or(|standing| standing.knows(instance));
+        picture::master(self.state, instance, &self.here).filter(|_| is_known)
     }
 
     fn service(&self, kind: RecordType, labels: &[String], port: u16) -> Option<RData> {
@@ -423,7 +429,13 @@ mod tests {
     fn names_are_answered_by_what_they_stand_for() {
         let (state, zone) = (state_with_proxies(), Name::from_ascii("db.example.").unwrap());
         let servers = BTreeMap::from([(1, "10.0.0.9:7379".to_owned())]);
-        let book = Book { zone: &zone, state: &state, servers: &servers, here: "10.0.0.9".into() };
+        let book = Book {
+            zone: &zone,
+            state: &state,
+            servers: &servers,
+            here: "10.0.0.9".into(),
+            doubt: None,
+        };
         let check = |name: &str, kind: RecordType, expect: &str| {
             let mut query = Message::query();
             query.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
@@ -482,12 +494,38 @@ mod tests {
         assert_eq!(code(&query), ResponseCode::NotImp);
     }
 
+    #[test]
+    fn without_a_majority_only_instances_that_serve_have_names() {
+        let (state, zone) = (state(), Name::from_ascii("db.example.").unwrap());
+        let servers = BTreeMap::new();
+        for (serving, name, expect) in [
+            ("cache", "cache.db.example.", (ResponseCode::NoError, 1)),
+            ("cache", "newer.db.example.", (ResponseCode::ServFail, 0)),
+            ("other", "cache.db.example.", (ResponseCode::ServFail, 0)),
+        ] {
+            let mut standing = Standing::new();
+            standing.serving = Arc::new([(serving.to_owned(), base::clock::tick())].into());
+            let (here, doubt) = (String::new(), Some(standing));
+            let book = Book { zone: &zone, state: &state, servers: &servers, here, doubt };
+            let mut query = Message::query();
+            query.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
+            let answer = answer(&query, Some(&book), &zone);
+            assert_eq!((answer.metadata.response_code, answer.answers.len()), expect, "{name}");
+        }
+    }
+
     /// Neither nonsense nor a large question harms: there is no answer, or a short one.
     #[test]
     fn whatever_arrives_is_answered_briefly_or_not_at_all() {
         let (state, zone) = (state(), Name::from_ascii("db.example.").unwrap());
         let servers = BTreeMap::from([(1, "10.0.0.9:7379".to_owned())]);
-        let book = Book { zone: &zone, state: &state, servers: &servers, here: "10.0.0.9".into() };
+        let book = Book {
+            zone: &zone,
+            state: &state,
+            servers: &servers,
+            here: "10.0.0.9".into(),
+            doubt: None,
+        };
         let mut seeds = Vec::new();
         for name in ["cache.db.example.", "_redis._tcp.replicas.cache.db.example.", "db.example."] {
             for kind in [RecordType::A, RecordType::SRV, RecordType::ANY, RecordType::NS] {

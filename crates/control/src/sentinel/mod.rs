@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Invariants
-//! - Answers and news are made of this server's own applied state, whoever leads; a server that cannot confirm it knows
-//!   no master, so that clients ask the next one.
+//! - Answers and news are made of this server's own applied state, whoever leads; a server that cannot confirm it names
+//!   only masters that answer it (probe.rs), so that clients ask the next server for the others.
 //! - What one client may send, hold and leave unread is bounded; so is the number of clients.
 //! - Nothing here changes the state but SENTINEL FAILOVER, which asks the leader for a switchover.
 
@@ -18,6 +18,7 @@ mod dns;
 mod failover;
 mod news;
 mod picture;
+mod probe;
 mod query;
 mod reference;
 mod session;
@@ -151,6 +152,7 @@ pub(crate) async fn serve(
     });
     // Dropped with this future: nothing of it outlives the server.
     let mut tasks = JoinSet::new();
+    tasks.spawn(probe::watch_masters(Arc::clone(&controller), tell_standing.clone()));
     tasks.spawn(standing::watch_standing(controller, peers, tell_standing));
     tasks.spawn(announce(Arc::clone(&desk)));
     if let Some(dns) = dns {

@@ -171,7 +171,7 @@ impl Ask<'_> {
     }
 
     fn is_up(&self, master: &Master) -> bool {
-        master.node.is_some() && self.standing.age().is_some()
+        master.node.is_some() && self.standing.knows(&master.name)
     }
 
     /// ms since what is told here was known to be true.

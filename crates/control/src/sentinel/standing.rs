@@ -38,16 +38,24 @@ pub(super) struct Standing {
     confirmed: Option<Tick>,
     /// When each other server answered last.
     answered: BTreeMap<ServerId, Tick>,
+    /// Instances that have answered a probe for lack of a confirmation, and when they were asked.
+    pub(super) serving: Arc<BTreeMap<String, Tick>>,
 }
 
 impl Standing {
     pub(super) fn new() -> Standing {
-        Standing { begun: clock::tick(), confirmed: None, answered: BTreeMap::new() }
+        let (answered, serving) = Default::default();
+        Standing { begun: clock::tick(), confirmed: None, answered, serving }
     }
 
     /// How old the knowledge is; `None` when it is too old to be told.
     pub(super) fn age(&self) -> Option<Duration> {
         self.confirmed.map(elapsed).filter(|age| *age <= TRUST)
+    }
+
+    /// Whether clients may be sent where this server's state has the instance.
+    pub(super) fn knows(&self, instance: &str) -> bool {
+        self.age().is_some() || self.serving.get(instance).is_some_and(|at| elapsed(*at) <= TRUST)
     }
 
     /// For how long this server has known nothing.
