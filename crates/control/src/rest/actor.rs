@@ -22,6 +22,8 @@ use super::{App, Caller, forward, is_same_secret};
 
 /// Longest name that a caller with the secret can give itself.
 const BY_BYTES_MAX: usize = 128;
+/// Random bytes in the public part of a token.
+pub(super) const TOKEN_ID_BYTES: usize = 4;
 
 /// Handlers get it by `Extension<Actor>`.
 #[derive(Clone, Debug, Default)]
@@ -217,8 +219,8 @@ impl Shown {
         let authorization = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
         if let Some((scheme, token)) = authorization.and_then(|text| text.split_once(' '))
             && scheme.eq_ignore_ascii_case("bearer")
+            && let Some((id, secret)) = own_token(token.trim())
         {
-            let (id, secret) = token.trim().split_once('.').unwrap_or_default();
             return Shown::Token { id: id.to_owned(), hash: hash_of(secret) };
         }
         match cookie(headers, name) {
@@ -244,6 +246,13 @@ impl Shown {
             _ => Shown::Nothing,
         }
     }
+}
+
+/// The two parts of a token that begins as ours do. A gateway in front of the server may send a token of its own in the same header.
+fn own_token(token: &str) -> Option<(&str, &str)> {
+    let (id, secret) = token.split_once('.')?;
+    let is_id = id.len() == 2 * TOKEN_ID_BYTES && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_id.then_some((id, secret))
 }
 
 /// What is kept of random secrets: these are too long to be guessed, so a fast hash will do.
@@ -417,8 +426,12 @@ mod tests {
         check("cookie", "a=b; pollux-session=s; c=d", Shown::Session(hash_of("s")));
         check("cookie", "pollux-session=", Shown::Nothing);
         check("cookie", "not-pollux-session=s", Shown::Nothing);
-        let token = Shown::Token { id: "i".into(), hash: hash_of("s") };
-        check("authorization", "bearer i.s", token);
+        let token = Shown::Token { id: "5f0c7a11".into(), hash: hash_of("s") };
+        check("authorization", "bearer 5f0c7a11.s", token);
+        for of_gateway in ["Bearer opaque", "Bearer eyJhbGciOiJub25lIn0.e30.c2ln", "Bearer ya29.a0"]
+        {
+            check("authorization", of_gateway, Shown::Nothing);
+        }
         check("authorization", "Basic YTpi", Shown::Nothing);
     }
 

@@ -5,13 +5,15 @@
 //!                                        '-> this server does not lead: the leader does the rest
 //! ```
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use cluster::api::{ApiError, ErrorCode};
+use futures_util::StreamExt as _;
+use tokio::time::{Instant, timeout_at};
 
 use super::actor::{Actor, Claim};
 use super::scope::Share;
@@ -66,7 +68,7 @@ pub(super) async fn guard(
         Ok(share) => share,
         Err(error) => {
             let (parts, _) = request.into_parts();
-            let draft = route.and_then(|route| Draft::of(&actor, route, &parts, None));
+            let draft = route.and_then(|route| Draft::of(&app, &actor, route, &parts, None));
             if let Some(draft) = draft {
                 draft.refused(&app, &error);
             }
@@ -137,7 +139,7 @@ async fn answer(
     (parts, body): (Parts, Bytes),
     next: Next,
 ) -> Result<Response, Failure> {
-    let draft = route.and_then(|route| Draft::of(actor, route, &parts, Some(&body)));
+    let draft = route.and_then(|route| Draft::of(app, actor, route, &parts, Some(&body)));
     let is_change = draft.is_some();
     let reach =
         route.map_or(Ok(()), |route| scope::check_body(app, actor, route, &parts.uri, &body));
@@ -193,17 +195,35 @@ async fn read(
 ) -> Result<(Parts, Bytes), ApiError> {
     let bytes_max = body_bytes_max(route.map_or("", |route| route.path), is_known);
     let (parts, body) = request.into_parts();
-    match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, bytes_max)).await {
-        Ok(Ok(body)) if parts.uri.path().starts_with("/v1/raft/") => Ok((parts, body)),
-        // Decoded here, once: the check of rights, the audit log and the handler must read the same JSON.
-        Ok(Ok(body)) => Ok((parts, base::text_file::decode(&body).map_or(body, Bytes::from))),
-        Ok(Err(_)) => {
-            let text = format!("the body breaks off, or is larger than {bytes_max} bytes");
-            Err(ApiError::new(ErrorCode::TooLarge, text))
+    let body = read_body(body, bytes_max, is_known).await?;
+    if parts.uri.path().starts_with("/v1/raft/") {
+        return Ok((parts, body));
+    }
+    // Decoded here, once: the check of rights, the audit log and the handler must read the same JSON.
+    Ok((parts, base::text_file::decode(&body).map_or(body, Bytes::from)))
+}
+
+/// A known caller may be as slow as its line, as long as bytes keep arriving.
+async fn read_body(body: Body, bytes_max: usize, is_known: bool) -> Result<Bytes, ApiError> {
+    let (mut stream, mut bytes) = (body.into_data_stream(), Vec::new());
+    let mut deadline = Instant::now() + BODY_TIMEOUT;
+    loop {
+        match timeout_at(deadline, stream.next()).await {
+            Ok(None) => return Ok(bytes.into()),
+            Ok(Some(Ok(part))) if bytes.len() + part.len() <= bytes_max => {
+                bytes.extend_from_slice(&part);
+            }
+            Ok(Some(_)) => {
+                let text = format!("the body breaks off, or is larger than {bytes_max} bytes");
+                return Err(ApiError::new(ErrorCode::TooLarge, text));
+            }
+            Err(_) => {
+                let text = format!("the body did not arrive in {} s", BODY_TIMEOUT.as_secs());
+                return Err(ApiError::new(ErrorCode::Slow, text));
+            }
         }
-        Err(_) => {
-            let text = format!("the body did not arrive in {} s", BODY_TIMEOUT.as_secs());
-            Err(ApiError::new(ErrorCode::Slow, text))
+        if is_known {
+            deadline = Instant::now() + BODY_TIMEOUT;
         }
     }
 }
@@ -224,6 +244,25 @@ mod tests {
             ("", false, UNKNOWN_BYTES_MAX),
         ] {
             assert_eq!(body_bytes_max(path, is_known), expect, "{path} {is_known}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_body_of_a_known_caller_is_read_while_it_makes_progress() {
+        for (pause_seconds, bytes_max, is_known, expect) in [
+            (9, 10, true, Ok(10)),
+            (9, 9, true, Err(ErrorCode::TooLarge)),
+            (11, 10, true, Err(ErrorCode::Slow)),
+            (9, 10, false, Err(ErrorCode::Slow)),
+            (1, 10, false, Ok(10)),
+        ] {
+            let parts = futures_util::stream::iter(0..5).then(move |_| async move {
+                tokio::time::sleep(std::time::Duration::from_secs(pause_seconds)).await;
+                Ok::<_, std::io::Error>("ab")
+            });
+            let read = read_body(Body::from_stream(parts), bytes_max, is_known).await;
+            let found = read.map(|body| body.len()).map_err(|error| error.code);
+            assert_eq!(found, expect, "{pause_seconds} {bytes_max} {is_known}");
         }
     }
 }

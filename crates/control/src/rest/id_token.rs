@@ -13,6 +13,8 @@ use serde_json::{Map, Value};
 /// How far the clock of the provider may be off, s.
 const CLOCK_SECONDS: u64 = 60;
 const SUBJECT_BYTES_MAX: usize = 255;
+const EMAIL: &str = "email";
+const EMAIL_VERIFIED: &str = "email_verified";
 
 /// What the token has to say.
 #[derive(Clone, Copy, Debug)]
@@ -31,28 +33,75 @@ pub(super) struct Identity {
     pub(super) subject: String,
 }
 
-/// The person that the token is about; `claim` names them. The error is for people.
-pub(super) fn read(token: &str, expected: &Expected<'_>, claim: &str) -> Result<Identity, String> {
-    let claims = parse(token).ok_or("the ID token of the provider cannot be read")?;
-    check(&claims, expected)?;
-    let text = |name: &str| claims.get(name).and_then(Value::as_str).filter(|it| !it.is_empty());
-    let subject = text("sub").filter(|subject| subject.len() <= SUBJECT_BYTES_MAX);
-    let subject = subject.ok_or("the provider does not say who you are (claim sub)")?;
-    let name = text(claim);
-    let name = name.ok_or_else(|| format!("the provider does not tell your {claim}"))?;
-    // Some say so in words.
-    let is_verified = match claims.get("email_verified") {
-        Some(Value::Bool(is_verified)) => *is_verified,
-        Some(Value::String(word)) => word == "true",
-        _ => false,
-    };
-    if claim == "email" && !is_verified {
-        return Err(format!("the provider has not verified that {name} is your address"));
+/// What the provider says about the person who signs in.
+#[derive(Debug)]
+pub(super) struct Claims(Map<String, Value>);
+
+impl Claims {
+    /// The claims of a token that passes all checks. Errors here and below are for people.
+    pub(super) fn read(token: &str, expected: &Expected<'_>) -> Result<Claims, String> {
+        let claims = parse(token).ok_or("the ID token of the provider cannot be read")?;
+        check(&claims, expected)?;
+        Ok(Claims(claims))
     }
-    let name = name.to_ascii_lowercase();
-    match is_person_name(&name) {
-        true => Ok(Identity { name, subject: subject.to_owned() }),
-        false => Err(format!("{name:?} cannot be the name of a person here")),
+
+    fn text(&self, name: &str) -> Option<&str> {
+        self.0.get(name).and_then(Value::as_str).filter(|text| !text.is_empty())
+    }
+
+    /// `None`: the provider does not say. Some providers say it in words.
+    fn is_email_verified(&self) -> Option<bool> {
+        match self.0.get(EMAIL_VERIFIED)? {
+            Value::Bool(is_verified) => Some(*is_verified),
+            Value::String(word) => Some(word == "true"),
+            _ => None,
+        }
+    }
+
+    /// Whether something is missing that is needed to name the person by `claim`.
+    pub(super) fn is_thin(&self, claim: &str) -> bool {
+        self.text(claim).is_none() || (claim == EMAIL && self.is_email_verified().is_none())
+    }
+
+    /// Fills in what is missing from the answer of the UserInfo endpoint (OpenID Connect Core 1.0, sections 5.3.2 and 5.4).
+    pub(super) fn complete(&mut self, info: Map<String, Value>, claim: &str) -> Result<(), String> {
+        let mut info = Claims(info);
+        if info.text("sub") != self.text("sub") {
+            return Err("the provider's UserInfo is about another person than its ID token".into());
+        }
+        // `email_verified` counts only for the address that came with it.
+        let address = |claims: &Claims| claims.text(EMAIL).map(str::to_ascii_lowercase);
+        let taken = match self.text(claim) {
+            None => vec![claim, EMAIL_VERIFIED],
+            Some(_) if address(self) == address(&info) => vec![EMAIL_VERIFIED],
+            Some(_) => Vec::new(),
+        };
+        for name in taken {
+            self.0.insert(name.to_owned(), info.0.remove(name).unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// The person, named by `claim`.
+    pub(super) fn identity(&self, claim: &str) -> Result<Identity, String> {
+        let subject = self.text("sub").filter(|subject| subject.len() <= SUBJECT_BYTES_MAX);
+        let subject = subject.ok_or("the provider does not say who you are (claim sub)")?;
+        let name = self.text(claim);
+        let name = name.ok_or_else(|| format!("the provider does not tell your {claim}"))?;
+        if claim == EMAIL && self.is_email_verified() != Some(true) {
+            let remedy = match self.is_email_verified() {
+                Some(_) => "",
+                None => ". It sends no email_verified: an administrator can choose another claim",
+            };
+            return Err(format!(
+                "the provider has not verified that {name} is your address{remedy}"
+            ));
+        }
+        let name = name.to_ascii_lowercase();
+        match is_person_name(&name) {
+            true => Ok(Identity { name, subject: subject.to_owned() }),
+            false => Err(format!("{name:?} cannot be the name of a person here")),
+        }
     }
 }
 
@@ -112,6 +161,38 @@ mod tests {
         }
         let part = |text: String| URL_SAFE_NO_PAD.encode(text);
         format!("{}.{}.{}", part("{}".into()), part(claims.to_string()), part("s".into()))
+    }
+
+    fn read(token: &str, expected: &Expected<'_>, claim: &str) -> Result<Identity, String> {
+        Claims::read(token, expected)?.identity(claim)
+    }
+
+    #[test]
+    fn user_info_completes_a_thin_token() {
+        let info = |email: &str, verified: Value| json!({"sub": "17", "email": email, "email_verified": verified});
+        let (ann, yes) = ("ann@example.com", || json!(true));
+        for (missing, claim, info, expect) in [
+            (EMAIL_VERIFIED, EMAIL, info(ann, yes()), Ok(ann)),
+            (EMAIL, EMAIL, info(ann, yes()), Ok(ann)),
+            ("nickname", "nickname", json!({"sub": "17", "nickname": "ann"}), Ok("ann")),
+            (EMAIL_VERIFIED, EMAIL, info(ann, json!(false)), Err("not verified")),
+            (EMAIL_VERIFIED, EMAIL, info("eve@example.com", yes()), Err("not verified")),
+            (EMAIL, EMAIL, info(ann, Value::Null), Err("another claim")),
+            (EMAIL, EMAIL, json!({"sub": "18", "email": ann}), Err("another person")),
+            (EMAIL, EMAIL, json!({"email": ann}), Err("another person")),
+        ] {
+            let mut claims =
+                Claims::read(&token(&json!({missing: null})), &EXPECTED).expect("good");
+            assert!(claims.is_thin(claim), "{missing}");
+            let fields = info.as_object().expect("an object").clone();
+            match (claims.complete(fields, claim).and_then(|()| claims.identity(claim)), expect) {
+                (Ok(found), Ok(name)) => assert_eq!(found.name, name),
+                (Err(why), Err(part)) => assert!(why.contains(part), "{why}"),
+                (found, _) => panic!("{missing} {info}: {found:?}"),
+            }
+        }
+        let unverified = Claims::read(&token(&json!({"email_verified": false})), &EXPECTED);
+        assert!(!unverified.expect("good").is_thin(EMAIL), "what the token says stands");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //!   browser: GET /v1/session/openid --303--> provider, who asks for a password
 //!            GET /v1/session/openid/return?code=... <--303--'
 //!   server:  code, verifier --> token endpoint --> ID token (id_token.rs) --> session
+//!            access token --> UserInfo endpoint, if the ID token lacks a claim that is needed
 //! ```
 //!
 //! What belongs to one sign-in is in a cookie of its browser, so it may end at another config server than it began at.
@@ -25,12 +26,13 @@ use cluster::state::{Hidden, PeopleChange, Proof, Provider};
 use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
 use super::actor::{Actor, cookie};
 use super::commit::commit;
-use super::id_token::{self, Expected};
+use super::id_token::{Claims, Expected};
 use super::session::{attempt, begin};
 use super::{App, Failure, is_same_secret, parse, session, trail};
 use crate::outside;
@@ -55,6 +57,8 @@ struct Discovered {
     issuer: String,
     authorization_endpoint: String,
     token_endpoint: String,
+    #[serde(default)]
+    userinfo_endpoint: Option<String>,
     /// `client_secret_basic` unless it says something else.
     #[serde(default)]
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
@@ -63,6 +67,8 @@ struct Discovered {
 #[derive(Deserialize)]
 struct Tokens {
     id_token: String,
+    #[serde(default)]
+    access_token: Option<String>,
 }
 
 /// What the provider gives the browser to take back.
@@ -141,20 +147,25 @@ async fn discover(issuer: &str) -> Result<Discovered, String> {
         return Err(format!("issuer {issuer:?}: it has to begin with https://"));
     }
     let call = outside::client(&url)?.get(url.clone());
-    let found: Discovered = ask(call).await.map_err(|why| format!("cannot read {url}: {why}"))?;
+    let mut found: Discovered =
+        ask(call).await.map_err(|why| format!("cannot read {url}: {why}"))?;
     if found.issuer.trim_end_matches('/') != issuer {
         return Err(format!("{url} is of another issuer: {}", found.issuer));
     }
+    let is_good = |endpoint: &String| {
+        // A provider elsewhere has no business with what runs on this machine.
+        Url::parse(endpoint).is_ok_and(|endpoint| {
+            outside::is_private(&endpoint)
+                && outside::is_loopback(&endpoint) == outside::is_loopback(&url)
+        })
+    };
     for endpoint in [&found.authorization_endpoint, &found.token_endpoint] {
-        let is_good = |endpoint: &Url| {
-            // A provider elsewhere has no business with what runs on this machine.
-            outside::is_private(endpoint)
-                && outside::is_loopback(endpoint) == outside::is_loopback(&url)
-        };
-        if !Url::parse(endpoint).is_ok_and(|endpoint| is_good(&endpoint)) {
+        if !is_good(endpoint) {
             return Err(format!("{url} names an address that is not used: {endpoint}"));
         }
     }
+    // Many providers work without it.
+    found.userinfo_endpoint = found.userinfo_endpoint.filter(is_good);
     Ok(found)
 }
 
@@ -204,13 +215,13 @@ async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> 
     serde_json::from_slice(&body).map_err(|error| format!("the answer is not understood: {error}"))
 }
 
-/// Exchanges the code for an ID token.
+/// Exchanges the code for tokens.
 async fn redeem(
     provider: &Provider,
     found: &Discovered,
     answer: &Answer,
     return_url: &str,
-) -> Result<String, String> {
+) -> Result<Tokens, String> {
     let url = Url::parse(&found.token_endpoint).map_err(|error| error.to_string())?;
     let call = outside::client(&url)?.post(url);
     let mut fields = vec![
@@ -238,7 +249,14 @@ async fn redeem(
         .header("content-type", "application/x-www-form-urlencoded")
         .header("accept", "application/json")
         .body(form(&fields));
-    ask(call).await.map(|tokens: Tokens| tokens.id_token)
+    ask(call).await
+}
+
+/// The claims that the UserInfo endpoint has about the owner of the access token.
+async fn user_info(endpoint: &str, access_token: &str) -> Result<Map<String, Value>, String> {
+    let url = Url::parse(endpoint).map_err(|error| error.to_string())?;
+    let call = outside::client(&url)?.get(url).bearer_auth(access_token);
+    ask(call.header("accept", "application/json")).await
 }
 
 fn form(fields: &[(&str, &str)]) -> String {
@@ -344,11 +362,17 @@ async fn let_in(app: &App, actor: &Actor, answer: &Answer) -> Result<String, Str
     let provider = provider(app).ok_or(NO_PROVIDER)?;
     let found = app.sign_ins.discovery.of(&provider.issuer).await?;
     let return_url = format!("{}{RETURN_PATH}", actor.site);
-    let token = redeem(&provider, &found, answer, &return_url).await;
-    let token = token.map_err(|why| format!("the provider does not tell who you are: {why}"))?;
+    let untold = |why: String| format!("the provider does not tell who you are: {why}");
+    let tokens = redeem(&provider, &found, answer, &return_url).await.map_err(untold)?;
     let (issuer, client_id) = (provider.issuer.as_str(), provider.client_id.as_str());
     let expected = Expected { issuer, client_id, nonce: &answer.nonce, now: clock::unix_ms() };
-    let person = id_token::read(&token, &expected, &provider.claim)?;
+    let mut claims = Claims::read(&tokens.id_token, &expected)?;
+    if claims.is_thin(&provider.claim)
+        && let (Some(endpoint), Some(access)) = (&found.userinfo_endpoint, &tokens.access_token)
+    {
+        claims.complete(user_info(endpoint, access).await.map_err(untold)?, &provider.claim)?;
+    }
+    let person = claims.identity(&provider.claim)?;
     let proof = Proof::OpenId { subject: person.subject, role: provider.new_people };
     let begun = begin(app, actor, &person.name, proof).await;
     let (session, _) = begun.map_err(|error| match error.code {

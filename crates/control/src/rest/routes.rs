@@ -88,7 +88,7 @@ fn of_backups(table: Table) -> Table {
         .add(Route::get("/v1/backups/{id}", Anyone, "One backup").gives::<Backup>(), backups::show)
         .add(Route::delete("/v1/backups/{id}", OPERATOR, "Remove a backup").gives::<JobStatus>(), backups::delete)
         .add(Route::post("/v1/backups/{id}/verify", OPERATOR, "Test a backup by restoring it").gives::<JobStatus>(), backups::verify)
-        .add(Route::post("/v1/backups/{id}/export", OPERATOR, "Make an RDB file of a backup").takes::<ExportBackup>().gives::<JobStatus>(), backups::export)
+        .add(Route::post("/v1/backups/{id}/export", Data(PersonRole::Operator), "Make an RDB file of a backup").takes::<ExportBackup>().gives::<JobStatus>(), backups::export)
         .add(Route::post("/v1/instances/{name}/restore", OPERATOR, "Bring data back").takes::<RestoreRequest>().gives::<JobStatus>(), recovery::restore)
         .add(Route::delete("/v1/instances/{name}/restore", OPERATOR, "Bring back what was there before the last restore in place").query(&["force"]).gives::<JobStatus>(), recovery::undo)
         .add(Route::get("/v1/jobs/{id}", VIEWER, "How far a job is, and its result, with keys for those who may see data").gives::<JobStatus>(), jobs::show)

@@ -10,8 +10,8 @@ use axum::extract::Query;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use cluster::api::{
-    ApiError, ChangeBackupPolicy, Destination, DrillKind, DrillRequest, ErrorCode, JobStatus,
-    RestoreRequest, Undelete,
+    ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
+    JobStatus, PersonRole, RestoreRequest, Undelete,
 };
 use serde_json::Value;
 
@@ -150,7 +150,8 @@ fn is_of_own(route: &Route) -> bool {
     OWN.iter().any(|(method, path)| route.method == *method && route.path == *path)
 }
 
-/// Refuses what would reach others although the path names an instance of theirs.
+/// Refuses a body that asks for more than the route's rule covers, or that would reach others although the path names an instance of
+/// theirs.
 pub(super) fn check_body(
     app: &App,
     actor: &Actor,
@@ -158,17 +159,49 @@ pub(super) fn check_body(
     uri: &Uri,
     body: &Bytes,
 ) -> Result<(), ApiError> {
-    if actor.instances.is_empty() || route.method == Method::GET {
+    if route.method == Method::GET {
         return Ok(());
     }
     let store = || {
         let instance = instance_of(route.path, uri.path()).unwrap_or_default();
         app.controller.consensus.state().backups_of(&instance).policy.store
     };
-    match reaches_others(actor, route.path, body, store) {
+    check_rights(actor, route.path, body, store)?;
+    match !actor.instances.is_empty() && reaches_others(actor, route.path, body, store) {
         false => Ok(()),
         true => Err(beyond(actor, "this would reach further")),
     }
+}
+
+/// `store`: where the backups of the instance are.
+fn check_rights(
+    actor: &Actor,
+    template: &str,
+    body: &Bytes,
+    store: impl Fn() -> String,
+) -> Result<(), ApiError> {
+    let lacks = match template {
+        "/v1/instances/{name}" if actor.role < Some(PersonRole::Administrator) => {
+            let is_file = |name: &String| name.trim().eq_ignore_ascii_case("aclfile");
+            let changes_users = parse(body).is_ok_and(|change: ChangeInstance| {
+                !change.users.is_empty() || change.set.keys().chain(&change.unset).any(is_file)
+            });
+            changes_users
+                .then_some("change the users of an instance: that takes the role administrator")
+        }
+        "/v1/instances/{name}/backup-policy" if !actor.sees_data => changes_store(body, store)
+            .then_some("choose where backups go: that takes the right to see keys and values"),
+        _ => None,
+    };
+    lacks.map_or(Ok(()), |what| {
+        Err(forbidden(format!("{} may not {what}", actor.who)).hint(actor.how_to_get_more()))
+    })
+}
+
+fn changes_store(body: &Bytes, store: impl Fn() -> String) -> bool {
+    parse(body).is_ok_and(|change: ChangeBackupPolicy| {
+        change.store.is_some_and(|wanted| wanted != store())
+    })
 }
 
 /// `store`: where the backups of the instance are. Bodies are read as the handlers read them, which refuse what they do not understand.
@@ -180,11 +213,7 @@ fn reaches_others(actor: &Actor, template: &str, body: &Bytes, store: impl Fn() 
             is_foreign || request.store.is_some() || request.cluster.is_some()
         }),
         // Files on hosts, or data of other clusters.
-        "/v1/instances/{name}/backup-policy" => {
-            parse(body).is_ok_and(|change: ChangeBackupPolicy| {
-                change.store.is_some_and(|wanted| wanted != store())
-            })
-        }
+        "/v1/instances/{name}/backup-policy" => changes_store(body, store),
         "/v1/deleted/{name}/erase" => {
             parse(body).is_ok_and(|request: cluster::api::EraseRequest| request.store.is_some())
         }

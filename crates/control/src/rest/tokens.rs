@@ -8,7 +8,7 @@ use base::clock;
 use cluster::api::{ApiError, ApiToken, CreateToken, ErrorCode, TokenCreated};
 use cluster::state::{PeopleChange, TokenState};
 
-use super::actor::{Actor, hash_of};
+use super::actor::{Actor, TOKEN_ID_BYTES, hash_of};
 use super::commit::commit;
 use super::people::check_instances;
 use super::session::secret;
@@ -56,7 +56,7 @@ pub(super) async fn create(
         return Err(invalid(format!("seconds: {SECONDS_MIN} to {SECONDS_MAX}")).into());
     }
     check_instances(&app, &request.instances, &[])?;
-    let (id, secret) = (secret::<4>()?, secret::<32>()?);
+    let (id, secret) = (secret::<TOKEN_ID_BYTES>()?, secret::<32>()?);
     let now = clock::unix_ms();
     let token = TokenState {
         name,

@@ -1,12 +1,15 @@
 //! What the audit log gets of a change: who asked for what, without secrets, and what came of it.
 
+use std::collections::BTreeSet;
+
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use base::UnixMs;
 use cluster::api::{ApiError, AuditEntry};
-use cluster::settings::HIDDEN;
+use cluster::settings::{HIDDEN, Rules};
+use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
 use super::App;
@@ -27,14 +30,35 @@ const BACKUP: &str = "/v1/backup";
 const SECRET_WORDS: [&str; 6] = ["pass", "secret", "token", "auth", "link", "credential"];
 /// The field with the rules of a user of an instance.
 const USER_RULES: &str = "rules";
+/// The rules of ACL SETUSER that are one word.
+const RULE_WORDS: [&str; 14] = [
+    "on",
+    "off",
+    "nopass",
+    "resetpass",
+    "reset",
+    "clearselectors",
+    "allkeys",
+    "resetkeys",
+    "allchannels",
+    "resetchannels",
+    "allcommands",
+    "nocommands",
+    "sanitize-payload",
+    "skip-sanitize-payload",
+];
 
 /// An entry whose result is not known yet.
-#[derive(Debug)]
-pub(super) struct Draft(AuditEntry);
+pub(super) struct Draft {
+    entry: AuditEntry,
+    /// Texts of the body that belong into no log.
+    hidden: Vec<String>,
+}
 
 impl Draft {
     /// `None`: the request leaves no entry.
     pub(super) fn of(
+        app: &App,
         actor: &Actor,
         route: &Route,
         parts: &Parts,
@@ -55,8 +79,9 @@ impl Draft {
         let mut entry = entry(actor, actor.who.clone());
         entry.what = format!("{} {path}", route.method);
         entry.instance = instance_of(route.path, parts.uri.path()).or(new);
-        entry.details = json.map(details).unwrap_or_default();
-        Some(Draft(entry))
+        let mut redaction = Redaction::new(route, app.rules);
+        entry.details = json.map(|json| redaction.details(json)).unwrap_or_default();
+        Some(Draft { entry, hidden: redaction.hidden })
     }
 
     pub(super) fn refused(self, app: &App, error: &ApiError) {
@@ -81,8 +106,8 @@ impl Draft {
     }
 
     fn note(mut self, app: &App, result: String) {
-        self.0.result = result;
-        records::audit(app, self.0);
+        self.entry.result = without_quoted(result, &self.hidden);
+        records::audit(app, self.entry);
     }
 }
 
@@ -108,58 +133,112 @@ fn entry(actor: &Actor, who: String) -> AuditEntry {
     }
 }
 
-/// A body without secrets. What is too long is cut when it is written down.
-fn details(mut body: Value) -> String {
-    hide(&mut body);
-    match body {
-        Value::Null => String::new(),
-        // Nothing in a list has a name that would tell whether it is a secret.
-        Value::Array(items) => format!("{} entries", items.len()),
-        body => body.to_string(),
-    }
+/// Takes secrets out of a body. A text is shown only in a field that is known: a secret may stand under a mistyped name.
+struct Redaction<'a> {
+    /// Fields that the route takes, at any depth.
+    fields: BTreeSet<String>,
+    rules: &'a dyn Rules,
+    /// The texts that were taken out.
+    hidden: Vec<String>,
 }
 
-fn hide(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            // What the command line leaves as it is says nothing.
-            fields.retain(|_, value| {
-                !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty())
-            });
-            fields.iter_mut().for_each(|(name, value)| hide_field(name, value));
+impl Redaction<'_> {
+    fn new<'a>(route: &Route, rules: &'a dyn Rules) -> Redaction<'a> {
+        let (mut generator, mut fields) = (SchemaGenerator::default(), BTreeSet::new());
+        let body = route.takes.map(|takes| takes(&mut generator));
+        let schemas = body.iter().map(Schema::as_value).chain(generator.definitions().values());
+        schemas.for_each(|schema| add_fields(schema, &mut fields));
+        Redaction { fields, rules, hidden: Vec::new() }
+    }
+
+    /// A body without secrets. What is too long is cut when it is written down.
+    fn details(&mut self, mut body: Value) -> String {
+        self.hide(&mut body);
+        match body {
+            Value::Null => String::new(),
+            // Nothing in a list has a name that would tell whether it is a secret.
+            Value::Array(items) => format!("{} entries", items.len()),
+            body => body.to_string(),
         }
-        Value::Array(elements) => elements.iter_mut().for_each(hide),
-        Value::String(text) => {
-            // An address may hold a password, and that of a webhook is one itself: only the server is told.
-            if let Some((scheme, rest)) = text.split_once("://") {
-                let server = rest.split(['/', '?', '#']).next().unwrap_or_default();
-                let server = server.rsplit('@').next().unwrap_or_default();
-                *text = format!("{scheme}://{server}");
+    }
+
+    fn hide(&mut self, value: &mut Value) {
+        match value {
+            Value::Object(fields) => {
+                // What the command line leaves as it is says nothing.
+                fields.retain(|_, value| {
+                    !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty())
+                });
+                fields.iter_mut().for_each(|(name, value)| self.hide_field(name, value));
             }
+            Value::Array(elements) => elements.iter_mut().for_each(|element| self.hide(element)),
+            Value::String(text) => {
+                // An address may hold a password, and that of a webhook is one itself: only the server is told.
+                if let Some((scheme, rest)) = text.split_once("://") {
+                    let server = rest.split(['/', '?', '#']).next().unwrap_or_default();
+                    let server = server.rsplit('@').next().unwrap_or_default();
+                    *text = format!("{scheme}://{server}");
+                }
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+
+    /// That something was changed shall be seen, though not to what.
+    fn hide_field(&mut self, name: &str, value: &mut Value) {
+        let name = name.to_ascii_lowercase();
+        let is_known = self.fields.contains(&name)
+            || self.rules.name(&name).is_some_and(|known| !self.rules.is_secret(known));
+        let is_secret = !is_known || SECRET_WORDS.iter().any(|word| name.contains(word));
+        match value {
+            Value::Array(rules) if name == USER_RULES => {
+                let secrets = rules.iter_mut().filter(|rule| !rule.as_str().is_some_and(is_plain));
+                secrets.for_each(|rule| self.take(rule));
+            }
+            Value::Bool(_) | Value::Number(_) => {}
+            value if is_secret || name == USER_RULES => self.take(value),
+            value => self.hide(value),
+        }
+    }
+
+    fn take(&mut self, value: &mut Value) {
+        if let Value::String(text) = std::mem::replace(value, HIDDEN.into()) {
+            self.hidden.push(text);
+        }
     }
 }
 
-/// That something was changed shall be seen, though not to what.
-fn hide_field(name: &str, value: &mut Value) {
-    let name = name.to_ascii_lowercase();
-    let is_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
-    match value {
-        Value::Array(rules) if name == USER_RULES => {
-            let secrets = rules.iter_mut().filter(|rule| rule.as_str().is_none_or(has_password));
-            secrets.for_each(|rule| *rule = HIDDEN.into());
+/// Collects the names of all properties in a JSON schema.
+fn add_fields(schema: &Value, fields: &mut BTreeSet<String>) {
+    match schema {
+        Value::Object(parts) => {
+            let properties = parts.get("properties").and_then(Value::as_object);
+            fields.extend(properties.into_iter().flat_map(|it| it.keys().cloned()));
+            parts.values().for_each(|part| add_fields(part, fields));
         }
-        Value::Bool(_) | Value::Number(_) => {}
-        value if is_secret || name == USER_RULES => *value = HIDDEN.into(),
-        value => hide(value),
+        Value::Array(parts) => parts.iter().for_each(|part| add_fields(part, fields)),
+        _ => {}
     }
 }
 
-/// Whether a rule of ACL SETUSER sets a password or takes one away; one that is wrong may have several words.
-fn has_password(rule: &str) -> bool {
-    rule.split(|letter: char| letter.is_whitespace() || letter == '(')
-        .any(|word| word.starts_with(['>', '<', '#', '!']))
+/// Whether a rule of ACL SETUSER is certainly no password, also not one that lacks its `>`. A rule may have several words.
+fn is_plain(rule: &str) -> bool {
+    rule.split(|letter: char| letter.is_whitespace() || letter == '(').all(|word| {
+        let word = word.trim_end_matches(')').to_ascii_lowercase();
+        word.is_empty()
+            || word.starts_with(['+', '-', '~', '%', '&'])
+            || RULE_WORDS.contains(&&*word)
+    })
+}
+
+/// A refusal may quote what it refuses.
+fn without_quoted(mut result: String, hidden: &[String]) -> String {
+    for text in hidden {
+        for quoted in [format!("'{text}'"), format!("{text:?}")] {
+            result = result.replace(&quoted, HIDDEN);
+        }
+    }
+    result
 }
 
 #[cfg(test)]
@@ -167,6 +246,65 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    /// Knows the parameter `maxmemory`.
+    #[derive(Debug)]
+    struct OneParameter;
+
+    impl Rules for OneParameter {
+        fn name(&self, name: &str) -> Option<&'static str> {
+            (name == "maxmemory").then_some("maxmemory")
+        }
+
+        fn is_secret(&self, _: &str) -> bool {
+            false
+        }
+
+        fn value(&self, _: &str, _: &str, _: Option<&str>) -> Result<String, String> {
+            unreachable!()
+        }
+
+        fn check_change(&self, _: &str) -> Result<(), String> {
+            unreachable!()
+        }
+
+        fn user(
+            &self,
+            _: &std::collections::BTreeMap<String, String>,
+            _: &str,
+            _: Option<&str>,
+            _: &[String],
+        ) -> Result<String, String> {
+            unreachable!()
+        }
+    }
+
+    fn redaction() -> Redaction<'static> {
+        let route = Route::patch("", Rule::Anyone, "").takes::<cluster::api::ChangeInstance>();
+        Redaction::new(&route, &OneParameter)
+    }
+
+    fn details(body: Value) -> String {
+        let mut redaction = redaction();
+        redaction.fields.extend(["issuer", "source", "webhook"].map(str::to_owned));
+        redaction.details(body)
+    }
+
+    #[test]
+    fn mistyped_secrets_are_hidden() {
+        let body = json!({
+            "set": {"requirepas": "one", "maxmemory": "1gb"}, "pasword": "two", "prefer_zone": "a",
+            "users": [{"name": "app", "rules": ["ON", "three", "(~a +get)"]}],
+        });
+        let expect = json!({
+            "set": {"requirepas": HIDDEN, "maxmemory": "1gb"}, "pasword": HIDDEN, "prefer_zone": "a",
+            "users": [{"name": "app", "rules": ["ON", HIDDEN, "(~a +get)"]}],
+        });
+        let mut redaction = redaction();
+        assert_eq!(redaction.details(body), expect.to_string());
+        let result = without_quoted("modifier 'three': Syntax error".into(), &redaction.hidden);
+        assert_eq!(result, "modifier (hidden): Syntax error");
+    }
 
     #[test]
     fn secrets_are_hidden() {

@@ -358,6 +358,52 @@ async fn a_token_is_good_for_its_role_until_it_is_withdrawn() {
 }
 
 #[tokio::test]
+async fn an_operator_changes_no_users_and_without_data_sends_no_backup_elsewhere() {
+    let world = with_people().await;
+    let program = Browser::new(world.ports[0]);
+    let elsewhere = world.dir.path().join("elsewhere");
+    let (policy, export) =
+        ("/v1/instances/cache/backup-policy", "/v1/backups/cache-20261221-0300/export");
+    let user = json!({"users": [{"name": "app", "rules": ["on"]}]});
+    let requests = [
+        (Method::PATCH, policy, json!({"keep_seconds": 86_400})),
+        (Method::PATCH, policy, json!({"store": elsewhere})),
+        (Method::POST, export, json!({"file": elsewhere})),
+        (Method::PATCH, "/v1/instances/cache", user),
+        (Method::PATCH, "/v1/instances/cache", json!({"set": {"ACLfile": elsewhere}})),
+    ];
+    for (role, sees_data, allowed) in [
+        (PersonRole::Operator, false, 1),
+        (PersonRole::Operator, true, 3),
+        (PersonRole::Administrator, true, 5),
+    ] {
+        let name = format!("token-{allowed}");
+        let request = CreateToken { name, role, instances: Vec::new(), sees_data, seconds: 3600 };
+        let token = world.client.create_token(&request).await.expect("a token").token;
+        for (number, (method, path, body)) in requests.iter().enumerate() {
+            let request = program.http.request(method.clone(), format!("{}{path}", program.site));
+            let response = request.bearer_auth(&token).json(body).send().await.expect("an answer");
+            assert_eq!(response.status() == 403, number >= allowed, "{role} {sees_data} {body}");
+        }
+    }
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn the_token_of_a_gateway_counts_as_no_token() {
+    let world = with_people().await;
+    let ann = Browser::with_password(world.ports[0], "ann").await;
+    let nobody = Browser::new(world.ports[0]);
+    for (browser, path, expect) in
+        [(&nobody, "/v1/status", 200), (&nobody, "/v1/people", 401), (&ann, "/v1/people", 200)]
+    {
+        let request = browser.request(Method::GET, path).bearer_auth("e30.e30.c2ln");
+        assert_eq!(request.send().await.expect("an answer").status().as_u16(), expect, "{path}");
+    }
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn reading_can_take_a_sign_in() {
     let world = with_people().await;
     let nobody = Browser::new(world.ports[0]);
@@ -471,6 +517,7 @@ async fn discovery(State(provider): State<Provider>) -> Json<Value> {
         "issuer": issuer,
         "authorization_endpoint": format!("{issuer}/authorize"),
         "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/userinfo"),
     }))
 }
 
@@ -493,7 +540,13 @@ async fn token(State(provider): State<Provider>, body: String) -> Json<Value> {
         claims[name] = value.clone();
     }
     let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
-    Json(json!({"id_token": format!("{}.{}.{}", part(json!({})), part(claims), part(json!("s")))}))
+    let id_token = format!("{}.{}.{}", part(json!({})), part(claims), part(json!("s")));
+    Json(json!({"id_token": id_token, "access_token": "granted"}))
+}
+
+async fn user_info(headers: axum::http::HeaderMap) -> Json<Value> {
+    assert_eq!(headers["authorization"], "Bearer granted");
+    Json(json!({"sub": "17", "email": "eve@example.com", "email_verified": true}))
 }
 
 async fn start_provider() -> Provider {
@@ -503,6 +556,7 @@ async fn start_provider() -> Provider {
     let routes = Router::new()
         .route("/.well-known/openid-configuration", routing::get(discovery))
         .route("/token", routing::post(token))
+        .route("/userinfo", routing::get(user_info))
         .with_state(Arc::clone(&provider));
     tokio::spawn(axum::serve(listener, routes).into_future());
     provider
@@ -563,6 +617,8 @@ async fn people_can_come_from_a_provider_of_openid_connect() {
     let lured = eve.get("/v1/session/openid/return?code=c&state=s").await;
     assert_eq!(lured.status().as_u16(), 403);
 
+    let thin = by_provider(&eve, &provider, json!({"email": null, "email_verified": null})).await;
+    assert_eq!(thin.status().as_u16(), 303, "UserInfo has the rest");
     let back = by_provider(&eve, &provider, json!({})).await;
     assert_eq!(back.status().as_u16(), 303);
     assert_eq!(back.headers()["location"], "/");

@@ -37,7 +37,7 @@ export const Page = (self, { values: { name } }) => {
         {
           flush: true,
           about: "What clients sign in as, the same on all nodes",
-          actions: may("operator")
+          actions: isAdmin
             ? button("New user…", () => change.user(name, null, () => void settings.now()), {
                 small: true,
                 icon: "plus",
@@ -110,7 +110,7 @@ function users(name, settings, again) {
     },
     { title: "Rules", class: "wide mono", show: (row) => row.rules },
   ];
-  if (may("operator")) {
+  if (may("administrator")) {
     columns.push({
       title: "",
       class: "buttons",
