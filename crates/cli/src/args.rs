@@ -184,6 +184,9 @@ pub(crate) struct Up {
     /// Number of config servers: 1, or 3 to survive the loss of one [default: 1]
     #[arg(long, value_name = "N", value_parser = one_or_three)]
     pub(crate) config_servers: Option<u8>,
+    /// Found a new cluster in an empty directory even if hosts of an earlier cluster still call this host
+    #[arg(long)]
+    pub(crate) new_cluster: bool,
     #[command(flatten)]
     pub(crate) shape: ShapeArgs,
     /// Password of the default user. Without one, only clients on this machine can connect. Safer: the first line of a file, with

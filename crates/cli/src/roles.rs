@@ -30,9 +30,19 @@ const OWN_CGROUP_VARIABLE: &str = "POLLUX_OWN_CGROUP";
 /// Exit code of a job whose result nobody waits for any more.
 const ABANDONED: i32 = 1;
 
+/// Refuses a kernel on which processes cannot be started and watched.
+pub(crate) fn check_kernel() -> Result<(), Trouble> {
+    agent::process::check_kernel().map_err(|old| {
+        let remedy =
+            "upgrade the kernel, or allow that call in the seccomp profile of the container";
+        Trouble::new(old.to_string(), remedy)
+    })
+}
+
 /// `pollux agent`
 pub(crate) async fn agent(args: args::Agent) -> Result<()> {
     begin(&args.detach);
+    check_kernel()?;
     let host = membership::of_agent(&args).await?;
     // The command lines of nodes name it, and a later agent knows them by that.
     let dir = std::path::absolute(&args.dir).context("the working directory is gone")?;

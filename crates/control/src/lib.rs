@@ -15,6 +15,7 @@ mod absence;
 mod alarms;
 pub mod backup;
 mod browse;
+mod callers;
 mod consensus;
 mod controller;
 mod directory;
@@ -32,6 +33,7 @@ mod signpost;
 mod strangers;
 mod summons;
 
+pub use callers::calling_cluster;
 pub use consensus::{GroupId, Members, OpenError, ServerId};
 pub use directory::{DirectoryError, join};
 pub use rest::{Rule, rights};

@@ -154,6 +154,7 @@ impl Options {
             metrics: Metrics::open(&self.dir)?,
             records: Records::new(&self.dir),
             sign_ins: Arc::default(),
+            admissions: Arc::default(),
         })
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
 use agent::directory::{DirectoryLock, LockError};
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use cluster::api::Edition;
 
 use super::{INSTANCE, first};
@@ -18,9 +19,11 @@ use crate::ports::{self, Holder, Port};
 use crate::shape::Shape;
 
 const PORT_DEFAULT: u16 = 6379;
+/// Config servers call each other every second, and every two seconds while a host does not answer.
+const LISTEN_FOR_CLUSTER: Duration = Duration::from_millis(2500);
 
 /// Takes the directory and finds or makes its identity. The flag tells whether it is new. `params`: those of the first instance.
-pub(crate) fn prepare(
+pub(crate) async fn prepare(
     dir: &Path,
     args: &args::Up,
     params: &BTreeMap<String, String>,
@@ -31,6 +34,9 @@ pub(crate) fn prepare(
         Found::Nothing => Some(plan(dir, args, params)?),
         Found::Ours(_) => None,
     };
+    if let Some(planned) = planned.as_ref().filter(|_| args.listen.is_some() && !args.new_cluster) {
+        check_not_called(dir, planned).await?;
+    }
     let lock = DirectoryLock::take(dir, UP_LOCK).map_err(|error| locked(dir, error))?;
     let (mut layout, is_changed, is_new) = match (find(dir)?, planned) {
         (Found::Ours(layout), _) => {
@@ -68,6 +74,26 @@ fn plan(dir: &Path, args: &args::Up, params: &BTreeMap<String, String>) -> Resul
         check_port("the endpoint with TLS", SocketAddr::new(layout.bind, port), dir, remedy)?;
     }
     Ok(layout)
+}
+
+/// An empty directory may be a volume that was not mounted. Clients of the old cluster would then find an empty master here.
+async fn check_not_called(dir: &Path, layout: &Layout) -> Result<()> {
+    let caller = control::calling_cluster(&layout.config_servers, LISTEN_FOR_CLUSTER).await;
+    let Some(caller) = caller.context("cannot listen at the ports of the config servers")? else {
+        return Ok(());
+    };
+    bail!(Trouble::new(
+        format!(
+            "{} is empty, but this host belongs to a cluster: {caller} calls it as a config server. A new cluster would be a \
+             second, empty master for the same clients",
+            dir.display()
+        ),
+        format!(
+            "mount the volume, or name the right --dir. If the disk is lost, run `pollux host remove {} --lost` on another host \
+             and join again (docs/hosts.md). --new-cluster founds a new cluster anyway",
+            layout.host
+        ),
+    ))
 }
 
 /// Makes sure that all ports can be had. Returns whether Sentinel ports were added: a directory of an earlier version has none.

@@ -67,7 +67,8 @@ pub(crate) async fn run(args: args::Up) -> Result<()> {
     let password = args.requirepass.clone().or_else(told);
     let password = password.map(|password| ("requirepass".to_owned(), password));
     let params: BTreeMap<String, String> = args.params.iter().cloned().chain(password).collect();
-    let (_lock, layout, is_new) = check::prepare(&dir, &args, &params)?;
+    crate::roles::check_kernel()?;
+    let (_lock, layout, is_new) = check::prepare(&dir, &args, &params).await?;
     let binary = std::env::current_exe().context("cannot find the program's own file")?;
     say(format_args!(
         "pollux {}: {} {}",

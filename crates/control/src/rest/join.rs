@@ -2,11 +2,13 @@
 //!
 //! The token is all that a stranger has to show, so it is compared in constant time, and nothing is told before it is right.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use base::{UnixMs, clock, hex};
+use base::{Tick, UnixMs, clock, hex};
 use cluster::api::{
     ApiError, CreateInvite, ErrorCode, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited,
     JoinAnswer, JoinRequest, JoiningHost, Token, is_name,
@@ -14,11 +16,19 @@ use cluster::api::{
 use cluster::orders::trust_order;
 use cluster::state::{Command, HOSTS_COUNT_MAX, Invite};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Mutex;
 use trust::PIN_DIGITS;
 
 use super::commit::commit;
 use super::hosts::machine_of;
 use super::{App, Failure, is_same_secret, not_proposed, parse};
+
+/// A machine that has joined keeps its name for so long without a report, ms: it has to start its agent and get a certificate first.
+const FIRST_REPORT_MS: u64 = 60_000;
+
+/// Names that were given out a moment ago, each with its machine and the time. The lock lets in one host at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Admissions(Mutex<BTreeMap<String, (String, Tick)>>);
 
 /// Makes a token. Its secret part is in the answer and nowhere else.
 pub(super) async fn invite(
@@ -130,26 +140,52 @@ fn config_server(machine: Option<&str>) -> String {
     format!("config server {}", &hex::encode(&Sha256::digest(who.as_bytes()))[..16])
 }
 
-/// The name is the host's from now on.
+/// Gives the name to the host, unless another machine has it that is alive or has only just joined.
 async fn admit(
     app: &App,
     invite: String,
     host: JoiningHost,
     machine: Option<&str>,
 ) -> Result<(), ApiError> {
-    let JoiningHost { name, place } = host;
-    check_names(&name, [&place.zone, &place.region])?;
-    // A machine that is alive keeps its name, also when it has no nodes yet.
-    let is_alive = app.controller.with(|state, observed, now| {
-        observed.hosts.contains_key(&name)
-            && observed.host_silent_ms(&name, now) < state.timing.host_silent_ms
+    let name = host.name.clone();
+    check_names(&name, [&host.place.zone, &host.place.region])?;
+    // An agent of the first release names no machine.
+    let caller = machine.map_or_else(|| format!("{:?}", host.place.address), str::to_owned);
+    let mut recent = app.admissions.0.lock().await;
+    let refusal = app.controller.with(|state, observed, now| {
+        recent.retain(|name, (_, at)| {
+            state.hosts.contains_key(name) && now.ms_since(*at) < FIRST_REPORT_MS
+        });
+        // A new leader counts the silence from its election.
+        let may_live = observed.host_silent_ms(&name, now) < state.timing.host_silent_ms;
+        if observed.hosts.contains_key(&name) {
+            return may_live.then_some("it is alive");
+        }
+        // The same machine asks again when it has missed the answer.
+        match (recent.get(&name), state.machines.get(&name)) {
+            (Some((other, _)), _) => (*other != caller).then_some("it has just joined"),
+            (None, Some(known)) if known.id == caller => None,
+            (None, _) => (may_live && state.hosts.contains_key(&name)).then_some("it may be alive"),
+        }
     })?;
-    let taken = |text: String| {
-        ApiError::new(ErrorCode::Exists, text).hint("choose another name with --name")
-    };
-    if is_alive {
-        return Err(taken(format!("there is a host {name} already, and it is alive")));
+    if let Some(why) = refusal {
+        return Err(taken(format!("there is a host {name} already, and {why}")));
     }
+    commit_admission(app, invite, host, machine).await?;
+    recent.insert(name, (caller, clock::tick()));
+    Ok(())
+}
+
+fn taken(text: String) -> ApiError {
+    ApiError::new(ErrorCode::Exists, text).hint("choose another name with --name")
+}
+
+async fn commit_admission(
+    app: &App,
+    invite: String,
+    JoiningHost { name, place }: JoiningHost,
+    machine: Option<&str>,
+) -> Result<(), ApiError> {
     let wanted = name.clone();
     let mut command =
         Command::AdmitHost { invite: invite.clone(), host: name.clone(), place: place.clone() };

@@ -88,7 +88,7 @@ pub use table::Rule;
 
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// Within this the whole body of a request must have arrived.
+/// Within this the whole body of an unknown caller must have arrived. Other callers may pause for so long between its parts.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest text of axum's own refusals.
 const REFUSAL_BYTES_MAX: usize = 4096;
@@ -114,6 +114,7 @@ pub(crate) struct App {
     /// Events and audit entries of the last 90 days.
     pub(crate) records: Arc<Records>,
     pub(crate) sign_ins: Arc<SignIns>,
+    pub(crate) admissions: Arc<join::Admissions>,
     /// Asks nodes for people.
     pub(crate) browser: Arc<Browser>,
 }

@@ -1,12 +1,15 @@
 //! Config servers that were given up, lost their disk, or are gone.
 
+use std::time::Duration;
+
 use cluster::api::{AddServer, CreateInvite, ErrorCode, JoinRequest, JoiningHost, Place, Settings};
 use cluster::client::Client;
 use control::{Server, StartError, backup};
 use trust::Name;
 
 use crate::world::{
-    CLUSTER, Host, SECRET, client, eventually, free_ports, instance, leader, options, single,
+    CLUSTER, Host, SECRET, authority, client, credentials, eventually, free_ports, instance,
+    leader, options, single,
 };
 
 #[tokio::test]
@@ -76,6 +79,32 @@ async fn a_server_that_lost_its_log_does_not_start() {
 }
 
 #[tokio::test]
+async fn of_two_machines_that_join_with_one_name_one_is_refused() {
+    let world = single().await;
+    let invite = async || world.client.invite(&CreateInvite::default()).await.ok();
+    let token = eventually("the authority that a token names", invite).await.token;
+    let join = async |machine: &str| {
+        let servers = vec![format!("127.0.0.1:{}", world.ports[0])];
+        let stranger = Client::stranger(servers, token.authority.as_deref());
+        let host = Some(JoiningHost { name: "h".into(), place: Place::default() });
+        let request = JoinRequest { token: token.clone(), host };
+        let joined = stranger.of_machine(machine.into()).join(&request).await;
+        joined.map(drop).map_err(|error| error.code())
+    };
+    let taken = Err(Some(ErrorCode::Exists));
+    let (winner, loser) = match tokio::join!(join("a"), join("b")) {
+        (Ok(()), b) if b == taken => ("a", "b"),
+        (a, Ok(())) if a == taken => ("b", "a"),
+        both => panic!("{both:?}"),
+    };
+    assert_eq!(join(winner).await, Ok(()), "it has missed the answer");
+    assert_eq!(join(loser).await, taken);
+    world.client.remove_host("h", false).await.expect("it has no nodes");
+    assert_eq!(join(loser).await, Ok(()), "the name is free");
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn a_machine_does_not_speak_for_the_next_one_of_its_name() {
     let world = single().await;
     let old = client(&world.ports).of_machine("old".into());
@@ -140,4 +169,38 @@ async fn an_older_copy_of_the_state_takes_over_what_the_nodes_know() {
     let events = older.events(0).await.expect("events");
     assert!(events.iter().any(|event| event.message.contains("an older copy")), "{events:?}");
     server.stop().await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_still_calls_is_told_from_a_health_check() {
+    let caller = async |call: &dyn Fn(String) -> Call, wait| {
+        let address = format!("127.0.0.1:{}", free_ports(1)[0]);
+        let addresses = [address.parse().expect("an address")];
+        tokio::select! {
+            biased;
+            found = control::calling_cluster(&addresses, wait) => found.expect("the port is free"),
+            () = async { loop { call(address.clone()).await } } => unreachable!(),
+        }
+    };
+    type Call = std::pin::Pin<Box<dyn Future<Output = ()>>>;
+    let process = |credentials: Option<std::sync::Arc<trust::Credentials>>| {
+        move |address: String| -> Call {
+            let client = Client::with(vec![address], CLUSTER, "secret", credentials.as_ref());
+            Box::pin(async move { drop(client.status().await) })
+        }
+    };
+    let (long, short) = (Duration::from_secs(60), Duration::from_millis(500));
+    for links in [None, Some(credentials(authority(), None))] {
+        assert_eq!(caller(&process(links), long).await, Some([127, 0, 0, 1].into()));
+    }
+    for scheme in ["http", "https"] {
+        let http = reqwest::Client::builder().no_proxy();
+        let http =
+            http.tls_backend_preconfigured(trust::rules_for_http(None)).build().expect("http");
+        let check = |address: String| -> Call {
+            let request = http.get(format!("{scheme}://{address}/v1/health"));
+            Box::pin(async move { drop(request.send().await) })
+        };
+        assert_eq!(caller(&check, short).await, None, "{scheme}");
+    }
 }
