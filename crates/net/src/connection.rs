@@ -86,6 +86,8 @@ pub(crate) struct Connection {
     pub(crate) closing: bool,
     /// Nothing more is sent.
     pub(crate) is_mute: bool,
+    /// A reset by the peer ends only the output: the input stays until the owner closes the connection.
+    pub(crate) keeps_input: bool,
     /// Its bytes count for the pace of the driver.
     pub(crate) is_paced: bool,
     /// It was accepted, and has sent nothing yet.
@@ -125,6 +127,7 @@ impl Connection {
             is_end_told: false,
             closing: false,
             is_mute: false,
+            keeps_input: false,
             is_paced: false,
             is_new: false,
             unknown: None,

@@ -454,6 +454,14 @@ impl Driver {
         self.keep_spent(output.into_buffers());
     }
 
+    /// Keeps the input if the peer resets the connection, as its system does when replies reach a closed socket. The connection
+    /// becomes mute then, the socket is read to its end, and the event is [`Event::Ended`] instead of [`Event::Closed`].
+    pub fn keep_input(&mut self, token: Token) {
+        if let Some(connection) = self.get_mut(token) {
+            connection.keeps_input = true;
+        }
+    }
+
     /// Reads no more, and closes as soon as all output is released and sent.
     pub fn close_after_flush(&mut self, token: Token) {
         let Some(connection) = self.get_mut(token) else { return };

@@ -188,7 +188,7 @@ impl Driver {
         match outcome {
             // Epoll announces it again, so that bytes that came before it get their turn first.
             Ok(0) => connection.ended = true,
-            Err(error) if !is_passing(error) => {
+            Err(error) if !is_passing(error) && !self.outlives(token, &io::Error::from(error)) => {
                 return self.end(token, CloseReason::Failed(error.into()), events);
             }
             _ => {}
@@ -254,7 +254,9 @@ impl Driver {
         self.note_sent(token, bytes);
         match outcome {
             Err(error) if !is_passing(error) => {
-                self.close_later(token, CloseReason::Failed(error.into()));
+                if !self.outlives(token, &io::Error::from(error)) {
+                    self.close_later(token, CloseReason::Failed(error.into()));
+                }
             }
             _ if bytes < offered => self.reconsider(token),
             _ if self.is_memory_scarce => self.trim(token),

@@ -1,7 +1,7 @@
 //! Sockets that epoll announces: they are read until they have no more, or their share of the turn is used up. Also what is
 //! the same for bytes that the ring moves.
 
-use std::mem;
+use std::{io, mem};
 
 use super::{CloseReason, Driver, Event, LISTENER_BIT, Token, find, token_of};
 use crate::connection::{Progress, Reception};
@@ -55,6 +55,7 @@ impl Driver {
     /// Reads what has come, without asking whether it is time.
     pub(super) fn receive(&mut self, token: Token, events: &mut Vec<Event>) {
         let Some(connection) = find(&mut self.connections, token) else { return };
+        let before = connection.input.len();
         let result = connection.read(&mut self.read_buffer);
         if connection.wants_write() && !connection.write_queued {
             connection.write_queued = true;
@@ -62,6 +63,9 @@ impl Driver {
         }
         let (count, progress) = match result {
             Ok(done) => done,
+            Err(error) if self.outlives(token, &error) => {
+                (self.input_length(token) - before, Progress::Ended)
+            }
             Err(error) => return self.end(token, CloseReason::Failed(error), events),
         };
         if count > 0 {
@@ -121,6 +125,7 @@ impl Driver {
             Ok(_) if connection.closing && connection.is_flushed() => CloseReason::Flushed,
             Ok(_) if connection.write_blocked => return self.reconsider(token),
             Ok(_) => return,
+            Err(error) if self.outlives(token, &error) => return,
             Err(error) => CloseReason::Failed(error),
         };
         self.close_later(token, reason);
@@ -136,6 +141,23 @@ impl Driver {
         }
         self.sent.bytes += bytes as u64;
         self.sent.writes += u64::from(bytes > 0);
+    }
+
+    /// Whether the connection stays after this error, for the sake of its input: see [`Driver::keep_input`].
+    #[cold]
+    pub(super) fn outlives(&mut self, token: Token, error: &io::Error) -> bool {
+        let is_reset =
+            matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset);
+        let Some(connection) = self.get_mut(token) else { return false };
+        if !is_reset || !connection.keeps_input || connection.closing {
+            return false;
+        }
+        connection.ended = true;
+        if !connection.is_mute {
+            self.mute(token);
+            self.resume_reading(token);
+        }
+        true
     }
 
     /// Ends a connection; the event is among those of this turn.

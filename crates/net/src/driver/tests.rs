@@ -187,3 +187,42 @@ fn a_connection_comes_back_to_the_ring_after_short_inputs() {
     while driver.has_ring() && hear(&mut driver, 1) != Reception::Ring {}
     assert_eq!(hear(&mut driver, 10), first);
 }
+
+#[test]
+fn input_can_be_kept_when_the_peer_resets_the_connection() {
+    for (backend, writes_first) in [
+        (Backend::Epoll, false),
+        (Backend::Epoll, true),
+        (Backend::Auto, false),
+        (Backend::Auto, true),
+    ] {
+        let mut driver = Driver::with(backend).unwrap();
+        let id = driver.listen("127.0.0.1:0".parse().unwrap(), &TcpOptions::default()).unwrap();
+        let mut peer = TcpStream::connect(driver.local_address(id).unwrap()).unwrap();
+        let mut events = Vec::new();
+        while events.is_empty() {
+            driver.wait(Some(Duration::from_secs(60)), &mut events).unwrap();
+        }
+        let [Event::Accepted { token, .. }] = events[..] else { panic!("{events:?}") };
+        driver.keep_input(token);
+        let say = |driver: &mut Driver| {
+            let output = driver.output(token).unwrap();
+            output.buffer().push(b'x');
+            output.release();
+            driver.flush();
+        };
+        say(&mut driver);
+        // To close a socket with unread input resets the connection.
+        peer.peek(&mut [0]).unwrap();
+        peer.write_all(b"last words").unwrap();
+        drop(peer);
+        if writes_first {
+            say(&mut driver);
+        }
+        while !events.iter().any(|event| matches!(event, Event::Ended { .. })) {
+            assert!(driver.is_open(token), "{backend:?}: {events:?}");
+            driver.wait(Some(Duration::from_secs(60)), &mut events).unwrap();
+        }
+        assert_eq!(driver.take_input(token), b"last words", "{backend:?}");
+    }
+}
