@@ -172,6 +172,25 @@ pub fn slot_of_scan(spec: &CommandSpec, args: &Args<'_>) -> Option<Slot> {
     parse_cursor(args.get(1).filter(|_| is_one)?).and_then(Slot::of_cursor)
 }
 
+/// Low bits of a cursor that clients do not get. The other 53 fit a double, in which JavaScript and Lua keep numbers.
+const CURSOR_BITS_DROPPED: u32 = 9;
+
+/// A cursor of SCAN as clients get it. It is rounded down, so no key is skipped.
+pub fn short_cursor(full: u64) -> u64 {
+    // 0 would end the scan.
+    (full >> CURSOR_BITS_DROPPED).max(u64::from(full > 0))
+}
+
+/// A cursor of a client as nodes use it, and as [`ACROSS_SHARDS`] takes it. A number too large for a short cursor is a full one:
+/// Pollux 0.2.0 gave those to clients.
+pub fn full_cursor(cursor: u64) -> u64 {
+    match cursor {
+        0 | 1 => 0,
+        _ if cursor >> f64::MANTISSA_DIGITS == 0 => cursor << CURSOR_BITS_DROPPED,
+        _ => cursor,
+    }
+}
+
 /// A command that is meant for one shard alone.
 #[derive(Clone, Copy, Debug)]
 pub struct ForOneShard {
@@ -277,6 +296,18 @@ mod tests {
         check("SCAN 0 COUNT 5", None);
         check("SCAN 0", None);
         check("SSCAN 0 ACROSS SHARDS", None);
+    }
+
+    #[test]
+    fn cursors_of_clients_fit_a_double_and_skip_nothing() {
+        let last = Slot::new(16383).expect("a slot").cursor();
+        for full in [1, 511, 512, 1023, 1 << 48, last, last + (1 << 48) - 1] {
+            let short = short_cursor(full);
+            assert!((1..1 << 53).contains(&short), "{full}");
+            assert!(full - full_cursor(short) < 1024, "{full}");
+            assert_eq!(Slot::of_cursor(full_cursor(short)), Slot::of_cursor(full));
+        }
+        assert_eq!((short_cursor(0), full_cursor(0), full_cursor(last)), (0, 0, last));
     }
 
     #[test]

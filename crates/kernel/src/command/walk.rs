@@ -5,10 +5,10 @@
 //!
 //! Proxies and config servers ask for `SCAN cursor ACROSS SHARDS ...`. Such a call stops at the first slot that this shard does not
 //! serve, and returns the cursor of that slot. So they skip no slot, even if their routes are old. For all other clients SCAN visits the
-//! keys of this node, and then returns 0.
+//! keys of this node, and then returns 0. Their cursors are short, so that they fit a double.
 
 use base::{Slot, UnixMs, glob};
-use catalog::routing::ACROSS_SHARDS;
+use catalog::routing::{ACROSS_SHARDS, full_cursor, short_cursor};
 use store::Entry;
 use wire::listpack::Element;
 
@@ -32,7 +32,7 @@ fn is_alive(entry: &Entry, now: UnixMs) -> bool {
 fn scan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     let (mut kind, mut is_across) = (None, false);
     let may_cross = cx.session.scans_all_shards();
-    let scan = Scan::parse_with(args, 1, |at| {
+    let mut scan = Scan::parse_with(args, 1, |at| {
         if args.is(at, "type") {
             kind = Some(args.key(at + 1));
             return true;
@@ -40,6 +40,9 @@ fn scan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
         is_across = at == 2 && may_cross && [args.key(at), args.key(at + 1)] == ACROSS_SHARDS;
         is_across
     })?;
+    if !is_across {
+        scan.cursor = full_cursor(scan.cursor);
+    }
     let (keys, now) = (&*cx.keys, cx.keys.now());
     // Who asks goes on at another shard from there.
     let end = if is_across { keys.first_unseen(scan.cursor) } else { None };
@@ -63,10 +66,11 @@ fn scan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
             None => keys.scan_seen(keys.db(), cursor, visit),
             Some(end) => keys.store().db(keys.db()).scan_before(end, cursor, visit),
         };
-        (next, visited)
+        // A step that does not change the short cursor must not be the last one: the scan would stand still.
+        (next, if short_cursor(next) > short_cursor(scan.cursor) { visited } else { 0 })
     });
     let cursor = if cursor == 0 { end.map_or(0, Slot::cursor) } else { cursor };
-    body.finish(&mut cx.reply, cursor);
+    body.finish(&mut cx.reply, if is_across { cursor } else { short_cursor(cursor) });
     due.iter().for_each(|key| cx.keys.settle(key));
     Ok(())
 }
