@@ -26,6 +26,10 @@ use crate::node::{Node, Request};
 /// Rules of this length are read at once: that takes less than a millisecond.
 const AT_ONCE_BYTES: usize = 32 << 10;
 
+pub(crate) const TLS_ONLY: ErrorReply = ErrorReply::new(
+    "DENIED This instance takes only TLS connections (port 0). Connect to the tls-port of its endpoint",
+);
+
 /// The rules that hold, and those that are being made ready.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
@@ -75,6 +79,23 @@ impl Node {
     /// The node belongs to an instance: the default rules hold until it is told others.
     pub(crate) fn guard(&mut self) {
         self.adopt_access(Admission::new(&AccessRules::default(), refusal_line));
+    }
+
+    /// Whether clients must use TLS, which in the cluster edition only proxies speak. Until the node is told the settings of its
+    /// instance, node.conf decides.
+    pub(crate) fn is_tls_only(&self) -> bool {
+        let settings = self.config.settings();
+        let has_no_plain_port =
+            self.instance.as_ref().map_or(settings.port == 0, |it| it.has_no_plain_port);
+        self.sharding.is_some() && has_no_plain_port && settings.tls_port != 0
+    }
+
+    /// Closes the clients at the node's own port, if clients must use TLS.
+    pub(crate) fn close_plain_clients(&mut self) {
+        if self.is_tls_only() {
+            let clients = self.clients.iter().filter(|session| is_client(session));
+            self.requests.extend(clients.map(|session| Request::Close(session.token)));
+        }
     }
 
     /// Goes by these rules from now on. A long list takes effect a moment later if there are clients.

@@ -34,6 +34,8 @@ pub(crate) struct InstanceSettings {
     pub(crate) instance: String,
     /// Where clients reach its master; `None`: the agent or the config servers are of an older version.
     pub(crate) endpoint: Option<SocketAddr>,
+    /// The instance has `port 0`.
+    pub(crate) has_no_plain_port: bool,
     /// Changes that clients wait for, oldest first.
     wishes: VecDeque<Waiting>,
     wishes_made: u64,

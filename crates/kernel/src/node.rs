@@ -383,6 +383,9 @@ impl Node {
         {
             self.counters.denied_connections += 1;
             Some(ErrorReply::PROTECTED)
+        } else if self.is_tls_only() {
+            self.counters.denied_connections += 1;
+            Some(crate::access::TLS_ONLY)
         } else {
             None
         };

@@ -13,7 +13,9 @@
 
 mod change;
 mod cuts;
+mod failures;
 mod fence;
+mod whole;
 
 use std::net::SocketAddr;
 
@@ -26,6 +28,7 @@ use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
 use crate::handler::may_replicate;
+use failures::Failures;
 
 const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");
@@ -59,6 +62,7 @@ pub(crate) struct Sharding {
     /// Those of them that no order of a move names, if one names any: see [`Sharding::own`].
     settled: Option<SlotSet>,
     pub(crate) standing: Standing,
+    pub(crate) failures: Failures,
 }
 
 /// What a command is about, or everything that EXEC would run.
@@ -138,7 +142,8 @@ impl Sharding {
     pub(crate) fn new(owner: Owner, routes: Routes) -> Sharding {
         let own = routes.shards.iter().find(|route| route.shard == owner.shard);
         let slots = own.map(|route| route.slots.clone()).unwrap_or_default();
-        Sharding { owner, routes, slots, open: None, settled: None, standing: Standing::None }
+        let (standing, failures) = (Standing::None, Failures::default());
+        Sharding { owner, routes, slots, open: None, settled: None, standing, failures }
     }
 
     /// Slots for which this node answers. A replica leaves those that move to the masters: it may be the last to hear that they are
@@ -232,6 +237,8 @@ impl Sharding {
         match &session.transaction {
             Some(transaction) if spec.name == "exec" => {
                 for queued in &transaction.queue {
+                    let whole = self.refuse_whole(queued.spec, &queued.args(), session);
+                    subject.denied = subject.denied.take().or(whole);
                     subject.add(queued.spec, &queued.args(), self.own());
                 }
             }
@@ -299,7 +306,9 @@ impl Sharding {
         session: &Session,
         home: Option<&mut Option<Slot>>,
     ) -> Option<ErrorReply> {
-        if let Some(refusal) = never(spec, session) {
+        if let Some(refusal) =
+            never(spec, session).or_else(|| self.refuse_whole(spec, args, session))
+        {
             return Some(refusal);
         }
         let mut subject = Subject::default();

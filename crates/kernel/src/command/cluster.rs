@@ -6,13 +6,14 @@
 use std::fmt::Write as _;
 
 use base::routes::{NodeRoute, Routes, ShardRoute};
-use base::{ClusterId, NodeId, ShardId, Slot};
+use base::{ClusterId, NodeId, ShardId, Slot, Tick};
 use binlog::Owner;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::help::help;
 use super::table::Binding;
 use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use crate::clock::monotonic_clock;
 use crate::node::Node;
 use crate::sharding::Sharding;
 
@@ -68,6 +69,11 @@ fn shard_id(cluster: ClusterId, shard: ShardId) -> String {
 /// The nodes of a shard, the master first.
 fn nodes_of(route: &ShardRoute) -> impl Iterator<Item = &NodeRoute> {
     route.master.iter().chain(&route.replicas)
+}
+
+/// Whether the proxies get no answer from another node.
+fn is_down(sharding: &Sharding, node: &NodeRoute, now: Tick) -> bool {
+    node.node != sharding.owner().node && sharding.failures.is_down(node.node, now)
 }
 
 // --- the client
@@ -128,12 +134,14 @@ fn links(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 
 /// The state is `ok` if each slot has a shard: nodes answer whatever happens to other shards.
 fn info(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let routes = sharding(cx.node)?.routes();
-    let count = |is_counted: fn(&&ShardRoute) -> bool| {
+    let (sharding, now) = (sharding(cx.node)?, monotonic_clock());
+    let routes = sharding.routes();
+    let count = |is_counted: &dyn Fn(&&ShardRoute) -> bool| {
         routes.shards.iter().filter(is_counted).map(|route| route.slots.len()).sum::<usize>()
     };
-    let assigned = count(|_| true);
-    let served = count(|route| route.master.is_some());
+    let assigned = count(&|_| true);
+    let served =
+        count(&|route| route.master.as_ref().is_some_and(|it| !is_down(sharding, it, now)));
     let known = routes.shards.iter().flat_map(nodes_of).count();
     let size = routes.shards.iter().filter(|route| !route.slots.is_empty()).count();
     let state = if assigned == Slot::COUNT { "ok" } else { "fail" };
@@ -166,12 +174,14 @@ struct Line<'a> {
     route: &'a ShardRoute,
     node: &'a NodeRoute,
     is_myself: bool,
+    is_down: bool,
 }
 
 impl Line<'_> {
     /// `id ip:port@bus-port flags master ping pong epoch link [slots]`
     fn write(&self, text: &mut String) {
-        let Line { cluster, version, route, node, is_myself } = self;
+        let Line { cluster, version, route, node, is_myself, is_down } = self;
+        let (fail, link) = if *is_down { (",fail", "disconnected") } else { ("", "connected") };
         let is_master = route.master.as_ref().is_some_and(|master| master.node == node.node);
         let myself = if *is_myself { "myself," } else { "" };
         let role = if is_master { "master" } else { "slave" };
@@ -181,7 +191,7 @@ impl Line<'_> {
         let (ip, port, bus_port) = (node.client.ip(), node.client.port(), node.address.port());
         let written = write!(
             text,
-            "{id} {ip}:{port}@{bus_port} {myself}{role} {followed} 0 0 {version} connected"
+            "{id} {ip}:{port}@{bus_port} {myself}{role}{fail} {followed} 0 0 {version} {link}"
         );
         written.expect("a string takes any text");
         if is_master && !route.slots.is_empty() {
@@ -197,10 +207,12 @@ fn lines<'a>(
     routes: impl Iterator<Item = &'a ShardRoute>,
 ) -> impl Iterator<Item = Line<'a>> {
     let (owner, version) = (sharding.owner(), sharding.routes().version);
+    let now = monotonic_clock();
     routes.flat_map(move |route| {
         nodes_of(route).map(move |node| {
             let is_myself = node.node == owner.node;
-            Line { cluster: owner.cluster, version, route, node, is_myself }
+            let is_down = is_down(sharding, node, now);
+            Line { cluster: owner.cluster, version, route, node, is_myself, is_down }
         })
     })
 }
@@ -221,7 +233,8 @@ fn nodes(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         let Owner { cluster, node, incarnation, .. } = sharding.owner();
         let node = NodeRoute { node, incarnation, host: String::new(), address: client, client };
         let version = sharding.routes().version;
-        Line { cluster, version, route, node: &node, is_myself: true }.write(&mut text);
+        Line { cluster, version, route, node: &node, is_myself: true, is_down: false }
+            .write(&mut text);
         text.push('\n');
     }
     cx.turn.reply.verbatim("txt", text.as_bytes());
@@ -293,7 +306,7 @@ fn slots(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 
 fn shards(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     let sharding = sharding(cx.node)?;
-    let (owner, newest) = (sharding.owner(), cx.turn.keys.newest_op());
+    let (owner, newest, now) = (sharding.owner(), cx.turn.keys.newest_op(), monotonic_clock());
     let reply = &mut cx.turn.reply;
     reply.array(sharding.routes().shards.len());
     for route in &sharding.routes().shards {
@@ -312,12 +325,14 @@ fn shards(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
             // How far others are is known to the config servers.
             let offset = if node.node == owner.node { newest } else { 0 };
             describe(reply, &node_id(owner.cluster, node.node), node, is_master, offset);
+            reply.bulk(b"health");
+            reply.bulk(if is_down(sharding, node, now) { b"fail" } else { b"online" });
         }
     }
     Ok(())
 }
 
-/// A node in the reply to CLUSTER SHARDS.
+/// A node in the reply to CLUSTER SHARDS, except its last field, `health`.
 fn describe(reply: &mut ReplyWriter<'_>, id: &str, node: &NodeRoute, is_master: bool, offset: u64) {
     let ip = node.client.ip().to_string();
     reply.map(7);
@@ -335,8 +350,6 @@ fn describe(reply: &mut ReplyWriter<'_>, id: &str, node: &NodeRoute, is_master: 
     }
     reply.bulk(b"replication-offset");
     reply.integer(i64::try_from(offset).unwrap_or(i64::MAX));
-    reply.bulk(b"health");
-    reply.bulk(b"online");
 }
 
 // --- keys

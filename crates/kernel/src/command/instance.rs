@@ -49,6 +49,8 @@ pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &Told) -> Result<(), ErrorReply
     let instance = cx.node.instance.get_or_insert_default();
     instance.instance.clone_from(&told.instance);
     instance.endpoint = told.endpoint;
+    instance.has_no_plain_port = told.params.get("port").is_some_and(|port| port == "0");
+    cx.node.close_plain_clients();
     if !changed.is_empty() {
         info!(changed = changed.join(" "), "parameters of the instance have changed");
     }

@@ -37,6 +37,10 @@
 //!   MISSED                                           by a proxy: the subscription that follows this comes from another shard, with its
 //!                                                    slot, and brings what was published here since then
 //!   DENIED <reason> <context> <object> <user> <client>   by a proxy: it has refused this, and ACL LOG is to show it
+//!   MAP <version>                                    by a proxy: the shards and their masters, if the routes here are newer
+//!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
+//!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
+//!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
 //! ```
 //!
@@ -44,6 +48,8 @@
 //! were over. Neither proxies nor config servers give orders: the agent does.
 //!
 //! Invariant: before HELLO has succeeded nothing is told and nothing is changed.
+
+mod proxies;
 
 use std::sync::Arc;
 
@@ -107,7 +113,16 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let name = args.key(1).to_ascii_uppercase();
     let is_of_proxy = matches!(
         name.as_slice(),
-        b"SERVE" | b"POSITION" | b"READ" | b"UNBLOCK" | b"MISSED" | b"DENIED"
+        b"SERVE"
+            | b"POSITION"
+            | b"READ"
+            | b"UNBLOCK"
+            | b"MISSED"
+            | b"DENIED"
+            | b"MAP"
+            | b"PROBE"
+            | b"SCRIPT"
+            | b"LEARN"
     );
     if matches!(peer, Peer::Proxy(_)) != is_of_proxy {
         return Err(NOT_FOR_PROXIES.into());
@@ -123,6 +138,10 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         b"UNBLOCK" => count(&words, 0)?,
         b"MISSED" => missed(cx, &words)?,
         b"DENIED" => denied(cx, &words)?,
+        b"MAP" => return proxies::map(cx, &words),
+        b"PROBE" => return proxies::probe(cx, peer, &words),
+        b"SCRIPT" => return proxies::script(cx, &words),
+        b"LEARN" => proxies::learn(cx, &words)?,
         b"ROUTES" => routes(cx, &words)?,
         b"STATE" => return state(cx),
         b"TOPKEYS" => return top_keys(cx),

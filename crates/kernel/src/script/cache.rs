@@ -34,6 +34,8 @@ pub(crate) struct Script {
 #[derive(Debug, Default)]
 pub struct Cache {
     scripts: HashMap<Sha, Script, foldhash::fast::RandomState>,
+    /// The text of each script: proxies bring it to other shards.
+    texts: HashMap<Sha, Box<[u8]>, foldhash::fast::RandomState>,
     /// Those that came with EVAL only, by when they were called last.
     by_call: BTreeMap<u64, Sha>,
     calls: u64,
@@ -81,6 +83,12 @@ impl Cache {
         self.scripts.get(&lower_case(sha)?)?.flags
     }
 
+    /// The text of a script, and whether it came by SCRIPT LOAD.
+    pub(crate) fn text(&self, sha: &[u8]) -> Option<(&[u8], bool)> {
+        let sha = lower_case(sha)?;
+        Some((&**self.texts.get(&sha)?, self.scripts.get(&sha)?.called.is_none()))
+    }
+
     /// `sha` in any case.
     pub(crate) fn contains(&self, sha: &[u8]) -> bool {
         lower_case(sha).is_some_and(|sha| self.scripts.contains_key(&sha))
@@ -117,12 +125,14 @@ impl Cache {
         let script = Script { function, flags: shebang.flags, bytes: code.len(), called };
         self.bytes += script.bytes;
         self.scripts.insert(sha, script);
+        self.texts.insert(sha, code.into());
         Ok((sha, script))
     }
 
     fn evict(&mut self, sandbox: &mut Sandbox) {
         let Some((_, sha)) = self.by_call.pop_first() else { return };
         let script = self.scripts.remove(&sha).expect("what is listed is there");
+        self.texts.remove(&sha);
         sandbox.release(script.function);
         self.bytes -= script.bytes;
         self.evicted += 1;

@@ -57,6 +57,8 @@ pub struct Scripts {
     pub(crate) allows_all: bool,
     /// Clients that have sent something while a script ran; what was not answered waits in their buffers.
     pub(crate) heard: Vec<Token>,
+    /// When the last SCRIPT FLUSH ran.
+    pub(crate) flushed: Option<Awake>,
 }
 
 /// How a script was called.
@@ -138,6 +140,7 @@ impl Scripts {
 
     /// SCRIPT FLUSH: forgets all scripts, and what they have left in the interpreter.
     pub(crate) fn flush(&mut self, graveyard: &Graveyard) {
+        self.flushed = Some(crate::clock::awake_clock());
         let old = (std::mem::take(&mut self.cache), self.sandbox.take());
         // An interpreter is many allocations, however few scripts it has.
         graveyard.discard(old, usize::MAX);

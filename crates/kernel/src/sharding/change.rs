@@ -17,7 +17,7 @@ impl Node {
             return;
         }
         let (owner, is_master) = (replication.identity().owner, replication.is_master());
-        let former = self.sharding.take();
+        let mut former = self.sharding.take();
         if routes.shards.is_empty() {
             keys.serve_slots(None);
             self.holds.owes_slots = false;
@@ -27,7 +27,10 @@ impl Node {
             return self.reroute_messages();
         }
         let version = routes.version;
-        let sharding = Box::new(Sharding::new(owner, routes));
+        let mut sharding = Box::new(Sharding::new(owner, routes));
+        if let Some(former) = &mut former {
+            sharding.failures = std::mem::take(&mut former.failures);
+        }
         let former = former.as_deref().map(|former| &former.slots);
         let has_changed = former != Some(&sharding.slots);
         if has_changed {
@@ -36,6 +39,7 @@ impl Node {
         }
         keys.serve_slots(Some(sharding.slots.clone()));
         self.sharding = Some(sharding);
+        self.close_plain_clients();
         self.reroute_messages();
         self.refresh_standing();
         self.hold_fenced();

@@ -540,3 +540,137 @@ fn what_a_proxy_has_denied_is_in_the_log() {
         assert_eq!(entries[0].get(field).map(text).as_deref(), Some(expect), "{field}");
     }
 }
+
+#[test]
+fn cursors_of_clients_fit_a_double() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let (_agent, mut client, _) = master(&node);
+    for number in 0..200 {
+        call(&mut client, &format!("SET {{bar}}{number} 1"));
+    }
+    let (mut cursor, mut found) = (0, 0);
+    loop {
+        let Response::Array(reply) = call(&mut client, &format!("SCAN {cursor} COUNT 1")) else {
+            panic!("an array")
+        };
+        let [next, Response::Array(keys)] = &reply[..] else { panic!("{reply:?}") };
+        let next: u64 = text(next).parse().unwrap();
+        found += keys.len();
+        if next == 0 {
+            break;
+        }
+        assert!(cursor < next && next < 1 << 53, "{cursor}, then {next}");
+        cursor = next;
+    }
+    assert_eq!(found, 200);
+}
+
+#[test]
+fn scripts_and_transactions_of_a_proxy_do_not_take_one_shard_for_all() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let (mut agent, mut client, mut link) = master(&node);
+    check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("SET {bar}1 1", "OK")]);
+    let script = |command: &str| format!("EVAL return(redis.call(unpack(ARGV))) 0 {command}");
+    for command in [
+        "KEYS *",
+        "KEYS {foo}*",
+        "SCAN 0",
+        "SCAN 0 MATCH {bar}* MATCH *",
+        "DBSIZE",
+        "RANDOMKEY",
+        "FLUSHDB",
+        "FLUSHALL",
+        "SWAPDB 0 1",
+    ] {
+        let heard = text(&call(&mut link, &script(command)));
+        assert!(heard.contains(" needs all shards"), "{command}: {heard}");
+    }
+    check(
+        &mut link,
+        &[
+            (&script("KEYS {bar}*"), "Array([Bulk"),
+            (&script("SCAN 0 COUNT 5 MATCH {bar}*"), "Array([Bulk"),
+            ("MULTI", "OK"),
+            ("FLUSHALL", "QUEUED"),
+            ("EXEC", "ERR FLUSHALL needs all shards"),
+            ("DBSIZE", "Integer(1)"),
+        ],
+    );
+    check(&mut client, &[(&script("DBSIZE"), "Integer(1)")]);
+    tell(&mut agent, 2, shards("0-16383", &[at(1, free_endpoint())], "0")[..1].to_vec());
+    check(
+        &mut node.proxy(),
+        &[("POLLUX SERVE default 0 2", "OK"), (&script("DBSIZE"), "Integer(1)")],
+    );
+}
+
+#[test]
+fn a_proxy_fetches_and_brings_scripts_but_does_not_undo_a_flush() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let (_agent, mut client, mut link) = master(&node);
+    let sha = text(&call(&mut client, "SCRIPT LOAD return(7)"));
+    let found = vec![Response::Bulk(b"return(7)".into()), Response::Integer(1)];
+    check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("POLLUX SCRIPT other", "Null")]);
+    assert_eq!(call(&mut link, &format!("POLLUX SCRIPT {sha}")), Response::Array(found));
+    let run = format!("EVALSHA {sha} 0");
+    check(
+        &mut link,
+        &[
+            ("SCRIPT FLUSH", "OK"),
+            // The proxy has had it for an hour.
+            ("POLLUX LEARN return(7) 1 3600000000", "OK"),
+            (&run, "NOSCRIPT"),
+            ("POLLUX LEARN return(7) 1 0", "OK"),
+            (&run, "Integer(7)"),
+        ],
+    );
+}
+
+#[test]
+fn a_proxy_learns_of_newer_routes_and_reports_nodes_that_are_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let (_agent, mut client, mut link) = master(&node);
+    let layout = [1, 0, 1, 1, 1, 9, 1].map(Response::Integer).to_vec();
+    assert_eq!(call(&mut link, "POLLUX MAP 0"), Response::Array(layout));
+    for (probe, flags, slots, health) in [
+        ("POLLUX PROBE 1 node-9", " master,fail - 0 0 1 disconnected ", "8192", "fail"),
+        ("POLLUX PROBE 1", " master - 0 0 1 connected ", "0", "online"),
+    ] {
+        check(&mut link, &[(probe, "Null")]);
+        client.ask_all(&["CLUSTER NODES", "CLUSTER INFO", "CLUSTER SHARDS"]);
+        assert!(text(&client.hear()).contains(flags), "{probe}");
+        assert!(text(&client.hear()).contains(&format!("cluster_slots_fail:{slots}\r\n")));
+        let Response::Array(shards) = client.hear() else { panic!("an array") };
+        let Some(Response::Array(nodes)) = shards[1].get("nodes") else { panic!("{shards:?}") };
+        assert_eq!(nodes[0].get("health").map(text).as_deref(), Some(health));
+    }
+}
+
+#[test]
+fn with_tls_alone_a_node_serves_only_proxies() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let (mut agent, mut client, mut link) = master(&node);
+    let here = agent.state().endpoint.unwrap();
+    let identity = testkit::certificates::Authority::new("one").issue(dir.path(), "one");
+    let mut set_port = |port: &str| {
+        let params = serde_json::json!({
+            "port": port,
+            "tls-port": "6401",
+            "tls-auth-clients": "no",
+            "tls-cert-file": identity.certificate_file,
+            "tls-key-file": identity.key_file,
+        });
+        agent.order(&format!(r#"SETTINGS {{"instance":"shop","params":{params},"users":{{}}}}"#));
+    };
+    set_port("0");
+    until("the client is closed", || client.call(&[b"PING"]).is_err());
+    assert!(text(&connect(here).hear()).starts_with("DENIED This instance takes only TLS"));
+    check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("SET bar 1", "OK")]);
+    set_port("6379");
+    check(&mut connect(here), &[("GET bar", "1")]);
+}

@@ -1,0 +1,76 @@
+//! What a proxy asks so that the shards act as one server: whether its routes are old, and scripts that only some shards have.
+
+use std::time::Duration;
+
+use base::NodeId;
+use replication::handshake::Peer;
+use wire::resp::reply::ErrorReply;
+
+use super::{NOT_FOR_PROXIES, count, word};
+use crate::clock::{awake_clock, monotonic_clock};
+use crate::command::{CmdResult, NodeTurn};
+
+/// `MAP <version>`: null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
+/// node and incarnation of its master, or -1 twice.
+pub(super) fn map(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+    let known: u64 = word(words, 0, "version")?;
+    let routes = cx.node.sharding.as_deref().map(|sharding| sharding.routes());
+    let reply = &mut cx.turn.reply;
+    let Some(routes) = routes.filter(|routes| routes.version > known) else {
+        reply.null();
+        return Ok(());
+    };
+    reply.array(1 + 3 * routes.shards.len());
+    reply.integer(routes.version.cast_signed());
+    for route in &routes.shards {
+        reply.integer(route.shard.0.into());
+        reply.integer(route.master.as_ref().map_or(-1, |master| master.node.0.into()));
+        reply.integer(route.master.as_ref().map_or(-1, |it| it.incarnation.0.cast_signed()));
+    }
+    Ok(())
+}
+
+/// `PROBE <version> [<node> ...]`
+pub(super) fn probe(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+    let Peer::Proxy(proxy) = peer else { return Err(NOT_FOR_PROXIES.into()) };
+    let down: Result<Vec<NodeId>, _> = (1..words.len()).map(|at| word(words, at, "node")).collect();
+    if let Some(sharding) = &mut cx.node.sharding {
+        sharding.failures.note(proxy, down?, monotonic_clock());
+    }
+    map(cx, words)
+}
+
+/// `SCRIPT <sha>`: the text, and 1 if the script came by SCRIPT LOAD; or null.
+pub(super) fn script(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+    count(words, 1)?;
+    match cx.node.scripts.cache.text(words[0]) {
+        Some((text, stays)) => {
+            cx.turn.reply.array(2);
+            cx.turn.reply.bulk(text);
+            cx.turn.reply.integer(stays.into());
+        }
+        None => cx.turn.reply.null(),
+    }
+    Ok(())
+}
+
+/// `LEARN <text> <0 | 1> <age us>`. The proxy has had the script for this long. A later SCRIPT FLUSH, which may have come through
+/// another proxy, still holds.
+pub(super) fn learn(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+    count(words, 3)?;
+    let stays = word::<u8>(words, 1, "flag")? > 0;
+    let age = Duration::from_micros(word(words, 2, "time")?);
+    let scripts = &mut cx.node.scripts;
+    if scripts.running.is_some() {
+        return Err(ErrorReply::new("BUSY a script has the interpreter"));
+    }
+    if scripts.flushed.is_some_and(|at| awake_clock().since(at) < age) {
+        return Ok(());
+    }
+    let mut sandbox = scripts.take_sandbox();
+    let added = scripts.cache.add(&mut sandbox, words[0], stays);
+    scripts.sandbox = Some(sandbox);
+    // The client that sent a script with a mistake has got the error already.
+    drop(added);
+    Ok(())
+}
