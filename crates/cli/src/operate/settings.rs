@@ -11,6 +11,7 @@ use cluster::api::{
     ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text,
 };
 use cluster::client::Client;
+use cluster::ports;
 use kernel::config::instance::is_without_effect;
 
 use super::{access, connect, unreachable};
@@ -49,6 +50,14 @@ pub(crate) async fn warn_if_closed(client: &Client, name: &str, endpoint: &str) 
              pollux instance set {name} --requirepass-file FILE\n\
              or name the networks that may connect without one: pollux access allow {name} 127.0.0.0/8 NETWORK\n\
              or, where no stranger can reach the port: pollux instance set {name} protected-mode=no"
+        ));
+    }
+    if ports::is_tls_only(&settings.params)
+        && client.instance(name).await.is_ok_and(|status| status.edition != Edition::Cluster)
+    {
+        say(format_args!(
+            "warning: port=0 has no effect without proxies, so {endpoint} still takes clients without TLS. \
+             For TLS alone: pollux instance set {name} --edition cluster"
         ));
     }
     access::tell_warnings(&access);

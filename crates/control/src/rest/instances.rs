@@ -65,11 +65,6 @@ pub(super) async fn create_from(
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
     let params = settings::first_params(&request.params, app.rules)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
-    if request.edition != Edition::Cluster && ports::is_tls_only(&params) {
-        let text = "port: only proxies can serve clients with TLS alone";
-        let hint = "create the instance with --edition cluster, or leave out port=0";
-        return Err(ApiError::new(ErrorCode::Invalid, text).hint(hint).into());
-    }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;
     free::check_name(app, &request.name)?;
