@@ -8,14 +8,16 @@
 //! ```
 //!
 //! `docs/design/cluster.md` says what it hears and tells. `split` turns a command over several shards into parts and their replies
-//! into one, `worker` does everything else.
+//! into one, `lookout` notices when the proxy is cut off, and `worker` does everything else.
 
 mod agent_port;
 mod conf;
+mod lookout;
 mod map;
 mod metrics;
 mod order;
 mod process;
+mod scripts;
 mod settings;
 mod shared;
 mod split;

@@ -173,6 +173,7 @@ mod tests {
     #[test]
     fn the_figures_are_those_of_proxies() {
         let view = View {
+            outlook: Arc::default(),
             routes: Arc::default(),
             settings: Arc::new(Settings::none()),
             phase: Phase::Serving,

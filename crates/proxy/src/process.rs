@@ -1,4 +1,4 @@
-//! The proxy as a process: the agent's port on the calling thread, and a thread for each worker.
+//! The proxy as a process: the agent's port and the lookout on the calling thread, and a thread for each worker.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,6 +16,7 @@ use wire::resp::reply::refusal_line;
 
 use crate::agent_port::AgentPort;
 use crate::conf::Conf;
+use crate::lookout::Lookout;
 use crate::settings::Settings;
 use crate::shared::{Phase, Shared, View};
 use crate::worker::Worker;
@@ -83,6 +84,7 @@ impl Proxy {
             routes: Arc::new(Routes::default()),
             settings: Arc::new(Settings::none()),
             access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
+            outlook: Arc::default(),
             phase: Phase::Serving,
             pause: None,
         };
@@ -104,7 +106,9 @@ impl Proxy {
 
     /// Does as ordered until `POLLUX SHUTDOWN`, the end of a drain, or a [`Stopper`].
     pub fn run(mut self) -> Result<(), ProxyError> {
+        let mut lookout = Lookout::new(Arc::clone(&self.conf), Arc::clone(&self.shared))?;
         while self.port.turn(LOOK)? {
+            lookout.turn()?;
             let settings = Arc::clone(&self.shared.view().settings);
             if settings.is_told {
                 self.employ(&settings)?;

@@ -22,7 +22,9 @@ use base::{NodeId, ProxyId};
 use catalog::{CommandSpec, Flag};
 use net::{Admission, Token, Wake};
 
+use crate::lookout::Outlook;
 use crate::metrics::Counts;
+use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
 use crate::worker::members::Message;
 
@@ -36,6 +38,7 @@ pub(crate) struct View {
     pub(crate) settings: Arc<Settings>,
     /// Who may connect. What addresses have done is counted for all workers together.
     pub(crate) access: Arc<Admission>,
+    pub(crate) outlook: Arc<Outlook>,
     pub(crate) phase: Phase,
     pub(crate) pause: Option<Pause>,
 }
@@ -106,6 +109,7 @@ pub(crate) struct Shared {
     reads: Mutex<BTreeMap<NodeId, u64>>,
     /// The worker and the connection of each client, by its CLIENT ID.
     places: Mutex<HashMap<u64, (usize, Token)>>,
+    scripts: Mutex<Scripts>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -125,6 +129,7 @@ impl Shared {
             last_client_id: AtomicU64::new(0),
             reads: Mutex::default(),
             places: Mutex::default(),
+            scripts: Mutex::default(),
         }
     }
 
@@ -190,6 +195,10 @@ impl Shared {
     pub(crate) fn forget_client(&self, id: u64) {
         lock(&self.places).remove(&id);
         self.clients.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn scripts(&self) -> MutexGuard<'_, Scripts> {
+        lock(&self.scripts)
     }
 
     pub(crate) fn view(&self) -> Arc<View> {

@@ -121,8 +121,10 @@ fn commands(assignment: &Assignment, state: &ProxyState, said: &Said) -> Vec<Com
 
 /// Whether the proxy goes by `order`. An earlier agent may have told it.
 fn is_followed(order: &Arc<ProxyOrder>, state: &ProxyState, said: &Said) -> bool {
+    // A proxy that says why it does not listen begins again by itself.
+    let has_reason = said.order.is_some() && state.error.is_some();
     state.settings == order.settings
-        && state.listens == Some(order.listen)
+        && (state.listens == Some(order.listen) || has_reason)
         && said.order.as_ref().is_none_or(|said| said == order)
 }
 
@@ -305,6 +307,8 @@ mod tests {
         let said = Said { order: Some(Arc::clone(&first)), routes: Some(routes) };
         check(&new, &state(4, 1, Some(LISTEN)), &said, &[]);
         check(&new, &state(4, 1, None), &said, &[told]);
+        let cut_off = ProxyState { error: Some("cut off".to_owned()), ..state(4, 1, None) };
+        check(&new, &cut_off, &said, &[]);
         check(&ordered(&first, &same), &state(4, 1, Some(LISTEN)), &said, &[]);
         let told = "SETTINGS of version 2, listen 127.0.0.1:6379";
         check(&ordered(&second, &same), &state(4, 1, Some(LISTEN)), &said, &[told]);

@@ -32,7 +32,9 @@ pub(super) fn begin(
         "pubsub|numsub" | "pubsub|shardnumsub" => Step::Merge(Merge::Subscribers),
         // Clients listen to a pattern at every shard.
         "pubsub|numpat" => Step::Merge(Merge::Greatest),
-        "lastsave" | "script|exists" | "wait" | "waitaof" => Step::Merge(Merge::Least),
+        // A script that one shard has comes to the others when they need it.
+        "script|exists" => Step::Merge(Merge::Greatest),
+        "lastsave" | "wait" | "waitaof" => Step::Merge(Merge::Least),
         "function|kill" | "script|kill" => Step::Merge(Merge::OneSuccess),
         "acl|log" if args.get(2).is_none_or(|word| !word.eq_ignore_ascii_case(b"RESET")) => {
             Step::Report(Report::Denials { count: entries(args) })

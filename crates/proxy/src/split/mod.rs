@@ -51,6 +51,7 @@ pub(crate) const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot
 pub(crate) const KEY_EVENTS: &[u8] = b"__key";
 
 pub(crate) use from_end::FromEnd;
+pub(crate) use raw::Raw;
 pub(crate) use streams::reads_streams;
 
 /// Whether a shard says that it has nothing for a client.
@@ -126,6 +127,8 @@ enum Step {
     Sets(Sets),
     Scored(Scored),
     Sketches(Sketches),
+    /// The reply of one shard, with its cursor shortened.
+    Scan,
     RandomKey(RandomKey),
     /// With a page of the proxy's own.
     Info(String),
@@ -173,6 +176,11 @@ impl Course {
         }
     }
 
+    /// Whether a command of the class `AllShards` needs an answer of each shard. SCAN and INFO KEY ask one.
+    pub(crate) fn needs_each_shard(&self) -> bool {
+        !matches!(self.step, Step::Pass | Step::Scan | Step::Confirm(_))
+    }
+
     /// Whether the client waits for no other shard when one of them has answered this.
     pub(crate) fn is_enough(&self, reply: &[u8]) -> bool {
         matches!(self.step, Step::Streams(_)) && !is_nothing(reply)
@@ -214,6 +222,7 @@ impl Step {
             Step::Sets(sets) => return sets.answer(replies, reply),
             Step::Scored(sets) => return sets.answer(replies, reply),
             Step::Sketches(sketches) => return sketches.answer(replies, reply),
+            Step::Scan => scan::write(replies, reply)?,
             Step::RandomKey(draw) => draw.write(replies, reply)?,
             Step::Info(page) => info::write(replies, &page, reply)?,
             Step::MemoryStats => memory::write(replies, reply)?,

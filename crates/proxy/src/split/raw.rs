@@ -23,10 +23,10 @@ pub(super) enum Piece<'a> {
 
 /// Replies that are still to be read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Raw<'a>(pub(super) &'a [u8]);
+pub(crate) struct Raw<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Raw<'a> {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -79,21 +79,21 @@ impl<'a> Raw<'a> {
     }
 
     /// The header of a group.
-    pub(super) fn group(&mut self) -> Result<usize, ErrorReply> {
+    pub(crate) fn group(&mut self) -> Result<usize, ErrorReply> {
         match self.piece()? {
             Piece::Group(count) => Ok(count),
             Piece::Integer(_) | Piece::Text(_) | Piece::Null => Err(UNEXPECTED),
         }
     }
 
-    pub(super) fn text(&mut self) -> Result<&'a [u8], ErrorReply> {
+    pub(crate) fn text(&mut self) -> Result<&'a [u8], ErrorReply> {
         match self.piece()? {
             Piece::Text(text) => Ok(text),
             Piece::Integer(_) | Piece::Group(_) | Piece::Null => Err(UNEXPECTED),
         }
     }
 
-    pub(super) fn integer(&mut self) -> Result<i64, ErrorReply> {
+    pub(crate) fn integer(&mut self) -> Result<i64, ErrorReply> {
         match self.piece()? {
             Piece::Integer(value) => Ok(value),
             Piece::Text(_) | Piece::Group(_) | Piece::Null => Err(UNEXPECTED),
@@ -101,7 +101,7 @@ impl<'a> Raw<'a> {
     }
 
     /// A group of texts.
-    pub(super) fn texts(&mut self) -> Result<Vec<&'a [u8]>, ErrorReply> {
+    pub(crate) fn texts(&mut self) -> Result<Vec<&'a [u8]>, ErrorReply> {
         let count = self.group()?;
         let mut texts = Vec::new();
         for _ in 0..count {

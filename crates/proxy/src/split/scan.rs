@@ -1,7 +1,7 @@
 //! SCAN and RANDOMKEY over all shards.
 //!
 //! ```text
-//!   cursor  | slot: 14 bits | position in the slot: 48 bits |     the same at every node of an instance
+//!   cursor  | slot: 14 bits | position in the slot: 48 bits |     the same at every node; clients get its first 53 bits
 //! ```
 //!
 //! A scan goes through the slots in order, whoever has them. Each call asks the shard that has the slot of its cursor. That shard stops
@@ -11,22 +11,35 @@
 use base::Slot;
 use base::number::parse_cursor;
 use catalog::Args;
-use catalog::routing::ACROSS_SHARDS;
+use catalog::routing::{ACROSS_SHARDS, full_cursor, short_cursor};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::raw::{Piece, Raw};
+use super::raw::{Piece, Raw, UNEXPECTED};
 use super::{Part, Round, Shards, Step, pass};
 
 pub(super) fn begin(args: &Args<'_>, shards: &dyn Shards) -> Round {
-    let Some(slot) = parse_cursor(args.key(1)).and_then(Slot::of_cursor) else {
+    let cursor = parse_cursor(args.key(1)).map(full_cursor);
+    let Some((cursor, slot)) = cursor.zip(cursor.and_then(Slot::of_cursor)) else {
         // No cursor, or one after the last slot: every shard says the same.
         return pass(0, args);
     };
     // If no shard has the slot at present, any of them refuses the request, which then waits until one has it.
     let shard = shards.of(slot).unwrap_or(0);
-    let mut words = args.from(0);
-    words.splice(2..2, ACROSS_SHARDS);
-    (Step::Pass, vec![Part::of(shard, &words)])
+    let cursor = cursor.to_string();
+    let mut words = vec![args.key(0), cursor.as_bytes()];
+    words.extend(ACROSS_SHARDS);
+    words.extend(args.from(2));
+    (Step::Scan, vec![Part::of(shard, &words)])
+}
+
+pub(super) fn write(replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Result<(), ErrorReply> {
+    let mut raw = Raw(replies.first().ok_or(UNEXPECTED)?);
+    raw.group()?;
+    let cursor = parse_cursor(raw.text()?).ok_or(UNEXPECTED)?;
+    reply.array(2);
+    reply.bulk(short_cursor(cursor).to_string().as_bytes());
+    reply.buffer().extend_from_slice(raw.0);
+    Ok(())
 }
 
 /// Every shard draws a key, and a number decides between them.

@@ -15,7 +15,7 @@ use catalog::{Args, CommandSpec};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::raw::{Piece, Raw, UNEXPECTED};
-use super::{NOT_SERVED, Part, Round, Shards, Step, pass};
+use super::{NOT_SERVED, Part, Round, Shards, Step};
 
 /// A stream as a shard names it, with the bytes of its entries.
 type Found<'a> = (&'a [u8], &'a [u8]);
@@ -43,8 +43,13 @@ pub(super) fn begin(
     catalog::keys(spec, args, |at, _| keys.push(at)).map_err(|_| ErrorReply::SYNTAX)?;
     let Some(first) = keys.first().copied().filter(|first| args.len() - first == 2 * keys.len())
     else {
-        // Any shard can tell what is wrong.
-        return Ok(pass(0, args));
+        // No shard would say so: each one first finds a key that it does not have.
+        let (name, symbol) = (spec.name, if spec.name == "xread" { '$' } else { '>' });
+        let text = format!(
+            "ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{symbol}' \
+             must be specified."
+        );
+        return Err(text.into());
     };
     let mut groups: Vec<(usize, Vec<usize>)> = Vec::new();
     let mut streams = Vec::new();
@@ -171,9 +176,6 @@ mod tests {
         let expect =
             ["2 XREAD COUNT 2 BLOCK 5 STREAMS a {a}1 1 3", "0 XREAD COUNT 2 BLOCK 5 STREAMS b 2"];
         assert_eq!(parts, expect);
-        // The shard says that this is unbalanced.
-        let parts = ask("XREAD STREAMS a b 1", Protocol::Resp2).1;
-        assert_eq!(parts, ["0 XREAD STREAMS a b 1"]);
     }
 
     #[test]

@@ -271,6 +271,7 @@ fn a_scan_sees_every_key_while_slots_move_and_the_routes_are_old() {
     }
     let (mut random, mut seen, mut cursor) = (Random::new(3), BTreeSet::new(), b"0".to_vec());
     loop {
+        assert!(base::number::parse_cursor(&cursor).unwrap() < 1 << 53, "it fits a double");
         let reply = shared.ask_words(&[b"SCAN", &cursor]);
         let mut raw = Raw(&reply);
         assert_eq!(raw.piece(), Ok(Piece::Group(2)));

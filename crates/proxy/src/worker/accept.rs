@@ -43,6 +43,7 @@ impl Worker {
         let settings = Arc::clone(&self.view.settings);
         let is_wanted = self.view.phase == Phase::Serving
             && !self.view.routes.shards.is_empty()
+            && self.view.outlook.unfit.is_none()
             && self.number < settings.threads;
         let plain = Some(settings.listen).filter(|_| is_wanted && !settings.is_tls_only);
         let tls = settings.tls.as_ref().filter(|_| is_wanted);
@@ -141,6 +142,7 @@ impl Worker {
         }
         self.counts.connections += 1;
         self.net.set_paced(token, true);
+        self.net.keep_input(token);
         let session = Session::new(&settings.acl, self.wall_clock(), self.now_ms);
         if session.is_authenticated {
             self.net.set_known(token);

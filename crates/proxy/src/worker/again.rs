@@ -34,6 +34,8 @@ use crate::split::reads_streams;
 pub(crate) const PATIENCE_MS: u64 = 10_000;
 /// How often a request is sent to another node without a pause.
 const REDIRECTS_MAX: u8 = 2;
+/// How often a request may be split again. Each time a slot is known better, so only a mistake gets this far.
+const NESTING_MAX: usize = Slot::COUNT;
 /// Between two attempts, ms.
 pub(crate) const RETRY_MS: u64 = 20;
 
@@ -173,7 +175,9 @@ impl Worker {
                 self.end_rounds(client);
                 let nothing = in_vain(&errand.request, self.profiles.protocol(profile));
                 self.deliver(errand.due.to, &nothing);
-            } else if self.now_ms.saturating_sub(errand.due.asked_ms) > PATIENCE_MS {
+            } else if self.now_ms.saturating_sub(errand.due.asked_ms) > PATIENCE_MS
+                && !errand.apart.is_some_and(|client| self.is_blocked(client))
+            {
                 let error = ErrorReply::from(format!(
                     "CLUSTERDOWN no shard has taken the command for {} s: it was not carried out",
                     PATIENCE_MS / 1000
@@ -200,6 +204,9 @@ impl Worker {
                 }
                 Some(client) => self.ask_apart(client, profile, place, due, request),
             },
+            Home::Scattered if self.plans_above(due.to).nth(NESTING_MAX).is_some() => {
+                self.deliver_error(due.to, due.replies, &PARTED);
+            }
             Home::Scattered => {
                 let only = if commands.len() == 1 { commands[0].spec } else { None };
                 let may_part = |spec: &&'static CommandSpec| {
@@ -210,6 +217,12 @@ impl Worker {
                     let manner = Manner { only_reads, apart, asked_ms };
                     let request = Request { args: commands[0].args(), bytes: request };
                     self.divide(to, profile, manner, spec, &request);
+                } else if let Some(rounds) = self.rounds_of(&commands) {
+                    if !rounds.are_several() {
+                        // Nobody has one of the slots at present.
+                        return Some(errand);
+                    }
+                    self.ask_in_rounds(apart, profile, due, rounds);
                 } else if commands.len() > 1 && !commands::is_transaction(request) {
                     let profile = self.profiles.share(profile);
                     self.ask_one_by_one(Errand { profile, ..errand }, self.now_ms, |_| None);

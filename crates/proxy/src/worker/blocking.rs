@@ -14,7 +14,7 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::response::encode_command;
 
 use super::Worker;
-use super::commands;
+use super::commands::{self, Command};
 use super::gather::{Answer, Manner, Plan};
 use super::input::Request;
 use super::perform::CROSS_SLOT;
@@ -79,6 +79,11 @@ impl Rounds {
             asked: 0,
             left_ms: wait.map(|wait| wait.0),
         }))
+    }
+
+    /// Whether there is more than one request to ask.
+    pub(crate) fn are_several(&self) -> bool {
+        self.groups.len() > 1
     }
 
     /// What is asked next.
@@ -162,17 +167,31 @@ impl Worker {
             Keys::None | Keys::Scattered => Some(self.map.any()),
         };
         match (rounds, place) {
-            (Some(mut rounds), _) if keys == Keys::Scattered => {
-                let manner =
-                    Manner { only_reads: false, apart: Some(token), asked_ms: self.now_ms };
-                let part = rounds.ask();
-                let profile = self.profiles.share(profile);
-                let plan = Plan::Rounds(rounds);
-                self.gather(Answer { to: due.to, profile, manner, plan }, vec![part]);
+            (Some(rounds), _) if keys == Keys::Scattered => {
+                self.ask_in_rounds(Some(token), profile, due, rounds);
             }
             (_, Some(place)) => self.ask_apart(token, profile, place, due, request.bytes),
             (_, None) => self.postpone(profile, Some(token), due, request.bytes),
         }
+    }
+
+    /// The rounds for a request, if it is one command that pops from the first of several keys.
+    pub(super) fn rounds_of(&self, commands: &[Command]) -> Option<Rounds> {
+        let [command] = commands else { return None };
+        Rounds::new(command.spec?, &command.args(), &self.map).ok()?
+    }
+
+    pub(super) fn ask_in_rounds(
+        &mut self,
+        apart: Option<Token>,
+        profile: ProfileId,
+        due: Due,
+        mut rounds: Rounds,
+    ) {
+        let manner = Manner { only_reads: false, apart, asked_ms: self.now_ms };
+        let part = rounds.ask();
+        let (profile, plan) = (self.profiles.share(profile), Plan::Rounds(rounds));
+        self.gather(Answer { to: due.to, profile, manner, plan }, vec![part]);
     }
 
     /// Reads streams in several slots: all shards are asked at once, as none takes anything away.
@@ -197,6 +216,10 @@ impl Worker {
         due: Due,
         request: &[u8],
     ) -> bool {
+        if self.plans_above(due.to).any(|plan| matches!(plan, Plan::FromEnd(_))) {
+            // The ends are known. A `+` that is left names an entry that is there.
+            return false;
+        }
         let commands = commands::parse(request);
         let [command] = commands.as_slice() else { return false };
         let Some(spec) = command.spec else { return false };

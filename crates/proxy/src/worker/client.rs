@@ -17,6 +17,7 @@ use super::profile::{Key, ProfileId};
 use super::pubsub::Subscriptions;
 use super::queue::Recipient;
 use super::replies::Replies;
+use super::scripting::Search;
 use super::seen::Reading;
 use super::transaction::{Transaction, Watch};
 use crate::metrics::Begun;
@@ -71,12 +72,21 @@ pub(crate) struct Flow {
     pub(crate) is_blocked: bool,
     /// Until when the command waits that was the last to wait, on the clock of the worker; `None`: for ever.
     pub(crate) waits_until_ms: Option<u64>,
+    /// When that command began, on the same clock.
+    pub(crate) waits_since_ms: u64,
+    pub(crate) search: Search,
     /// What its requests under way may be about, besides slots that move: noted while a shard gives slots away.
     pub(crate) reach: Option<Reach>,
     /// It has asked a shard that is slow, and goes on when that has caught up.
     pub(crate) waits_for_link: bool,
     /// It has left too much unread, and goes on when it has read that.
     pub(crate) is_unread: bool,
+    /// How many bytes were unread when it last read some, and when that was, on the clock of the worker.
+    pub(crate) last_read: (usize, u64),
+    /// It does not read while it sends, so its requests go on although much is unread.
+    pub(crate) reads_later: bool,
+    /// It gets no more replies.
+    pub(crate) is_mute: bool,
     /// When its input was looked at last: microseconds on the clock of the worker, without what is above 32 bits.
     pub(crate) heard_us: u32,
     /// There may be input that was not looked at.
@@ -133,9 +143,14 @@ impl Flow {
             must_settle: false,
             is_blocked: false,
             waits_until_ms: None,
+            waits_since_ms: 0,
+            search: Search::None,
             reach: None,
             waits_for_link: false,
             is_unread: false,
+            last_read: (0, 0),
+            reads_later: false,
+            is_mute: false,
             heard_us: 0,
             is_stopped: false,
             is_listed: false,

@@ -55,6 +55,11 @@ impl Worker {
             });
             gone.into_iter().for_each(|id| self.retire(id));
             self.follow_channels();
+            // Before the requests that are asked again: they came later.
+            self.resume_unrouted();
+        }
+        if former.outlook.silent != self.view.outlook.silent {
+            self.leave_silent_nodes();
         }
         self.look_after_endpoint();
     }

@@ -9,7 +9,7 @@
 //!
 //! Who has asked may be another answer in the making: a part whose slots have been parted since is itself put together.
 
-use std::mem;
+use std::{iter, mem};
 
 use net::Token;
 
@@ -21,6 +21,7 @@ use super::members::Members;
 use super::pieces::Pieces;
 use super::profile::ProfileId;
 use super::queue::{Due, Recipient};
+use super::whole::Whole;
 use crate::split::{Course, FromEnd, Next, Part, is_nothing};
 
 /// An answer in the making.
@@ -65,6 +66,8 @@ pub(crate) struct Manner {
 pub(crate) enum Plan {
     /// A command over several shards.
     Split(Course),
+    /// A command that each shard must answer.
+    Whole(Box<Whole>),
     /// All replies but the first, which is that to CLIENT CACHING.
     BehindFirst,
     /// The last reply of the only part: that to EXEC, behind those to MULTI and to the queued commands.
@@ -98,6 +101,7 @@ impl Plan {
     fn next(&mut self, replies: Vec<Vec<u8>>) -> Next {
         match self {
             Plan::Split(course) => course.next(replies),
+            Plan::Whole(whole) => whole.finish(),
             Plan::BehindFirst => {
                 let replies = replies.concat();
                 let replies = split_replies(&replies);
@@ -129,6 +133,7 @@ impl Worker {
         let (profile, manner) = (answer.profile, answer.manner);
         let may_lag = matches!(&answer.plan, Plan::Split(course) if course.may_lag);
         let reader = if may_lag { self.asker(answer.to) } else { None };
+        let may_call_scripts = matches!(answer.plan, Plan::Last | Plan::Pieces(_));
         let gather = self.expect_parts(answer, parts.len());
         if parts.is_empty() {
             return self.conclude(gather);
@@ -141,6 +146,7 @@ impl Worker {
                 length: request.len(),
                 replies: u32::try_from(replies).expect("fewer than bytes"),
                 only_reads: manner.only_reads,
+                may_call_scripts,
                 refusals: 0,
                 asked_ms: manner.asked_ms,
             };
@@ -173,19 +179,35 @@ impl Worker {
         Some(token)
     }
 
+    /// The plans of the answers that a reply goes through on its way to the client, the innermost first.
+    pub(super) fn plans_above(&self, mut to: Recipient) -> impl Iterator<Item = &Plan> {
+        iter::from_fn(move || {
+            let Recipient::Part { gather, .. } = to else { return None };
+            let answer = &self.gathers[gather].answer;
+            to = answer.to;
+            Some(&answer.plan)
+        })
+    }
+
     /// The replies to one part.
     pub(super) fn take_part(&mut self, gather: usize, part: usize, replies: &[u8]) {
-        let found = &mut self.gathers[gather];
-        found.replies[part] = replies.to_vec();
-        found.missing -= 1;
-        if found.missing == 0 {
+        if self.put_part(gather, part, replies.to_vec()) {
             self.conclude(gather);
-        } else if let Some(client) = found.answer.manner.apart
-            && matches!(&found.answer.plan, Plan::Split(course) if course.is_enough(replies))
-        {
+        }
+    }
+
+    /// Returns whether it was the last part.
+    fn put_part(&mut self, gather: usize, part: usize, replies: Vec<u8>) -> bool {
+        let found = &mut self.gathers[gather];
+        let is_enough = matches!(&found.answer.plan, Plan::Split(it) if it.is_enough(&replies));
+        found.replies[part] = replies;
+        found.missing -= 1;
+        let is_last = found.missing == 0;
+        if let Some(client) = found.answer.manner.apart.filter(|_| is_enough && !is_last) {
             self.end_rounds(client);
             self.end_waits(client);
         }
+        is_last
     }
 
     /// Has what a client waits for go through another answer first.
@@ -225,18 +247,32 @@ impl Worker {
         }
     }
 
-    /// All parts are answered.
-    fn conclude(&mut self, gather: usize) {
-        let Gather { mut answer, replies, .. } = self.gathers.remove(gather);
-        match answer.plan.next(replies) {
-            Next::Ask(parts) => {
-                answer.manner.asked_ms = self.now_ms;
-                self.gather(answer, parts);
+    /// All parts are answered. This may complete the answers above, however many there are, so it is a loop.
+    fn conclude(&mut self, mut gather: usize) {
+        loop {
+            let Gather { mut answer, mut replies, .. } = self.gathers.remove(gather);
+            let mut more = Vec::new();
+            if let Plan::Whole(whole) = &mut answer.plan {
+                whole.take(mem::take(&mut replies));
+                let Some(parts) = self.left_out(whole) else { return self.await_routes(answer) };
+                more = parts;
             }
-            Next::Reply(reply) => {
-                self.profiles.release(answer.profile);
-                self.deliver(answer.to, &reply);
+            let next = if more.is_empty() { answer.plan.next(replies) } else { Next::Ask(more) };
+            let reply = match next {
+                Next::Ask(parts) => {
+                    answer.manner.asked_ms = self.now_ms;
+                    return self.gather(answer, parts);
+                }
+                Next::Reply(reply) => reply,
+            };
+            self.profiles.release(answer.profile);
+            let Recipient::Part { gather: above, part } = answer.to else {
+                return self.deliver(answer.to, &reply);
+            };
+            if !self.put_part(above, part, reply) {
+                return;
             }
+            gather = above;
         }
     }
 }

@@ -15,10 +15,18 @@ use wire::resp::request::{Progress, ProtocolError, RequestLimits, RequestParser}
 use wire::resp::response::encode_command;
 
 use super::Worker;
+use super::again::PATIENCE_MS;
+use super::client::Client;
 use super::commands::NO_LIMITS;
+use super::scripting::Search;
 
-/// Output (bytes) that a client may leave unread while it asks for more.
+/// Unread output (bytes) above which the requests of a client wait for it to read.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
+/// A client that reads nothing for this long sends its whole pipeline first, ms. Its requests wait no longer.
+const READS_LATER_MS: u64 = 100;
+/// Unread output (bytes) at which they wait again, unless `client-output-buffer-limit` sets a hard limit. A client that reads nothing
+/// for [`PATIENCE_MS`] then is closed.
+const PIPELINE_BYTES_MAX: usize = 1 << 30;
 /// How much further than it has come an unfinished request may grow before it is looked at again (bytes).
 const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
@@ -129,13 +137,23 @@ impl Worker {
 
     /// Whether a client has read enough of what it was answered. If not, it is looked after.
     fn has_read(&mut self, token: Token) -> bool {
-        let has_read = self.net.output_pending(token) <= UNREAD_BYTES_MAX;
-        let Some(client) = self.ends.client_mut(token) else { return false };
-        if !has_read && !client.flow.is_unread {
-            client.flow.is_unread = true;
+        let unread = self.net.output_pending(token);
+        if unread > UNREAD_BYTES_MAX && self.is_slow(token) {
+            self.close_client(token);
+        }
+        let is_full = unread > UNREAD_BYTES_MAX && self.is_pipeline_full(unread);
+        let Some(Client { flow, .. }) = self.ends.client_mut(token) else { return false };
+        flow.reads_later &= unread > UNREAD_BYTES_MAX / 2 && !is_full;
+        let has_read = unread <= UNREAD_BYTES_MAX || flow.reads_later;
+        if !has_read && !flow.is_unread {
+            (flow.is_unread, flow.last_read) = (true, (unread, self.now_ms));
             self.unread.push_back(token);
         }
         has_read
+    }
+
+    fn is_pipeline_full(&self, unread: usize) -> bool {
+        self.view.settings.replies.hard_bytes == 0 && unread > PIPELINE_BYTES_MAX
     }
 
     /// The limits of the next request; `None`: it may not be looked at yet.
@@ -166,7 +184,8 @@ impl Worker {
     /// A request that had to wait until all before it were answered.
     fn perform_deferred(&mut self, token: Token) {
         let Some(client) = self.ends.client_mut(token) else { return };
-        if client.replies.due() > 0 || client.flow.leaving_ms.is_some() {
+        let flow = &client.flow;
+        if client.replies.due() > 0 || flow.leaving_ms.is_some() || flow.search == Search::Running {
             return;
         }
         if let Some(mut bytes) = client.deferred.take() {
@@ -191,16 +210,26 @@ impl Worker {
         }
     }
 
-    /// Lets clients go on that have read what they had left unread. Looks at a part of them in each turn.
+    /// Lets clients go on that have read what they had left unread, or that read only later. Looks at a part of them in each turn.
     pub(super) fn look_after_unread(&mut self) {
         const CLIENTS_MAX: usize = 256;
         for _ in 0..self.unread.len().min(CLIENTS_MAX) {
             let Some(token) = self.unread.pop_front() else { return };
-            if self.net.output_pending(token) > UNREAD_BYTES_MAX / 2 {
-                self.unread.push_back(token);
-            } else if let Some(client) = self.ends.client_mut(token) {
-                client.flow.is_unread = false;
+            let unread = self.net.output_pending(token);
+            let is_full = self.is_pipeline_full(unread);
+            let Some(Client { flow, session, .. }) = self.ends.client_mut(token) else { continue };
+            let (before, read_ms) = flow.last_read;
+            flow.last_read = (unread, if unread < before { self.now_ms } else { read_ms });
+            let idle_ms = self.now_ms - flow.last_read.1;
+            flow.reads_later = idle_ms >= READS_LATER_MS && !is_full && session.is_authenticated;
+            if unread <= UNREAD_BYTES_MAX / 2 || flow.reads_later {
+                flow.is_unread = false;
                 self.list(token);
+            } else if is_full && idle_ms > PATIENCE_MS {
+                tracing::warn!(unread, "client closed: it does not read its replies");
+                self.close_client(token);
+            } else {
+                self.unread.push_back(token);
             }
         }
     }

@@ -7,20 +7,26 @@
 //!          > POLLUX HELLO ..., POLLUX SERVE ..., request, request, ...        without waiting for an answer
 //! ```
 
-use std::mem;
+use std::collections::HashMap;
+use std::time::Duration;
+use std::{io, mem};
 
 use base::routes::NodeRoute;
 use base::{ClusterId, NodeId, Position, ProxyId, ShardId};
-use net::Token;
+use net::{Driver, TcpOptions, TlsConnector, Token};
 use wire::resp::response::encode_command;
 use wire::resp::scan::ReplyScanner;
 
 use super::profile::{Key, ProfileId};
 use super::queue::{Due, Queue};
 use super::seen::Told;
+use crate::conf::Conf;
+use crate::scripts::Sha;
 
 /// Version of the protocol between the processes of a cluster.
 const VERSION: &[u8] = b"1";
+/// Where a node listens for proxies of its host, in its directory.
+const LINK_SOCKET: &str = "link.sock";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LinkId(pub(crate) usize);
@@ -105,6 +111,8 @@ pub(crate) struct Link {
     pub(crate) is_listed: bool,
     /// Clients that go on when the queue is shorter.
     pub(crate) waiting: Vec<Token>,
+    /// Scripts that were queued for the present connection, each with its `seen_us` at that time.
+    pub(crate) taught: HashMap<Sha, u64>,
 }
 
 impl Link {
@@ -128,6 +136,7 @@ impl Link {
             used_ms: now_ms,
             is_listed: false,
             waiting: Vec::new(),
+            taught: HashMap::new(),
         }
     }
 
@@ -151,12 +160,12 @@ impl Link {
         }
     }
 
-    /// The connection is gone. Returns the dues whose fate is unknown.
-    pub(crate) fn lose_connection(&mut self, now_ms: u64) -> Vec<Due> {
+    /// The connection is gone. Returns the dues whose fate is unknown: none if its command `is_parked` at the node.
+    pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
         self.end_service(now_ms);
         (self.partial, self.partial_count) = (Vec::new(), 0);
         let unsent = self.connection.take().map_or(0, |connection| connection.unsent);
-        self.queue.lose_connection(unsent)
+        self.queue.lose_connection(if is_parked { usize::MAX } else { unsent })
     }
 }
 
@@ -171,6 +180,27 @@ pub(crate) struct NodeConnection {
     pub(crate) greetings: u32,
     /// Bytes that had certainly not left this process when it was looked at last.
     pub(crate) unsent: usize,
+}
+
+/// Begins a connection to a node: by its socket in the file system if the node is on this host, else over the network.
+pub(crate) fn reach(
+    net: &mut Driver,
+    conf: &Conf,
+    connector: Option<&TlsConnector>,
+    node: &NodeRoute,
+    patience: Duration,
+) -> io::Result<Token> {
+    let name = node.node.to_string();
+    if node.host == conf.host
+        && let Ok(token) = net.connect_unix(&conf.nodes.join(&name).join(LINK_SOCKET))
+    {
+        return Ok(token);
+    }
+    let options = TcpOptions::default();
+    match connector {
+        None => net.connect(node.address, &options, patience),
+        Some(tls) => net.connect_tls(node.address, &options, patience, tls, &name),
+    }
 }
 
 /// What a proxy says first: who it is, and whom it expects.

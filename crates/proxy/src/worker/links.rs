@@ -10,13 +10,11 @@
 //! - A node is asked without waiting for anything: not for the connection, not for the answer to the greeting.
 //! - A shard that is silent fills its own queues only.
 
-use std::io;
 use std::mem;
 use std::time::Duration;
 
 use base::ShardId;
-use base::routes::NodeRoute;
-use net::{TcpOptions, Token};
+use net::Token;
 use tracing::{debug, warn};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::scan::ReplyScanner;
@@ -26,12 +24,12 @@ use super::again::{Errand, PATIENCE_MS, RETRY_MS};
 use super::caching::options;
 use super::client::Client;
 use super::commands::refusal_among;
-use super::link::{Link, LinkId, NodeConnection, Purpose, write_hello, write_read, write_serve};
+use super::link::{
+    Link, LinkId, NodeConnection, Purpose, reach, write_hello, write_read, write_serve,
+};
 use super::profile::ProfileId;
 use super::queue::{Due, Recipient};
 
-/// Where a node listens for proxies of its host, in its directory.
-const LINK_SOCKET: &str = "link.sock";
 /// A node that is not connected to by then is tried again.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
 /// Bytes that a connection is given beyond what it has sent: the rest stays in the queue, and has certainly not left.
@@ -89,6 +87,9 @@ impl Worker {
 
     #[inline]
     pub(super) fn push(&mut self, id: LinkId, due: Due, request: &[u8]) {
+        if due.may_call_scripts {
+            self.teach(id, request);
+        }
         let link = &mut self.links[id.0];
         link.queue.push(due, request);
         link.used_ms = self.now_ms;
@@ -179,8 +180,9 @@ impl Worker {
             }
             _ => (self.map.master(shard), None),
         };
-        let Some(node) = route.cloned() else { return };
-        let token = match self.reach(&node) {
+        let Some(node) = route.filter(|node| !self.is_silent(node.node)).cloned() else { return };
+        let tls = self.connector.as_ref();
+        let token = match reach(&mut self.net, &self.conf, tls, &node, CONNECT_PATIENCE) {
             Ok(token) => token,
             Err(error) => return debug!(node = %node.node, %error, "cannot connect"),
         };
@@ -203,36 +205,24 @@ impl Worker {
         let greetings = if read_terms.is_some() { 3 } else { 2 };
         let connection = NodeConnection { token, node, scanner, greetings, unsent: 0 };
         self.links[id.0].connection = Some(connection);
-    }
-
-    /// By its socket in the file system, if the node is on this host; else over the network.
-    fn reach(&mut self, node: &NodeRoute) -> io::Result<Token> {
-        let name = node.node.to_string();
-        if node.host == self.conf.host {
-            let path = self.conf.nodes.join(&name).join(LINK_SOCKET);
-            if let Ok(token) = self.net.connect_unix(&path) {
-                return Ok(token);
-            }
-        }
-        let options = TcpOptions::default();
-        match &self.connector {
-            None => self.net.connect(node.address, &options, CONNECT_PATIENCE),
-            Some(tls) => self.net.connect_tls(node.address, &options, CONNECT_PATIENCE, tls, &name),
-        }
+        self.teach_again(id);
     }
 
     /// The connection of a link is gone. What may be asked again will be; the others hear that nobody knows.
     pub(super) fn lose_link(&mut self, id: LinkId) {
+        let blocked = self.blocked_on(&self.links[id.0]);
+        let is_parked = blocked.is_some_and(|client| self.is_parked(client));
         let link = &mut self.links[id.0];
         let Some(connection) = &link.connection else { return };
         let token = connection.token;
         // A node that has never answered is given time.
         link.retry_ms = if connection.greetings == 0 { 0 } else { self.now_ms + RETRY_MS };
         let (shard, purpose, is_retired) = (link.shard, link.purpose, link.retired_ms.is_some());
-        let lost = link.lose_connection(self.now_ms);
+        let lost = link.lose_connection(self.now_ms, is_parked);
         self.net.close(token);
         self.ends.remove_link(token);
         if !lost.is_empty() {
+            blocked.into_iter().for_each(|client| self.hang_up(client));
             let text = format!("ERR {shard} was lost: the command may have been carried out");
             let error = ErrorReply::from(text);
             for due in lost {
@@ -284,7 +274,11 @@ impl Worker {
         if let Some(client) = link.purpose.client().and_then(|token| self.ends.client_mut(token)) {
             client.links.retain(|own| *own != id);
         }
-        let lost = link.lose_connection(self.now_ms);
+        let blocked = self.blocked_on(&link);
+        let lost = link.lose_connection(self.now_ms, blocked.is_some_and(|it| self.is_parked(it)));
+        if let Some(client) = blocked.filter(|_| !lost.is_empty()) {
+            self.hang_up(client);
+        }
         let gone = ErrorReply::new("ERR the shard was left: the command may have been carried out");
         for due in lost {
             self.deliver_error(due.to, due.replies, &gone);
@@ -319,12 +313,13 @@ impl Worker {
 
     /// The same for one link, unless it is gone or has a connection. Also lets those go on who have waited for room in its queue.
     fn end_long_wait(&mut self, id: LinkId) {
-        let Some(link) = self.links.get_mut(id.0) else { return };
-        // Who listens does so for as long as it likes.
+        let Some(link) = self.links.get(id.0) else { return };
+        // Subscribers and blocked clients wait for as long as they like.
         let may_wait = matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. });
-        if may_wait || link.connection.is_some() {
+        if may_wait || link.connection.is_some() || self.blocked_on(link).is_some() {
             return;
         }
+        let link = &mut self.links[id.0];
         let until_ms = self.now_ms.checked_sub(PATIENCE_MS);
         let overdue = until_ms.map_or_else(Vec::new, |until_ms| link.queue.take_old(until_ms));
         let shard = link.shard;
@@ -412,6 +407,10 @@ impl Worker {
     /// All replies to the next due are here, and one of them may say that a command was not carried out.
     #[cold]
     fn take_replies(&mut self, id: LinkId, replies: &[u8]) {
+        let queue = &self.links[id.0].queue;
+        if queue.next().is_some_and(|due| due.may_call_scripts) {
+            self.note_missing_scripts(queue.next_request(), replies);
+        }
         let link = &mut self.links[id.0];
         let request = link.queue.next_request();
         let refusal = refusal_among(replies, request);
@@ -488,11 +487,16 @@ impl Worker {
         match to {
             Recipient::Client { token, number, is_silent, begun } => {
                 let Some(client) = self.ends.client_mut(token) else { return };
-                let Some(output) = self.net.output(token) else { return };
-                let reply: &[u8] = if is_silent { b"" } else { reply };
+                let reply: &[u8] = if is_silent || client.flow.is_mute { b"" } else { reply };
                 self.counts.note_reply(begun, self.now_us, reply);
-                client.replies.put(number, reply, output.chunk());
-                output.release();
+                match self.net.output(token) {
+                    Some(output) => {
+                        client.replies.put(number, reply, output.chunk());
+                        output.release();
+                    }
+                    // The client has gone. The rest of what it has sent is still carried out.
+                    None => client.replies.put(number, b"", &mut Vec::new()),
+                }
                 client.flow.adapt(reply.len());
                 if client.flow.is_stopped && !client.flow.is_listed {
                     client.flow.is_listed = true;
@@ -500,6 +504,7 @@ impl Worker {
                 }
             }
             Recipient::Part { gather, part } => self.take_part(gather, part, reply),
+            Recipient::Lookup(number) => self.take_script(number, reply),
             Recipient::Position | Recipient::Nobody | Recipient::Follower => {}
         }
     }

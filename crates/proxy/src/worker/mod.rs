@@ -21,6 +21,7 @@ mod caching;
 mod client;
 mod commands;
 mod connection;
+mod cut_off;
 mod denials;
 mod ends;
 mod follow;
@@ -44,12 +45,14 @@ mod queue;
 mod refusal;
 mod replicas;
 mod replies;
+mod scripting;
 mod seen;
 #[cfg(test)]
 mod tests;
 mod transaction;
 mod unblock;
 mod way;
+mod whole;
 
 use std::collections::VecDeque;
 use std::io;
@@ -70,11 +73,15 @@ use crate::shared::{Pause, Phase, Shared, View};
 use accept::Endpoint;
 use again::Errands;
 use ends::Ends;
-use gather::Gather;
+use gather::{Answer, Gather};
 use link::{Link, LinkId};
 use profile::Profiles;
 use replicas::Replicas;
+use scripting::Lookups;
 use way::Ways;
+
+pub(crate) use again::PATIENCE_MS;
+pub(crate) use link::{reach, write_hello};
 
 /// Periodic work comes this often.
 const BEAT_MS: u64 = 100;
@@ -108,7 +115,10 @@ pub(crate) struct Worker {
     free: Vec<LinkId>,
     replicas: Replicas,
     gathers: Slab<Gather>,
+    /// Answers that need a shard which the routes do not have yet.
+    unrouted: Vec<Answer>,
     errands: Errands,
+    lookups: Lookups,
     pause: Option<Pause>,
     /// Why a node does not take this proxy.
     trouble: Option<String>,
@@ -168,7 +178,9 @@ impl Worker {
             free: Vec::new(),
             replicas: Replicas::new(),
             gathers: Slab::new(),
+            unrouted: Vec::new(),
             errands: Errands::default(),
+            lookups: Lookups::default(),
             pause: None,
             trouble: None,
             refused: (0, None),

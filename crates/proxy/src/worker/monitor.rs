@@ -37,14 +37,7 @@ impl Worker {
     }
 
     fn ask_monitor(&mut self, id: LinkId, to: Recipient) {
-        let due = Due {
-            to,
-            length: REQUEST.len(),
-            replies: 1,
-            only_reads: true,
-            refusals: 0,
-            asked_ms: self.now_ms,
-        };
+        let due = Due { to, ..Due::own(REQUEST.len(), self.now_ms) };
         self.push(id, due, REQUEST);
     }
 

@@ -51,7 +51,7 @@ impl Worker {
     fn note_wait(&mut self, token: Token, spec: &CommandSpec, args: &Args<'_>) {
         let until_ms = wait_ms(spec, args).map(|ms| self.now_ms.saturating_add(ms));
         if let Some(client) = self.ends.client_mut(token) {
-            client.flow.waits_until_ms = until_ms;
+            (client.flow.waits_since_ms, client.flow.waits_until_ms) = (self.now_ms, until_ms);
         }
     }
 

@@ -4,6 +4,7 @@ use net::Token;
 
 use super::client::Client;
 use super::link::{Link, LinkId, Purpose};
+use super::scripting::Search;
 use super::{BEAT_MS, Worker};
 use crate::settings::{OutputLimit, Settings};
 use crate::shared::{Phase, Report};
@@ -46,6 +47,8 @@ impl Worker {
         self.tell_refused();
         self.end_overdue_waits();
         self.end_long_waits();
+        self.end_long_lookups();
+        self.resume_unrouted();
         self.end_retired();
         self.end_idle_links();
         self.look_after_replicas();
@@ -54,7 +57,12 @@ impl Worker {
         if self.view.phase == Phase::Draining {
             self.drain();
         }
-        let trouble = self.endpoint.trouble.clone().or_else(|| self.trouble.clone());
+        let unfit = self.view.outlook.unfit.map(str::to_owned);
+        if unfit.is_some() {
+            self.let_clients_go();
+        }
+        let trouble =
+            unfit.or_else(|| self.endpoint.trouble.clone().or_else(|| self.trouble.clone()));
         let paused = self.count_paused();
         self.shared.report(self.number, Report { listens: self.listens(), trouble, paused });
         self.shared.tell_counts(self.number, &self.counts);
@@ -112,7 +120,7 @@ impl Worker {
     }
 
     /// Whether a client leaves more unread than `client-output-buffer-limit` says.
-    fn is_slow(&mut self, token: Token) -> bool {
+    pub(super) fn is_slow(&mut self, token: Token) -> bool {
         let unsent = self.net.output_pending(token);
         let Some(client) = self.ends.client_mut(token) else { return false };
         let pending = counted_output(unsent, client.is_subscribed());
@@ -132,6 +140,7 @@ impl Worker {
         let is_free = |client: &&Client| {
             client.replies.due() == 0
                 && client.transaction.is_none()
+                && client.flow.search == Search::None
                 && client.links.is_empty()
                 && self.net.input_length(client.token) == 0
         };

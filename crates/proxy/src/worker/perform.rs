@@ -1,7 +1,7 @@
 //! One request of a client: may it be asked now, and of whom?
 
 use base::Slot;
-use catalog::{Args, CommandSpec, Flag};
+use catalog::{Args, CommandSpec, Flag, Group};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
@@ -63,6 +63,9 @@ impl Worker {
         let Some(client) = self.ends.client_mut(token) else { return };
         client.session.last_command = Some(spec);
         let is_plain = client.is_plain() && self.pause.is_none();
+        if spec.group == Group::Scripting && !self.follow_scripts(token, spec, request) {
+            return;
+        }
         if !is_plain && !self.admit(token, spec, request) {
             return;
         }
@@ -245,6 +248,7 @@ impl Worker {
             length: request.len(),
             replies: 1,
             only_reads: only_reads(spec),
+            may_call_scripts: spec.group == Group::Scripting,
             refusals: 0,
             asked_ms: self.now_ms,
         };
@@ -304,19 +308,23 @@ impl Worker {
     ) {
         let protocol = self.profiles.protocol(profile);
         match split::begin(spec, &request.args, &self.map, protocol) {
-            Ok((mut course, parts)) => {
+            Ok((mut course, mut parts)) => {
                 course.may_lag = self.replicas.answer(spec);
                 if spec.name == "info" {
                     course.add_page(self.own_page(&request.args));
                 }
                 let profile = self.profiles.share(profile);
-                let plan = Plan::Split(course);
+                // A question after a command that waits would end the wait.
+                let is_whole = self.ways.of(spec) == Way::All && manner.apart.is_none();
+                let plan = match is_whole && course.needs_each_shard() {
+                    true => self.plan_whole(course, &mut parts),
+                    false => Plan::Split(course),
+                };
                 self.gather(Answer { to, profile, manner, plan }, parts);
             }
             Err(error) if error == NOT_SERVED => {
                 let Manner { only_reads, apart, asked_ms } = manner;
-                let length = request.bytes.len();
-                let due = Due { to, length, replies: 1, only_reads, refusals: 0, asked_ms };
+                let due = Due { to, only_reads, ..Due::own(request.bytes.len(), asked_ms) };
                 self.postpone(profile, apart, due, request.bytes);
             }
             Err(error) => self.deliver_error(to, 1, &error),

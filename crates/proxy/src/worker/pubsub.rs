@@ -306,14 +306,7 @@ impl Worker {
             encode_command(&mut request, &[command, name]);
             replies += 1;
         }
-        let due = Due {
-            to,
-            length: request.len(),
-            replies,
-            only_reads: true,
-            refusals: 0,
-            asked_ms: self.now_ms,
-        };
+        let due = Due { to, replies, ..Due::own(request.len(), self.now_ms) };
         self.push(link, due, &request);
     }
 

@@ -38,6 +38,8 @@ pub(crate) enum Recipient {
     Nobody,
     /// The same, for a subscription that follows its slot. Each new connection is asked again, until one has answered.
     Follower,
+    /// It says whether the shard has the script of the lookup with this number.
+    Lookup(u64),
 }
 
 /// A reply that is to come.
@@ -50,6 +52,8 @@ pub(crate) struct Due {
     pub(crate) replies: u32,
     /// The request changes nothing, so it may be carried out twice.
     pub(crate) only_reads: bool,
+    /// The request may hold EVALSHA.
+    pub(crate) may_call_scripts: bool,
     /// How often a node has refused to carry it out.
     pub(crate) refusals: u8,
     /// When the client's request was read, on the clock of the worker.
@@ -60,7 +64,15 @@ impl Due {
     /// Of a request that the proxy makes for itself, and may make twice.
     pub(crate) fn own(length: usize, asked_ms: u64) -> Due {
         let to = Recipient::Nobody;
-        Due { to, length, replies: 1, only_reads: true, refusals: 0, asked_ms }
+        Due {
+            to,
+            length,
+            replies: 1,
+            only_reads: true,
+            may_call_scripts: false,
+            refusals: 0,
+            asked_ms,
+        }
     }
 }
 
@@ -216,7 +228,7 @@ mod tests {
 
     fn due(part: usize, length: usize, only_reads: bool) -> Due {
         let to = Recipient::Part { gather: 0, part };
-        Due { to, length, replies: 1, only_reads, refusals: 0, asked_ms: part as u64 }
+        Due { to, only_reads, ..Due::own(length, part as u64) }
     }
 
     /// Requests `0000`, `1111`, ...; the odd ones only read.

@@ -310,7 +310,10 @@ impl Worker {
             match to {
                 Recipient::Client { token, .. } => return Some(token),
                 Recipient::Part { gather, .. } => to = self.gathers[gather].recipient(),
-                Recipient::Position | Recipient::Nobody | Recipient::Follower => return None,
+                Recipient::Position
+                | Recipient::Nobody
+                | Recipient::Follower
+                | Recipient::Lookup(_) => return None,
             }
         }
     }

@@ -143,7 +143,7 @@ impl Server {
         let mut by_slot: BTreeMap<Slot, u64> = BTreeMap::new();
         for key in self.keys.keys() {
             let position = by_slot.entry(Slot::of(key)).or_default();
-            places.push((Slot::of(key).cursor() + *position, key));
+            places.push((Slot::of(key).cursor() + (*position << 20), key));
             *position += 1;
         }
         places.sort_unstable();

@@ -16,6 +16,7 @@ use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
 
 use crate::conf::Conf;
+use crate::lookout::Lookout;
 use crate::map::tests::routes;
 use crate::order::ProxyOrder;
 use crate::settings::Settings;
@@ -53,6 +54,10 @@ pub(super) struct Shard {
     pub(super) left: usize,
     /// Its newest op, in epoch 1.
     pub(super) position: u64,
+    /// Its reply to POLLUX MAP and POLLUX PROBE.
+    pub(super) map: &'static str,
+    /// It takes connections, and reads nothing.
+    pub(super) is_frozen: bool,
 }
 
 impl Shard {
@@ -67,6 +72,8 @@ impl Shard {
             greetings: Vec::new(),
             left: 0,
             position: 0,
+            map: "$-1\r\n",
+            is_frozen: false,
         }
     }
 
@@ -86,12 +93,20 @@ impl Shard {
                 is_waiting: false,
             });
         }
-        for link in &mut self.links {
+        for link in self.links.iter_mut().filter(|_| !self.is_frozen) {
             link.has_ended |= receive(&mut link.stream, &mut link.input);
             while let Some(words) = next_request(&mut link.input) {
                 let reply = if words == "POLLUX POSITION" {
                     // It cannot follow an answer that has not come.
                     (!link.is_waiting).then(|| format!("+1-{}\r\n", self.position))
+                } else if words.starts_with("POLLUX MAP ") || words.starts_with("POLLUX PROBE ") {
+                    (!link.is_waiting).then(|| self.map.to_owned())
+                } else if words.starts_with("POLLUX SCRIPT ") {
+                    (self.answers)(&words)
+                } else if let Some(lesson) = words.strip_prefix("POLLUX LEARN ") {
+                    let (without_age, _) = lesson.rsplit_once(' ').unwrap();
+                    self.heard.push(format!("LEARN {without_age}"));
+                    Some("+OK\r\n".to_owned())
                 } else if let Some(terms) = words.strip_prefix("POLLUX READ ") {
                     let opid = terms.split(['-', ' ']).nth(1).unwrap();
                     link.needed = opid.parse().unwrap();
@@ -205,6 +220,8 @@ pub(super) struct Bench {
     pub(super) shared: Arc<Shared>,
     pub(super) shards: Vec<Shard>,
     pub(super) routes: Routes,
+    /// It acts only in [`Bench::pass_seconds_until`].
+    lookout: Lookout,
 }
 
 impl Bench {
@@ -225,6 +242,7 @@ impl Bench {
             routes: Arc::new(routes.clone()),
             settings: settings(params, threads),
             access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
+            outlook: Arc::default(),
             phase: Phase::Serving,
             pause: None,
         }));
@@ -247,7 +265,8 @@ impl Bench {
         let mut workers: Vec<Worker> = (0..threads).map(employ).collect();
         let others = workers.split_off(1);
         let worker = workers.remove(0);
-        Bench { worker, others, shared, shards, routes }
+        let lookout = Lookout::new(conf, Arc::clone(&shared)).unwrap();
+        Bench { worker, others, shared, shards, routes, lookout }
     }
 
     pub(super) fn connect(&self) -> Client {
@@ -282,6 +301,23 @@ impl Bench {
             assert!(begun.elapsed() < DEADLINE, "not seen: {what}");
             self.turn();
         }
+    }
+
+    /// As [`Bench::until`]; each turn takes a second, and the lookout takes part.
+    pub(super) fn pass_seconds_until(&mut self, what: &str, is_so: impl Fn(&Bench) -> bool) {
+        self.until(what, |bench| {
+            is_so(bench) || {
+                bench.skip(1000);
+                bench.lookout.turn().unwrap();
+                false
+            }
+        });
+    }
+
+    /// Waits until the proxy has closed the connection, without another word.
+    pub(super) fn expect_end(&mut self, client: &mut Client) {
+        self.until("the end", |_| receive(&mut client.stream, &mut client.input));
+        assert_eq!(String::from_utf8_lossy(&client.input), "");
     }
 
     /// As [`Client::send`], for more than the sockets hold.

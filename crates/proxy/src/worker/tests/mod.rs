@@ -5,9 +5,12 @@ mod bench;
 mod caching;
 mod channels;
 mod counts;
+mod cut_off;
 mod endpoint;
 mod giving;
+mod pipelines;
 mod replicas;
+mod scripts;
 mod waits;
 
 use base::SlotSet;

@@ -186,3 +186,75 @@ fn shards_note_what_the_proxy_denies() {
     };
     bench.until("it is noted", is_noted);
 }
+
+#[test]
+fn the_last_entry_is_asked_for_once() {
+    const LAST: &str =
+        "*1\r\n*2\r\n$1\r\na\r\n*1\r\n*2\r\n$3\r\n7-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n";
+    let mut bench = Bench::new(&[]);
+    bench.answers(2, |_| Some(LAST.to_owned()));
+    let mut client = bench.connect();
+    client.send(&["XREAD BLOCK 0 STREAMS a +"]);
+    bench.expect(&mut client, LAST);
+    assert_eq!(bench.heard(2), ["XREAD COUNT 1 STREAMS a +", "XREAD BLOCK 0 STREAMS a +"]);
+}
+
+#[test]
+fn streams_of_several_shards_without_their_ids_are_refused_at_once() {
+    let mut bench = Bench::new(&[]);
+    let mut client = bench.connect();
+    for read in ["XREAD", "XREAD BLOCK 0", "XREADGROUP GROUP g c"] {
+        client.send(&[&format!("{read} STREAMS a b c 0 0")]);
+        let reply = bench.read(&mut client, |text| text.ends_with('\n'));
+        assert!(reply.starts_with("-ERR Unbalanced 'xread"), "{read}: {reply}");
+    }
+}
+
+#[test]
+fn an_idle_worker_waits_for_the_next_master_however_long_that_takes() {
+    const POPPED: &str = "*2\r\n$1\r\na\r\n$1\r\nx\r\n";
+    let mut bench = Bench::new(&[]);
+    bench.answers(2, |_| None);
+    let mut client = bench.connect();
+    client.send(&["BRPOP a 0"]);
+    bench.until("it waits", |bench| bench.heard(2).len() == 1);
+    bench.skip(1000);
+    let master = bench.routes.shards[2].master.take();
+    bench.change_routes(|_| {});
+    bench.shards[2].hang_up();
+    bench.until("it has no master", |bench| !bench.worker.to_send.is_empty());
+    bench.skip(60_000);
+    bench.turn();
+    bench.answers(2, |_| Some(POPPED.to_owned()));
+    bench.change_routes(|routes| routes.shards[2].master = master);
+    bench.expect(&mut client, POPPED);
+}
+
+#[test]
+fn a_worker_whose_pop_may_have_happened_loses_its_connection() {
+    let mut bench = Bench::new(&[]);
+    bench.answers(2, |_| None);
+    let mut client = bench.connect();
+    client.send(&["BRPOP a 0"]);
+    bench.until("it is asked", |bench| bench.heard(2).len() == 1);
+    // However slow this test runs, the command was sent just now.
+    bench.worker.ends.clients_mut().for_each(|client| client.flow.waits_since_ms = u64::MAX);
+    bench.shards[2].hang_up();
+    bench.expect_end(&mut client);
+    assert_eq!(bench.heard(2).len(), 1);
+}
+
+#[test]
+fn a_worker_goes_on_waiting_when_its_queues_are_given_to_two_shards() {
+    const POPPED: &str = "*2\r\n$1\r\na\r\n$1\r\nx\r\n";
+    let mut bench = Bench::new(&[]);
+    bench.answers(1, |_| Some(POPPED.to_owned()));
+    // Both keys are in the last shard, until it says that `a` is in the second.
+    bench.answers(2, |words| {
+        let moved = "-MOVED 15495 127.0.0.1:7001\r\n";
+        Some(if words.contains(" a ") { moved } else { NOTHING }.to_owned())
+    });
+    let mut client = bench.connect();
+    client.send(&["BLPOP foo a 0"]);
+    bench.expect(&mut client, POPPED);
+}

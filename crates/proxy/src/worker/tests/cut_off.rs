@@ -1,0 +1,100 @@
+//! A proxy whose routes are old, or whose nodes are silent.
+
+use base::SlotSet;
+
+use super::UNKNOWN;
+use super::bench::Bench;
+
+/// Routes of version 9 with the three shards of the bench.
+const SAME: &str = "*10\r\n:9\r\n:0\r\n:0\r\n:1\r\n:1\r\n:1\r\n:1\r\n:2\r\n:2\r\n:1\r\n";
+
+/// The proxy knows only the first two shards, and the first one knows better. Returns the routes that it lacks.
+fn forget_a_shard(bench: &mut Bench) -> Vec<base::routes::ShardRoute> {
+    let all = bench.routes.shards.clone();
+    bench.shards[0].map = SAME;
+    bench.change_routes(|routes| {
+        routes.shards.pop();
+        for (place, shard) in routes.shards.iter_mut().enumerate() {
+            shard.slots = SlotSet::part(place, 2);
+        }
+    });
+    all
+}
+
+fn listens(bench: &Bench) -> bool {
+    bench.worker.listens().is_some()
+}
+
+#[test]
+fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
+    let mut bench = Bench::new(&[]);
+    (0..3).for_each(|shard| bench.answers(shard, |_| Some(":1\r\n".to_owned())));
+    let all = forget_a_shard(&mut bench);
+    let mut client = bench.connect();
+    client.send(&["DBSIZE"]);
+    bench.until("it waits for routes", |bench| !bench.worker.unrouted.is_empty());
+    bench.change_routes(|routes| routes.shards = all);
+    bench.expect(&mut client, ":3\r\n");
+    assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
+}
+
+#[test]
+fn without_these_routes_it_fails() {
+    let mut bench = Bench::new(&[]);
+    forget_a_shard(&mut bench);
+    let mut client = bench.connect();
+    client.send(&["FLUSHALL"]);
+    bench.until("it waits for routes", |bench| !bench.worker.unrouted.is_empty());
+    bench.skip(11_000);
+    let reply = bench.read(&mut client, |text| text.ends_with('\n'));
+    assert!(reply.starts_with("-CLUSTERDOWN this proxy does not know all shards"), "{reply}");
+}
+
+#[test]
+fn a_proxy_with_old_routes_has_no_clients_until_it_gets_new_ones() {
+    let mut bench = Bench::new(&[]);
+    let all = forget_a_shard(&mut bench);
+    let mut client = bench.connect();
+    client.send(&["PING"]);
+    bench.expect(&mut client, "+PONG\r\n");
+    bench.pass_seconds_until("it stops listening", |bench| !listens(bench));
+    assert!(bench.shared.now_ms() >= 10_000);
+    bench.expect_end(&mut client);
+    assert!(bench.shared.reports().trouble.is_some_and(|text| text.contains("newer routes")));
+    bench.change_routes(|routes| routes.shards = all);
+    bench.pass_seconds_until("it listens again", listens);
+    // A newer version that says the same is no reason.
+    let until_ms = bench.shared.now_ms() + 15_000;
+    bench.pass_seconds_until("time passes", |bench| bench.shared.now_ms() > until_ms);
+    assert!(listens(&bench) && bench.shared.view().outlook.confirmed == 9);
+}
+
+#[test]
+fn requests_for_a_silent_master_fail_and_others_go_on() {
+    let mut bench = Bench::new(&[]);
+    bench.answers(0, |_| None);
+    let mut client = bench.connect();
+    client.send(&["INCR b", "GET b"]);
+    bench.until("both are asked", |bench| bench.heard(0).len() == 2);
+    bench.shards[0].is_frozen = true;
+    bench.skip(1000);
+    bench.pass_seconds_until("it is silent", |bench| !bench.worker.view.outlook.silent.is_empty());
+    client.send(&["GET a"]);
+    let text = "shard-0 has had no master for 10 s: the command was not carried out";
+    bench.expect(&mut client, &format!("{UNKNOWN}-CLUSTERDOWN {text}\r\n+OK\r\n"));
+    assert!(listens(&bench));
+}
+
+#[test]
+fn a_proxy_that_reaches_no_master_has_no_clients_until_one_answers() {
+    let mut bench = Bench::new(&[]);
+    bench.answers(2, |_| None);
+    let mut client = bench.connect();
+    client.send(&["BRPOP a 0"]);
+    bench.until("it waits", |bench| bench.heard(2).len() == 1);
+    bench.shards.iter_mut().for_each(|shard| shard.is_frozen = true);
+    bench.pass_seconds_until("it stops listening", |bench| !listens(bench));
+    bench.expect_end(&mut client);
+    bench.shards[1].is_frozen = false;
+    bench.pass_seconds_until("it listens again", listens);
+}
