@@ -10,7 +10,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
-use testkit::differential::{Difference, Duel, Gap, RedisServer, Report, Script, left_out};
+use testkit::differential::{
+    Difference, Duel, Gap, RedisServer, Report, Script, ThroughProxy, left_out,
+};
 
 use crate::flags;
 use crate::servers::{binary, scratch, start_pollux_anywhere};
@@ -20,7 +22,7 @@ const STUCK_AFTER: Duration = Duration::from_secs(60);
 
 const USAGE: &str = "\
 usage: cargo xtask compat [--seed N] [--commands N] [--minutes N] [--steps N] [--bin PATH] [--keep-going true]
-                          [--coverage true]
+                          [--coverage true] [--proxy true]
 
 Plays random commands to `pollux server` and to a redis-server (REDIS_SERVER names another program), and compares the
 replies, the keyspaces, and the keyspace of Pollux killed and restored from its log. A difference is cut down to the
@@ -33,6 +35,8 @@ shortest script that shows it, and ends the run with an error.
   --bin PATH     a pollux binary that is already built
   --keep-going true   collect the differences of all seeds, and do not look for their shortest scripts
   --coverage true     list how often each command and each of its options was answered, and how often not with an error
+  --proxy true        send them through the proxy of an instance with three shards instead, more of them malformed. Replies are
+                      not compared: each command must get one, and no process may end
 
 example: cargo xtask compat --commands 1000000
 ";
@@ -45,6 +49,17 @@ struct Options {
     bin: Option<PathBuf>,
     keeps_going: bool,
     shows_coverage: bool,
+    uses_proxy: bool,
+}
+
+impl Options {
+    /// Whether a run that has sent this many commands is complete.
+    fn is_over(&self, started: Instant, commands: usize) -> bool {
+        match self.minutes {
+            Some(minutes) => started.elapsed() >= Duration::from_secs(60 * minutes),
+            None => commands >= self.commands,
+        }
+    }
 }
 
 pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
@@ -58,11 +73,33 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
             bin: flags.take("--bin")?,
             keeps_going: flags.take("--keep-going")?.unwrap_or(false),
             shows_coverage: flags.take("--coverage")?.unwrap_or(false),
+            uses_proxy: flags.take("--proxy")?.unwrap_or(false),
         })
     })?;
     let Some(mut options) = options else { return Ok(()) };
     let bin = binary(root, options.bin.take())?;
+    if options.uses_proxy {
+        return play_through_proxy(&bin, &options);
+    }
     play(&bin, scratch()?.path(), &options)
+}
+
+/// Seeds until enough commands were answered, or one was not.
+#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
+fn play_through_proxy(bin: &Path, options: &Options) -> Result<()> {
+    let proxy = ThroughProxy::start(bin.to_str().context("the path of the binary")?);
+    let (started, mut commands, mut seeds) = (Instant::now(), 0, 0_u64);
+    println!("first seed: {}", options.seed);
+    while !options.is_over(started, commands) {
+        commands += proxy.play(options.seed + seeds, options.steps)?;
+        seeds += 1;
+        if seeds.is_multiple_of(10) {
+            println!("{commands} commands, {seeds} seeds");
+        }
+    }
+    let took = started.elapsed();
+    println!("{commands} commands of {seeds} seeds in {took:.0?}: all answered, no process ended");
+    Ok(())
 }
 
 /// Seeds until enough commands were said or something differs.
@@ -74,11 +111,7 @@ fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     let (mut sum, mut seed, mut restarts) = (Report::default(), options.seed, 0);
     let mut slowest = Duration::ZERO;
     println!("first seed: {seed}");
-    let is_over = |commands: usize| match options.minutes {
-        Some(minutes) => started.elapsed() >= Duration::from_secs(60 * minutes),
-        None => commands >= options.commands,
-    };
-    while !is_over(sum.commands) {
+    while !options.is_over(started, sum.commands) {
         let duel = Duel { redis: redis.address(), pollux: format!("127.0.0.1:{}", pollux.port) };
         let script = Script::generate(seed, options.steps);
         let report = duel.run(&script).with_context(|| format!("seed {seed}"))?;

@@ -43,6 +43,16 @@ fn clients_use_all_shards_as_if_they_were_one_server() {
     assert_eq!(failed, 0, "see the panics above\n{}", site.everything_printed());
 }
 
+/// `cargo xtask compat --proxy true` does this for longer.
+#[test]
+fn a_proxy_answers_random_and_malformed_commands() {
+    let proxy = testkit::differential::ThroughProxy::start(POLLUX);
+    for seed in 1..=2 {
+        let answered = proxy.play(seed, 3000).unwrap_or_else(|error| panic!("{error}"));
+        assert!(answered > 2500, "{answered}");
+    }
+}
+
 fn ok() -> Response {
     Response::Simple("OK".to_owned())
 }
