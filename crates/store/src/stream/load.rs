@@ -9,8 +9,15 @@ impl Stream {
     /// A stream as a file held it; `None` when groups or consumers have the same name, or when a pending entry has no
     /// owner or several.
     pub fn load(parts: load::Stream) -> Option<Stream> {
-        let load::Stream { nodes, last_id, max_deleted, entries_added, groups, has_read_counters } =
-            parts;
+        let load::Stream {
+            nodes,
+            last_id,
+            max_deleted,
+            entries_added,
+            groups,
+            has_read_counters,
+            ..
+        } = parts;
         let length = nodes.iter().map(|(_, node)| node.live()).sum();
         let mut stream = Stream(Box::new(Inner {
             nodes: nodes.into_iter().map(|(key, node)| (key, Arc::new(node))).collect(),

@@ -16,7 +16,7 @@
 //! Invariants
 //! - IDs ascend, deleted ones included, and none is below the key.
 //! - `live` and `deleted` are the numbers of entries without and with DELETED.
-//! - Bytes from outside enter only by [`Node::from_listpack`], which walks every entry; so the walks below trust
+//! - Bytes from outside enter only by [`Node::recounted`], which walks every entry; so the walks below trust
 //!   them. All access is bounds-checked nevertheless.
 
 use base::number::parse_i64;
@@ -71,8 +71,23 @@ impl Node {
 
     /// Takes a listpack of foreign origin; `None` unless it is a node with this key through and through.
     pub fn from_listpack(key: StreamId, pack: Listpack) -> Option<Node> {
-        let is_sound = pack.byte_len() <= listpack::BYTES_MAX - RESERVE_BYTES;
-        (is_sound && is_node(key, &pack)).then_some(Node { pack })
+        Node::recounted(key, pack).and_then(|(node, was_wrong)| (!was_wrong).then_some(node))
+    }
+
+    /// As [`Node::from_listpack`], but wrong numbers of live and deleted entries are corrected. Also returns whether they were wrong.
+    pub fn recounted(key: StreamId, pack: Listpack) -> Option<(Node, bool)> {
+        if pack.byte_len() > listpack::BYTES_MAX - RESERVE_BYTES {
+            return None;
+        }
+        let (live, deleted) = Checker { pack: &pack, items: pack.iter() }.node(key)?;
+        let mut node = Node { pack };
+        let first = node.pack.begin();
+        let said = (integer(&node.pack, first), integer(&node.pack, node.pack.after(first)));
+        let is_wrong = said != (live, deleted);
+        if is_wrong {
+            node.add_to_counts(live - said.0, deleted - said.1);
+        }
+        Some((node, is_wrong))
     }
 
     pub fn as_listpack(&self) -> &Listpack {
@@ -390,11 +405,6 @@ impl<'a> Iterator for Pairs<'a> {
 
 impl ExactSizeIterator for Pairs<'_> {}
 
-/// Whether a sound listpack is a node.
-fn is_node(key: StreamId, pack: &Listpack) -> bool {
-    Checker { pack, items: pack.iter() }.node(key).is_some()
-}
-
 /// Walks the items of a listpack; `None` wherever it is no node.
 struct Checker<'a> {
     pack: &'a Listpack,
@@ -402,8 +412,10 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    fn node(&mut self, key: StreamId) -> Option<()> {
-        let (live, deleted) = (self.count()?, self.count()?);
+    /// Returns how many live entries and deleted ones there are, whatever the master entry says.
+    fn node(&mut self, key: StreamId) -> Option<(i64, i64)> {
+        self.count()?;
+        self.count()?;
         let fields = self.count()?;
         self.skip(fields)?;
         if self.integer()? != 0 {
@@ -443,7 +455,7 @@ impl Checker<'_> {
             let seen = if flags & DELETED != 0 { &mut seen_deleted } else { &mut seen_live };
             *seen += 1;
         }
-        (seen_live == live && seen_deleted == deleted).then_some(())
+        Some((seen_live, seen_deleted))
     }
 
     fn integer(&mut self) -> Option<i64> {

@@ -8,8 +8,10 @@
 //! Invariants
 //! - Nodes are checked entry by entry, and their IDs ascend from node to node. What the file says of them once more counts only where
 //!   they do not tell it: Redis 5.0-rc1 has written wrong lengths, and Redis loads them.
-//! - Groups are handed out as they were read: whoever builds the real thing checks that each pending entry has one
-//!   owner.
+//! - Two flaws that Redis loads are mended: wrong numbers of entries in a node, and pending entries without a consumer.
+//! - Otherwise groups are handed out as they were read: whoever builds the real thing checks that no pending entry has two owners.
+
+use std::collections::BTreeSet;
 
 use base::UnixMs;
 
@@ -28,6 +30,8 @@ pub struct Stream {
     pub groups: Vec<Group>,
     /// Files before Redis 7.0 do not say how many entries a group has read.
     pub has_read_counters: bool,
+    /// The file had one of the flaws that are mended.
+    pub is_mended: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -37,6 +41,29 @@ pub struct Group {
     pub entries_read: Option<u64>,
     pub pending: Vec<Pending>,
     pub consumers: Vec<Consumer>,
+}
+
+impl Group {
+    /// Gives pending entries without an owner to the consumer with the empty name, so that others can claim them. Whether there were any.
+    fn adopt_ownerless(&mut self) -> bool {
+        let owned = || self.consumers.iter().flat_map(|consumer| &consumer.pending);
+        if owned().count() >= self.pending.len() {
+            return false;
+        }
+        let owned: BTreeSet<&StreamId> = owned().collect();
+        let pending = self.pending.iter().map(|pending| pending.id);
+        let pending: Vec<StreamId> = pending.filter(|id| !owned.contains(id)).collect();
+        match self.consumers.iter_mut().find(|consumer| consumer.name.is_empty()) {
+            Some(consumer) => consumer.pending.extend(pending),
+            None => self.consumers.push(Consumer {
+                name: Vec::new(),
+                seen: UnixMs(0),
+                active: None,
+                pending,
+            }),
+        }
+        true
+    }
 }
 
 /// An entry that was delivered and not acknowledged.
@@ -94,6 +121,7 @@ impl Parts {
             entries_added: 0,
             groups: Vec::new(),
             has_read_counters: kind != kind::STREAM,
+            is_mended: false,
         };
         Parts { kind, stream, next: Unit::NodeCount }
     }
@@ -147,7 +175,11 @@ impl Parts {
                 Unit::Pending { left: left - 1, groups }
             }
             Unit::ConsumerCount { groups } => Unit::Consumer { left: cursor.length()?, groups },
-            Unit::Consumer { left: 0, groups } => Unit::Group { left: groups },
+            Unit::Consumer { left: 0, groups } => {
+                let had_ownerless = self.last_group().adopt_ownerless();
+                self.stream.is_mended |= had_ownerless;
+                Unit::Group { left: groups }
+            }
             Unit::Consumer { left, groups } => {
                 let owned = self.consumer(cursor)?;
                 Unit::Owned { left: owned, consumers: left - 1, groups }
@@ -178,7 +210,8 @@ impl Parts {
         let key = *key.decode()?.first_chunk().ok_or(MALFORMED)?;
         let key = StreamId::from_bytes(key);
         let pack = Listpack::from_bytes(&pack.decode()?).ok_or(MALFORMED)?;
-        let node = Node::from_listpack(key, pack).ok_or(MALFORMED)?;
+        let (node, was_wrong) = Node::recounted(key, pack).ok_or(MALFORMED)?;
+        self.stream.is_mended |= was_wrong;
         let view = node.view(key);
         let last_id = view.last_id();
         // `last_id` is that of the nodes so far, until the file says what it is for the stream; no entry is 0-0.

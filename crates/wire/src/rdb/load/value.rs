@@ -160,6 +160,8 @@ pub(in super::super) fn read_value(bytes: &[u8]) -> Result<Value, RdbError> {
     let kind = cursor.byte().map(|raw| Dialect::Redis.kind(raw));
     let value = kind.and_then(|kind| Shape::of(kind)?.read_all(&mut cursor));
     match value {
+        // A file that is refused keeps a server from starting. A client can be told that its payload is wrong.
+        Ok(Value::Stream(stream)) if stream.is_mended => Err(RdbError::Malformed("stream")),
         Ok(value) if cursor.0.is_empty() => Ok(value),
         Ok(_) => Err(RdbError::Malformed("value: more bytes than it has")),
         Err(Halt::CutOff) => Err(RdbError::Malformed("value: fewer bytes than it has")),

@@ -6,7 +6,7 @@ use super::super::dump::{OpenError, open};
 use super::super::load::{Consumer, Group, Pending, Stream, Value};
 use super::super::save::{Totals, Writer};
 use super::super::{RdbError, crc64};
-use super::head;
+use super::{entries, head, pack, read};
 use crate::listpack::Listpack;
 use crate::stream::{Node, StreamId};
 
@@ -80,6 +80,7 @@ pub(super) fn sample() -> Value {
             }],
         }],
         has_read_counters: true,
+        is_mended: false,
     }))
 }
 
@@ -157,6 +158,34 @@ fn nodes_must_fit_together() {
     );
     assert_eq!(check(&[pack(StreamId::MIN, &[StreamId::MIN])], 1, a), refused, "no entry is 0-0");
     assert_eq!(check(&[(a, Listpack::new())], 0, a), refused, "an empty listpack");
+}
+
+#[test]
+fn a_file_with_wrong_counts_or_ownerless_entries_is_mended() {
+    let write = |mut writer: Writer, [live, deleted]: [&str; 2], is_owned: bool| {
+        writer.begin_stream(&head("s"), 1);
+        writer.stream_node(FIRST, &pack(&[live, deleted, "1", "f", "0", "2", "0", "0", "v", "4"]));
+        let (last_id, max_deleted) = (FIRST, StreamId::MIN);
+        let totals = Totals { length: 1, last_id, first_id: FIRST, max_deleted, entries_added: 1 };
+        writer.stream_totals(&totals, 1);
+        writer.begin_group(b"group", FIRST, None, 1);
+        writer.pending(FIRST, UnixMs(1000), 3);
+        writer.begin_consumers(1);
+        writer.begin_consumer(b"alice", UnixMs(2000), None, usize::from(is_owned));
+        if is_owned {
+            writer.owned(FIRST);
+        }
+        writer.finish()
+    };
+    for (counts, owner) in [(["1", "1"], "alice"), (["0", "900"], "alice"), (["1", "0"], "")] {
+        let events = read(&write(Writer::new(false), counts, !owner.is_empty()), 7).unwrap();
+        let Value::Stream(stream) = &entries(&events)[0].value else { panic!("{events:?}") };
+        let sound = pack(&["1", "0", "1", "f", "0", "2", "0", "0", "v", "4"]);
+        assert_eq!(stream.nodes[0].1.as_listpack(), &sound);
+        let found = stream.groups[0].consumers.iter().find(|it| it.pending == [FIRST]).unwrap();
+        assert_eq!(found.name, owner.as_bytes());
+        assert!(open(&write(Writer::for_dump(), counts, !owner.is_empty())).is_err());
+    }
 }
 
 #[test]
