@@ -3,9 +3,12 @@
 //! ```text
 //!   <dir>/<dbfilename>           a copy of the newest checkpoint that was saved, of the same blocks where the file system can
 //!   <log directory>/dump.seal    a line a file: <ours or seen> <bytes> <checksum> <modified, ns> <device:inode of the directory>
+//!                                and a line of the same form that begins with `seal`, and has the time of the seal itself
 //! ```
 //!
-//! The seal tells the file that this server knows from one that somebody else has put there since.
+//! The seal tells the file that this server knows from one that somebody else has put there since. A new time of the same
+//! file says that it is to be loaded (`touch dump.rdb`). It says nothing if the seal has a new time as well, or is in another directory:
+//! then all files were copied.
 //!
 //! Invariants
 //! - Only a file that this server has written, or has loaded, is replaced. Another one gets a name of its own first.
@@ -15,15 +18,19 @@ use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use binlog::Checkpoint;
 use image::UNSYNCED_BYTES_MAX;
 
+use crate::clock::wall_clock;
 use crate::config::Settings;
 
 const SEAL: &str = "dump.seal";
 /// File systems keep times in steps of these (ns): what was just written may have a finer one until it is read from disk.
 const TIME_STEPS: [i128; 6] = [1, 100, 1_000, 1_000_000, 1_000_000_000, 2_000_000_000];
+/// Version 0.2.0 did not note the time of the seal. It wrote the seal within this time after the file (ns).
+const SEALED_WITHIN_NS: i128 = 2_000_000_000;
 /// At the end of an image.
 const CHECKSUM_BYTES: u64 = 8;
 
@@ -70,7 +77,7 @@ struct Known {
     /// This server has written it, or has loaded it.
     is_ours: bool,
     seal: Seal,
-    /// The log directory is still the same one, so times of files tell something.
+    /// The log directory was neither copied nor put back, so times of files tell something.
     is_in_place: bool,
 }
 
@@ -132,9 +139,15 @@ impl Export {
         self.seal(&[(is_ours, Seal::of(&self.file)?.unwrap_or_default())])
     }
 
-    /// Notes at the first start which file is there, if any: one that comes later is new.
+    /// Notes at the first start which file is there, if any: one that comes later is new. After a copy of the directory it notes the
+    /// new time of the file, so that times tell something again.
     pub(crate) fn begin(&self) -> io::Result<()> {
-        if self.known()?.is_some() { Ok(()) } else { self.note(true) }
+        let Some(known) = self.known()? else { return self.note(true) };
+        let found = Seal::of(&self.file)?.unwrap_or_default();
+        match known.iter().find(|known| !known.is_in_place && known.seal.has_content_of(&found)) {
+            Some(copied) => self.note(copied.is_ours),
+            None => Ok(()),
+        }
     }
 
     /// Makes sure that a file which this server does not know is not replaced without a copy.
@@ -150,7 +163,14 @@ impl Export {
             format!("{whose} {bytes} {checksum:016x} {modified_ns} {directory}\n")
         };
         let text: String = files.iter().map(line).collect();
-        base::file::replace(&self.log.join(SEAL), text.as_bytes())
+        // Every file system can keep an even second.
+        let at = Duration::from_secs(wall_clock().seconds() & !1);
+        let text = format!("{text}seal 0 0 {} {directory}\n", at.as_nanos());
+        let path = self.log.join(SEAL);
+        base::file::replace(&path, text.as_bytes())?;
+        // Where that fails the directory counts as a copy, and the log has the say.
+        let _ = File::open(path).and_then(|file| file.set_modified(UNIX_EPOCH + at));
+        Ok(())
     }
 
     fn known(&self) -> io::Result<Option<Vec<Known>>> {
@@ -160,6 +180,10 @@ impl Export {
             Err(error) => return Err(error),
         };
         let place = identity(&self.log)?;
+        let sealed_ns = modified_ns(&fs::metadata(self.log.join(SEAL))?);
+        let (own, lines): (Vec<&str>, Vec<&str>) =
+            text.lines().partition(|line| line.starts_with("seal "));
+        let own_ns = own.first().and_then(|line| line.split(' ').nth(3)?.parse::<i128>().ok());
         let parse = |line: &str| {
             let words: Vec<&str> = line.split(' ').collect();
             let [whose, bytes, checksum, modified_ns, directory] = words[..] else { return None };
@@ -168,9 +192,14 @@ impl Export {
                 checksum: u64::from_str_radix(checksum, 16).ok()?,
                 modified_ns: modified_ns.parse().ok()?,
             };
-            Some(Known { is_ours: whose == "ours", seal, is_in_place: directory == place })
+            let is_untouched = match own_ns {
+                Some(own_ns) => sealed_ns == own_ns,
+                None => sealed_ns.saturating_sub(seal.modified_ns) <= SEALED_WITHIN_NS,
+            };
+            let is_in_place = is_untouched && directory == place;
+            Some(Known { is_ours: whose == "ours", seal, is_in_place })
         };
-        Ok(text.lines().map(parse).collect())
+        Ok(lines.into_iter().map(parse).collect())
     }
 
     /// Whether the file is the one that this server has written last, and has that checkpoint.
@@ -394,12 +423,38 @@ mod tests {
         place.publish("REDIS 12345678");
         let seal = place.export.log.join(SEAL);
         let text = fs::read_to_string(&seal).unwrap();
-        let elsewhere = text.rsplit_once(' ').unwrap().0.to_owned() + " 0:0\n";
-        fs::write(seal, elsewhere).unwrap();
+        let time = fs::metadata(&seal).unwrap().modified().unwrap();
+        fs::write(&seal, text.replace(&identity(&place.export.log).unwrap(), "0:0")).unwrap();
+        File::open(seal).unwrap().set_modified(time).unwrap();
         place.put("REDIS 12345678", 7);
         assert!(!place.is_new());
         place.put("REDIS 00000000", 7);
         assert!(place.is_new());
+    }
+
+    #[test]
+    fn files_that_were_all_put_back_are_not_new() {
+        for has_own_time in [true, false] {
+            let place = Place::new();
+            place.publish("REDIS 12345678");
+            let seal = place.export.log.join(SEAL);
+            let text = fs::read_to_string(&seal).unwrap();
+            // Version 0.2.0 wrote no line about the seal itself.
+            let text = if has_own_time { &text } else { text.split_once("seal ").unwrap().0 };
+            let later = wall_clock().seconds() + 60;
+            fs::write(&seal, text).unwrap();
+            File::open(seal)
+                .unwrap()
+                .set_modified(UNIX_EPOCH + Duration::from_secs(later))
+                .unwrap();
+            place.put("REDIS 12345678", later + 1);
+            assert!(!place.is_new());
+            // After a start a new time is a wish again.
+            place.export.begin().unwrap();
+            assert!(!place.is_new());
+            place.put("REDIS 12345678", later + 2);
+            assert!(place.is_new());
+        }
     }
 
     /// Version 0.1.0 left no seal.
