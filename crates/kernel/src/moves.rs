@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   POLLUX MOVES --> give   threads send image and log of the slots to whoever asks; a fence holds commands on them
-//!                    take   a thread asks; the executor applies what comes
-//!                    drop   the executor deletes, a slice a turn
+//!                    take   a thread asks; the executor applies what comes, and compares digests
+//!                    drop   when another shard serves the slots the executor deletes, a slice a turn
 //! ```
 //!
 //! Invariants
@@ -12,9 +12,11 @@
 //! - Copying and deleting leave to clients what a checkpoint leaves them ([`Pacer`]). Only what follows an image does not wait.
 //! - A mastership begins all of it anew; orders stay.
 
+mod comparison;
 mod extract;
 mod filter;
 mod give;
+mod release;
 mod removal;
 mod take;
 mod turn;
@@ -35,8 +37,8 @@ use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::pacer::{Others, Pacer, SLICE};
 use crate::replicate::Replication;
-use give::{Give, Given};
-use removal::Removal;
+use give::{Fence, Give, Given};
+use release::Release;
 use take::{Order, Take};
 
 /// How long records of clients of the giving shard are applied between two turns.
@@ -88,7 +90,7 @@ pub(crate) struct MoveReport {
 enum Work {
     Give(Give),
     Take(Box<Take>),
-    Drop(Removal),
+    Drop(Release),
 }
 
 #[derive(Debug)]
@@ -96,6 +98,8 @@ struct Move {
     order: MoveOrder,
     /// `None`: this node is no master, or the slots are where they belong.
     work: Option<Work>,
+    /// An earlier order of this move was to take the slots.
+    has_taken: bool,
 }
 
 /// All moves of the shard.
@@ -142,9 +146,11 @@ impl Moves {
         (self.version, self.is_news) = (version, true);
         let mut former = std::mem::take(&mut self.all);
         let renewed = orders.into_iter().map(|order| {
+            let has_taken = matches!(order.task, Task::Take { .. })
+                || former.iter().any(|one| one.order.id == order.id && one.has_taken);
             let at = former.iter().position(|one| order.continues(&one.order));
             let work = at.and_then(|at| former.swap_remove(at).work);
-            Move { order, work }
+            Move { order, work, has_taken }
         });
         self.all = renewed.collect();
     }
@@ -174,7 +180,7 @@ impl Moves {
 
     /// Begins what a master has to do, and ends what is not to be done any more.
     fn assign(&mut self, keys: &Keyspace, is_master: bool) {
-        for Move { order, work } in &mut self.all {
+        for Move { order, work, has_taken } in &mut self.all {
             let is_served = keys.serves_any(&order.slots);
             match &order.task {
                 _ if !is_master => *work = None,
@@ -189,7 +195,8 @@ impl Moves {
                 _ if work.is_some() => {}
                 Task::Give { .. } => *work = Some(Work::Give(Give::new(keys.newest_op()))),
                 Task::Take { .. } => *work = Some(Work::Take(Box::default())),
-                Task::Drop => *work = Some(Work::Drop(Removal::of_all(keys))),
+                Task::Drop if *has_taken => *work = Some(Work::Drop(Release::at_once(keys))),
+                Task::Drop => *work = Some(Work::Drop(Release::default())),
             }
         }
     }
@@ -201,14 +208,14 @@ impl Moves {
         let may_begin = keys.may_clean_up();
         let mut is_changed = self.is_news;
         let mut begun = Vec::new();
-        for Move { order, work } in &mut self.all {
+        for Move { order, work, .. } in &mut self.all {
             let Some(Work::Give(give)) = work else { continue };
             let is_wanted = matches!(order.task, Task::Give { fenced: true });
             if is_wanted != give.is_fenced && (!is_wanted || may_begin) {
                 (give.is_fenced, is_changed) = (is_wanted, true);
                 match is_wanted {
-                    true => begun.push(Arc::clone(&give.given)),
-                    false => give.given.fence.store(0, Ordering::Release),
+                    true => begun.push((Arc::clone(&give.given), keys.count_in(&order.slots))),
+                    false => give.given.set_fence(Fence::default()),
                 }
             }
         }
@@ -225,11 +232,11 @@ impl Moves {
         if let Some(sharding) = &mut node.sharding {
             sharding.fence(self.fenced.as_ref());
         }
-        for given in begun {
+        for (given, count) in begun {
             // It changes nothing, but no fence before had this op, nor has one that comes later.
             keys.mark(&Effect::SwapDb { a: 0, b: 0 });
             // Before the threads see the op, which wakes them: they are to tell of it at once.
-            given.fence.store(keys.newest_op(), Ordering::Release);
+            given.set_fence(Fence { op: keys.newest_op(), keys: count as u64 });
             keys.commit();
         }
         former.is_some() && former != self.fenced
@@ -240,13 +247,13 @@ impl Moves {
         let changes = keys.taking.as_mut().map(|taking| std::mem::take(&mut taking.changes));
         let changes = changes.unwrap_or_default();
         let (mut others, mut is_taking, mut is_fenced) = (None, false, false);
-        for Move { order, work } in &mut self.all {
+        for Move { order, work, .. } in &mut self.all {
             let Some(Work::Take(take)) = work else { continue };
             if keys.serves_any(&order.slots) {
                 continue;
             }
             take.hear(&changes, now);
-            (is_taking, is_fenced) = (true, is_fenced || take.fence != 0);
+            (is_taking, is_fenced) = (true, is_fenced || take.is_fenced());
             if self.is_news || keys.taking.is_none() {
                 let others = others.get_or_insert_with(SlotSet::all);
                 order.slots.iter().for_each(|slot| others.remove(slot));
@@ -271,7 +278,7 @@ impl Moves {
         let (mut has_paced, mut has_urgent, mut waits) = (false, false, false);
         for at in 0..self.all.len() {
             let is_taken = self.is_taken(at);
-            let Move { order, work } = &mut self.all[at];
+            let Move { order, work, .. } = &mut self.all[at];
             match (&order.task, work) {
                 (Task::Take { from, shard }, Some(Work::Take(take))) => {
                     if keys.serves_any(&order.slots) {
@@ -292,16 +299,20 @@ impl Moves {
                     }
                     if let Some(taking) = &mut keys.taking {
                         // At once: the next command may be a FLUSHALL.
-                        taking.is_fenced |= take.fence != 0;
+                        taking.is_fenced |= take.is_fenced();
                     }
                 }
-                (Task::Drop, Some(Work::Drop(removal)))
+                (Task::Give { .. }, Some(Work::Give(give))) => {
+                    waits = true;
+                    give.take_digests(keys, &order.slots);
+                }
+                (Task::Drop, Some(Work::Drop(release)))
                     if !is_taken && keys.count_in(&order.slots) > 0 =>
                 {
-                    has_paced = true;
-                    if removal.step(keys, &order.slots, paced) {
-                        // SWAPDB may have hidden some.
-                        *removal = Removal::of_all(keys);
+                    waits = true;
+                    if release.is_allowed(node, keys, &order.slots, monotonic_clock()) {
+                        has_paced = true;
+                        release.step(keys, &order.slots, paced);
                     }
                 }
                 _ => {}
@@ -331,14 +342,13 @@ impl Moves {
             return Vec::new();
         }
         let is_held = |own| keys.passed_op() >= own && replication.is_held_by_set(own);
-        let report = |(at, Move { order, work }): (usize, &Move)| {
+        let report = |(at, Move { order, work, .. }): (usize, &Move)| {
             let keys_here = keys.count_in(&order.slots) as u64;
             let is_served = keys.serves_any(&order.slots);
             let (task, stage, keys, keys_total, op, error) = match (&order.task, work) {
                 (Task::Give { .. }, Some(Work::Give(give))) => {
-                    let (fence, sent) = (&give.given.fence, &give.given.sent);
                     let (fence, sent) =
-                        (fence.load(Ordering::Acquire), sent.load(Ordering::Relaxed));
+                        (give.given.fence().op, give.given.sent.load(Ordering::Relaxed));
                     let stage = if fence == 0 { "open" } else { "fenced" };
                     ("give", stage, sent, keys_here, fence, None)
                 }
@@ -353,10 +363,13 @@ impl Moves {
                     let error = "the newest routes give these slots to this shard".to_owned();
                     ("drop", "dropping", keys_here, 0, 0, Some(error))
                 }
-                (Task::Drop, _) => {
-                    let is_done = keys_here == 0 || self.is_taken(at);
-                    ("drop", if is_done { "done" } else { "dropping" }, keys_here, 0, 0, None)
+                (Task::Drop, _) if keys_here == 0 || self.is_taken(at) => {
+                    ("drop", "done", keys_here, 0, 0, None)
                 }
+                (Task::Drop, Some(Work::Drop(release))) => {
+                    ("drop", "dropping", keys_here, 0, 0, release.error.clone())
+                }
+                (Task::Drop, _) => ("drop", "dropping", keys_here, 0, 0, None),
             };
             MoveReport { id: order.id, task, stage, keys, keys_total, op, error }
         };

@@ -13,6 +13,8 @@
 //! data as it was when it began ([`store::digest::SlotDigests`]), so both are about that op, however long they take.
 //! [digests.md](../../../docs/design/digests.md) says why it is done so.
 //!
+//! Moves of slots take their digests by the same walk ([`SlotsWalk`]). Such a walk writes no marks, and is no round.
+//!
 //! Invariants
 //! - The walk takes no more of the executor than that of a checkpoint does ([`Pacer`]).
 //! - A checkpoint that somebody waits for comes first: the round is given up, and begun again later. One that only keeps
@@ -24,9 +26,10 @@
 
 mod turn;
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use base::{Tick, UnixMs};
+use base::{SlotSet, Tick, UnixMs};
 use serde::Serialize;
 use store::digest::{Adding, Differences, SlotDigests};
 use store::{Progress, Store};
@@ -89,8 +92,39 @@ enum Stage {
         adding: Adding,
         keys: u64,
     },
+    /// For a move of slots. It makes way only for a checkpoint that cannot wait.
+    Moving {
+        adding: Adding,
+        keys: u64,
+        result: Arc<OnceLock<SlotDigests>>,
+    },
     /// A walk that was given up goes on until its end: the next one could not begin before.
     Draining,
+}
+
+impl Stage {
+    fn adding(&self) -> Option<&Adding> {
+        match self {
+            Stage::Walking { adding, .. } | Stage::Moving { adding, .. } => Some(adding),
+            Stage::Idle | Stage::Draining => None,
+        }
+    }
+}
+
+/// The handle of a walk that takes the digests of some slots, as they were when it began.
+#[derive(Debug)]
+pub(crate) struct SlotsWalk(Arc<OnceLock<SlotDigests>>);
+
+impl SlotsWalk {
+    /// `None`: the walk has not come to its end.
+    pub(crate) fn digests(&self) -> Option<&SlotDigests> {
+        self.0.get()
+    }
+
+    /// The walk was given up: there will be no digests.
+    pub(crate) fn is_lost(&self) -> bool {
+        Arc::strong_count(&self.0) == 1 && self.0.get().is_none()
+    }
 }
 
 /// The state of a node's scrub.
@@ -115,17 +149,20 @@ pub(crate) struct Scrub {
 
 impl Scrub {
     pub(crate) fn report(&self) -> ScrubReport {
-        let percent = self.progress().map(|(done, total)| {
+        let is_round = matches!(self.stage, Stage::Walking { .. });
+        let percent = self.progress().filter(|_| is_round).map(|(done, total)| {
             let percent = (done * 100).checked_div(total).unwrap_or(100);
             u8::try_from(percent).expect("the part is at most the whole")
         });
         ScrubReport { percent, ..self.report.clone() }
     }
 
-    /// Of the round that runs: keys visited, and keys in all.
+    /// Of the walk that runs: keys visited, and keys in all.
     pub(crate) fn progress(&self) -> Option<(u64, u64)> {
         match &self.stage {
-            Stage::Walking { adding, keys, .. } => Some((adding.keys().min(*keys), *keys)),
+            Stage::Walking { adding, keys, .. } | Stage::Moving { adding, keys, .. } => {
+                Some((adding.keys().min(*keys), *keys))
+            }
             Stage::Idle | Stage::Draining => None,
         }
     }
@@ -164,6 +201,10 @@ impl Scrub {
 
     /// Ends the round that is under way without a result.
     fn give_up(&mut self, store: &mut Store, why: &str) {
+        if matches!(self.stage, Stage::Moving { .. }) {
+            store.abort_snapshot();
+            self.stage = Stage::Draining;
+        }
         if let Stage::Walking { round, .. } = self.stage {
             store.abort_snapshot();
             self.stage = Stage::Draining;
@@ -196,14 +237,10 @@ impl Scrub {
         }
         let is_done = loop {
             // What the walk has come to is finished first.
-            let is_working = match &self.stage {
-                Stage::Walking { adding, .. } => adding.work(NODES_PER_STEP),
-                Stage::Draining | Stage::Idle => false,
-            };
+            let is_working = self.stage.adding().is_some_and(|adding| adding.work(NODES_PER_STEP));
             if !is_working && !matches!(store.walk(KEYS_PER_STEP), Progress::Walking) {
                 // Its last step may have come to a long list.
-                let has_rest = |adding: &Adding| adding.work(0);
-                if !matches!(&self.stage, Stage::Walking { adding, .. } if has_rest(adding)) {
+                if !self.stage.adding().is_some_and(|adding| adding.work(0)) {
                     break true;
                 }
             }
@@ -220,6 +257,10 @@ impl Scrub {
                 self.has_made_way = false;
                 self.own = Some((round, adding.into_digests()));
                 true
+            }
+            Stage::Moving { adding, result, .. } => {
+                result.get_or_init(|| adding.into_digests());
+                false
             }
             Stage::Draining | Stage::Idle => false,
         }
@@ -263,6 +304,18 @@ impl Scrub {
 }
 
 impl Keyspace {
+    /// Begins to take the digests of `slots` as they are now. `None`: another walk is under way.
+    pub(crate) fn begin_slots_walk(&mut self, slots: &SlotSet) -> Option<SlotsWalk> {
+        let (store, scrub) = self.store_and_scrub();
+        if scrub.is_walking() {
+            return None;
+        }
+        let (adding, result) = (store.begin_digests_of(slots).ok()?, Arc::new(OnceLock::new()));
+        let keys = store.len() as u64;
+        scrub.stage = Stage::Moving { adding, keys, result: Arc::clone(&result) };
+        Some(SlotsWalk(result))
+    }
+
     /// A mark in the history that this replica follows.
     pub(crate) fn hear_digests(&mut self, effect: &Effect<'_>) {
         let now = self.now();
@@ -294,7 +347,12 @@ impl Keyspace {
     /// Somebody waits for a checkpoint: gives up the round for it, but not two in a row unless it `must_go`.
     pub(crate) fn let_checkpoint_pass(&mut self, must_go: bool) {
         let (store, scrub) = self.store_and_scrub();
-        if matches!(scrub.stage, Stage::Walking { .. }) && (must_go || !scrub.has_made_way) {
+        let makes_way = match scrub.stage {
+            Stage::Walking { .. } => must_go || !scrub.has_made_way,
+            Stage::Moving { .. } => must_go,
+            Stage::Idle | Stage::Draining => false,
+        };
+        if makes_way {
             scrub.has_made_way = true;
             scrub.give_up(store, "a checkpoint was wanted");
         }

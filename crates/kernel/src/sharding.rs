@@ -168,6 +168,11 @@ impl Sharding {
         &self.routes
     }
 
+    /// Whether this node answers for all of these slots as their master.
+    pub(crate) fn serves_all(&self, slots: &SlotSet) -> bool {
+        self.standing == Standing::Master && slots.iter().all(|slot| self.slots.contains(slot))
+    }
+
     /// Whether this is a shard that has nothing yet, or nothing any more.
     pub(crate) fn has_no_slots(&self) -> bool {
         self.slots.is_empty()

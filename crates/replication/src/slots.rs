@@ -2,27 +2,32 @@
 //!
 //! ```text
 //!   > POLLUX HELLO ...                              as every node
-//!   > POLLUX SLOTS <move> <slots> <position>        so far it has everything of the giving shard; 0-0: nothing
+//!   > POLLUX SLOTS <move> <slots> <position> [COMPARE]
+//!                                                   so far it has everything of the giving shard; 0-0: nothing
 //!   < +CONTINUE                                     it has: what changes these slots behind that position follows
-//!   < +FULL <keys> <lead ms>                        it has not: an image of the slots comes first
+//!   < +FULL <keys> <lead ms> <time ms>              it has not: an image of the slots comes first
 //!
 //!   link thread  frames --> [ Event queue ] --> executor
 //! ```
 //!
+//! [`OwnerCheck`] is the question that comes before a shard deletes its copy of slots: `POLLUX SERVES <slots>`.
+//!
 //! Invariants
 //! - The queue is bounded: a slow executor slows the socket, and no memory grows.
 //! - A link lives as long as its connection. The executor decides whether there is to be another one, and from where.
+
+mod owners;
 
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use base::{Epoch, NodeId, Position, ShardId, SlotSet};
+use base::{Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
 use crossbeam_channel::{Receiver, SendTimeoutError, Sender, bounded};
-use net::Wake;
+use net::{ReadHalf, Wake, WriteHalf};
 use wire::frame::Frame;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;
@@ -30,11 +35,13 @@ use wire::resp::response::Response;
 use crate::handshake::{Identity, word};
 use crate::link::{DIAL_TIMEOUT, LinkError, SILENCE_MAX, lock, secure};
 use crate::protocol::{check_greeting, fill, forget, take_answer, write_command};
+pub use owners::OwnerCheck;
 
 /// Events that may wait for the executor; each holds a frame's worth of records.
 const EVENTS_COUNT_MAX: usize = 16;
 /// Between two looks whether a link that waits for the executor is still wanted.
 const LOOK: Duration = Duration::from_millis(100);
+const COMPARE: &str = "COMPARE";
 
 /// The arguments of `POLLUX SLOTS`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,16 +51,24 @@ pub struct SlotsRequest {
     pub slots: SlotSet,
     /// Where the part of the giving shard's history ends that the asking one has.
     pub position: Position,
+    /// The giving master is to send digests of the slots. Version 0.2.0 cannot.
+    pub compares: bool,
 }
 
 impl SlotsRequest {
     /// Reads the words behind `POLLUX SLOTS`.
     pub fn parse(words: &[&[u8]]) -> Result<SlotsRequest, ErrorReply> {
-        let [id, slots, position] = words else { return Err(ErrorReply::SYNTAX) };
+        let [id, slots, position, rest @ ..] = words else { return Err(ErrorReply::SYNTAX) };
+        let compares = match rest {
+            [] => false,
+            [word] if *word == COMPARE.as_bytes() => true,
+            _ => return Err(ErrorReply::SYNTAX),
+        };
         Ok(SlotsRequest {
             id: word(id, "move")?,
             slots: word(slots, "slots")?,
             position: word(position, "position")?,
+            compares,
         })
     }
 
@@ -61,7 +76,8 @@ impl SlotsRequest {
     pub fn words(&self) -> Vec<Vec<u8>> {
         let words = ["POLLUX".to_owned(), "SLOTS".to_owned(), self.id.to_string()];
         let more = [self.slots.to_string(), self.position.to_string()];
-        words.into_iter().chain(more).map(String::into_bytes).collect()
+        let compare = self.compares.then(|| COMPARE.to_owned());
+        words.into_iter().chain(more).chain(compare).map(String::into_bytes).collect()
     }
 }
 
@@ -76,6 +92,8 @@ pub enum SlotsAnswer {
         keys: u64,
         /// The time of the giving shard minus that of its host's clock, ms.
         lead_ms: i64,
+        /// The time of the giving shard when it answered. Version 0.2.0 does not send it.
+        now: Option<UnixMs>,
     },
 }
 
@@ -84,7 +102,10 @@ impl SlotsAnswer {
     pub fn line(self) -> String {
         match self {
             SlotsAnswer::Continue => "+CONTINUE\r\n".to_owned(),
-            SlotsAnswer::Full { keys, lead_ms } => format!("+FULL {keys} {lead_ms}\r\n"),
+            SlotsAnswer::Full { keys, lead_ms, now } => {
+                let now = now.map(|now| format!(" {}", now.0)).unwrap_or_default();
+                format!("+FULL {keys} {lead_ms}{now}\r\n")
+            }
         }
     }
 
@@ -96,6 +117,7 @@ impl SlotsAnswer {
             "FULL" => Some(SlotsAnswer::Full {
                 keys: words.next()?.parse().ok()?,
                 lead_ms: words.next()?.parse().ok()?,
+                now: words.next().and_then(|word| word.parse().ok()).map(UnixMs),
             }),
             _ => None,
         }
@@ -105,17 +127,25 @@ impl SlotsAnswer {
 /// What a link tells the executor.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SlotsEvent {
-    Answer(SlotsAnswer),
+    Answer {
+        answer: SlotsAnswer,
+        /// When the request was sent, and when the answer came.
+        between: (Instant, Instant),
+        /// Digests were asked for, and the giving master cannot send them.
+        lacks_digests: bool,
+    },
     /// Whole records, which change these slots or build their keys.
     Records(Vec<u8>),
     /// Everything up to here has come. The first of these ends the image.
     Reached(Position),
-    /// The giving shard has held commands on these slots since that op; 0: it does no more.
-    Fenced(u64),
-    /// The link is over.
-    Down {
-        why: String,
+    /// The giving shard has held commands on these slots since `op`; 0: it does no more.
+    Fenced {
+        op: u64,
+        /// Keys of the slots at that op. 0: none, or not told.
+        keys: u64,
     },
+    /// The link is over.
+    Down { why: String },
 }
 
 /// Which master is to be asked.
@@ -181,6 +211,42 @@ impl Drop for SlotsLink {
     }
 }
 
+/// A connection to another master, after HELLO.
+struct Connection {
+    source: ReadHalf,
+    output: WriteHalf,
+    input: Vec<u8>,
+}
+
+impl Connection {
+    fn open(socket: TcpStream, target: &SlotsTarget) -> Result<Connection, LinkError> {
+        socket.set_nodelay(true)?;
+        let stream = secure(socket, &target.identity, target.node)?;
+        stream.socket().set_read_timeout(Some(SILENCE_MAX))?;
+        let (source, output) = stream.split()?;
+        let mut connection = Connection { source, output, input: Vec::new() };
+        let hello = target.identity.hello(target.shard, target.epoch);
+        check_greeting(&connection.ask(&hello.words())?, target.node)?;
+        Ok(connection)
+    }
+
+    fn ask(&mut self, words: &[Vec<u8>]) -> Result<Response, LinkError> {
+        let mut command = Vec::new();
+        write_command(&mut command, words);
+        self.output.write_all(&command)?;
+        loop {
+            if let Some(answer) = take_answer(&mut self.input)? {
+                return Ok(answer);
+            }
+            fill(&mut self.input, &mut self.source)?;
+        }
+    }
+}
+
+fn dial(target: &SlotsTarget) -> Result<TcpStream, LinkError> {
+    TcpStream::connect_timeout(&target.address, DIAL_TIMEOUT).map_err(LinkError::Dial)
+}
+
 struct Worker {
     shared: Arc<Shared>,
     sender: Sender<SlotsEvent>,
@@ -189,34 +255,25 @@ struct Worker {
 
 impl Worker {
     fn run(&self, target: &SlotsTarget, request: &SlotsRequest) -> Result<(), LinkError> {
-        let SlotsTarget { identity, node, address, .. } = target;
-        let socket = TcpStream::connect_timeout(address, DIAL_TIMEOUT).map_err(LinkError::Dial)?;
-        socket.set_nodelay(true)?;
+        let socket = dial(target)?;
         *lock(&self.shared.socket) = Some(socket.try_clone()?);
-        let stream = secure(socket, identity, *node)?;
-        stream.socket().set_read_timeout(Some(SILENCE_MAX))?;
-        let (mut source, mut output) = stream.split()?;
-        let mut input = Vec::new();
-        let mut ask = |words: &[Vec<u8>], input: &mut Vec<u8>| -> Result<Response, LinkError> {
-            let mut command = Vec::new();
-            write_command(&mut command, words);
-            output.write_all(&command)?;
-            loop {
-                if let Some(answer) = take_answer(input)? {
-                    return Ok(answer);
-                }
-                fill(input, &mut source)?;
+        let mut connection = Connection::open(socket, target)?;
+        let asked_at = Instant::now();
+        let (answer, lacks_digests) = match connection.ask(&request.words()) {
+            // Version 0.2.0 does not know COMPARE.
+            Err(LinkError::Refused(why)) if request.compares && why == ErrorReply::SYNTAX.0 => {
+                let plain = SlotsRequest { compares: false, ..request.clone() };
+                (connection.ask(&plain.words())?, true)
             }
+            answer => (answer?, false),
         };
-        let hello = identity.hello(target.shard, target.epoch);
-        check_greeting(&ask(&hello.words(), &mut input)?, *node)?;
-        let answer = SlotsAnswer::parse(&ask(&request.words(), &mut input)?);
-        let answer = answer.ok_or(LinkError::Unexpected("POLLUX SLOTS"))?;
-        self.send(SlotsEvent::Answer(answer))?;
+        let between = (asked_at, Instant::now());
+        let answer = SlotsAnswer::parse(&answer).ok_or(LinkError::Unexpected("POLLUX SLOTS"))?;
+        self.send(SlotsEvent::Answer { answer, between, lacks_digests })?;
         let mut is_image = answer != SlotsAnswer::Continue;
         loop {
-            self.take_frames(&mut input, &mut is_image)?;
-            fill(&mut input, &mut source)?;
+            self.take_frames(&mut connection.input, &mut is_image)?;
+            fill(&mut connection.input, &mut connection.source)?;
         }
     }
 
@@ -232,7 +289,9 @@ impl Worker {
                 }
                 // A sign of life while there is nothing to send.
                 Frame::Waiting { place: 0, .. } if *is_image => {}
-                Frame::Waiting { place, .. } => self.send(SlotsEvent::Fenced(place))?,
+                Frame::Waiting { place, total, .. } => {
+                    self.send(SlotsEvent::Fenced { op: place, keys: total })?
+                }
                 Frame::Close { reason } => return Err(LinkError::Farewell(reason.to_owned())),
                 _ => return Err(LinkError::Unexpected("POLLUX SLOTS")),
             }
@@ -264,12 +323,14 @@ mod tests {
     fn requests_and_answers_round_trip() {
         let position = Position { epoch: Epoch(3), opid: 90 };
         let slots: SlotSet = "0-5460,7".parse().unwrap();
-        let request = SlotsRequest { id: 7, slots, position };
+        let request = SlotsRequest { id: 7, slots, position, compares: true };
         let words = request.words();
         let words: Vec<&[u8]> = words[2..].iter().map(Vec::as_slice).collect();
         assert_eq!(SlotsRequest::parse(&words).unwrap(), request);
+        assert!(!SlotsRequest::parse(&words[..3]).unwrap().compares);
         assert!(SlotsRequest::parse(&words[..2]).is_err());
-        for answer in [SlotsAnswer::Continue, SlotsAnswer::Full { keys: 3, lead_ms: -7 }] {
+        let full = |now| SlotsAnswer::Full { keys: 3, lead_ms: -7, now };
+        for answer in [SlotsAnswer::Continue, full(None), full(Some(UnixMs(9)))] {
             let line = answer.line();
             let heard = Response::Simple(line[1..line.len() - 2].to_owned());
             assert_eq!(SlotsAnswer::parse(&heard), Some(answer));

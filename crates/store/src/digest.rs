@@ -29,6 +29,23 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Never to be changed: digests of different processes are compared.
 const SEED: u64 = 0x506f_6c6c_7578;
 
+/// How deadlines and times of delivery count in a digest.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Times {
+    Exact,
+    /// Only whether there is one counts: two shards have two clocks.
+    Ignored,
+}
+
+impl Times {
+    fn number(self, at: UnixMs) -> u64 {
+        match self {
+            Times::Exact => at.0,
+            Times::Ignored => 0,
+        }
+    }
+}
+
 /// The digest of all databases.
 pub fn of_store(store: &Store) -> u64 {
     let numbered = (0..store.databases()).map(|number| (number, of_db(store.db(number))));
@@ -46,19 +63,27 @@ pub fn of_db(db: &Db) -> u64 {
 
 /// The digest of one key with its value and expiry.
 pub fn of_entry(entry: &Entry) -> u64 {
+    of_entry_with(entry, Times::Exact)
+}
+
+fn of_entry_with(entry: &Entry, times: Times) -> u64 {
     let value = entry.value();
-    of_parts(entry.key(), value.kind(), entry.expiry(), of_value(value))
+    of_parts(entry.key(), value.kind(), entry.expiry(), of_value_with(value, times), times)
 }
 
 /// The same, of a value whose digest is known.
-fn of_parts(key: &[u8], kind: Kind, expiry: Option<UnixMs>, value: u64) -> u64 {
+fn of_parts(key: &[u8], kind: Kind, expiry: Option<UnixMs>, value: u64, times: Times) -> u64 {
     // No expiry and the expiry 0 must differ; a time is never u64::MAX.
-    let expiry = expiry.map_or(u64::MAX, |at| at.0);
+    let expiry = expiry.map_or(u64::MAX, |at| times.number(at));
     mix(&[key, kind.name().as_bytes(), &value.to_le_bytes(), &expiry.to_le_bytes()])
 }
 
 /// The digest of a value alone, whatever its key, type and expiry.
 pub fn of_value(value: Value<'_>) -> u64 {
+    of_value_with(value, Times::Exact)
+}
+
+fn of_value_with(value: Value<'_>, times: Times) -> u64 {
     let mut room = TextBuffer::default();
     let mut text = |element: Element<'_>| mix(&[element.text(&mut room)]);
     match value {
@@ -67,20 +92,33 @@ pub fn of_value(value: Value<'_>) -> u64 {
         Value::Hash(hash) => hash
             .iter()
             .map(|(field, value)| mix(&[&text(field).to_le_bytes(), &text(value).to_le_bytes()]))
-            .chain(hash.iter_deadlines().map(|(at, field)| of_deadline(mix(&[field]), at)))
+            .chain(hash.iter_deadlines().map(|(at, field)| of_deadline(mix(&[field]), at, times)))
             .fold(0, u64::wrapping_add),
         Value::Set(set) => set.iter().map(text).fold(0, u64::wrapping_add),
         Value::Zset(zset) => zset
             .iter()
             .map(|(score, member)| of_scored(score, text(member)))
             .fold(0, u64::wrapping_add),
-        Value::Stream(stream) => of_stream(stream),
+        Value::Stream(stream) => of_stream(stream, times),
     }
 }
 
+/// The digest of a value and its type, to compare it with the value that another kind of server has. Times do not count. Of a stream
+/// only the entries and the names of groups count: Redis does not replicate all that it notes about consumers.
+pub fn of_foreign(value: Value<'_>) -> u64 {
+    let digest = match value {
+        Value::Stream(stream) => {
+            let entries = stream.range(StreamId::MIN, StreamId::MAX).fold(0, of_next_entry);
+            stream.groups().fold(entries, |digest, (name, _)| mix(&[&digest.to_le_bytes(), name]))
+        }
+        value => of_value_with(value, Times::Ignored),
+    };
+    mix(&[value.kind().name().as_bytes(), &digest.to_le_bytes()])
+}
+
 /// Elements are added up where their order means nothing, so that a table can be walked in any.
-fn of_deadline(field: u64, at: UnixMs) -> u64 {
-    mix(&[b"deadline", &field.to_le_bytes(), &at.0.to_le_bytes()])
+fn of_deadline(field: u64, at: UnixMs, times: Times) -> u64 {
+    mix(&[b"deadline", &field.to_le_bytes(), &times.number(at).to_le_bytes()])
 }
 
 fn of_scored(score: f64, member: u64) -> u64 {
@@ -110,20 +148,20 @@ fn of_next(digest: u64, element: Element<'_>) -> u64 {
     mix(&[&digest.to_le_bytes(), &element.to_le_bytes()])
 }
 
-fn of_stream(stream: &Stream) -> u64 {
+fn of_stream(stream: &Stream, times: Times) -> u64 {
     let entries = stream.range(StreamId::MIN, StreamId::MAX).fold(0, of_next_entry);
-    mix(&[&entries.to_le_bytes(), &of_rest(stream).to_le_bytes()])
+    mix(&[&entries.to_le_bytes(), &of_rest(stream, times).to_le_bytes()])
 }
 
 /// Everything of a stream but its entries.
-fn of_rest(stream: &Stream) -> u64 {
+fn of_rest(stream: &Stream, times: Times) -> u64 {
     let about = [
         &stream.last_id().to_bytes()[..],
         &stream.max_deleted().to_bytes(),
         &stream.entries_added().to_le_bytes(),
     ];
     stream.groups().fold(mix(&about), |digest, (name, group)| {
-        mix(&[&digest.to_le_bytes(), name, &of_group(group).to_le_bytes()])
+        mix(&[&digest.to_le_bytes(), name, &of_group(group, times).to_le_bytes()])
     })
 }
 
@@ -137,11 +175,11 @@ fn of_next_entry(digest: u64, entry: StreamEntry<'_>) -> u64 {
     })
 }
 
-fn of_group(group: &Group) -> u64 {
+fn of_group(group: &Group, times: Times) -> u64 {
     let read = group.entries_read.unwrap_or(u64::MAX);
     let about = mix(&[&group.last_id.to_bytes(), &read.to_le_bytes()]);
     let pending = group.pending().fold(about, |digest, (id, pending)| {
-        let (at, count) = (pending.at.0.to_le_bytes(), pending.count.to_le_bytes());
+        let (at, count) = (times.number(pending.at).to_le_bytes(), pending.count.to_le_bytes());
         let owner = group.owner(pending).name();
         mix(&[&digest.to_le_bytes(), &id.to_bytes(), &at, &count, owner])
     });

@@ -31,7 +31,7 @@ pub struct MoveStatus {
     pub slots: SlotSet,
     pub from: ShardId,
     pub to: ShardId,
-    /// `waiting`, or what the nodes say: `cleaning`, `copying`, `following`, `fenced`.
+    /// `waiting`, or what the nodes say: `cleaning`, `copying`, `comparing`, `following`, `fenced`.
     pub stage: String,
     /// Keys that are copied, of so many; 0: not known yet.
     #[serde(default)]

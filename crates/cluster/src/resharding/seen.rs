@@ -21,7 +21,7 @@ pub(crate) struct SeenMoves {
     moves: BTreeMap<u64, SeenMove>,
     /// By move: in which epoch, and with which op at the latest, the master had removed what was left of it.
     removed: BTreeMap<u64, (Epoch, u64)>,
-    /// Since when shards that are to go have no slots.
+    /// Since when shards that are to go have no slots, and other shards serve those that they had.
     empty: BTreeMap<ShardId, Tick>,
     /// By instance: how many shards it is to have, when this leader looked first, and how far it was then.
     scalings: BTreeMap<String, (usize, Tick, usize)>,
@@ -54,6 +54,19 @@ fn word<'a>(observed: &'a Observed, shard: &Shard) -> Option<(&'a SeenNode, &'a 
     let state = seen.state.as_ref()?;
     let acts = state.role == NodeRole::Master && state.epoch == shard.epoch;
     (acts && seen.process.running() == Some(process)).then_some((seen, state))
+}
+
+/// Whether the shard has a copy of slots that their new shard does not serve yet. A master hears of its routes before its moves, so it
+/// serves the slots when it no longer takes them.
+fn has_last_copy(desired: &State, observed: &Observed, shard: ShardId) -> bool {
+    let Some(instance) = desired.instance_of(shard) else { return false };
+    let mut leftovers = desired.leftovers.iter().filter(|(_, left)| left.shard == shard);
+    leftovers.any(|(id, left)| {
+        let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
+        shards.filter(|owner| owner.slots.meets(&left.slots)).any(|owner| {
+            word(observed, owner).is_none_or(|(_, master)| told(master, *id, "take").is_some())
+        })
+    })
 }
 
 impl SeenMoves {
@@ -109,7 +122,8 @@ impl SeenMoves {
         self.scalings.retain(|name, _| desired.scalings.contains_key(name));
         for (name, scaling) in &desired.scalings {
             let Some(instance) = desired.instances.get(name) else { continue };
-            for id in instance.shards.iter().filter(|id| goes(id)) {
+            let is_spare = |id: &&ShardId| goes(id) && !has_last_copy(desired, observed, **id);
+            for id in instance.shards.iter().filter(is_spare) {
                 self.empty.entry(*id).or_insert(now);
             }
             let shards = scaling.parts.len();

@@ -23,7 +23,8 @@
 //!   SETTLED <number> [error]                         what became of a change that a client has asked for
 //!   ROUTES <JSON of base::routes::Routes>            which shard has which slots, and where its nodes are
 //!   MOVES <JSON> [version]                           the shard's part in moves of slots: see crate::moves
-//!   SLOTS <move> <slots> <position>                  by a master of another shard: it copies these slots from here
+//!   SLOTS <move> <slots> <position> [COMPARE]        by a master of another shard: it copies these slots from here
+//!   SERVES <slots>                                   by the same, before it deletes its copy: OK if this master serves them all
 //!   LISTENS <0 | 1>                                  by another node: whether clients listen there that came without a proxy
 //!   PUBLISH <ALL | DIRECT | PROXIED> <version of its routes> <channel> <message>
 //!                                                    by another node, behind LISTENS; no answer: see crate::pubsub
@@ -54,7 +55,7 @@ mod proxies;
 use std::sync::Arc;
 
 use acl::{Context, Incident, Reason, User};
-use base::{Epoch, InSyncSet};
+use base::{Epoch, InSyncSet, SlotSet};
 use catalog::tracking::Tracked;
 use net::Address;
 use replication::bus::Audience;
@@ -149,6 +150,7 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         b"CLIENT" => client(cx, peer, &words)?,
         b"SYNC" => return sync(cx, peer, epoch, &words),
         b"SLOTS" => return slots(cx, peer, &words),
+        b"SERVES" => serves(cx, &words)?,
         b"PUBLISH" => return publish(cx, peer, &words),
         b"READY" => return ready(cx, peer, &words),
         b"HOLD" => hold(cx, peer, &words)?,
@@ -519,6 +521,13 @@ fn slots(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     cx.node.check_slots(cx.turn.keys, &request)?;
     cx.node.requests.push(Request::Give(cx.turn.session.token, Box::new(request)));
     Ok(())
+}
+
+fn serves(cx: &NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+    count(words, 1)?;
+    let slots: SlotSet = word(words, 0, "slots")?;
+    let is_served = cx.node.sharding.as_ref().is_some_and(|sharding| sharding.serves_all(&slots));
+    is_served.then_some(()).ok_or(ErrorReply::new("TRYAGAIN this node does not serve them yet"))
 }
 
 fn keep(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {

@@ -9,6 +9,8 @@
 //! | on whole databases, on libraries of functions | as it is; it is done to these slots alone |
 //! | marks, and anything else | no |
 
+use std::ops::RangeInclusive;
+
 use base::{Position, Slot, SlotSet};
 use wire::effect::{Effect, only_key};
 use wire::record::{self, HEADER_BYTES, Head};
@@ -17,16 +19,26 @@ use wire::record::{self, HEADER_BYTES, Head};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Untold(pub(super) u64);
 
-/// Appends what `records`, whole ones of the log, say of these slots. Returns where they end.
-pub(super) fn pass(records: &[u8], slots: &SlotSet, out: &mut Vec<u8>) -> Result<Position, Untold> {
+/// Appends what `records`, whole ones of the log, say of these slots. Only `ops` count. Returns the position of the last
+/// record that counted.
+pub(super) fn pass(
+    records: &[u8],
+    slots: &SlotSet,
+    ops: RangeInclusive<u64>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Position>, Untold> {
     let is_in = |key: &[u8]| slots.contains(Slot::of(key));
-    let (mut rest, mut position) = (records, Position::default());
+    let (mut rest, mut position) = (records, None);
     while !rest.is_empty() {
         let length = record::length(rest).expect("a log has whole records");
         let (found, behind) = rest.split_at(length);
         rest = behind;
         let head = record::head(found).expect("a log has sound records");
-        position = Position { epoch: head.epoch, opid: head.opid.get() };
+        let opid = head.opid.get();
+        if !ops.contains(&opid) {
+            continue;
+        }
+        position = Some(Position { epoch: head.epoch, opid });
         let payload = &found[HEADER_BYTES..];
         if let Some(key) = only_key(payload) {
             if is_in(key) {
@@ -38,12 +50,12 @@ pub(super) fn pass(records: &[u8], slots: &SlotSet, out: &mut Vec<u8>) -> Result
             Effect::Rename { from, to } => match (is_in(from), is_in(to)) {
                 (true, true) => out.extend_from_slice(found),
                 (true, false) => put(out, &head, &Effect::Delete { key: from }),
-                (false, true) => return Err(Untold(position.opid)),
+                (false, true) => return Err(Untold(opid)),
                 (false, false) => {}
             },
             Effect::Copy { from, to, .. } => match (is_in(from), is_in(to)) {
                 (true, true) => out.extend_from_slice(found),
-                (false, true) => return Err(Untold(position.opid)),
+                (false, true) => return Err(Untold(opid)),
                 (_, false) => {}
             },
             // What the fence writes.
@@ -59,7 +71,7 @@ pub(super) fn pass(records: &[u8], slots: &SlotSet, out: &mut Vec<u8>) -> Result
 }
 
 /// Appends a sealed record.
-fn put(out: &mut Vec<u8>, head: &Head, effect: &Effect<'_>) {
+pub(super) fn put(out: &mut Vec<u8>, head: &Head, effect: &Effect<'_>) {
     let start = record::open(out, head);
     effect.encode(out);
     record::close(out, start);
@@ -92,8 +104,8 @@ mod tests {
     /// Keys with their slots: `bar` 5061, `hello` 866, `foo` 12182. Slots up to 8191 move.
     fn passed(effects: &[Effect<'_>]) -> Result<Vec<String>, Untold> {
         let mut out = Vec::new();
-        let end = pass(&log(effects), &"0-8191".parse().unwrap(), &mut out)?;
-        assert_eq!(end, Position { epoch: Epoch(3), opid: effects.len() as u64 });
+        let end = pass(&log(effects), &"0-8191".parse().unwrap(), 1..=u64::MAX, &mut out)?;
+        assert_eq!(end, Some(Position { epoch: Epoch(3), opid: effects.len() as u64 }));
         let (mut rest, mut told) = (out.as_slice(), Vec::new());
         while !rest.is_empty() {
             let (record, length) = Record::decode(rest).unwrap();
@@ -130,6 +142,17 @@ mod tests {
         assert_eq!(passed(&outside), Ok(Vec::new()));
         let deletion = format!("{:?}", Effect::Delete { key: bar });
         assert_eq!(passed(&[Effect::Rename { from: bar, to: foo }]), Ok(vec![deletion]));
+    }
+
+    #[test]
+    fn nothing_after_the_last_op_is_passed_on() {
+        let (write, fence) =
+            (Effect::IncrBy { key: b"bar", delta: 1 }, Effect::SwapDb { a: 0, b: 0 });
+        let records = log(&[write.clone(), fence, Effect::Delete { key: b"bar" }]);
+        let mut out = Vec::new();
+        let end = pass(&records, &SlotSet::all(), 1..=2, &mut out);
+        assert_eq!((end, &out), (Ok(Some(Position { epoch: Epoch(3), opid: 2 })), &log(&[write])));
+        assert_eq!(pass(&records, &SlotSet::all(), 4..=9, &mut out), Ok(None));
     }
 
     #[test]

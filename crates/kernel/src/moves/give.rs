@@ -9,24 +9,28 @@
 //! Invariants
 //! - The image is no older than the order to give. Since then the log says what becomes of each slot by itself.
 //! - The log behind the image is kept until it is sent, unless the disk gets full.
+//! - The stream ends at the fence, for as long as the fence stands. After the fence the log has this shard's deletions of its own copy.
+//! - The mark of a comparison stands in the stream right after the op of which the digests are taken.
 //! - While commands are held, nobody gets an image: what a taking master has by then may be all that there is a moment later.
 
 use std::io::{self, Read as _, Write as _};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use base::{OpId, Position, SlotSet};
-use binlog::{Checkpoint, Consumer, Log, ReadError, Room, Step};
+use binlog::{Checkpoint, Consumer, Log, ReadError, Records, Room, Step};
 use net::{Detached, Token, WriteHalf};
 use replication::clocks::SharedClock;
 use replication::sender::CheckpointMaker as _;
 use replication::slots::{SlotsAnswer, SlotsRequest};
 use replication::snapshot_queue::{OpenImage, SnapshotQueue};
 use store::{Access, Thresholds};
+use wire::effect::Effect;
 use wire::frame::Frame;
 use wire::rdb::RdbError;
+use wire::record::{Flags, Head, Origin};
 use wire::resp::reply::ErrorReply;
 
 use super::extract::Extract;
@@ -35,9 +39,12 @@ use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::persist::checkpoint::CheckpointRequests;
+use crate::scrub::SlotsWalk;
 
 /// Time between two signs of life.
 const HEARTBEAT: Duration = Duration::from_millis(100);
+/// Between two looks whether a fence still stands, while records wait for it.
+const FENCE_LOOK: Duration = Duration::from_millis(10);
 const READ_BYTES: usize = 256 << 10;
 /// A peer that takes nothing for so long is gone.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -67,16 +74,59 @@ pub(super) enum SendError {
     Over,
 }
 
+/// Where commands on the slots have ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Fence {
+    /// The newest op when the last command on the slots had run; 0: commands run.
+    pub(super) op: u64,
+    /// Keys of the slots at that op.
+    pub(super) keys: u64,
+}
+
+/// How far the digests are that the taking master has asked for.
+#[derive(Clone, Debug, Default)]
+enum Digests {
+    #[default]
+    Unwanted,
+    Wanted,
+    /// Of the data after the op `at`. `encoded` is there when the walk is done.
+    Begun {
+        at: u64,
+        encoded: Option<Arc<[u8]>>,
+    },
+}
+
+/// Points of the log that the stream names. The executor sets each of them before it commits a later op.
+#[derive(Clone, Debug, Default)]
+struct Points {
+    fence: Fence,
+    digests: Digests,
+}
+
 /// What the executor shares with the threads that send.
 #[derive(Debug, Default)]
 pub(super) struct Given {
     /// An image must hold this op.
     since: AtomicU64,
-    /// The newest op when the last command on these slots had run; 0: commands run.
-    pub(super) fence: AtomicU64,
+    points: Mutex<Points>,
     /// Keys of the newest image that were sent.
     pub(super) sent: AtomicU64,
     is_over: AtomicBool,
+}
+
+impl Given {
+    /// Nobody holds the lock for longer than a copy of the points takes.
+    fn points(&self) -> MutexGuard<'_, Points> {
+        self.points.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn fence(&self) -> Fence {
+        self.points().fence
+    }
+
+    pub(super) fn set_fence(&self, fence: Fence) {
+        self.points().fence = fence;
+    }
 }
 
 /// Slots that this master gives away. Dropping it ends the threads.
@@ -85,13 +135,34 @@ pub(super) struct Give {
     /// Commands on them are held.
     pub(super) is_fenced: bool,
     pub(super) given: Arc<Given>,
+    /// With the op after which it began.
+    walk: Option<(u64, SlotsWalk)>,
 }
 
 impl Give {
     /// `newest`: the newest op of the log.
     pub(super) fn new(newest: u64) -> Give {
         let given = Given { since: AtomicU64::new(newest), ..Given::default() };
-        Give { is_fenced: false, given: Arc::new(given) }
+        Give { is_fenced: false, given: Arc::new(given), walk: None }
+    }
+
+    /// Takes the digests of the slots if a sender waits for them. A walk that was given up begins again.
+    pub(super) fn take_digests(&mut self, keys: &mut Keyspace, slots: &SlotSet) {
+        let is_wanted = matches!(self.given.points().digests, Digests::Wanted);
+        if is_wanted || self.walk.as_ref().is_some_and(|(_, walk)| walk.is_lost()) {
+            if let Some(walk) = keys.begin_slots_walk(slots) {
+                let at = keys.newest_op();
+                self.walk = Some((at, walk));
+                self.given.points().digests = Digests::Begun { at, encoded: None };
+            }
+        } else if let Some((at, walk)) = self.walk.take_if(|(_, walk)| walk.digests().is_some()) {
+            let done = walk.digests().map(|digests| digests.encode().into());
+            if let Digests::Begun { at: begun, encoded } = &mut self.given.points().digests
+                && *begun == at
+            {
+                *encoded = done;
+            }
+        }
     }
 }
 
@@ -113,11 +184,11 @@ impl Node {
         if reaches_back(&log, request.position) {
             return Ok((SlotsAnswer::Continue, given));
         }
-        if given.fence.load(Ordering::Acquire) != 0 {
+        if given.fence().op != 0 {
             return Err(HANDING_OVER);
         }
         let (count, lead_ms) = (keys.count_in(&request.slots) as u64, keys.times().lead_ms);
-        Ok((SlotsAnswer::Full { keys: count, lead_ms }, given))
+        Ok((SlotsAnswer::Full { keys: count, lead_ms, now: Some(self.clock.peek()) }, given))
     }
 
     /// Whether a master that asks for slots gets them.
@@ -168,6 +239,8 @@ impl Node {
             about: (keys.store().thresholds(), *keys.store().access()),
             consumer: Some(consumer).filter(|_| is_continued),
             told_at: Instant::now(),
+            owes_digests: request.compares,
+            marked: None,
         };
         sender.start(greeting, Some(request.position).filter(|_| is_continued))
     }
@@ -180,6 +253,12 @@ fn reaches_back(log: &Log, position: Position) -> bool {
         (1..=end).contains(&position.opid) && log.history().position(position.opid) == position;
     let oldest = log.oldest();
     is_ours && (position.opid == end || oldest.is_some_and(|o| o.get() <= position.opid + 1))
+}
+
+/// The last op that may be sent now: that of the fence, or that after which a mark is to be sent first.
+fn last_op(fence: Fence, mark: Option<u64>) -> u64 {
+    let end = if fence.op == 0 { u64::MAX } else { fence.op };
+    mark.map_or(end, |mark| mark.min(end))
 }
 
 /// Sends to one taking master.
@@ -198,6 +277,10 @@ struct Sender {
     consumer: Option<Consumer>,
     /// When the newest sign of life was given.
     told_at: Instant,
+    /// The taking master has asked for digests, and has not got them yet.
+    owes_digests: bool,
+    /// The op after which the newest mark of a comparison was sent.
+    marked: Option<u64>,
 }
 
 impl Sender {
@@ -216,37 +299,53 @@ impl Sender {
 
     fn run(&mut self, greeting: &[u8], after: Option<Position>) -> Result<(), SendError> {
         self.output.write_all(greeting)?;
-        let mut position = match after {
+        let position = match after {
             Some(position) => position,
             None => self.send_image()?,
         };
-        let next = OpId::new(position.opid + 1).expect("one more than something is not zero");
-        let mut cursor = self.log.cursor(next);
-        let mut fence = self.tell_fence(None)?;
+        if self.owes_digests {
+            self.given.points().digests = Digests::Wanted;
+        }
+        self.send_log(position)
+    }
+
+    /// Sends what the log after `position` says of the slots.
+    fn send_log(&mut self, mut position: Position) -> Result<(), SendError> {
+        let after = |opid: u64| OpId::new(opid + 1).expect("one more than something is not zero");
+        let mut cursor = self.log.cursor(after(position.opid));
+        let mut fence = self.given.fence();
+        self.tell_fence(fence)?;
         self.tell(position)?;
-        let (mut records, mut told) = (Vec::new(), position.opid);
+        let mut told = position.opid;
+        // Records that were read, and have to wait at a fence or at a mark.
+        let mut waiting: Option<Records> = None;
         loop {
+            let found = match waiting.take() {
+                Some(found) => Some(found),
+                None => match cursor.next(HEARTBEAT)? {
+                    Step::Records(found) => Some(found),
+                    Step::Idle => None,
+                    Step::Closed => return Err(SendError::Over),
+                },
+            };
+            // After the wait, so that both are no older than the records.
             self.check_wanted()?;
-            let step = cursor.next(HEARTBEAT)?;
-            fence = self.tell_fence(Some(fence))?;
-            match step {
-                Step::Records(found) => {
-                    records.clear();
-                    let passed = filter::pass(found.bytes(), &self.slots, &mut records);
-                    position = passed.map_err(|Untold(op)| {
-                        self.given.since.fetch_max(op, Ordering::AcqRel);
-                        SendError::Untold(op)
-                    })?;
-                    if !records.is_empty() {
-                        self.send(&Frame::Records(&records))?;
-                    }
-                    self.keep_log(position.opid);
+            let points = self.given.points().clone();
+            if std::mem::replace(&mut fence, points.fence) != fence {
+                self.tell_fence(fence)?;
+            }
+            self.tell_digests(&points.digests, position)?;
+            let mark = self.mark_due(&points.digests).filter(|at| *at > position.opid);
+            let last = last_op(fence, mark);
+            if let Some(found) = found {
+                if last <= position.opid {
+                    thread::sleep(FENCE_LOOK);
                 }
-                Step::Idle => {}
-                Step::Closed => return Err(SendError::Over),
+                position = self.send_records(&found, position, last)?;
+                waiting = Some(found).filter(|found| found.last().get() > position.opid);
             }
             // The config servers wait for that.
-            let has_reached = told < fence && fence <= position.opid;
+            let has_reached = told < fence.op && fence.op <= position.opid;
             if has_reached || self.told_at.elapsed() >= HEARTBEAT {
                 self.tell(position)?;
                 told = position.opid;
@@ -254,14 +353,67 @@ impl Sender {
         }
     }
 
-    /// Says since which op commands on the slots are held, unless `told` was the same; 0: they run. It comes before anything that
-    /// reaches this op: from then on the slots may be the other shard's at any moment.
-    fn tell_fence(&mut self, told: Option<u64>) -> Result<u64, SendError> {
-        let fence = self.given.fence.load(Ordering::Acquire);
-        if told != Some(fence) {
-            self.send(&Frame::Waiting { place: fence, eta_ms: 0, done: 0, total: 0 })?;
+    /// Sends what the records after `sent` and up to the op `last` say of the slots. Returns where the stream stands then.
+    fn send_records(
+        &mut self,
+        found: &Records,
+        sent: Position,
+        last: u64,
+    ) -> Result<Position, SendError> {
+        let mut records = Vec::new();
+        let passed = filter::pass(found.bytes(), &self.slots, sent.opid + 1..=last, &mut records);
+        let passed = passed.map_err(|Untold(op)| {
+            self.given.since.fetch_max(op, Ordering::AcqRel);
+            SendError::Untold(op)
+        })?;
+        if !records.is_empty() {
+            self.send(&Frame::Records(&records))?;
         }
-        Ok(fence)
+        let position = passed.unwrap_or(sent);
+        self.keep_log(position.opid);
+        Ok(position)
+    }
+
+    /// Says since which op commands on the slots are held; 0: they run. It comes before anything that reaches this op: from then on
+    /// the slots may be the other shard's at any moment.
+    fn tell_fence(&mut self, fence: Fence) -> Result<(), SendError> {
+        self.send(&Frame::Waiting { place: fence.op, eta_ms: 0, done: 0, total: fence.keys })
+    }
+
+    /// Sends the mark of a comparison when the stream stands at its op, and then the digests when they are there.
+    fn tell_digests(&mut self, digests: &Digests, position: Position) -> Result<(), SendError> {
+        let Digests::Begun { at, encoded } = digests else { return Ok(()) };
+        if self.mark_due(digests) == Some(position.opid) {
+            self.send_mark(&Effect::DigestBegin { at: *at, order: 0 }, position)?;
+            self.marked = Some(*at);
+        }
+        if let Some(digests) = encoded.as_deref().filter(|_| self.marked == Some(*at))
+            && std::mem::take(&mut self.owes_digests)
+        {
+            self.send_mark(&Effect::DigestEnd { at: *at, digests }, position)?;
+        }
+        Ok(())
+    }
+
+    /// The op after which a mark is still to be sent.
+    fn mark_due(&self, digests: &Digests) -> Option<u64> {
+        let Digests::Begun { at, .. } = digests else { return None };
+        (self.owes_digests && self.marked != Some(*at)).then_some(*at)
+    }
+
+    /// A mark is a record that no log has.
+    fn send_mark(&mut self, mark: &Effect<'_>, position: Position) -> Result<(), SendError> {
+        let head = Head {
+            opid: OpId::new(position.opid).unwrap_or(OpId::FIRST),
+            epoch: position.epoch,
+            time: self.clock.at(monotonic_clock()),
+            origin: Origin::default(),
+            flags: Flags::NONE,
+            db: 0,
+        };
+        let mut record = Vec::new();
+        filter::put(&mut record, &head, mark);
+        self.send(&Frame::Records(&record))
     }
 
     fn check_wanted(&self) -> Result<(), SendError> {

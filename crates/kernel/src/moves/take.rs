@@ -4,7 +4,8 @@
 //!   ask the giving master, and say how far the copy is
 //!     |- CONTINUE   what follows on that
 //!     `- FULL       what is here of these slots goes --> image --> what follows on it
-//!                   cleaning                             copying   following
+//!                   cleaning                             copying   comparing --equal--> following
+//!                                                                      `-----differs--> lost
 //! ```
 //!
 //! What comes is applied as ops of this shard, so that its replicas and its disk have it.
@@ -12,16 +13,20 @@
 //! Invariants
 //! - A copy is removed only after the giving master has said FULL, which it does not while it holds commands on the slots. Until then
 //!   they may become this shard's, by what [`Take::op`] has told, at any moment.
-//! - `op` tells nothing while the copy is not what the giving shard has.
+//! - `op` tells nothing while the copy is not what the giving shard has, nor before their digests were equal.
+//! - Nothing after the fence is applied while the fence stands, whatever the giving master sends.
 
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use base::routes::NodeRoute;
-use base::{Awake, NodeId, Position, ShardId, SlotSet, Tick};
+use base::{Awake, NodeId, Position, ShardId, SlotSet, Tick, UnixMs};
 use replication::slots::{SlotsAnswer, SlotsEvent, SlotsLink, SlotsRequest, SlotsTarget};
 use wire::effect::{Effect, shifted};
 use wire::record::Record;
 
+use super::comparison::{Comparison, Verdict};
+use super::give::Fence;
 use super::removal::{Removal, swapped};
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::keyspace::{Keyspace, WholeChange};
@@ -32,6 +37,8 @@ const RETRY_MS: u64 = 250;
 /// A client that empties databases, or exchanges them, by way of a proxy does so in all shards, but not at the same moment. For this
 /// long (ms) the copy counts as incomplete when only one of the two shards has done it.
 const WHOLE_CHANGE_MS: u64 = 10_000;
+/// The clocks of two hosts that differ by no more than this (ms) count as equal: deadlines keep their exact times.
+const CLOCKS_EQUAL_MS: i64 = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Stage {
@@ -39,6 +46,8 @@ enum Stage {
     Cleaning,
     Copying,
     Following,
+    /// The copy differs from what the giving shard has. The config servers give the move up.
+    Lost,
 }
 
 /// Which of the two shards is ahead by a FLUSHALL, or a FLUSHDB, and since when.
@@ -92,9 +101,10 @@ pub(super) struct Take {
     pub(super) keys_total: u64,
     /// This shard is new: it gets the libraries of functions as well.
     takes_libraries: bool,
-    /// The op since which the giving shard holds commands on the slots; 0: it does not. It counts until that shard says otherwise:
-    /// without a link it may go on holding them.
-    pub(super) fence: u64,
+    /// Since when the giving shard holds commands on the slots. It counts until that shard says otherwise: without a link it may go
+    /// on holding them.
+    fence: Fence,
+    comparison: Comparison,
     pub(super) error: Option<String>,
 }
 
@@ -103,8 +113,14 @@ impl Take {
         match self.stage {
             Stage::Cleaning => "cleaning",
             Stage::Copying => "copying",
+            Stage::Following if self.comparison.is_pending() => "comparing",
             Stage::Following => "following",
+            Stage::Lost => "lost",
         }
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.fence.op != 0
     }
 
     /// Whether the image has been read, so that only what clients write there is still to come.
@@ -124,7 +140,7 @@ impl Take {
             matches!(self.flushed, Flushed::Here(at) if now.ms_since(at) < WHOLE_CHANGE_MS);
         let is_whole = self.is_following() && self.removal.is_none() && self.is_even() && !is_ahead;
         match self.awaited {
-            _ if !is_whole => 0,
+            _ if !is_whole || self.comparison.is_pending() => 0,
             Some((own, theirs)) if is_held(own) => theirs,
             // There may be another such node since, which still lacks some.
             _ if is_held(self.held.0) => self.held.1,
@@ -144,6 +160,19 @@ impl Take {
         self.note(why);
         let (asked, ask_at, error) = (self.asked, now.plus_ms(RETRY_MS), self.error.take());
         *self = Take { asked, ask_at, error, fence: self.fence, ..Take::default() };
+    }
+
+    /// The copy is not what the giving shard has. It stays until it is ordered away.
+    fn lose(&mut self, why: String) {
+        tracing::error!(why, "the copy of slots is wrong, and is not used");
+        self.end();
+        (self.stage, self.error) = (Stage::Lost, Some(why));
+    }
+
+    /// Ends the link. The next one goes on where the copy stands.
+    fn hang_up(&mut self, now: Tick) {
+        (self.link, self.ask_at) = (None, now.plus_ms(RETRY_MS));
+        (self.records, self.applied) = (Vec::new(), 0);
     }
 
     /// Remembers what went wrong, for STATE.
@@ -168,6 +197,7 @@ impl Take {
                     return self.give_up("a client has emptied the databases", now);
                 }
                 WholeChange::Swapped(a, b) => {
+                    self.comparison.note_swap();
                     self.dbs.iter_mut().for_each(|db| *db = swapped(*db, a, b));
                     if let Some(removal) = &mut self.removal {
                         removal.follow_swap(a, b);
@@ -190,6 +220,9 @@ impl Take {
         keys: &mut Keyspace,
         until: Awake,
     ) -> bool {
+        if self.stage == Stage::Lost {
+            return false;
+        }
         let now = monotonic_clock();
         self.ask(order, node, now);
         if self.is_following() && !self.is_even() {
@@ -201,7 +234,8 @@ impl Take {
             self.uneven_since = None;
         }
         let has_more = loop {
-            if !self.has_work() {
+            // The copy stays as it is at a mark until its own walk has begun.
+            if !self.comparison.begin_walk(keys, order.slots) || !self.has_work() {
                 break false;
             }
             if awake_clock() >= until || keys.is_log_behind() {
@@ -216,11 +250,28 @@ impl Take {
                     self.give_up(&why, now);
                 }
             } else if let Some(event) = self.link.as_ref().and_then(SlotsLink::try_next) {
-                self.take_event(event, keys, now);
+                self.take_event(event, keys, node.clock.peek(), now);
             }
         };
+        self.compare(keys, order.slots, now);
         self.look_who_has(node, keys);
         has_more
+    }
+
+    /// Compares the copy with the giving shard: all of it by digests once, and its number of keys at each fence.
+    fn compare(&mut self, keys: &Keyspace, slots: &SlotSet, now: Tick) {
+        match self.comparison.look() {
+            Verdict::None => {}
+            Verdict::Again => self.hang_up(now),
+            Verdict::Differs(why) => return self.lose(why),
+        }
+        let Fence { op, keys: there } = self.fence;
+        if there != 0 && self.position.opid == op && self.removal.is_none() {
+            let here = keys.count_in(slots) as u64;
+            if here != there {
+                self.lose(format!("the copy has {here} keys at the fence, the original {there}"));
+            }
+        }
     }
 
     /// Asks the giving master, if nobody is asked and it is time; at once if there is another one.
@@ -248,7 +299,7 @@ impl Take {
             address: order.from.address,
         };
         let (id, slots, position) = (order.id, order.slots.clone(), self.position);
-        let request = SlotsRequest { id, slots, position };
+        let request = SlotsRequest { id, slots, position, compares: self.comparison.ask() };
         match SlotsLink::start(target, request, node.net.wake_handle()) {
             Ok(link) => self.link = Some(link),
             Err(error) => self.note(&error.to_string()),
@@ -267,21 +318,23 @@ impl Take {
         }
     }
 
-    fn take_event(&mut self, event: SlotsEvent, keys: &Keyspace, now: Tick) {
+    /// `time`: that of this shard, now.
+    fn take_event(&mut self, event: SlotsEvent, keys: &Keyspace, time: UnixMs, now: Tick) {
         match event {
-            SlotsEvent::Answer(SlotsAnswer::Continue) => self.error = None,
-            SlotsEvent::Answer(SlotsAnswer::Full { keys: total, lead_ms }) => {
-                *self = Take {
-                    link: self.link.take(),
-                    asked: self.asked,
-                    ask_at: self.ask_at,
-                    removal: Some(Removal::of_all(keys)),
-                    dbs: (0..keys.databases()).collect(),
-                    shift_ms: keys.times().lead_ms.saturating_sub(lead_ms),
-                    keys_total: total,
-                    takes_libraries: !keys.serves_any(&SlotSet::all()),
-                    ..Take::default()
-                };
+            SlotsEvent::Answer { answer, between, lacks_digests } => {
+                self.error = None;
+                if let SlotsAnswer::Full { keys: total, lead_ms, now: there } = answer {
+                    let at = |moment: Instant| {
+                        let ago_ms = u64::try_from(moment.elapsed().as_millis()).unwrap_or(0);
+                        UnixMs(time.0.saturating_sub(ago_ms))
+                    };
+                    let leads_ms = keys.times().lead_ms.saturating_sub(lead_ms);
+                    self.begin_copy(keys, total);
+                    self.shift_ms = shift_ms(leads_ms, there, (at(between.0), at(between.1)));
+                }
+                if lacks_digests {
+                    self.comparison.do_without();
+                }
             }
             SlotsEvent::Records(records) => self.records = records,
             SlotsEvent::Reached(position) => {
@@ -290,13 +343,32 @@ impl Take {
                 }
                 (self.stage, self.position) = (Stage::Following, position);
             }
-            SlotsEvent::Fenced(op) => self.fence = op,
+            SlotsEvent::Fenced { op, keys } => self.fence = Fence { op, keys },
             SlotsEvent::Down { why } if self.is_following() => {
-                (self.link, self.ask_at) = (None, now.plus_ms(RETRY_MS));
+                self.hang_up(now);
                 self.note(&why);
             }
             SlotsEvent::Down { why } => self.give_up(&why, now),
         }
+    }
+
+    /// An image of `keys_total` keys follows. What is here of the slots goes first.
+    fn begin_copy(&mut self, keys: &Keyspace, keys_total: u64) {
+        if !self.comparison.is_pending() {
+            // The link has not asked for digests, and those of the former copy say nothing of this one.
+            return self
+                .give_up("the log of the giving shard does not reach back", monotonic_clock());
+        }
+        *self = Take {
+            link: self.link.take(),
+            asked: self.asked,
+            ask_at: self.ask_at,
+            removal: Some(Removal::of_all(keys)),
+            dbs: (0..keys.databases()).collect(),
+            keys_total,
+            takes_libraries: !keys.serves_any(&SlotSet::all()),
+            ..Take::default()
+        };
     }
 
     /// Notes how far every node has come that may take over here.
@@ -324,13 +396,21 @@ impl Take {
         while self.applied < records.len()
             && applied.is_ok()
             && self.removal.is_none()
+            && !self.comparison.is_at_mark()
             && awake_clock() < until
         {
             let decoded = Record::decode(&records[self.applied..]);
-            applied = decoded.map_err(|error| error.to_string()).and_then(|(record, length)| {
-                self.applied += length;
-                self.apply(keys, &record)
-            });
+            let (record, length) = decoded.map_err(|error| error.to_string())?;
+            if self.is_after_fence(&record) {
+                // Version 0.2.0 sends such records. They come again if the fence is lifted.
+                if self.position.opid < self.fence.op {
+                    self.position = Position { epoch: record.head.epoch, opid: self.fence.op };
+                }
+                self.hang_up(monotonic_clock());
+                return Ok(());
+            }
+            self.applied += length;
+            applied = self.apply(keys, &record);
         }
         if self.applied < records.len() {
             self.records = records;
@@ -341,10 +421,22 @@ impl Take {
         applied
     }
 
+    /// An image may be newer than the fence, and then the copy stands after the fence already.
+    fn is_after_fence(&self, record: &Record<'_>) -> bool {
+        let last = self.fence.op.max(self.position.opid);
+        self.is_following() && self.is_fenced() && record.head.opid.get() > last
+    }
+
     fn apply(&mut self, keys: &mut Keyspace, record: &Record<'_>) -> Result<(), String> {
         let effect = Effect::decode(record.payload).map_err(|error| error.to_string())?;
         let db = self.place_of(record.head.db)?;
         match effect {
+            // Marks are no ops, and leave the position as it is.
+            Effect::DigestBegin { at, .. } => {
+                self.comparison.mark(at, self.is_even());
+                return Ok(());
+            }
+            Effect::DigestEnd { at, digests } => return self.comparison.hear(at, digests),
             Effect::FlushDb | Effect::FlushAll => {
                 let is_all = effect == Effect::FlushAll;
                 let removal = if is_all { Removal::of_all(keys) } else { Removal::of(vec![db]) };
@@ -410,9 +502,21 @@ impl Take {
     }
 }
 
+/// The time of this shard minus that of the giving one, ms.
+///
+/// The giving shard's time was `there` at some moment between `asked` and `answered`, which are times of this shard. `leads_ms` is the
+/// answer if both hosts have the same clock. Where the measurement rules that out, a deadline is rather too late, by a round trip at
+/// most, than too early.
+fn shift_ms(leads_ms: i64, there: Option<UnixMs>, (asked, answered): (UnixMs, UnixMs)) -> i64 {
+    let Some(there) = there else { return leads_ms };
+    let [least, most] = [asked, answered].map(|here| here.0.wrapping_sub(there.0).cast_signed());
+    let possible = least.saturating_sub(CLOCKS_EQUAL_MS)..=most.saturating_add(CLOCKS_EQUAL_MS);
+    if possible.contains(&leads_ms) { leads_ms } else { most }
+}
+
 #[cfg(test)]
 mod tests {
-    use base::{Epoch, OpId, UnixMs};
+    use base::{Epoch, OpId};
     use store::{Graveyard, Rng, Store};
     use wire::effect::Expiry;
     use wire::record::{self, Flags, Head, Origin};
@@ -444,10 +548,16 @@ mod tests {
         keys
     }
 
-    /// A copy whose image has come.
+    /// A copy whose image has come, and was compared.
     fn following(keys: &Keyspace, shift_ms: i64) -> Take {
         let dbs = (0..keys.databases()).collect();
-        Take { stage: Stage::Following, dbs, shift_ms, ..Take::default() }
+        Take {
+            stage: Stage::Following,
+            dbs,
+            shift_ms,
+            comparison: Comparison::Over,
+            ..Take::default()
+        }
     }
 
     fn apply(take: &mut Take, keys: &mut Keyspace, effects: &[(u16, Effect<'_>)]) {
@@ -524,13 +634,55 @@ mod tests {
     fn a_fence_stands_until_the_giving_shard_says_otherwise() {
         let (keys, now) = (keyspace(), Tick(0).plus_ms(1000));
         let mut take = following(&keys, 0);
-        take.take_event(SlotsEvent::Fenced(9), &keys, now);
-        take.take_event(SlotsEvent::Down { why: "cut".to_owned() }, &keys, now);
-        take.take_event(SlotsEvent::Answer(SlotsAnswer::Continue), &keys, now);
+        let (answer, between) = (SlotsAnswer::Continue, (Instant::now(), Instant::now()));
+        for event in [
+            SlotsEvent::Fenced { op: 9, keys: 0 },
+            SlotsEvent::Down { why: "cut".to_owned() },
+            SlotsEvent::Answer { answer, between, lacks_digests: false },
+        ] {
+            take.take_event(event, &keys, UnixMs(1), now);
+        }
         take.give_up("SWAPDB has come to one of two shards", now);
-        assert_eq!(take.fence, 9);
-        take.take_event(SlotsEvent::Fenced(0), &keys, now);
-        assert_eq!(take.fence, 0);
+        assert!(take.is_fenced());
+        take.take_event(SlotsEvent::Fenced { op: 0, keys: 0 }, &keys, UnixMs(1), now);
+        assert!(!take.is_fenced());
+    }
+
+    #[test]
+    fn nothing_after_the_fence_is_applied() {
+        let mut keys = keyspace();
+        let mut take = following(&keys, 0);
+        take.fence = Fence { op: 1, keys: 1 };
+        apply(&mut take, &mut keys, &[(0, set(b"a", 9)), (0, Effect::Delete { key: b"a" })]);
+        assert_eq!((keys.store().len(), take.position.opid), (1, 1));
+    }
+
+    #[test]
+    fn a_copy_with_another_number_of_keys_at_the_fence_is_lost() {
+        for (there, stage, op) in [(1, "following", 1), (2, "lost", 0)] {
+            let (mut keys, now) = (keyspace(), Tick(0).plus_ms(1000));
+            let mut take = following(&keys, 0);
+            (take.fence, take.held) = (Fence { op: 1, keys: there }, (1, 1));
+            apply(&mut take, &mut keys, &[(0, set(b"a", 9))]);
+            take.compare(&keys, &SlotSet::all(), now);
+            assert_eq!((take.stage(), take.op(now, |_| true)), (stage, op));
+        }
+    }
+
+    #[test]
+    fn the_shift_is_that_of_the_leads_unless_the_clocks_differ() {
+        const HOUR: u64 = 3_600_000;
+        let here = (UnixMs(2 * HOUR), UnixMs(2 * HOUR + 3_000));
+        for (leads_ms, there, expect) in [
+            (0, Some(2 * HOUR + 2_900), 0),
+            (0, Some(2 * HOUR - 90), 0),
+            (3_600_000, Some(HOUR + 5), 3_600_000),
+            (0, Some(HOUR), 3_603_000),
+            (0, Some(3 * HOUR), -3_597_000),
+            (7, None, 7),
+        ] {
+            assert_eq!(shift_ms(leads_ms, there.map(UnixMs), here), expect, "{there:?}");
+        }
     }
 
     #[test]

@@ -62,10 +62,14 @@ impl Shards {
 
     /// Has shard 1 copy the slots, and waits until it follows.
     pub(crate) fn copy(&mut self) {
+        self.begin_copy();
+        self.until(1, |state| state.stage == "following" && state.op > 0);
+    }
+
+    fn begin_copy(&mut self) {
         self.fence(false);
         let from = route(&self.nodes[0], self.at[0]);
         self.order(1, Some(MoveTask::Take { from, shard: ShardId(0) }));
-        self.until(1, |state| state.stage == "following" && state.op > 0);
     }
 
     /// Holds commands on the slots until shard 1 has everything.
@@ -213,6 +217,83 @@ fn slots_move_while_clients_write() {
     let sizes = [shards.say(0, "DBSIZE"), shards.say(1, "DBSIZE")].map(count);
     assert_eq!(sizes[0] + sizes[1], count(before), "none is in both");
     assert_eq!(shards.say(0, "GET foo"), "stays");
+}
+
+#[test]
+fn the_giver_keeps_its_copy_until_the_taker_serves_the_slots() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    assert_eq!(shards.say(0, "MSET bar 1 {bar}2 2"), "OK");
+    shards.copy();
+    shards.hand_over();
+    // The giver hears of the commit first.
+    let committed = routes(&shards.nodes, shards.at, 2, [STAYING, MOVING]);
+    shards.agents[0].order(&format!("ROUTES {}", serde_json::to_string(&committed).unwrap()));
+    shards.order(0, Some(MoveTask::Drop));
+    let kept = shards.until(0, |state| state.error.is_some() || state.stage == "done");
+    assert_eq!((kept.stage.as_str(), kept.keys), ("dropping", 2));
+    assert!(kept.error.unwrap().contains("shard-1"));
+    shards.commit([STAYING, MOVING]);
+    shards.until(0, |state| state.stage == "done");
+    assert_eq!(shards.say(1, "EXISTS bar {bar}2"), "Integer(2)");
+}
+
+#[test]
+fn the_stream_ends_at_the_fence_until_that_is_lifted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    assert_eq!(shards.say(0, "SET bar 1 EX 1000"), "OK");
+    shards.copy();
+    shards.hand_over();
+    let fence = shards.state(0).op;
+    // No client can write to the slots now, but the key expires.
+    shards.agents[0].order("CLOCK 3600000");
+    shards.until(0, |state| state.keys_total == 0);
+    assert_eq!((shards.state(1).keys, shards.state(1).op), (1, fence));
+    shards.fence(false);
+    shards.until(1, |state| state.keys == 0 && state.op > fence);
+}
+
+#[test]
+fn a_copy_that_differs_is_never_taken_for_complete() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    assert_eq!(shards.say(0, "SET bar value"), "OK");
+    shards.fence(false);
+    // The image is new enough for the move, and the log does not say what happens after it.
+    assert_eq!(shards.say(0, "SAVE"), "OK");
+    shards.agents[0].order("FLIP 0 bar");
+    shards.begin_copy();
+    let state = shards.until(1, |state| ["lost", "following"].contains(&state.stage.as_str()));
+    assert_eq!((state.stage.as_str(), state.op), ("lost", 0));
+    assert!(state.error.unwrap().contains("5061"));
+}
+
+#[test]
+fn deadlines_keep_the_time_that_they_have_left() {
+    for skew_ms in [3_600_000, -3_600_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut shards = Shards::start(dir.path());
+        shards.agents[1].order(&format!("CLOCK {skew_ms}"));
+        for line in [
+            "SET bar 1 EX 1800",
+            "HSET {bar}hash f 1",
+            "HEXPIRE {bar}hash 1800 FIELDS 1 f",
+            "XADD {bar}stream 1-1 f v",
+            "XGROUP CREATE {bar}stream group 0",
+            "XCLAIM {bar}stream group one 0 1-1 FORCE TIME 5",
+        ] {
+            assert!(!shards.say(0, line).starts_with("ERR"), "{line}");
+        }
+        shards.copy();
+        assert_eq!(shards.say(0, "SET hello 1 EX 1800"), "OK");
+        shards.hand_over();
+        shards.commit([STAYING, MOVING]);
+        for line in ["TTL bar", "TTL hello", "HTTL {bar}hash FIELDS 1 f"] {
+            let left = shards.say(1, line).replace(|c: char| !c.is_ascii_digit(), "");
+            assert!((1600..1900).contains(&left.parse().unwrap()), "{skew_ms}: {line}: {left}");
+        }
+    }
 }
 
 #[test]

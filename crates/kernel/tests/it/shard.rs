@@ -105,7 +105,7 @@ impl Node {
 
     /// The same, of this shard.
     pub(crate) fn start_of(dir: &Path, number: u32, shard: ShardId, client: SocketAddr) -> Node {
-        let mut conf = conf(number, &[]);
+        let mut conf = conf(number, &[("enable-debug-command", "yes")]);
         (conf.identity.owner.shard, conf.client) = (shard, Some(client));
         Node::run(dir, conf)
     }

@@ -5,7 +5,7 @@ use triomphe::Arc;
 use wire::stream::{Node as StreamNode, StreamId};
 
 use super::slots::Head;
-use super::{mix, of_next, of_next_entry, of_rest};
+use super::{Times, mix, of_next, of_next_entry, of_rest};
 use crate::list::{Node, NodeRef};
 use crate::value::Value;
 
@@ -31,12 +31,12 @@ enum Nodes {
 
 impl Later {
     /// `None`: the value is small, or of a type that comes in parts.
-    pub(super) fn of(value: Value<'_>, head: impl FnOnce() -> Head) -> Option<Later> {
+    pub(super) fn of(value: Value<'_>, times: Times, head: impl FnOnce() -> Head) -> Option<Later> {
         let nodes = match value {
             Value::List(list) => Nodes::List(list.share()?.into_nodes()),
             Value::Stream(stream) if stream.nodes().len() > STREAM_NODES_MAX => {
                 let nodes = stream.share_nodes().into_nodes();
-                Nodes::Stream { nodes, rest: of_rest(stream) }
+                Nodes::Stream { nodes, rest: of_rest(stream, times) }
             }
             Value::String(_)
             | Value::Hash(_)

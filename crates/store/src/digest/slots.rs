@@ -15,11 +15,11 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::{Slot, UnixMs};
+use base::{Slot, SlotSet, UnixMs};
 use wire::listpack::{Element, TextBuffer};
 
 use super::later::Later;
-use super::{PIECE_BYTES, mix, of_deadline, of_entry, of_parts, of_piece, of_scored};
+use super::{PIECE_BYTES, Times, mix, of_deadline, of_entry_with, of_parts, of_piece, of_scored};
 use crate::dict::Entry;
 use crate::libraries::Libraries;
 use crate::snapshot::{Bounds, Part, SnapshotRunning, SnapshotSink, StrandId};
@@ -63,21 +63,21 @@ impl SlotDigests {
     pub fn of_store(store: &Store) -> SlotDigests {
         let mut digests = SlotDigests::new(store.libraries());
         for number in 0..store.databases() {
-            store.db(number).iter().for_each(|entry| digests.add(number, entry));
+            store.db(number).iter().for_each(|entry| digests.add(number, entry, Times::Exact));
         }
         digests
     }
 
-    fn add(&mut self, db: u16, entry: &Entry) {
-        self.add_digest(db, entry.key(), of_entry(entry));
+    fn add(&mut self, db: u16, entry: &Entry, times: Times) {
+        self.add_digest(db, entry.key(), of_entry_with(entry, times));
     }
 
     /// A value all of whose elements have come.
-    fn add_head(&mut self, head: &Head) {
+    fn add_head(&mut self, head: &Head, times: Times) {
         self.add_digest(
             head.db,
             &head.key,
-            of_parts(&head.key, head.kind, head.expiry, head.digest),
+            of_parts(&head.key, head.kind, head.expiry, head.digest, times),
         );
     }
 
@@ -140,6 +140,9 @@ pub struct Adding(Arc<Mutex<Sums>>);
 #[derive(Debug)]
 struct Sums {
     digests: SlotDigests,
+    /// Keys of other slots are passed over. `None`: all keys count.
+    only: Option<SlotSet>,
+    times: Times,
     keys: u64,
     /// Large values whose elements are on their way.
     open: HashMap<StrandId, Head>,
@@ -186,7 +189,7 @@ impl Adding {
             let Some(later) = &mut sums.later else { break };
             if let Some(head) = later.step() {
                 sums.later = None;
-                sums.digests.add_head(&head);
+                sums.digests.add_head(&head, sums.times);
             }
         }
         sums.is_working()
@@ -199,6 +202,10 @@ impl Adding {
 }
 
 impl Sums {
+    fn counts(&self, entry: &Entry) -> bool {
+        self.only.as_ref().is_none_or(|only| only.contains(Slot::of(entry.key())))
+    }
+
     fn is_working(&self) -> bool {
         self.later.is_some() || !self.waiting.is_empty()
     }
@@ -208,40 +215,47 @@ impl SnapshotSink for Adding {
     fn entry(&mut self, db: u16, entry: &Entry) {
         let sums = &mut *self.lock();
         sums.keys += 1;
-        match Later::of(entry.value(), || Head::of(db, entry)) {
+        if !sums.counts(entry) {
+            return;
+        }
+        match Later::of(entry.value(), sums.times, || Head::of(db, entry)) {
             Some(later) => sums.waiting.push_back(later),
-            None => sums.digests.add(db, entry),
+            None => sums.digests.add(db, entry, sums.times),
         }
     }
 
     fn open(&mut self, strand: StrandId, db: u16, entry: &Entry) {
         let sums = &mut *self.lock();
         sums.keys += 1;
-        sums.open.insert(strand, Head::of(db, entry));
+        if sums.counts(entry) {
+            sums.open.insert(strand, Head::of(db, entry));
+        }
     }
 
     fn part(&mut self, strand: StrandId, part: Part<'_>) {
+        let sums = &mut *self.lock();
+        // The value belongs to a slot that does not count.
+        let Some(head) = sums.open.get_mut(&strand) else { return };
         let mut room = TextBuffer::default();
         let mut text = |element: Element<'_>| mix(&[element.text(&mut room)]);
         let digest = match part {
             Part::Field { field, value, deadline } => {
                 let field = text(field);
                 let pair = mix(&[&field.to_le_bytes(), &text(value).to_le_bytes()]);
-                pair.wrapping_add(deadline.map_or(0, |at| of_deadline(field, at)))
+                pair.wrapping_add(deadline.map_or(0, |at| of_deadline(field, at, sums.times)))
             }
             Part::Member(member) => text(member),
             Part::Scored { member, score } => of_scored(score, text(member)),
             Part::Piece { number, bytes } => of_piece(number, bytes),
         };
-        let sums = &mut *self.lock();
-        let head = sums.open.get_mut(&strand).expect("parts come between open and close");
         head.digest = head.digest.wrapping_add(digest);
     }
 
     fn close(&mut self, strand: StrandId) {
         let sums = &mut *self.lock();
-        let head = sums.open.remove(&strand).expect("each that was opened is closed once");
-        sums.digests.add_head(&head);
+        if let Some(head) = sums.open.remove(&strand) {
+            sums.digests.add_head(&head, sums.times);
+        }
     }
 
     fn bounds(&self) -> Bounds {
@@ -257,9 +271,26 @@ impl Store {
     /// Begins to take the digests of this very moment, by a walk as that of a snapshot: [`Store::walk`] goes on with it,
     /// and [`Store::abort_snapshot`] gives it up.
     pub fn begin_digests(&mut self) -> Result<Adding, SnapshotRunning> {
-        let digests = SlotDigests::new(self.libraries());
+        self.begin_sums(SlotDigests::new(self.libraries()), None, Times::Exact)
+    }
+
+    /// As [`begin_digests`](Self::begin_digests), to compare `slots` with their copy in another shard. That shard has its
+    /// own clock and libraries, so libraries do not count, and of a deadline only that it exists.
+    pub fn begin_digests_of(&mut self, slots: &SlotSet) -> Result<Adding, SnapshotRunning> {
+        let digests = SlotDigests::new(&Libraries::default());
+        self.begin_sums(digests, Some(slots.clone()), Times::Ignored)
+    }
+
+    fn begin_sums(
+        &mut self,
+        digests: SlotDigests,
+        only: Option<SlotSet>,
+        times: Times,
+    ) -> Result<Adding, SnapshotRunning> {
         let adding = Adding(Arc::new(Mutex::new(Sums {
             digests,
+            only,
+            times,
             keys: 0,
             open: HashMap::new(),
             later: None,

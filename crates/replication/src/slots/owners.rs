@@ -1,0 +1,47 @@
+//! Asks the masters of other shards whether they serve slots. A shard deletes its copy of slots only after they have said so.
+
+use std::io;
+use std::thread;
+
+use base::SlotSet;
+use crossbeam_channel::{Receiver, bounded};
+use net::Wake;
+
+use super::{Connection, SlotsTarget, dial};
+use crate::link::LinkError;
+
+/// How version 0.2.0 refuses the question.
+const UNKNOWN_ORDER: &str = "ERR unknown order";
+
+/// The executor's handle of one round of questions. The thread ends by itself: each step has a timeout.
+#[derive(Debug)]
+pub struct OwnerCheck(Receiver<Result<(), String>>);
+
+impl OwnerCheck {
+    /// Asks each master about its slots, on a thread of its own. `wake` wakes the executor for the outcome.
+    pub fn start(owners: Vec<(SlotsTarget, SlotSet)>, wake: Wake) -> io::Result<OwnerCheck> {
+        let (sender, outcome) = bounded(1);
+        thread::Builder::new().name("slots-owners".to_owned()).spawn(move || {
+            let asked = owners.iter().try_for_each(|(target, slots)| {
+                ask(target, slots).map_err(|error| format!("{}: {error}", target.shard))
+            });
+            // Both fail only when the outcome is no longer wanted.
+            let _ = sender.send(asked);
+            let _ = wake.wake();
+        })?;
+        Ok(OwnerCheck(outcome))
+    }
+
+    /// `None`: not all have answered yet. The error names the first shard that did not confirm.
+    pub fn outcome(&self) -> Option<Result<(), String>> {
+        self.0.try_recv().ok()
+    }
+}
+
+fn ask(target: &SlotsTarget, slots: &SlotSet) -> Result<(), LinkError> {
+    let words = ["POLLUX".to_owned(), "SERVES".to_owned(), slots.to_string()];
+    match Connection::open(dial(target)?, target)?.ask(&words.map(String::into_bytes)) {
+        Err(LinkError::Refused(why)) if why.starts_with(UNKNOWN_ORDER) => Ok(()),
+        answer => answer.map(drop),
+    }
+}
