@@ -134,6 +134,8 @@ impl Check {
             Check::Replication => "replication",
             Check::Cuts => "cuts",
             Check::Images => "images",
+            Check::Fences => "fences",
+            Check::Moves => "moves",
             Check::CrashStates => "crash-states",
         }
     }
@@ -146,6 +148,7 @@ impl Check {
             Check::Replication => ("kernel", &["replicate::simulation::"]),
             Check::Cuts => ("kernel", &["cuts::tests::no_effect_is_without_its_cause"]),
             Check::Images => ("kernel", &["synchronization::a_damaged_image"]),
+            Check::Fences | Check::Moves => ("kernel", &["moves::"]),
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
         }
     }
@@ -153,7 +156,7 @@ impl Check {
     /// How much it looks at: several times what an ordinary run of the tests does.
     fn extent(self) -> Option<(&'static str, &'static str)> {
         match self {
-            Check::Decisions | Check::Cuts | Check::Images => None,
+            Check::Decisions | Check::Cuts | Check::Images | Check::Fences | Check::Moves => None,
             Check::Mastership => Some(("SEEDS", "600")),
             Check::Replication => Some(("CUTS_SEEDS", "1000")),
             Check::CrashStates => Some(("CRASH_STATES", "10000")),
@@ -165,7 +168,7 @@ impl Check {
         let mut cargo = Command::new("cargo");
         cargo.args(["test", "--no-run", "--message-format=json", "--package", self.tests().0]);
         match self {
-            Check::Replication | Check::Cuts => cargo.arg("--lib"),
+            Check::Replication | Check::Cuts | Check::Fences => cargo.arg("--lib"),
             _ => cargo.args(["--test", "it"]),
         };
         cargo.current_dir(tree).env("CARGO_TARGET_DIR", root.join("target"));

@@ -14,6 +14,10 @@ pub(super) enum Check {
     Cuts,
     /// `kernel::it synchronization`: what becomes of images that are cut off, between two processes.
     Images,
+    /// `kernel::moves`: where the stream of a move ends. Each side guards that alone, so each is tested alone.
+    Fences,
+    /// `kernel::it moves`: slots that move between two masters.
+    Moves,
     /// `binlog::it crash`: what a crash may leave of a log.
     CrashStates,
 }
@@ -274,5 +278,33 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "binlog/src/log.rs",
         right: "!self.wait_durable(position.opid)",
         wrong: "false",
+    },
+    Mistake {
+        check: Check::Fences,
+        what: "the stream of a move goes on after the fence",
+        file: "kernel/src/moves/give.rs",
+        right: "fence.op == 0",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Fences,
+        what: "the taker of slots applies what comes after the fence",
+        file: "kernel/src/moves/take.rs",
+        right: "self.is_after_fence(&record)",
+        wrong: "false",
+    },
+    Mistake {
+        check: Check::Moves,
+        what: "the giver deletes its copy before the taker serves the slots",
+        file: "kernel/src/moves.rs",
+        right: "Release::default()",
+        wrong: "Release::at_once(keys)",
+    },
+    Mistake {
+        check: Check::Moves,
+        what: "a copy of slots counts although its digests differ",
+        file: "kernel/src/moves/comparison.rs",
+        right: "found.is_empty()",
+        wrong: "true",
     },
 ];

@@ -503,3 +503,17 @@ impl Sender {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stream_goes_no_further_than_a_fence_or_a_mark() {
+        for (op, mark, expect) in
+            [(0, None, u64::MAX), (9, None, 9), (0, Some(5), 5), (9, Some(5), 5), (9, Some(12), 9)]
+        {
+            assert_eq!(last_op(Fence { op, keys: 0 }, mark), expect, "{op} {mark:?}");
+        }
+    }
+}

@@ -291,7 +291,10 @@ fn deadlines_keep_the_time_that_they_have_left() {
         shards.commit([STAYING, MOVING]);
         for line in ["TTL bar", "TTL hello", "HTTL {bar}hash FIELDS 1 f"] {
             let left = shards.say(1, line).replace(|c: char| !c.is_ascii_digit(), "");
-            assert!((1600..1900).contains(&left.parse().unwrap()), "{skew_ms}: {line}: {left}");
+            assert!(
+                (1600..1900).contains(&left.parse::<u64>().unwrap()),
+                "{skew_ms}: {line}: {left}"
+            );
         }
     }
 }
