@@ -440,7 +440,8 @@ mod tests {
             let seal = place.export.log.join(SEAL);
             let text = fs::read_to_string(&seal).unwrap();
             // Version 0.2.0 wrote no line about the seal itself.
-            let text = if has_own_time { &text } else { text.split_once("seal ").unwrap().0 };
+            let text =
+                if has_own_time { text.as_str() } else { text.split_once("seal ").unwrap().0 };
             let later = wall_clock().seconds() + 60;
             fs::write(&seal, text).unwrap();
             File::open(seal)
