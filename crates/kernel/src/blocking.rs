@@ -133,6 +133,8 @@ pub(crate) enum Unserved {
     NullArray,
     Count(usize),
     Reached(Quorum, Reached),
+    /// The reply of a transaction.
+    Encoded(Vec<u8>),
 }
 
 impl Unserved {
@@ -144,7 +146,9 @@ impl Unserved {
                 Unserved::Error(ErrorReply::new("ERR a snapshot is being written, try again later"))
             }
             TimeoutReply::Count(count) => Unserved::Count(count),
-            TimeoutReply::Unsettled { .. } => Unserved::Error(UNSETTLED),
+            TimeoutReply::Unsettled { number } => node
+                .held_reply(number, UNSETTLED)
+                .map_or(Unserved::Error(UNSETTLED), Unserved::Encoded),
             TimeoutReply::NullArray | TimeoutReply::NullArrayAfterWait => Unserved::NullArray,
             TimeoutReply::Reached(quorum) => Unserved::Reached(quorum, quorum.reached(node, keys)),
         }
@@ -154,6 +158,7 @@ impl Unserved {
         match self {
             Unserved::Error(error) => reply.error(error),
             Unserved::Ok => reply.ok(),
+            Unserved::Encoded(bytes) => reply.buffer().extend_from_slice(bytes),
             Unserved::NullArray => reply.null_array(),
             Unserved::Count(count) => reply.count(*count),
             Unserved::Reached(quorum, reached) => quorum.reply(reply, *reached),

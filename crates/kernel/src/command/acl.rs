@@ -79,6 +79,10 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let change =
             ChangeUser { name: text(name)?, rules: Some(rules.collect::<Result<_, _>>()?) };
         let by = asker(cx, "ACL SETUSER");
+        if cx.turn.session.runs_transaction {
+            cx.node.check_wishes()?;
+            cx.replace_user(user);
+        }
         return ask_for(cx, Wish { users: vec![change], by, ..Wish::default() }, TimeoutReply::Ok);
     }
     cx.turn.reply.ok();
@@ -107,6 +111,12 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let users: Vec<ChangeUser> = known.map(change).collect::<Result<_, Stop>>()?;
         if !users.is_empty() {
             let (by, removed) = (asker(cx, "ACL DELUSER"), users.len());
+            if cx.turn.session.runs_transaction {
+                cx.node.check_wishes()?;
+                for user in &users {
+                    cx.remove_user(user.name.as_bytes());
+                }
+            }
             return ask_for(
                 cx,
                 Wish { users, by, ..Wish::default() },

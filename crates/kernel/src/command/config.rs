@@ -93,6 +93,12 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
         cx.turn.reply.ok();
         return Ok(());
     }
+    // The port of TLS is for the next master.
+    if cx.turn.session.runs_transaction && !changed.contains(&"tls-port") {
+        cx.node.check_wishes()?;
+        let before = std::mem::replace(&mut cx.node.config, next);
+        enact(cx, before, &changed, &changed)?;
+    }
     let by = asker(cx, "CONFIG SET");
     ask_for(cx, Wish { set, by, ..Wish::default() }, TimeoutReply::Ok)
 }

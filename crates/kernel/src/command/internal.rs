@@ -468,7 +468,11 @@ fn settings(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let told = serde_json::from_slice(words[0]);
     let told = told.map_err(|error| ErrorReply::from(format!("ERR invalid settings: {error}")))?;
-    instance::adopt(cx, &told)
+    let adopted = instance::adopt(cx, &told);
+    if let Some(instance) = &mut cx.node.instance {
+        instance.told = words[0].to_vec();
+    }
+    adopted
 }
 
 fn access(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
@@ -478,7 +482,11 @@ fn access(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
 
 fn settled(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let error = words.get(1).map(|text| String::from_utf8_lossy(text).into_owned());
-    cx.node.settle(word(words, 0, "number")?, error);
+    if cx.node.settle(word(words, 0, "number")?, error) {
+        let told = cx.node.instance.as_ref().map(|instance| instance.told.clone());
+        // What the node cannot follow of these was reported when they came.
+        let _ = settings(cx, &[&told.unwrap_or_default()]);
+    }
     Ok(())
 }
 

@@ -69,10 +69,37 @@ fn what_a_client_changes_holds_when_the_config_servers_have_it() {
     for words in ["CONFIG REWRITE", "ACL SAVE", "ACL LOAD", "CONFIG SET maxmemory 1gb"] {
         assert_eq!(text(&call(&mut other, words)), "OK", "{words}");
     }
-    assert_eq!(text(&call(&mut other, "MULTI")), "OK");
-    call(&mut other, "CONFIG SET timeout 7");
-    let Response::Array(answers) = call(&mut other, "EXEC") else { panic!("no transaction") };
-    assert!(text(&answers[0]).contains("inside MULTI"), "{answers:?}");
+}
+
+#[test]
+fn a_transaction_changes_settings_and_its_reply_waits_for_the_config_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let mut agent = node.agent();
+    tell(&mut agent, "", "");
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    for (run, (outcome, said, left)) in
+        [(" no", "ERR no", "0"), ("", "OK", "1073741824")].into_iter().enumerate()
+    {
+        for words in
+            ["MULTI", "CONFIG SET maxmemory 1gb", "INCR runs", "ACL SETUSER alice on", "ACL USERS"]
+        {
+            call(&mut client, words);
+        }
+        let asked = wish(&mut client, &mut agent, "EXEC").wish.unwrap();
+        assert_eq!(
+            (asked.set["maxmemory"].as_str(), asked.users[0].name.as_str()),
+            ("1gb", "alice")
+        );
+        agent.order(&format!("SETTLED {}{outcome}", asked.number));
+        let Response::Array(answers) = client.receive().unwrap().0 else {
+            panic!("no transaction")
+        };
+        assert_eq!([text(&answers[0]), text(&answers[2])], [said, said]);
+        assert_eq!(text(&answers[1]), format!("Integer({})", run + 1));
+        assert!(matches!(&answers[3], Response::Array(users) if users.len() == 2), "{answers:?}");
+        assert_eq!(maxmemory(&mut client), left);
+    }
 }
 
 #[test]
