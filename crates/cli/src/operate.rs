@@ -162,7 +162,7 @@ async fn create(args: args::Create) -> Result<()> {
         say(told);
     }
     if let Some(from) = &args.from {
-        return import::create(&args.at.dir, request, from).await;
+        return import::create(&args.at.dir, request, from, args.force).await;
     }
     let client = connect(&args.at.dir)?;
     let made =

@@ -512,8 +512,8 @@ impl Client {
         request: &CutoverRequest,
     ) -> Result<CutoverOutcome, ClientError> {
         let path = format!("{}/cutover", instance(name));
-        let patience = ANSWER_TIMEOUT + Duration::from_millis(request.timeout_ms.unwrap_or(0));
-        let manner = Manner { patience, ..ONCE };
+        let work_ms = request.timeout_ms.unwrap_or(0).saturating_add(crate::api::COMPARING_MS_MAX);
+        let manner = Manner { patience: ANSWER_TIMEOUT + Duration::from_millis(work_ms), ..ONCE };
         self.call(Method::POST, &path, Some(request), &manner).await
     }
 

@@ -9,7 +9,7 @@
 
 use base::Tick;
 
-use crate::api::{Ending, SourceState};
+use crate::api::{Ending, SourceState, SourceStop};
 use crate::observed::{Observed, SeenNode};
 use crate::state::{Command, Shard, State};
 
@@ -58,6 +58,11 @@ fn is_of_this_order(desired: &State, observed: &Observed, name: &str) -> bool {
 pub(crate) fn concern(desired: &State, name: &str, source: &SourceState) -> Option<String> {
     let copy = desired.copies.get(name).copied().unwrap_or_default();
     let what = source.concern();
+    if matches!(source.stopped, Some(SourceStop::WriteFailed | SourceStop::PartOfCluster))
+        && copy.lost_at.is_none()
+    {
+        return what.map(|what| format!("{what}. {}", remedy_of_stop(name, source)));
+    }
     if copy.lost_at.is_none() {
         return what;
     }
@@ -74,6 +79,22 @@ pub(crate) fn concern(desired: &State, name: &str, source: &SourceState) -> Opti
     Some(format!("{what}. If that server is gone for good, {remedy}"))
 }
 
+/// What a person can do about an instance that has stopped following.
+pub fn remedy_of_stop(name: &str, source: &SourceState) -> String {
+    let delete = format!("`pollux instance delete {name} --yes`");
+    match source.stopped {
+        Some(SourceStop::SourceEmptied) => format!(
+            "To keep the data of the instance: `pollux instance cutover {name} --source-lost`. To take that of the source: {delete}, and create it again"
+        ),
+        Some(SourceStop::PartOfCluster) => {
+            format!("A Redis Cluster with several shards cannot be imported: {delete}")
+        }
+        Some(SourceStop::WriteFailed) | None => format!(
+            "The source is as it was. Remove the instance with {delete}, stop the writers that send such commands, and create it again"
+        ),
+    }
+}
+
 /// The next commands for all instances that follow a source.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     let mut plan = Vec::new();
@@ -82,7 +103,10 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         if source.ending == Ending::No || observed.cutovers.contains(name) {
             continue;
         }
-        if is_complete(desired, observed, name, now) {
+        let is_sound = |told: &SourceState| told.overflow().or(told.difference()).is_none();
+        if is_complete(desired, observed, name, now)
+            && report(desired, observed, name, now).is_some_and(is_sound)
+        {
             plan.push(Command::EndSource { name: name.clone() });
         } else if now.ms_since(observed.leading_since) >= ORPHAN_MS {
             plan.push(Command::SetEnding { name: name.clone(), ending: Ending::No });
@@ -95,9 +119,13 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
 fn note(desired: &State, observed: &Observed, name: &str, now: Tick) -> Option<Command> {
     let told = report(desired, observed, name, now)?;
     let known = desired.copies.get(name).copied().unwrap_or_default();
-    let is_whole = told.is_following() || (known.is_whole && !told.is_replacing);
+    let is_part = told.stopped == Some(SourceStop::PartOfCluster);
+    let is_whole = !is_part && (told.is_following() || (known.is_whole && !told.is_replacing));
+    // A server answers at that address, but the data is gone from there.
+    let is_emptied = told.stopped == Some(SourceStop::SourceEmptied);
     let was_lost = known.lost_at.is_some();
     let is_lost = match told.silent_ms {
+        _ if is_emptied => true,
         Some(ms) if told.is_following() => ms >= HUNG_MS,
         Some(ms) => ms >= LOST_MS,
         // This master has never heard it, and may not have tried yet.
@@ -107,6 +135,6 @@ fn note(desired: &State, observed: &Observed, name: &str, now: Tick) -> Option<C
         return None;
     }
     let lost_ms = is_lost.then(|| told.silent_ms.unwrap_or(0));
-    let keys = told.source_keys;
+    let keys = told.source_keys.filter(|_| !is_emptied);
     Some(Command::NoteCopy { name: name.to_owned(), is_whole, lost_ms, keys })
 }

@@ -21,7 +21,7 @@ use crate::command::{Args, CmdResult, Handler, NodeTurn, Queued, Stop, Turn, int
 use crate::eviction::Room;
 use crate::handler::may_replicate;
 use crate::input::Input;
-use crate::keyspace::{Keyspace, TOO_LARGE};
+use crate::keyspace::Keyspace;
 use crate::latency;
 use crate::monitor::Shown;
 use crate::node::{Node, Request};
@@ -38,9 +38,6 @@ const NO_FENCE: ErrorReply = ErrorReply::new("BUSY a script runs and may write")
 
 /// Room for replies (bytes) that is kept from command to command: a reply of many megabytes is rare.
 pub(crate) const SCRATCH_KEPT_MAX: usize = 256 << 10;
-
-/// Errors of commands in a file that the log tells one by one.
-const FILE_ERRORS_TOLD: u64 = 100;
 
 /// Whether the client's next command may follow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -237,7 +234,7 @@ impl Stage<'_> {
             Err(Stop::Error(error)) => {
                 self.account(token, spec, args, Ended::Failed);
                 count_error(self.node, &error);
-                self.note_master_error(token, spec.name, &error);
+                self.note_master_error(token, spec.name, args, &error);
                 self.answer(token, |reply| reply.error(&error));
             }
             Err(Stop::Block(on)) => {
@@ -420,12 +417,12 @@ impl Stage<'_> {
         result
     }
 
-    fn note_master_error(&mut self, token: Token, name: &str, error: &ErrorReply) {
+    fn note_master_error(&mut self, token: Token, name: &str, args: &Args<'_>, error: &ErrorReply) {
         let Some(session) = self.node.clients.get(token).filter(|session| session.is_master) else {
             return;
         };
         let is_of_file = session.plays_file;
-        note_master_error(self.node, self.keys, is_of_file, name, error);
+        self.node.note_master_error(self.keys, is_of_file, name, args, error);
     }
 
     /// Refuses a command before it runs; a transaction that is being queued is doomed by it.
@@ -441,7 +438,7 @@ impl Stage<'_> {
             || String::from_utf8_lossy(args.key(0)).into_owned(),
             |spec| spec.name.to_owned(),
         );
-        self.note_master_error(token, &name, error);
+        self.note_master_error(token, &name, args, error);
         if let Some(spec) = spec {
             self.node.counters.reject(spec.id);
             self.end_caching(token, spec);
@@ -456,6 +453,11 @@ impl Stage<'_> {
             transaction.is_doomed = true;
         }
         self.answer(token, |reply| reply.error(error));
+        if self.node.clients.get(token).is_some_and(|session| session.is_upstream()) {
+            // Nothing runs after a write at which the node has stopped following.
+            self.carry_out_requests();
+            return if self.node.clients.get(token).is_some() { After::Next } else { After::Stop };
+        }
         After::Next
     }
 
@@ -761,40 +763,5 @@ pub(crate) fn note_slow(
 pub(crate) fn count_error(node: &mut Node, error: &ErrorReply) {
     if !std::mem::take(&mut node.is_error_counted) {
         node.counters.error(&error.0);
-    }
-}
-
-/// What our master could do, or is done in a file of Redis, we cannot, be it in a transaction: from here on the data may
-/// differ.
-#[cold]
-pub(crate) fn note_master_error(
-    node: &mut Node,
-    keys: &mut Keyspace,
-    is_of_file: bool,
-    name: &str,
-    error: &ErrorReply,
-) {
-    let is_known = catalog::find_full(name.as_bytes()).is_some();
-    let count = &mut node.counters.unexpected_error_replies;
-    *count += u64::from(is_known);
-    // A file may hold as many as it likes; how many there were is said at its end.
-    if is_of_file && *count > FILE_ERRORS_TOLD {
-        return;
-    }
-    let (from, to) =
-        if is_of_file { ("server", "AOF-loading-client") } else { ("replica", "master") };
-    tracing::warn!(
-        "== CRITICAL == This {from} is sending an error to its {to}: '{}' after processing the command '{name}'",
-        error.0
-    );
-    if !is_of_file {
-        note_missing(node, keys, error);
-    }
-}
-
-/// A group of our master's that does not fit into one of the log is missing here, whatever becomes of the error.
-pub(crate) fn note_missing(node: &mut Node, keys: &mut Keyspace, error: &ErrorReply) {
-    if *error == TOO_LARGE {
-        node.ask_for_image(keys);
     }
 }

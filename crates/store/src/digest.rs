@@ -127,8 +127,8 @@ fn of_scored(score: f64, member: u64) -> u64 {
     mix(&[&score.to_le_bytes(), &member.to_le_bytes()])
 }
 
-/// Pieces are added up, each with its number, so that they may come in any order.
-fn of_string(text: &[u8]) -> u64 {
+/// The digest of bytes. Pieces are added up, each with its number, so that they may come in any order.
+pub fn of_string(text: &[u8]) -> u64 {
     if text.len() <= PIECE_BYTES {
         return mix(&[text]);
     }

@@ -301,6 +301,9 @@ pub(crate) struct Create {
     /// Start with this data: a dump.rdb, an appendonlydir, or a running server, which the instance then follows
     #[arg(long, value_name = "FILE | redis://[USER:PASSWORD@]HOST:PORT")]
     pub(crate) from: Option<String>,
+    /// Import the data although it is above maxmemory, so that keys are evicted or writes refused
+    #[arg(long, requires = "from")]
+    pub(crate) force: bool,
     /// Allow several nodes on one host, if there are fewer hosts than nodes
     #[arg(long)]
     pub(crate) share_hosts: bool,

@@ -18,6 +18,7 @@ use cluster::api::{
     InstanceSummary, Source, SourceState,
 };
 use cluster::client::Client;
+use cluster::cutover::remedy_of_stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::loader::FileServer;
@@ -60,15 +61,22 @@ impl Stop {
     }
 }
 
-/// Creates the instance and returns when it has the data.
-pub(super) async fn create(dir: &Path, request: CreateInstance, from: &str) -> Result<()> {
+/// Creates the instance and returns when it has the data. `force`: the data may be above `maxmemory`.
+pub(super) async fn create(
+    dir: &Path,
+    request: CreateInstance,
+    from: &str,
+    force: bool,
+) -> Result<()> {
     let from = origin(from)
         .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?;
     let client = connect(dir)?;
     let mut stop = Stop::listen()?;
     match from {
-        Origin::Server(source) => stop.or(follow_server(&client, dir, request, source)).await,
-        Origin::File(path) => take_file(&client, dir, request, &path, &mut stop).await,
+        Origin::Server(source) => {
+            stop.or(follow_server(&client, dir, request, source, force)).await
+        }
+        Origin::File(path) => take_file(&client, dir, request, &path, force, &mut stop).await,
     }
 }
 
@@ -77,6 +85,7 @@ async fn follow_server(
     dir: &Path,
     request: CreateInstance,
     mut source: Source,
+    force: bool,
 ) -> Result<()> {
     if source.password.is_empty() {
         source.password = std::env::var(PASSWORD_VARIABLE).unwrap_or_default();
@@ -91,6 +100,14 @@ async fn follow_server(
     );
     let state = until_following(client, dir, name, &remedy).await?;
     say(format_args!("{name} {state}"));
+    if let Some(why) = state.overflow().filter(|_| !force) {
+        bail!(Trouble::new(
+            why,
+            format!(
+                "it keeps all keys while it follows. Before the cutover: `pollux instance set {name} maxmemory=SIZE`"
+            ),
+        ));
+    }
     say(format_args!(
         "it refuses writes until you say `pollux instance cutover {name}`, which stops the writers of the old server"
     ));
@@ -104,6 +121,7 @@ async fn take_file(
     dir: &Path,
     request: CreateInstance,
     path: &Path,
+    force: bool,
     stop: &mut Stop,
 ) -> Result<()> {
     let name = request.name.clone();
@@ -119,7 +137,7 @@ async fn take_file(
     // Not to be stopped: else nobody would know whether there is an instance to be removed.
     let made = client.import(&request).await;
     let done = match made {
-        Ok(made) => stop.or(copy(client, dir, &made)).await,
+        Ok(made) => stop.or(copy(client, dir, &made, force)).await,
         Err(error) => Err(unreachable(dir, error)),
     };
     if done.is_err() {
@@ -129,12 +147,19 @@ async fn take_file(
 }
 
 /// Waits until a new instance has the data of a file, and lets it take writes.
-async fn copy(client: &Client, dir: &Path, made: &InstanceSummary) -> Result<()> {
+async fn copy(client: &Client, dir: &Path, made: &InstanceSummary, force: bool) -> Result<()> {
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
     let remedy = "this command serves the data there: the hosts of the cluster must reach it";
-    until_following(client, dir, name, remedy).await?;
+    let state = until_following(client, dir, name, remedy).await?;
+    if let Some(why) = state.overflow().filter(|_| !force) {
+        bail!(Trouble::new(
+            why,
+            "give it more memory with --set maxmemory=SIZE, or accept that with --force"
+        ));
+    }
     let last = CutoverRequest {
+        force,
         writers_stopped: true,
         timeout_ms: Some(CUTOVER_MS),
         ..CutoverRequest::default()
@@ -142,6 +167,7 @@ async fn copy(client: &Client, dir: &Path, made: &InstanceSummary) -> Result<()>
     let outcome = client.cutover(name, &last).await;
     let outcome = outcome.map_err(|error| unreachable(dir, error))?;
     say(format_args!("{name} has the data: {} keys", outcome.source.keys));
+    tell_flaws(&outcome.source);
     warn_if_closed(client, name, &made.endpoint).await;
     Ok(())
 }
@@ -170,6 +196,7 @@ pub(super) async fn cutover(args: &Cutover) -> Result<()> {
     let request = CutoverRequest {
         writers_stopped: args.writers_stopped,
         source_lost: args.source_lost,
+        force: args.force,
         timeout_ms: Some(args.timeout.saturating_mul(1000)),
     };
     let outcome = client.cutover(&args.name, &request).await;
@@ -186,12 +213,19 @@ pub(super) async fn cutover(args: &Cutover) -> Result<()> {
 fn tell_outcome(args: &Cutover, outcome: &CutoverOutcome) {
     let SourceState { host, port, master, keys, ending, .. } = &outcome.source;
     if args.source_lost {
-        return say(without_source(&args.name, outcome));
+        say(without_source(&args.name, outcome));
+        return tell_flaws(&outcome.source);
     }
     say(format_args!(
         "{} takes writes at {}: {keys} keys, all writes of redis://{host}:{port}; nobody could write for {} ms",
         args.name, outcome.endpoint, outcome.unavailable_ms
     ));
+    if let Some(values) =
+        outcome.source.values.as_ref().filter(|it| it.differing == 0 && it.compared > 0)
+    {
+        say(format_args!("{} values were compared, and are equal", values.compared));
+    }
+    tell_flaws(&outcome.source);
     if *ending == Ending::Fence {
         let own = format!("{host}:{port}");
         let writer = master.as_ref().unwrap_or(&own);
@@ -200,6 +234,17 @@ fn tell_outcome(args: &Cutover, outcome: &CutoverOutcome) {
             "redis://{writer} refuses writes from now on (NOREPLICAS). Should it take them again: \
              redis-cli -h {host} -p {port} config set min-replicas-to-write 0"
         ));
+    }
+}
+
+/// What was accepted by a flag, or could not be checked.
+fn tell_flaws(source: &SourceState) {
+    let incomplete = source.values.as_ref().and_then(|values| values.incomplete.as_ref());
+    let incomplete = incomplete.map(|why| format!("not all values were compared: {why}"));
+    let stopped = source.stopped.map(|_| format!("the instance {source}"));
+    for flaw in [stopped, source.overflow(), source.difference(), incomplete].into_iter().flatten()
+    {
+        say(format_args!("warning: {flaw}"));
     }
 }
 
@@ -235,6 +280,9 @@ async fn until_following(
         };
         if state.is_following() {
             return Ok(state);
+        }
+        if state.stopped.is_some() {
+            bail!(Trouble::new(format!("instance {name} {state}"), remedy_of_stop(name, &state)));
         }
         let nodes = instance.shards.iter().flat_map(|shard| &shard.nodes);
         let problem = nodes.filter_map(|node| node.error.clone()).next();

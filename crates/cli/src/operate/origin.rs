@@ -30,6 +30,9 @@ pub(crate) struct Cutover {
     /// The old server is gone for good, and no replica took its place: accept writes with the data that has arrived
     #[arg(long, conflicts_with = "writers_stopped")]
     pub(crate) source_lost: bool,
+    /// Cut over although the data is above maxmemory, or values differ from those of the old server
+    #[arg(long)]
+    pub(crate) force: bool,
     /// How long the last writes may take to arrive, in seconds
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = number::<u64>(1..=3600, 30))]
     pub(crate) timeout: u64,

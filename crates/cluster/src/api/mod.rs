@@ -100,7 +100,10 @@ pub use recovery::{
 };
 pub use scaling::{MoveStatus, ScalingStatus};
 pub use settings::{ChangeUser, InstanceSettings, SettingsChange, Wish};
-pub use source::{CutoverOutcome, CutoverRequest, Ending, ImportRequest, Source, SourceState};
+pub use source::{
+    COMPARING_MS_MAX, CutoverOutcome, CutoverRequest, Ending, ImportRequest, Source, SourceState,
+    SourceStop, ValueCheck,
+};
 pub use spec::{ChangeSpec, Spec};
 pub use status::{
     ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus, NodeStatus, ShardStatus,

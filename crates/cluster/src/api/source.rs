@@ -1,5 +1,6 @@
 //! A server that speaks the protocol of Redis, and whose data an instance takes over.
 
+use base::number::format_bytes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub struct Source {
     pub ending: Ending,
 }
 
+/// The scan of values before a cutover ends after this time, ms.
+pub const COMPARING_MS_MAX: u64 = 600_000;
 /// Longest name of a host (bytes), as in DNS.
 const HOST_BYTES_MAX: usize = 255;
 /// Longest name of a user, and longest password (bytes). Services use tokens of some thousand bytes as passwords.
@@ -102,6 +105,44 @@ pub struct SourceState {
     pub silent_ms: Option<u64>,
     #[serde(default)]
     pub problem: Option<String>,
+    /// The instance does not try to follow any more. `problem` has the details.
+    #[serde(default)]
+    pub stopped: Option<SourceStop>,
+    /// `None`: no cutover is under way, or the master is of a version that does not compare values.
+    #[serde(default)]
+    pub values: Option<ValueCheck>,
+    /// What the data takes in the instance, as `maxmemory` counts it.
+    #[serde(default)]
+    pub data_bytes: u64,
+    /// 0: no limit.
+    #[serde(default)]
+    pub maxmemory: u64,
+}
+
+/// Why an instance has stopped following its source.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum SourceStop {
+    /// The source has sent a write that the instance cannot carry out.
+    WriteFailed,
+    /// The source has come back with another history, and less than half of the keys.
+    SourceEmptied,
+    /// The source is one of several shards of a Redis Cluster.
+    PartOfCluster,
+}
+
+/// The comparison of the source's values with those of the instance, before a cutover.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ValueCheck {
+    /// The source takes writes until the scan has ended.
+    pub is_scanning: bool,
+    /// Keys whose values were compared.
+    pub compared: u64,
+    /// Keys that have not been equal yet. Until the last write has arrived, their writes may be on the way.
+    pub differing: u64,
+    pub first_differing: Option<String>,
+    /// Why not all values were compared.
+    pub incomplete: Option<String>,
 }
 
 impl SourceState {
@@ -120,7 +161,26 @@ impl SourceState {
     pub fn concern(&self) -> Option<String> {
         let is_lost = self.problem.is_some() && !self.is_following() && self.link != "sync";
         let differs = self.differing_keys.is_some_and(|keys| keys != 0);
-        (is_lost || differs).then(|| self.to_string())
+        (is_lost || differs).then(|| self.to_string()).or_else(|| self.overflow())
+    }
+
+    /// Why the data does not fit. An instance evicts nothing while it follows, but would after the cutover.
+    pub fn overflow(&self) -> Option<String> {
+        (self.maxmemory > 0 && self.data_bytes > self.maxmemory).then(|| {
+            let [data, limit] = [self.data_bytes, self.maxmemory].map(format_bytes);
+            let keys = self.keys;
+            format!("the {keys} keys of the source take {data}, and maxmemory is {limit}: the instance would evict keys or refuse writes")
+        })
+    }
+
+    /// Which values are not those of the source.
+    pub fn difference(&self) -> Option<String> {
+        let values = self.values.as_ref().filter(|values| values.differing > 0)?;
+        let (count, first) = (values.differing, values.first_differing.as_deref().unwrap_or("?"));
+        Some(format!(
+            "{count} of {} compared values differ from those of the source, first {first}",
+            values.compared
+        ))
     }
 
     /// Whether it has the data and hears each change.
@@ -135,6 +195,9 @@ impl std::fmt::Display for SourceState {
         let SourceState { host, port, keys, percent, .. } = self;
         if !self.is_following() {
             match (&self.problem, self.link.as_str()) {
+                (Some(problem), _) if self.stopped.is_some() => {
+                    return write!(f, "HAS STOPPED FOLLOWING redis://{host}:{port}: {problem}");
+                }
                 (Some(problem), "connect" | "connecting" | "handshake") => {
                     return write!(f, "CANNOT FOLLOW redis://{host}:{port}: {problem}");
                 }
@@ -184,7 +247,10 @@ pub struct CutoverRequest {
     /// The source is gone for good: the instance takes writes with what it has. Refused while the source answers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub source_lost: bool,
-    /// How long the last writes may take to arrive.
+    /// Cut over although the data is above `maxmemory`, or values differ.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// How long the last writes may take to arrive. The comparison of values before them does not count.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
 }

@@ -1,7 +1,7 @@
 //! How a cutover ends whose request is gone, and how one ends whose source is.
 
 use base::{NodeId, UnixMs};
-use cluster::api::{Ending, Source, SourceState};
+use cluster::api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use cluster::reconcile::decide;
 use cluster::state::{Command, SourceCopy};
 use cluster::status::status;
@@ -74,6 +74,23 @@ fn a_cutover_whose_request_is_gone_is_completed_or_given_up() {
     };
     check(5000, &[]);
     check(10_000, &[give_up]);
+
+    let values = Some(ValueCheck { differing: 1, ..ValueCheck::default() });
+    let too_large = SourceState { data_bytes: 2, maxmemory: 1, ..complete() };
+    for told in [SourceState { values, ..complete() }, too_large] {
+        assert_eq!(plan(&following(5000, Ending::Fence, whole(100), told)), []);
+    }
+}
+
+#[test]
+fn a_source_that_came_back_empty_is_lost_and_a_shard_of_a_cluster_is_not_whole() {
+    for (stop, is_whole, lost_ms) in
+        [(SourceStop::SourceEmptied, true, Some(10)), (SourceStop::PartOfCluster, false, None)]
+    {
+        let told = SourceState { stopped: Some(stop), link: "connect".to_owned(), ..complete() };
+        let noted = Command::NoteCopy { name: "a".into(), is_whole, lost_ms, keys: None };
+        assert_eq!(plan(&following(5000, Ending::No, whole(100), told)), [noted]);
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   POST /v1/imports   CreateFrom: its master follows the source and refuses writes
-//!   POST .../cutover   SetEnding(Fence) -> the source refuses writes -> its last write is on every node in sync
+//!   POST .../cutover   SetEnding(Fence) -> values are compared -> the source refuses writes -> its last write is on every node in sync
 //!                        -> EndSource: the instance takes writes         anything else: SetEnding(No), and it goes on
 //!     with source_lost LoseSource, when the source has not answered for a while
 //! ```
@@ -22,7 +22,7 @@ use cluster::api::{
     ApiError, CutoverOutcome, CutoverRequest, Edition, Ending, ErrorCode, ImportRequest,
     InstanceSummary, SourceState,
 };
-use cluster::cutover::LOST_MS;
+use cluster::cutover::{LOST_MS, remedy_of_stop};
 use cluster::state::Command;
 use cluster::status::status;
 
@@ -80,15 +80,36 @@ pub(super) async fn cutover(
     let ending = if request.writers_stopped { Ending::Stopped } else { Ending::Fence };
     // It goes on to one end or the other when nobody waits for the answer any more.
     let work = async move {
+        if !request.force {
+            check_fit(&app, &name)?;
+        }
+        let timeout = Duration::from_millis(timeout_ms);
         match request.source_lost {
             true => go_without(&app, &name).await,
-            false => cut_over(&app, &name, ending, Duration::from_millis(timeout_ms)).await,
+            false => cut_over(&app, &name, Terms { ending, timeout, force: request.force }).await,
         }
     };
     match tokio::spawn(work).await {
         Ok(outcome) => Ok(Json(outcome?)),
         Err(_) => Err(ApiError::new(ErrorCode::Internal, "the cutover failed").into()),
     }
+}
+
+/// What a cutover was asked for.
+#[derive(Clone, Copy)]
+struct Terms {
+    ending: Ending,
+    timeout: Duration,
+    force: bool,
+}
+
+/// Refuses a cutover after which the instance would evict keys.
+fn check_fit(app: &App, name: &str) -> Result<(), ApiError> {
+    let Some(why) = look(app, name)?.0.and_then(|source| source.overflow()) else { return Ok(()) };
+    let hint = format!(
+        "give it more memory: `pollux instance set {name} maxmemory=SIZE`; or accept that with --force"
+    );
+    Err(ApiError::new(ErrorCode::NotEligible, why).hint(hint))
 }
 
 /// While it exists, the controller leaves the cutover to its request.
@@ -121,14 +142,13 @@ fn takes_writes(name: &str) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
 }
 
-async fn cut_over(
-    app: &App,
-    name: &str,
-    ending: Ending,
-    timeout: Duration,
-) -> Result<CutoverOutcome, ApiError> {
+async fn cut_over(app: &App, name: &str, terms: Terms) -> Result<CutoverOutcome, ApiError> {
     let (state, _) = look(app, name)?;
     let state = state.ok_or_else(|| takes_writes(name))?;
+    if state.stopped.is_some() {
+        let text = format!("instance {name} cannot take over: it {state}");
+        return Err(ApiError::new(ErrorCode::NotEligible, text).hint(remedy_of_stop(name, &state)));
+    }
     if !state.is_following() {
         let text = format!("instance {name} cannot take over yet: it {state}");
         return Err(ApiError::new(ErrorCode::NotEligible, text).hint(
@@ -136,9 +156,9 @@ async fn cut_over(
         ));
     }
     let _under_way = UnderWay::begin(app, name)?;
-    let begun = Instant::now();
-    commit(app, Command::SetEnding { name: name.to_owned(), ending }).await?;
-    match until_complete(app, name, ending, timeout).await {
+    let mut begun = Instant::now();
+    commit(app, Command::SetEnding { name: name.to_owned(), ending: terms.ending }).await?;
+    match until_complete(app, name, terms, &mut begun).await {
         Ok(source) => {
             let end = Command::EndSource { name: name.to_owned() };
             commit(app, end).await.map_err(after_commit)?;
@@ -214,33 +234,44 @@ fn look(app: &App, name: &str) -> Result<(Option<SourceState>, bool), ApiError> 
     Ok((found.ok_or_else(|| no_instance(name))?.source, is_complete))
 }
 
-/// Waits until the last write of the source is on every node that is in sync.
+/// Waits until the last write of the source is on every node that is in sync, and the values are equal. `begun` moves on while the scan
+/// of values makes progress: the source takes writes meanwhile.
 async fn until_complete(
     app: &App,
     name: &str,
-    ending: Ending,
-    timeout: Duration,
+    Terms { ending, timeout, force }: Terms,
+    begun: &mut Instant,
 ) -> Result<SourceState, ApiError> {
-    let begun = Instant::now();
-    let mut doubt: Option<Instant> = None;
+    let (mut doubt, mut compared): (Option<Instant>, u64) = (None, 0);
     loop {
         let (source, is_complete) = look(app, name)?;
         let source = source.ok_or_else(|| takes_writes(name))?;
-        if is_complete {
+        let obstacle = source.difference().or_else(|| source.overflow().filter(|_| !force));
+        // A value may differ for a moment after the last write has come.
+        let is_forced = force && doubt.is_some_and(|since| since.elapsed() > DOUBT_MAX);
+        if is_complete && (obstacle.is_none() || is_forced) {
             return Ok(source);
+        }
+        if let Some(scan) =
+            source.values.as_ref().filter(|it| it.is_scanning && it.compared != compared)
+        {
+            (compared, *begun) = (scan.compared, Instant::now());
         }
         let is_told = source.ending == ending;
         let trouble = match &source.problem {
+            _ if is_complete => obstacle,
             Some(problem) if is_told => Some(problem.clone()),
             _ if is_told && source.is_complete => Some(source.to_string()),
             _ => None,
         };
         match trouble {
             None => doubt = None,
-            Some(why) if doubt.get_or_insert_with(Instant::now).elapsed() > DOUBT_MAX => {
-                return Err(ApiError::new(ErrorCode::NotEligible, why));
+            Some(why) => {
+                let is_certain = doubt.get_or_insert_with(Instant::now).elapsed() > DOUBT_MAX;
+                if is_certain && !(force && is_complete) {
+                    return Err(ApiError::new(ErrorCode::NotEligible, why));
+                }
             }
-            Some(_) => {}
         }
         if begun.elapsed() > timeout {
             let text = format!("the last writes did not arrive in time: instance {name} {source}");

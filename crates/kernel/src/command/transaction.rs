@@ -13,6 +13,7 @@ use crate::blocking::Unserved;
 use crate::client::{Transaction, Watched};
 use crate::clock::wall_clock_micros;
 use crate::execute;
+use crate::instance;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
 
@@ -91,6 +92,7 @@ fn exec(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         turn.reply.null_array();
         return Ok(());
     }
+    let begin = turn.reply.buffer().len();
     turn.reply.array(queue.len());
     turn.session.runs_transaction = true;
     turn.keys.shown_us = wall_clock_micros();
@@ -102,7 +104,7 @@ fn exec(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         run_queued(cx, command);
     }
     cx.turn.session.runs_transaction = false;
-    Ok(())
+    instance::end_transaction(cx, begin)
 }
 
 /// The rules have changed since the command was queued.
@@ -155,7 +157,7 @@ fn run_queued(cx: &mut NodeTurn<'_>, command: &Queued) {
             if cx.turn.session.is_master {
                 let is_of_file = cx.turn.session.plays_file;
                 let (node, keys) = (&mut *cx.node, &mut *cx.turn.keys);
-                execute::note_master_error(node, keys, is_of_file, command.spec.name, &error);
+                node.note_master_error(keys, is_of_file, command.spec.name, &args, &error);
             }
             cx.turn.reply.error(&error);
         }

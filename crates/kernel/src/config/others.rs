@@ -49,7 +49,6 @@ pub(super) const WITHOUT_EFFECT: &[&str] = &[
     "max-new-tls-connections-per-cycle",
     "no-appendfsync-on-rewrite",
     "proc-title-template",
-    "propagation-error-behavior",
     "rdb-del-sync-files",
     "rdb-save-incremental-fsync",
     "rdbchecksum",

@@ -149,6 +149,8 @@ pub struct Settings {
     /// `<host> <port>`; empty: this node is a master.
     pub replicaof: String,
     pub replica_read_only: bool,
+    /// A replica of Redis goes on after a write that it cannot carry out.
+    pub ignores_master_errors: bool,
     /// Clients are served though the link to the master is down.
     pub replica_serve_stale_data: bool,
     pub replica_announce_ip: String,
@@ -452,6 +454,7 @@ impl Settings {
             masteruser: values.text("masteruser").to_owned(),
             replicaof: values.text("replicaof").to_owned(),
             replica_read_only: values.is_on("replica-read-only"),
+            ignores_master_errors: values.text("propagation-error-behavior") == "ignore",
             replica_serve_stale_data: values.is_on("replica-serve-stale-data"),
             replica_announce_ip: values.text("replica-announce-ip").to_owned(),
             replica_announce_port: values.number("replica-announce-port"),

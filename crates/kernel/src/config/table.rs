@@ -278,7 +278,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     row(
         "propagation-error-behavior",
         Kind::Choice(&["ignore", "panic", "panic-on-replicas"]),
-        "ignore",
+        "panic-on-replicas",
     ),
     row("protected-mode", BOOL, "yes"),
     row("proto-max-bulk-len", memory(1024 * 1024, SIGNED_MAX), "536870912"),

@@ -524,6 +524,9 @@ fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
         if !master.is_up() {
             out.field("master_link_down_since_seconds", master.down_seconds);
         }
+        if let Some((_, why)) = cx.node.sink.as_ref().and_then(|sink| sink.stopped()) {
+            out.field("pollux_master_link_stopped", why.escape_debug());
+        }
         // No Sentinel of the source may make an instance its master.
         let is_adopting = cx.node.adoption.is_some();
         let priority = cx.node.config.settings().replica_priority;

@@ -20,6 +20,8 @@ use serde::{Deserialize, Serialize};
 use wire::resp::reply::ErrorReply;
 
 use super::probe::{Findings, Probe};
+use super::sink::StopReason;
+use super::values::ValueCheck;
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
@@ -91,6 +93,11 @@ pub(crate) struct Report {
     /// Since the server, or its master, last said anything; `None`: it never did to this process.
     silent_ms: Option<u64>,
     problem: Option<String>,
+    stopped: Option<StopReason>,
+    values: Option<ValueCheck>,
+    /// What the data takes as eviction counts it, and `maxmemory`.
+    data_bytes: u64,
+    maxmemory: u64,
 }
 
 impl Adoption {
@@ -162,6 +169,10 @@ impl Node {
                 && self.sink.as_ref().is_some_and(|sink| sink.is_replacing()),
             silent_ms: findings.heard_at.map(|at| monotonic_clock().ms_since(at)),
             problem: self.sink.as_ref().and_then(|sink| sink.problem()).or(findings.problem),
+            stopped: self.sink.as_ref().and_then(|sink| sink.stopped()).map(|(reason, _)| reason),
+            values: findings.values,
+            data_bytes: self.data_bytes(keys),
+            maxmemory: self.limits.maxmemory,
         })
     }
 }
@@ -176,6 +187,7 @@ impl Adoption {
     fn look(&mut self, is_up: bool, offset: u64, keys: &Keyspace) {
         if let Some(probe) = &self.probe {
             probe.order(self.order.ending);
+            probe.judge(keys);
         }
         let findings = self.findings();
         let is_silent = is_up && self.order.ending != Ending::No && findings.is_silent;

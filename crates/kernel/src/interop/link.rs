@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use net::{Stream, TlsConnector, Wake};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use wire::resp::response::{Response, ResponseLimits, decode};
 
 /// Said when an image begins to be the data.
 pub(super) const LOADING: &str = "MASTER <-> REPLICA sync: Loading DB in memory";
@@ -37,6 +38,8 @@ const LINE_BYTES_MAX: usize = 64 << 10;
 const ID_DIGITS: usize = 40;
 /// Bytes of a string, and strings of an array, in an answer that is no image.
 const ANSWER_MAX: usize = 1 << 20;
+/// Of an answer in a pipeline: the DUMP of the longest string fits.
+const PIPELINED: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 2 };
 /// Length of the mark behind an image of unknown length (bytes).
 const MARK_BYTES: usize = 40;
 
@@ -268,6 +271,33 @@ impl Input {
         let mut answer = Vec::new();
         self.take_answer(&head, &mut answer)?;
         Ok(answer)
+    }
+
+    /// Sends `count` encoded commands at once, and returns their answers. An error reply is an answer.
+    pub(super) fn pipeline(
+        &mut self,
+        commands: &[u8],
+        count: usize,
+    ) -> Result<Vec<Response>, String> {
+        self.socket
+            .write_all(commands)
+            .map_err(|error| format!("the connection failed: {error}"))?;
+        let (mut answers, mut taken) = (Vec::with_capacity(count), 0);
+        while answers.len() < count {
+            match decode(&self.bytes[taken..], &PIPELINED).map_err(|error| error.to_string())? {
+                Some((answer, length)) => {
+                    answers.push(answer);
+                    taken += length;
+                }
+                None => {
+                    self.bytes.drain(..std::mem::take(&mut taken));
+                    self.fill()?;
+                }
+            }
+        }
+        self.bytes.drain(..taken);
+        self.progress.is_heard.store(true, Ordering::Relaxed);
+        Ok(answers)
     }
 
     fn take_answer(&mut self, head: &str, answer: &mut Vec<String>) -> Result<(), String> {

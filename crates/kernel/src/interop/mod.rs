@@ -27,6 +27,7 @@ mod source;
 pub mod stream;
 mod translate;
 mod unpack;
+mod values;
 
 pub(crate) use adopt::{Adoption, Report as AdoptionReport};
 pub(crate) use failover::{Failover, Order, Target};

@@ -3,6 +3,7 @@
 //! ```text
 //!   thread:  source: INFO --is a replica--> its master: INFO --> ... the server that takes the writes
 //!              -> each second: offset of its stream, its keys
+//!              -> before a cutover: its values are compared with those here (`values`)
 //!              -> CONFIG SET min-replicas-to-write, when its writers are to be stopped (and back)
 //! ```
 //!
@@ -24,11 +25,14 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use base::Tick;
+use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use net::Wake;
 
 use super::adopt::Ending;
 use super::link::{Input, Progress, Request};
+use super::values::{Sample, ValueCheck, Values};
 use crate::clock::monotonic_clock;
+use crate::keyspace::Keyspace;
 
 /// Replicas that a fenced server asks for at least before it takes a write.
 const FENCE: u64 = 1_000_000;
@@ -40,6 +44,10 @@ const LAG_SECONDS: &str = "10";
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// ... while somebody waits for the last write.
 const ASK_HURRIED: Duration = Duration::from_millis(20);
+/// Values are compared for this long between two looks at the servers.
+const COMPARE_SLICE: Duration = Duration::from_millis(100);
+/// How long the executor may take to look at some values.
+const JUDGE_MAX: Duration = Duration::from_secs(60);
 /// Servers from the source to the one that takes the writes.
 const WAY_MAX: usize = 8;
 
@@ -58,7 +66,14 @@ pub(super) struct Findings {
     pub(super) heard_at: Option<Tick>,
     /// Why one of them cannot be asked, or not be fenced.
     pub(super) problem: Option<String>,
+    /// Why the source has only a part of the data.
+    pub(super) partial: Option<String>,
+    /// `None`: no cutover is under way, or its comparison has not begun.
+    pub(super) values: Option<ValueCheck>,
 }
+
+/// Keys of the source, and where those go that differ here.
+type Question = (Vec<Sample>, Sender<Vec<Sample>>);
 
 impl Findings {
     /// Bytes of the stream, and the keys that the server had then, as far as it counts in the history `id`.
@@ -95,6 +110,8 @@ impl Shared {
 pub(super) struct Probe {
     shared: Arc<Shared>,
     thread: Thread,
+    /// The thread waits for the answer to each, so there are few.
+    questions: Receiver<Question>,
 }
 
 impl Drop for Probe {
@@ -108,18 +125,29 @@ impl Probe {
     pub(super) fn start(request: Request, wake: Wake) -> std::io::Result<Probe> {
         let shared = Arc::new(Shared::default());
         let progress = Arc::new(Progress::default());
-        let worker = Worker { request, wake, shared: Arc::clone(&shared), progress };
+        let (ask, questions) = unbounded();
+        let worker = Worker { request, wake, shared: Arc::clone(&shared), progress, ask };
         let thread = thread::Builder::new().name("redis-probe".to_owned());
         let thread = thread.spawn(move || worker.run())?.thread().clone();
-        Ok(Probe { shared, thread })
+        Ok(Probe { shared, thread, questions })
     }
 
     /// Who sees to it that the server takes no more writes.
     pub(super) fn order(&self, ending: Ending) {
         if std::mem::replace(&mut *self.shared.ending(), ending) != ending {
             // What was said of an earlier order may not be so any more.
-            self.shared.findings().is_silent = false;
+            let mut findings = self.shared.findings();
+            (findings.is_silent, findings.values) = (false, None);
             self.thread.unpark();
+        }
+    }
+
+    /// Tells the thread which of the values that it has fetched are not so here.
+    pub(super) fn judge(&self, keys: &Keyspace) {
+        if let Ok((mut samples, answer)) = self.questions.try_recv() {
+            samples.retain(|sample| !sample.is_in(keys));
+            // It fails only when the thread waits no more.
+            let _ = answer.send(samples);
         }
     }
 
@@ -133,12 +161,14 @@ struct Worker {
     wake: Wake,
     shared: Arc<Shared>,
     progress: Arc<Progress>,
+    ask: Sender<Question>,
 }
 
 impl Worker {
     fn run(self) {
+        let mut values = None;
         while !self.shared.is_unwanted() {
-            let ended = self.converse();
+            let ended = self.converse(&mut values);
             self.note_heard();
             if let Err(why) = ended {
                 let mut findings = self.shared.findings();
@@ -157,7 +187,7 @@ impl Worker {
     }
 
     /// Asks until something fails, or nobody wants to know any more.
-    fn converse(&self) -> Result<(), String> {
+    fn converse(&self, values: &mut Option<Values>) -> Result<(), String> {
         let Request { host, port, .. } = &self.request;
         let source = self.open(host, *port).map_err(|why| self.ask_master(why))?;
         let mut way = vec![source];
@@ -165,6 +195,16 @@ impl Worker {
             // Before the question, so that the answer is of a time at which nobody wrote.
             let ending = *self.shared.ending();
             let about = self.climb(&mut way)?;
+            if about.is_cluster
+                && let Some(why) = way[0].lacks_slots()?
+            {
+                self.shared.findings().partial = Some(why.clone());
+                return Err(why);
+            }
+            if ending != Ending::No && self.compare(values, &mut way[0], &about, ending)? {
+                // Writers are stopped after the scan. A fence that stands stays.
+                continue;
+            }
             let top = way.last().expect("it begins with the source");
             let is_silent = match ending {
                 Ending::No => false,
@@ -190,6 +230,36 @@ impl Worker {
             }
         }
         Ok(())
+    }
+
+    /// Goes on comparing the values of the source with those here. Whether the scan is still under way.
+    fn compare(
+        &self,
+        values: &mut Option<Values>,
+        source: &mut Server,
+        about: &About,
+        ending: Ending,
+    ) -> Result<bool, String> {
+        if self.shared.findings().values.is_none() {
+            *values = None;
+        }
+        let values = values.get_or_insert_with(|| Values::new(about.dbs.clone()));
+        let judge = |samples: Vec<Sample>| {
+            let (answer, differing) = bounded(1);
+            // Both fail only when the executor is gone, and then there is no answer.
+            let _ = self.ask.send((samples, answer));
+            let _ = self.wake.wake();
+            differing.recv_timeout(JUDGE_MAX).map_err(|_| "the instance does not answer".to_owned())
+        };
+        values.step(&mut source.input, &judge, COMPARE_SLICE)?;
+        self.note_heard();
+        let mut findings = self.shared.findings();
+        // An order that has come meanwhile begins another comparison.
+        findings.values = (*self.shared.ending() == ending).then(|| values.check());
+        if values.is_scanning() {
+            findings.problem = None;
+        }
+        Ok(values.is_scanning())
     }
 
     fn open(&self, host: &str, port: u16) -> Result<Server, String> {
@@ -293,6 +363,20 @@ impl Server {
         about.ok_or_else(|| format!("INFO of {name} tells no master_repl_offset"))
     }
 
+    /// Why this node of a Redis Cluster is not all of the data; `None`: the cluster has one shard.
+    fn lacks_slots(&mut self) -> Result<Option<String>, String> {
+        let info = self.input.ask(&["CLUSTER", "INFO"]);
+        let info = info.map_err(|why| {
+            format!("it is a node of a Redis Cluster, and refuses CLUSTER INFO: {why}")
+        })?;
+        let mut lines = info.iter().flat_map(|text| text.lines());
+        let shards =
+            lines.find_map(|line| line.strip_prefix("cluster_size:")).unwrap_or("?").trim();
+        Ok((shards != "1").then(|| {
+            format!("it is a node of a Redis Cluster with {shards} shards, and has only a part of the keys")
+        }))
+    }
+
     /// `None`: the server does not know this setting.
     fn setting(&mut self, name: &str) -> Result<Option<String>, String> {
         Ok(self.input.ask(&["CONFIG", "GET", name])?.into_iter().nth(1))
@@ -343,11 +427,14 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// What INFO tells.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct About {
     /// Bytes of the stream, and the number of keys.
     offset: u64,
     keys: u64,
+    /// Databases that have keys.
+    dbs: Vec<u16>,
+    is_cluster: bool,
     /// Name of the history that the offset counts in. Redis before 4 tells none.
     id: Option<String>,
     /// Whom the server follows.
@@ -360,16 +447,18 @@ impl About {
         let value =
             |name: &str| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         let offset = value("master_repl_offset:")?.parse().ok()?;
-        let keys = info.lines().filter_map(|line| {
+        let dbs = info.lines().filter_map(|line| {
             let (db, counts) = line.split_once(":keys=")?;
-            let is_db = db.strip_prefix("db").is_some_and(|number| number.parse::<u32>().is_ok());
-            is_db.then(|| counts.split(',').next()?.trim().parse::<u64>().ok()).flatten()
+            let db = db.strip_prefix("db")?.parse::<u32>().ok()?;
+            Some((db, counts.split(',').next()?.trim().parse::<u64>().ok()?))
         });
         let port = value("master_port:").and_then(|port| port.parse().ok());
         let master = value("master_host:").map(str::to_owned).zip(port);
         Some(About {
             offset,
-            keys: keys.sum(),
+            keys: dbs.clone().map(|(_, keys)| keys).fold(0, u64::saturating_add),
+            dbs: dbs.filter_map(|(db, _)| u16::try_from(db).ok()).collect(),
+            is_cluster: value("cluster_enabled:") == Some("1"),
             id: value("master_replid:").map(str::to_owned),
             master: master.filter(|_| value("role:") == Some("slave")),
         })
@@ -384,12 +473,17 @@ mod tests {
     fn info_tells_offset_keys_and_master() {
         let info = "# Replication\r\nrole:master\r\nmaster_replid:ab\r\nmaster_repl_offset:4711\r\n\r\n\
                     # Keyspace\r\ndb0:keys=5,expires=1,avg_ttl=0\r\ndb12:keys=7,expires=0\r\n";
-        let master = About { offset: 4711, keys: 12, id: Some("ab".into()), master: None };
+        let master = About {
+            offset: 4711,
+            keys: 12,
+            dbs: vec![0, 12],
+            id: Some("ab".into()),
+            ..About::default()
+        };
         assert_eq!(About::of(info), Some(master));
         let replica =
             "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:7000\r\nmaster_repl_offset:0\r\n";
-        let expect =
-            About { offset: 0, keys: 0, id: None, master: Some(("10.0.0.1".into(), 7000)) };
+        let expect = About { master: Some(("10.0.0.1".into(), 7000)), ..About::default() };
         assert_eq!(About::of(replica), Some(expect));
         for wrong in ["", "master_repl_offset:x", "db0:keys=5"] {
             assert_eq!(About::of(wrong), None, "{wrong}");

@@ -14,6 +14,7 @@
 //! - The log begins anew with the image, by one step (`Directory::start_over`). In an instance the log goes on, and has the keys
 //!   of the image as ops of their own: its other nodes read it.
 
+mod stop;
 mod turn;
 
 use std::path::PathBuf;
@@ -33,6 +34,7 @@ use crate::config::Settings;
 use crate::info::MasterFacts;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
+pub(crate) use stop::StopReason;
 
 /// Pause before the master is asked again.
 const RETRY_MS: u64 = 1000;
@@ -101,6 +103,7 @@ pub(crate) struct Sink {
     login: Option<(String, String)>,
     /// Why it is not connected.
     problem: Option<String>,
+    stopped: Option<StopReason>,
 }
 
 impl Sink {
@@ -118,6 +121,7 @@ impl Sink {
             images: 0,
             login: None,
             problem: None,
+            stopped: None,
         }
     }
 
@@ -157,8 +161,9 @@ impl Sink {
         }
     }
 
+    /// Whether it follows this master, or tries to.
     pub(crate) fn is_of(&self, host: &str, port: u16) -> bool {
-        self.host == host && self.port == port
+        self.host == host && self.port == port && self.stopped.is_none()
     }
 
     /// The connection of the master, while its stream comes.

@@ -84,7 +84,9 @@ impl Batch {
 #[derive(Debug)]
 pub(super) enum Item {
     /// The file can be decoded from end to end.
-    Sound,
+    Sound {
+        keys: u64,
+    },
     Effects(Batch),
     End {
         /// What is selected in the stream after it, if its writer could say so only there.
@@ -172,14 +174,18 @@ struct Worker {
 
 impl Worker {
     fn run(&self) -> Result<Item, Stopped> {
+        let mut keys = 0;
         self.each(|event| match event {
-            Event::Entry(entry) => self.check(entry),
+            Event::Entry(entry) => {
+                keys += 1;
+                self.check(entry)
+            }
             Event::Function(code) => LibraryHeader::parse(&code).map(drop).map_err(|why| {
                 Stopped::Failed(format!("a library of functions cannot be loaded: {why}"))
             }),
             _ => Ok(()),
         })?;
-        self.put(Item::Sound)?;
+        self.put(Item::Sound { keys })?;
         self.done.store(0, Ordering::Relaxed);
         let (mut batch, mut stream_db) = (Batch::default(), 0);
         self.each(|event| {
@@ -311,7 +317,7 @@ mod tests {
         let mut store = Store::new(16, Graveyard::immediate(), Rng::new(1));
         let mut new_keys = Vec::new();
         let mut items = items(&image(), 16);
-        assert!(matches!(items.first(), Some(Item::Sound)), "{items:?}");
+        assert!(matches!(items.first(), Some(Item::Sound { keys: 3 })), "{items:?}");
         for item in &mut items {
             let Item::Effects(batch) = item else { continue };
             while let Some(Unpacked { db, effect, new_key }) = batch.next() {

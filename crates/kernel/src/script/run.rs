@@ -303,7 +303,7 @@ impl Run<'_, '_> {
 fn count_error(cx: &mut NodeTurn<'_>, error: &ErrorReply) {
     execute::count_error(cx.node, error);
     if cx.turn.session.is_upstream() {
-        execute::note_missing(cx.node, cx.turn.keys, error);
+        cx.node.note_script_error(cx.turn.keys, error);
     }
 }
 

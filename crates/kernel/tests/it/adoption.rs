@@ -1,12 +1,12 @@
 //! An instance that takes over the data of a real redis-server, and its place.
 
-use cluster::api::{NodePhase, NodeState, SourceState};
+use cluster::api::{NodePhase, NodeState, SourceState, SourceStop};
 use testkit::client::{Client, Response};
 use testkit::differential::{Duel, RedisServer};
 use testkit::wait::until;
 
 use crate::interop::{ask, connect, replicaof, write_some};
-use crate::shard::{Node, call, free_endpoint, text};
+use crate::shard::{Agent, Node, call, free_endpoint, text};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -61,8 +61,12 @@ fn an_instance_takes_over_the_data_and_the_place_of_a_server() {
     persist_all(&mut old);
 
     first.order(&order(&redis, "fence"));
-    let state =
-        first.until(|state| source(state).is_complete && source(state).differing_keys == Some(0));
+    let state = first.until(|state| {
+        let told = source(state);
+        told.is_complete && told.differing_keys == Some(0) && told.difference().is_none()
+    });
+    let values = source(&state).values.unwrap();
+    assert!(values.compared >= source(&state).keys && values.incomplete.is_none(), "{values:?}");
     assert_eq!(source(&state).lag_bytes, Some(0));
     assert!(refusal(&mut old, "SET k v").starts_with("NOREPLICAS"), "nobody would hear of it");
     assert!(refusal(&mut new, "SET k v").starts_with("READONLY"), "one after the other");
@@ -142,6 +146,101 @@ fn the_next_master_begins_with_an_image_and_ends_a_fence_that_it_did_not_make() 
     ask(&mut old, "INCR counter");
     until("the counter is there", || ask(&mut new, "GET counter") == "$1\r\n1\r\n");
     assert_eq!(ask(&mut new, "EXISTS gone"), ":0\r\n");
+}
+
+/// An instance of one node that follows a server with two keys.
+struct Following {
+    redis: RedisServer,
+    old: Client,
+    new: Client,
+    agent: Agent,
+    _node: Node,
+    _dir: tempfile::TempDir,
+}
+
+impl Following {
+    fn start() -> Following {
+        let redis = RedisServer::start().expect("redis-server can be started");
+        let mut old = connect(&redis.address());
+        ask(&mut old, "CONFIG SET repl-diskless-sync-delay 0");
+        ask(&mut old, "MSET a 1 b 2");
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::start(dir.path(), 1);
+        let mut agent = node.agent();
+        agent.order(&order(&redis, "no"));
+        let new = agent.make_master(1, free_endpoint(), LONG_MS);
+        agent.until(|state| source(state).is_following());
+        Following { redis, old, new, agent, _node: node, _dir: dir }
+    }
+
+    fn until_stopped(&mut self) -> SourceState {
+        source(&self.agent.until(|state| source(state).stopped.is_some()))
+    }
+}
+
+#[test]
+fn a_follower_stops_at_a_write_that_it_cannot_carry_out() {
+    for (writes, named) in [
+        (&["NOSUCHSET a 5"][..], "NOSUCHSET a"),
+        (&["LPUSH a 5"], "LPUSH a"),
+        (&["MULTI", "LPUSH b 5", "EXEC"], "LPUSH b"),
+    ] {
+        let mut it = Following::start();
+        for write in writes {
+            assert_eq!(ask(&mut it.old, &format!("DEBUG REPLICATE {write}")), "+OK\r\n");
+        }
+        ask(&mut it.old, "SET later 1");
+        let told = it.until_stopped();
+        assert_eq!((told.stopped, told.is_following()), (Some(SourceStop::WriteFailed), false));
+        assert!(told.problem.unwrap().contains(named), "{named}");
+        assert_eq!(ask(&mut it.new, "EXISTS later"), ":0\r\n");
+        until("the source counts no replica", || {
+            ask(&mut it.old, "INFO replication").contains("connected_slaves:0")
+        });
+    }
+}
+
+#[test]
+fn a_value_that_differs_is_named_before_a_cutover() {
+    let mut it = Following::start();
+    ask(&mut it.old, "DEBUG REPLICATE SET b other");
+    until("the write is there", || ask(&mut it.new, "GET b").contains("other"));
+    it.agent.order(&order(&it.redis, "fence"));
+    let told = source(&it.agent.until(|state| source(state).is_complete));
+    let expect =
+        "1 of 2 compared values differ from those of the source, first \"b\" in database 0";
+    assert_eq!(told.difference().as_deref(), Some(expect));
+}
+
+#[test]
+fn a_source_that_begins_again_without_its_keys_empties_nothing() {
+    let mut it = Following::start();
+    // As after a restart: no keys, and another history.
+    for words in ["MULTI", "CLIENT KILL TYPE replica", "FLUSHALL", "DEBUG CHANGE-REPL-ID", "EXEC"] {
+        ask(&mut it.old, words);
+    }
+    assert_eq!(it.until_stopped().stopped, Some(SourceStop::SourceEmptied));
+    assert_eq!(ask(&mut it.new, "DBSIZE"), ":2\r\n");
+}
+
+#[test]
+fn a_node_of_a_redis_cluster_is_not_taken_for_all_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let (bus, file) = (free_endpoint().port(), dir.path().join("nodes.conf"));
+    let words = format!(
+        "--cluster-enabled yes --cluster-port {bus} --cluster-config-file {}",
+        file.display()
+    );
+    let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
+    let redis = RedisServer::start_with(&words).expect("redis-server can be started");
+    let node = Node::start(dir.path(), 1);
+    let mut agent = node.agent();
+    agent.order(&order(&redis, "fence"));
+    agent.make_master(1, free_endpoint(), LONG_MS);
+    let told = source(&agent.until(|state| source(state).stopped.is_some()));
+    assert_eq!((told.stopped, told.is_complete), (Some(SourceStop::PartOfCluster), false));
+    let wanted = ask(&mut connect(&redis.address()), "CONFIG GET min-replicas-to-write");
+    assert!(wanted.ends_with("\r\n0\r\n"), "its writers go on: {wanted}");
 }
 
 #[test]

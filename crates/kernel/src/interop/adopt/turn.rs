@@ -4,6 +4,7 @@ use binlog::OpenError;
 
 use super::Order;
 use crate::interop::probe::Probe;
+use crate::interop::sink::StopReason;
 use crate::turn::Executor;
 
 impl Executor {
@@ -47,6 +48,9 @@ impl Executor {
                 Ok(probe) => adoption.probe = Some(probe),
                 Err(error) => tracing::warn!(error, "the source cannot be asked"),
             }
+        }
+        if let Some(why) = adoption.findings().partial {
+            self.node.stop_following(&mut self.keys, StopReason::PartOfCluster, &why);
         }
         let is_up = self.node.sink.as_ref().is_some_and(|sink| sink.is_up());
         adoption.look(is_up, self.keys.stream().offset(), &self.keys);

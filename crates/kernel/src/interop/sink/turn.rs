@@ -10,7 +10,7 @@ use net::{Address, Stream, TcpOptions, Token};
 use store::Store;
 use wire::effect::Effect;
 
-use super::{Loading, Phase, Replacing, Sink};
+use super::{Loading, Phase, Replacing, Sink, StopReason};
 use crate::boot;
 use crate::clock::monotonic_clock;
 use crate::interop::link::{Attached, Event, LOADING, Link, Request};
@@ -42,7 +42,7 @@ impl Executor {
     fn follow(&mut self, sink: &mut Sink) -> Result<(), OpenError> {
         let now = monotonic_clock();
         match &mut sink.phase {
-            Phase::Idle { until } if now < *until => {}
+            Phase::Idle { until } if now < *until || sink.stopped.is_some() => {}
             Phase::Idle { .. } => self.dial(sink),
             Phase::Talking { link, .. } => {
                 if let Some(event) = link.try_next() {
@@ -188,7 +188,8 @@ impl Executor {
     }
 
     /// A slice of the image, key by key: what it replaces goes first, when the image is known to be sound. Clients hear -LOADING
-    /// meanwhile.
+    /// meanwhile. A source that has another history and has lost more than half of the keys replaces nothing: the instance may have the
+    /// only copy.
     fn replace(&mut self, sink: &mut Sink, begun: Tick) {
         let Phase::Replacing(replacing) = &mut sink.phase else { return };
         if begun.ms_since(replacing.newline_at) >= 1000 {
@@ -204,7 +205,14 @@ impl Executor {
             keys.commit_if_large();
             match replacing.unpacking.next() {
                 None => break,
-                Some(Item::Sound) => {
+                Some(Item::Sound { keys: there }) => {
+                    let here = keys.store().len() as u64;
+                    if replacing.id != keys.stream().id() && there < here.div_ceil(2) {
+                        let why = format!(
+                            "it has begun again with {there} keys, and the instance keeps its {here}"
+                        );
+                        return sink.stop(StopReason::SourceEmptied, &why);
+                    }
                     self.node.is_loading = true;
                     for effect in [Effect::FlushAll, Effect::FunctionFlush] {
                         keys.apply(effect);

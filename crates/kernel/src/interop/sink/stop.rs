@@ -1,0 +1,112 @@
+//! A follower that stops: what was not applied is never confirmed.
+//!
+//! Invariant: a node that has stopped has no link, acknowledges nothing, and keeps its data. It follows again only by a new order, and
+//! then begins with an image. It does not ask for one by itself: the next write of that kind would make the master write another.
+
+use catalog::Args;
+use serde::Serialize;
+use wire::resp::reply::ErrorReply;
+
+use super::{Phase, Sink};
+use crate::clock::monotonic_clock;
+use crate::keyspace::{Keyspace, TOO_LARGE};
+use crate::node::Node;
+
+/// Errors of commands in a file that the log tells one by one.
+const FILE_ERRORS_TOLD: u64 = 100;
+/// What a master sends that changes no data.
+const WITHOUT_DATA: [&str; 4] = ["ping", "publish", "replconf", "spublish"];
+
+/// Why a node follows no more; `cluster::api::SourceStop`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum StopReason {
+    WriteFailed,
+    SourceEmptied,
+    PartOfCluster,
+}
+
+impl Sink {
+    pub(super) fn stop(&mut self, reason: StopReason, why: &str) {
+        tracing::error!(master = %self.host, port = self.port, "stopped following: {why}");
+        let now = monotonic_clock();
+        if self.is_up() {
+            self.down_since = now;
+        }
+        if let Phase::Replacing(replacing) =
+            std::mem::replace(&mut self.phase, Phase::Idle { until: now })
+        {
+            // The log removes it at the next start otherwise.
+            let _ = std::fs::remove_file(replacing.image);
+        }
+        self.pending.clear();
+        (self.stopped, self.problem) = (Some(reason), Some(why.to_owned()));
+    }
+
+    /// Why the node follows no more, also in words.
+    pub(crate) fn stopped(&self) -> Option<(StopReason, &str)> {
+        self.stopped.zip(self.problem.as_deref())
+    }
+}
+
+impl Node {
+    pub(crate) fn stop_following(&mut self, keys: &mut Keyspace, reason: StopReason, why: &str) {
+        let Some(sink) = self.sink.as_ref().filter(|sink| sink.stopped.is_none()) else { return };
+        if sink.is_replacing() {
+            self.is_loading = false;
+        }
+        self.ask_for_image(keys);
+        if let Some(sink) = &mut self.sink {
+            sink.stop(reason, why);
+        }
+    }
+
+    /// A command of the master, or of a file of Redis, has failed here, be it in a transaction.
+    #[cold]
+    pub(crate) fn note_master_error(
+        &mut self,
+        keys: &mut Keyspace,
+        is_of_file: bool,
+        name: &str,
+        args: &Args<'_>,
+        error: &ErrorReply,
+    ) {
+        let is_known = catalog::find_full(name.as_bytes()).is_some();
+        let count = &mut self.counters.unexpected_error_replies;
+        *count += u64::from(is_known);
+        // A file may hold as many as it likes; how many there were is said at its end.
+        if is_of_file && *count > FILE_ERRORS_TOLD {
+            return;
+        }
+        let (from, to) =
+            if is_of_file { ("server", "AOF-loading-client") } else { ("replica", "master") };
+        tracing::warn!(
+            "== CRITICAL == This {from} is sending an error to its {to}: '{}' after processing the command '{name}'",
+            error.0
+        );
+        if !is_of_file && !WITHOUT_DATA.contains(&name) {
+            let word = |at| args.get(at).map(|word| word.escape_ascii().to_string());
+            let [command, key] = [0, 1].map(|at| word(at).unwrap_or_default());
+            self.miss_write(keys, &format!("{:.40} {key:.100}", command.to_uppercase()), error);
+        }
+    }
+
+    /// A command in a script of the master has failed. The script may expect that, unless the master would not have had this error.
+    pub(crate) fn note_script_error(&mut self, keys: &mut Keyspace, error: &ErrorReply) {
+        if *error == TOO_LARGE || error.0.contains("Unknown Redis command") {
+            self.miss_write(keys, "of a script", error);
+        }
+    }
+
+    fn miss_write(&mut self, keys: &mut Keyspace, write: &str, error: &ErrorReply) {
+        if *error == TOO_LARGE {
+            // It does not fit into one group of the log. An image has it in parts.
+            self.ask_for_image(keys);
+        } else if !self.config.settings().ignores_master_errors {
+            // The rest of the text repeats the arguments, which may be secret.
+            let text = error.0.split(", with args").next().unwrap_or_default();
+            let why = format!("its write {write} cannot be carried out here: {text:.200}");
+            self.stop_following(keys, StopReason::WriteFailed, &why);
+        }
+    }
+}
