@@ -293,6 +293,11 @@ impl Log {
         self.shared.tail.memory_bytes()
     }
 
+    /// Keeps fewer bytes of records in memory than [`Options::tail_bytes_max`], from the next write on.
+    pub fn limit_tail(&self, bytes_max: usize) {
+        self.shared.tail.set_bytes_max(bytes_max.min(self.shared.options.tail_bytes_max));
+    }
+
     /// The oldest OpID that can still be read; `None` when the log holds no record.
     pub fn oldest(&self) -> Option<OpId> {
         let oldest = self.shared.segments().first().map(|segment| segment.first);

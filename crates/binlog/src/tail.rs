@@ -12,6 +12,7 @@
 //! - The lock is held for pointer work only: no I/O, no copying of bytes, no freeing of batches.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -123,7 +124,7 @@ struct Inner {
 pub(crate) struct Tail {
     inner: Mutex<Inner>,
     news: Condvar,
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
 }
 
 impl Tail {
@@ -137,7 +138,12 @@ impl Tail {
             waiting: 0,
             closed: false,
         };
-        Tail { inner: Mutex::new(inner), news: Condvar::new(), bytes_max }
+        Tail { inner: Mutex::new(inner), news: Condvar::new(), bytes_max: bytes_max.into() }
+    }
+
+    /// Takes effect with the next [`Tail::shrink`].
+    pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
+        self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -162,8 +168,9 @@ impl Tail {
     /// Drops the oldest batches over the bound, as far as they are `written`.
     pub(crate) fn shrink(&self, written: OpId) {
         let mut dropped = Vec::new();
+        let bytes_max = self.bytes_max.load(Ordering::Relaxed);
         let mut inner = self.lock();
-        while inner.bytes > self.bytes_max
+        while inner.bytes > bytes_max
             && let Some(oldest) = inner.batches.pop_front_if(|oldest| oldest.last <= written)
         {
             inner.bytes -= oldest.bytes.len();

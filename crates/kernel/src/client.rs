@@ -23,6 +23,7 @@ use crate::handler::Queued;
 use crate::input::CLIENT_COMMANDS_MAX;
 use crate::interop::Downstream;
 use crate::keyspace::Keyspace;
+use crate::stats::ClientWait;
 use crate::stop::{BlockOn, TimeoutReply};
 
 /// Number of a connection, never reused in the life of a process (CLIENT ID).
@@ -351,6 +352,7 @@ pub struct Client {
     /// For a client that is closed when its last replies have left: how many bytes of them were left when some
     /// were last seen to leave, and when that was.
     pub(crate) leaving: Option<(usize, UnixMs)>,
+    pub(crate) wait: ClientWait,
 }
 
 /// All clients, reached by the token of their connection.
@@ -487,6 +489,7 @@ impl Clients {
             is_touched: false,
             is_held: false,
             is_deferred: false,
+            wait: ClientWait::default(),
             commands_per_turn: CLIENT_COMMANDS_MAX,
             measured_bytes: 0,
             over_soft_limit_since: None,

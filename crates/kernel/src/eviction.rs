@@ -23,6 +23,11 @@ use store::memory;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 
+/// The newest records of the log stay in memory for replicas, beside `maxmemory`. They get this part of it.
+const TAIL_PART: u64 = 16;
+/// But at least this, bytes: the default of Redis for `repl-backlog-size`.
+const TAIL_BYTES_MIN: u64 = 1 << 20;
+
 /// How the attempt to stay below `maxmemory` ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Room {
@@ -70,6 +75,17 @@ impl Node {
         let snapshot = keys.store().bytes_kept_for_snapshot();
         let waiting = self.replica_buffers() + log + keys.open_bytes() + snapshot;
         waiting as u64 + self.backlog_beyond_bound(keys)
+    }
+
+    /// Keeps the log's tail in proportion to `maxmemory`. Replicas read older records from the disk.
+    pub(crate) fn limit_log_tail(&self, keys: &Keyspace) {
+        let bytes_max = match self.limits.maxmemory {
+            0 => u64::MAX,
+            maxmemory => (maxmemory / TAIL_PART).max(TAIL_BYTES_MIN),
+        };
+        if let Some(log) = keys.log() {
+            log.log().limit_tail(usize::try_from(bytes_max).unwrap_or(usize::MAX));
+        }
     }
 
     /// What the data takes in memory, about (bytes). An image of it is smaller.

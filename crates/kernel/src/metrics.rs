@@ -56,7 +56,7 @@ pub(crate) fn figures(cx: &mut NodeTurn<'_>) -> Figures {
     for (name, value) in lasting(cx).into_iter().chain(present(cx)) {
         figures.put(name, value);
     }
-    for (class, durations) in cx.node.counters.durations_by_class() {
+    for (class, durations) in Class::ALL.into_iter().zip(&cx.node.counters.latencies) {
         figures.put_durations(class.latency(), durations);
     }
     figures

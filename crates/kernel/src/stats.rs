@@ -4,24 +4,23 @@
 //!   executor --record(id, ns, outcome)--> commands[id] { calls, ns, failed, histogram }
 //!            --error(text)--------------> errors["WRONGTYPE"] += 1
 //!   every 100 ms --sample()-------------> rings of 16 samples --> instantaneous_ops_per_sec
-//!   every second --durations_by_class()-> what the histograms have gained (POLLUX METRICS)
+//!   every turn --waits.rs--------------> latencies by class, waiting included (POLLUX METRICS)
 //! ```
 //!
 //! Invariants
 //! - Only the executor writes, so the counters are plain integers.
 //! - The set of error codes is bounded, whatever clients (or scripts) make up.
 
-mod classes;
+mod waits;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base::Tick;
-use base::metric::{Class, Durations};
 use catalog::{COMMAND_COUNT, COMMANDS, CommandId, CommandSpec};
 use store::defrag::Tally;
 
-use classes::ByClass;
+pub(crate) use waits::{ClientWait, Counts, Latencies, Waits};
 
 /// Error codes counted apart; further ones are summed up under [`ERROR_CODES_REST`].
 const ERROR_CODES_MAX: usize = 128;
@@ -55,7 +54,8 @@ pub struct CommandStats {
 #[derive(Debug)]
 pub struct Stats {
     by_command: Vec<CommandStats>,
-    by_class: ByClass,
+    /// Since the process began, CONFIG RESETSTAT or not.
+    pub(crate) latencies: Latencies,
     errors: BTreeMap<String, u64>,
     /// Connections of clients that were let in.
     pub accepted_connections: u64,
@@ -100,7 +100,7 @@ impl Default for Stats {
     fn default() -> Stats {
         Stats {
             by_command: vec![CommandStats::default(); COMMAND_COUNT],
-            by_class: ByClass::default(),
+            latencies: Latencies::default(),
             errors: BTreeMap::new(),
             accepted_connections: 0,
             rejected_connections: 0,
@@ -181,19 +181,13 @@ impl Stats {
         self.by_command.iter().map(|command| command.ns_total).sum()
     }
 
-    /// Calls by class, in the order of [`Class::ALL`].
+    /// Calls by class, in the order of [`Class::ALL`](base::metric::Class::ALL).
     pub(crate) fn calls_by_class(&self) -> [u64; 3] {
         let mut calls = [0; 3];
         for (spec, command) in self.commands() {
             calls[spec.class().index()] += command.calls;
         }
         calls
-    }
-
-    /// Execution times by class since the process began, CONFIG RESETSTAT or not. Costs some microseconds.
-    pub(crate) fn durations_by_class(&mut self) -> impl Iterator<Item = (Class, &Durations)> {
-        self.by_class.look(&self.by_command);
-        self.by_class.durations()
     }
 
     /// Codes and counts of error replies, by code.
@@ -205,8 +199,8 @@ impl Stats {
     pub fn reset(&mut self) {
         // Others go by how much longer the executor has waited since they last looked.
         let Stats { memory_peak_bytes, waited_ns, .. } = *self;
-        let by_class = std::mem::take(&mut self.by_class).after_reset(&self.by_command);
-        *self = Stats { memory_peak_bytes, waited_ns, by_class, ..Stats::default() };
+        let latencies = std::mem::take(&mut self.latencies);
+        *self = Stats { memory_peak_bytes, waited_ns, latencies, ..Stats::default() };
     }
 
     /// Call about every 100 ms: takes the samples behind the `instantaneous_*` fields and the peak of memory.

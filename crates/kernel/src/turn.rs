@@ -28,6 +28,7 @@ use crate::blocking::Blocking;
 use crate::boot;
 use crate::client::Session;
 pub(crate) use crate::clock::{awake_clock, monotonic_clock, wall_clock};
+use crate::command::table::Resolved;
 use crate::config::Config;
 use crate::execute::{After, Stage};
 use crate::expiry::ExpiryCycle;
@@ -37,6 +38,7 @@ use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
 use crate::persist::checkpoint::Checkpointer;
+use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
 
 /// Wait for the log's writer when it has fallen behind: commands that may write are held, as they would only grow its queue.
@@ -93,6 +95,7 @@ pub struct Executor {
     scratch: Vec<u8>,
     /// Turns in a row that have left their effects in the open batch of the log.
     turns_open: u32,
+    waits: Waits,
 }
 
 impl Executor {
@@ -131,6 +134,7 @@ impl Executor {
             batch: Batch::default(),
             scratch: Vec::new(),
             turns_open: 0,
+            waits: Waits::default(),
         }
     }
 
@@ -207,6 +211,7 @@ impl Executor {
         // With io_uring the wait sends and receives, which is work.
         let waited = self.node.net.take_idle().unwrap_or(now.since(begun));
         self.node.counters.waited_ns += u64::try_from(waited.as_nanos()).unwrap_or(0);
+        self.waits.begin_turn(begun, waited, now);
         let is_still = self.node.is_still(now);
         self.keys.begin_turn(self.node.clock.times(), is_still);
         self.node.counters.turns += 1;
@@ -253,6 +258,9 @@ impl Executor {
                     let now = self.node.now;
                     if let Some(session) = self.node.clients.get_mut(token) {
                         session.active_at = now;
+                        if !self.deferred.is_empty() {
+                            self.renew_wait(token);
+                        }
                         if self.node.net.input_length(token) > SHORT_INPUT_BYTES {
                             self.defer(token);
                         } else {
@@ -285,12 +293,20 @@ impl Executor {
         self.bound_measured();
     }
 
+    /// Forgets since when the client waits. One that sends all the time always has requests left, and they are not that old.
+    fn renew_wait(&mut self, token: Token) {
+        if let Some(client) = self.node.clients.client(token).filter(|client| !client.is_held) {
+            client.wait.since = None;
+        }
+    }
+
     /// Lists a client with much to run.
     fn defer(&mut self, token: Token) {
         if let Some(client) = self.node.clients.client(token)
             && !client.is_deferred
         {
             client.is_deferred = true;
+            self.waits.postpone(&mut client.wait);
             self.deferred.push_back(token);
         }
     }
@@ -344,6 +360,7 @@ impl Executor {
             self.batch.add(token, session.db, bytes, parser, &limits, commands_max);
         } else if !self.batch.has_input_of(token) {
             // A client may be listed twice; then its input is in the batch.
+            self.renew_wait(token);
             self.let_go_if_ended(token);
         }
     }
@@ -357,10 +374,14 @@ impl Executor {
             self.bound_measured();
             let token = batch.inputs[at].token;
             self.node.touch(token);
+            let mut ran = Counts::default();
             let after = match self.keys.is_abandoned() {
                 true => After::Stop,
-                false => self.execute_input(&mut batch, at),
+                false => self.execute_input(&mut batch, at, &mut ran),
             };
+            if let Some(client) = self.node.clients.client(token) {
+                client.wait.ran.add(ran);
+            }
             let input = &mut batch.inputs[at];
             if after == After::Next {
                 input.consumed = input.parsed;
@@ -396,6 +417,7 @@ impl Executor {
                     let held = if is_for_key { &mut self.held_for_keys } else { &mut self.held };
                     if let Some(client) = self.node.clients.client(token) {
                         client.is_held = true;
+                        self.waits.postpone(&mut client.wait);
                         held.push(token);
                     }
                 }
@@ -406,7 +428,8 @@ impl Executor {
         self.ready.append(&mut self.node.scripts.heard);
     }
 
-    fn execute_input(&mut self, batch: &mut Batch, at: usize) -> After {
+    /// Counts the commands that have run in `ran`.
+    fn execute_input(&mut self, batch: &mut Batch, at: usize, ran: &mut Counts) -> After {
         let token = batch.inputs[at].token;
         let pending = self.node.net.output_pending(token);
         let began = self.node.tick;
@@ -419,6 +442,9 @@ impl Executor {
             after = self.stage_before(later, |stage| stage.perform(token, resolved, &args, slot));
             if !matches!(after, After::Held | After::HeldForKey) {
                 batch.inputs[at].consumed = end;
+                if let Resolved::Known { spec, .. } = resolved {
+                    ran.count(spec.class());
+                }
             }
             if after != After::Next || self.keys.is_abandoned() {
                 break;
@@ -570,6 +596,9 @@ impl Executor {
                 output.release_to(end);
             }
         });
+        // An empty barrier may have been cleared, with ops that never pass.
+        let ended = if self.node.barrier.oldest_op().is_some() { passed } else { u64::MAX };
+        self.waits.end_turn(ended, self.node.tick, &mut self.node.counters.latencies);
         self.node.net.flush();
         for buffer in self.node.net.take_spent() {
             self.keys.store().graveyard().discard_vec(buffer);
@@ -581,10 +610,17 @@ impl Executor {
     }
 
     fn release(&mut self, token: Token, passed: u64) {
+        let session = self.node.clients.get(token);
+        let state = session.map(|session| (session.awaited_op(&self.keys), session.is_leaving()));
         let Some(client) = self.node.clients.client(token) else { return };
         client.is_touched = false;
-        let Some(session) = self.node.clients.get(token) else { return };
-        let (waits_for, is_leaving) = (session.awaited_op(&self.keys), session.is_leaving());
+        let Some((waits_for, is_leaving)) = state else { return };
+        let op = (waits_for > passed).then_some(waits_for);
+        let latencies = &mut self.node.counters.latencies;
+        self.waits.answer(&mut client.wait, op, self.node.tick, latencies);
+        if !client.is_held && !client.is_deferred {
+            client.wait.since = None;
+        }
         if let Some(output) = self.node.net.output(token) {
             if waits_for > passed {
                 self.node.barrier.hold(waits_for, token, output.end());
@@ -643,6 +679,7 @@ impl Executor {
             self.begin_expiry_cycle();
             self.look_at_fragmentation();
             self.node.count_sent();
+            self.node.limit_log_tail(&self.keys);
             self.node.counters.sample(monotonic_clock(), store::memory::used_bytes());
             self.node.disk.look(self.keys.log(), awake_clock());
         }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use base::metric::{Kind, METRICS, find};
+use base::metric::{BUCKETS, Kind, METRICS, bucket, find};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
-use crate::shard::{Agent, Node, call, free_endpoint};
+use crate::shard::{Agent, Node, call, free_endpoint, text};
 
 /// A lease that outlasts the test.
 const LONG_MS: u64 = 600_000;
@@ -58,6 +58,37 @@ fn a_node_tells_all_that_it_knows_of_itself() {
     assert!(now["is_master"] == 1 && grown("ops") >= 2 && grown("executor_busy_us") > 0, "{now:?}");
     eventually("the memory of the client", || {
         (figures(&mut agent)["clients_memory_bytes"] > 0).then_some(())
+    });
+}
+
+#[test]
+fn latency_includes_the_time_that_a_request_was_held() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let mut agent = node.agent();
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    // The whole pause: the write is there when the pause begins.
+    client.ask_all(&["CLIENT PAUSE 500 WRITE", "SET a 1"]);
+    assert_eq!([client.hear(), client.hear()].each_ref().map(text), ["OK", "OK"]);
+    let now = figures(&mut agent);
+    let long =
+        (bucket(100_000)..BUCKETS).filter_map(|it| now.get(&format!("latency_write_us/{it}")));
+    assert_eq!((long.sum::<u64>(), durations(&now, "latency_write_us")), (1, 1), "{now:?}");
+}
+
+#[test]
+fn the_log_in_memory_is_small_beside_maxmemory() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start_with(dir.path(), 1, &[("maxmemory", "40mb")]);
+    let mut agent = node.agent();
+    let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
+    let write = format!("SET key {}", "v".repeat(100_000));
+    (0..100).for_each(|_| assert_eq!(text(&call(&mut client, &write)), "OK"));
+    eventually("a tail that is shorter than the 10 MB that were written", || {
+        call(&mut client, "SET small 1");
+        let info = text(&call(&mut client, "INFO memory"));
+        let line = info.lines().find_map(|line| line.strip_prefix("mem_replication_backlog:"));
+        (line.unwrap().parse::<u64>().unwrap() < 6 << 20).then_some(())
     });
 }
 
