@@ -40,7 +40,7 @@ const HANDED_OVER: &str = "POLLUX_ARGUMENTS";
 const PIPE_BYTES: usize = 64 << 10;
 
 /// Options whose value is a secret, beside the parameters of redis.conf that are.
-const OPTIONS: [&str; 3] = ["sentinel-password", "token", "password"];
+const OPTIONS: [&str; 4] = ["sentinel-password", "token", "password", "header"];
 
 /// The arguments as they were given, the program's name first.
 pub(crate) fn arguments() -> &'static [OsString] {

@@ -560,9 +560,12 @@ declare namespace Api {
     name: string;
     severity: Severity;
     trouble?: string | null;
+    format?: string;
   }
   interface AddContact {
     webhook?: string;
+    format?: string;
+    headers?: Record<string, string>;
     email?: string;
     severity: Severity;
     name?: string;
@@ -573,6 +576,7 @@ declare namespace Api {
     user: string;
     password?: string;
     from: string;
+    ehlo_name?: string;
   }
   interface Silence {
     id: number;

@@ -2,7 +2,7 @@
 
 use base::duration::parse_seconds;
 use clap::{Args, Subcommand, ValueEnum};
-use cluster::api::Severity;
+use cluster::api::{Severity, WebhookFormat};
 
 use super::{At, seconds};
 
@@ -126,9 +126,10 @@ pub(crate) enum Notify {
         after_help = "Examples:\n  pollux notify add webhook https://chat.example.org/hooks/TOKEN\n  \
                             pollux notify add webhook - <url.txt        keeps the URL out of the history of the shell\n  \
                             pollux notify add webhook https://chat.example.org/hooks/OTHER --name developers\n  \
+                            pollux notify add webhook 'https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT'\n  \
+                            pollux notify add webhook 'https://events.pagerduty.com/v2/enqueue?routing_key=KEY'\n  \
                             pollux notify add email ops@example.org --severity warning\n\n\
-                            A webhook gets JSON with a field `text`, which chat services show. Email needs a server first: \
-                            `pollux notify mail`."
+                            Email needs a server first: `pollux notify mail`."
     )]
     Add {
         /// What the contact is
@@ -143,6 +144,14 @@ pub(crate) enum Notify {
         /// Name of the contact in `pollux notify list`
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         name: String,
+        /// Body that a webhook gets: json, slack, discord, teams, google-chat, telegram or pagerduty [default: by the host of the URL,
+        /// else json]
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<WebhookFormat>,
+        /// Extra header of each request to a webhook, as 'NAME: VALUE'; may be repeated. Safer: the first line of a file, with
+        /// --header-file FILE
+        #[arg(long, value_name = "HEADER")]
+        header: Vec<String>,
         /// Print the contact as JSON
         #[arg(long)]
         json: bool,
@@ -212,6 +221,9 @@ pub(crate) struct Mail {
     /// Address of the sender
     #[arg(long, value_name = "ADDRESS", requires = "server")]
     pub(crate) from: Option<String>,
+    /// Name to greet the server with, in EHLO [default: the name of the host; without a domain, it gets that of the sender]
+    #[arg(long, value_name = "NAME", requires = "server")]
+    pub(crate) ehlo_name: Option<String>,
     /// Stop sending email
     #[arg(long, conflicts_with = "server")]
     pub(crate) off: bool,
@@ -262,6 +274,7 @@ mod tests {
             "alarm unsilence all",
             "notify add pager 123",
             "notify add webhook",
+            "notify add webhook https://chat.example.org/T0KEN --format fax",
             "notify mail --server localhost:25",
             "notify mail --server localhost:25 --from a@example.org --off",
         ] {
@@ -273,6 +286,7 @@ mod tests {
             "alarm set memory-high --for 0s",
             "notify add webhook -",
             "notify add webhook https://chat.example.org/T0KEN --name developers",
+            "notify add webhook https://chat.example.org/T0KEN --format Discord --header a:b",
             "notify mail",
         ] {
             assert!(is_good(line), "{line}");

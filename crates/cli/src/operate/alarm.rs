@@ -1,5 +1,7 @@
 //! `pollux alarm` and `pollux notify`: what is wrong, when that is told, and to whom.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use base::text::lasted;
 use base::{UnixMs, clock};
@@ -52,13 +54,14 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
 
 pub(crate) async fn notify(command: args::Notify) -> Result<()> {
     match command {
-        args::Notify::Add { kind, to, at, severity, name, json } => {
+        args::Notify::Add { kind, to, at, severity, name, format, header, json } => {
             let to = if to == "-" { from_input()? } else { to };
             let (webhook, email) = match kind {
                 ContactKind::Webhook => (Some(to), None),
                 ContactKind::Email => (None, Some(to)),
             };
-            let request = AddContact { webhook, email, severity, name };
+            let headers = headers(&header)?;
+            let request = AddContact { webhook, email, severity, name, format, headers };
             let client = connect(&at.dir)?;
             let added = client.add_contact(&request).await;
             let added = added.map_err(|error| unreachable(&at.dir, error))?;
@@ -74,8 +77,9 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
                 say(format_args!("{to} is contact {id}, but {}", mail_text(&mail)));
                 return Ok(());
             }
+            let format = added.format.map(|it| format!(", in the format {it}")).unwrap_or_default();
             say(format_args!(
-                "{to} is told of alarms. To see whether it works: `pollux notify test {id}`"
+                "{to} is told of alarms{format}. To see whether it works: `pollux notify test {id}`"
             ));
         }
         args::Notify::List { at, json } => {
@@ -101,6 +105,20 @@ pub(crate) async fn notify(command: args::Notify) -> Result<()> {
         args::Notify::Mail(args) => mail(args).await?,
     }
     Ok(())
+}
+
+/// Reads `NAME: VALUE`. No message repeats a line, as it may hold a token.
+fn headers(lines: &[String]) -> Result<BTreeMap<String, String>> {
+    let mut headers = BTreeMap::new();
+    for line in lines {
+        let Some((name, value)) = line.split_once(':') else {
+            bail!(Trouble::usage("--header has no colon", "write --header 'NAME: VALUE'"));
+        };
+        if headers.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned()).is_some() {
+            bail!(Trouble::usage("two headers have the same name", "join their values by a comma"));
+        }
+    }
+    Ok(headers)
 }
 
 /// With what tells it from others at the same host.
@@ -169,6 +187,7 @@ async fn mail(args: Mail) -> Result<()> {
                 user: args.user.unwrap_or_default(),
                 password: args.password.unwrap_or_default(),
                 from: args.from.unwrap_or_default(),
+                ehlo_name: args.ehlo_name.unwrap_or_default(),
             };
             client.set_mail(&wanted).await
         }
@@ -183,7 +202,7 @@ async fn mail(args: Mail) -> Result<()> {
 }
 
 fn mail_text(mail: &MailServer) -> String {
-    let MailServer { server, security, user, from, .. } = mail;
+    let MailServer { server, security, user, from, ehlo_name, .. } = mail;
     if server.is_empty() {
         return "no email is sent: name a server with `pollux notify mail --server HOST:PORT --from ADDRESS`"
             .to_owned();
@@ -193,7 +212,8 @@ fn mail_text(mail: &MailServer) -> String {
         "plain" => "\nwarning: it is not encrypted; whoever may listen on this machine can read it",
         _ => "",
     };
-    format!("email goes through {server} ({security}){login}, from {from}{warning}")
+    let ehlo = if ehlo_name.is_empty() { String::new() } else { format!(", EHLO {ehlo_name}") };
+    format!("email goes through {server} ({security}){login}, from {from}{ehlo}{warning}")
 }
 
 /// The command fails if a message has not arrived.
@@ -285,12 +305,13 @@ fn contacts_text(contacts: &[Contact]) -> String {
     if contacts.is_empty() {
         return "nobody is told of alarms: see `pollux notify add --help`".to_owned();
     }
-    let mut table = table(&["ID", "NAME", "KIND", "TO", "FROM SEVERITY", "TROUBLE"]);
+    let mut table = table(&["ID", "NAME", "KIND", "FORMAT", "TO", "FROM SEVERITY", "TROUBLE"]);
     for contact in contacts {
         table.add_row([
             contact.id.to_string(),
             contact.name.clone(),
             contact.kind.clone(),
+            or_dash(contact.format.map(|format| format.to_string())),
             contact.to.clone(),
             contact.severity.to_string(),
             or_dash(contact.trouble.clone()),
@@ -332,6 +353,8 @@ mod tests {
             name: "developers".to_owned(),
             severity: Severity::Info,
             trouble: trouble.map(str::to_owned),
+            format: None,
+            headers: Vec::new(),
         };
         assert!(check_arrived(&[contact(None)]).is_ok());
         assert!(check_arrived(&[]).is_err(), "there is nobody");

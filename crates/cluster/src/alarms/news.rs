@@ -2,6 +2,7 @@
 
 use base::UnixMs;
 use base::calendar::DateTime;
+use base::text::shortened;
 
 use super::view::shown;
 use crate::api::Alarm;
@@ -9,8 +10,10 @@ use crate::state::{AlarmState, RaisedAlarm, Recipient};
 
 /// Recipients that could not be reached do not hear of alarms that have been over for this long, ms.
 const STALE_MS: u64 = 3_600_000;
-/// Alarms that one message names.
-const NAMED_COUNT_MAX: usize = 20;
+/// The least that a summary says of one rule, bytes: severity, name and count.
+const GROUP_BYTES_MIN: usize = 60;
+/// The last line of a summary.
+const SEE_ALL: &str = "See all alarms: `pollux alarm list`";
 
 /// Alarms for one message, the worst first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -22,6 +25,19 @@ pub struct News {
 impl News {
     pub fn is_empty(&self) -> bool {
         self.raised.is_empty() && self.over.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.raised.len() + self.over.len()
+    }
+
+    /// Two halves, to be sent in this order. Ended alarms come first, by their numbers: see [`Recipient::heard`].
+    pub fn halves(mut self) -> [News; 2] {
+        let half = self.len() / 2;
+        self.over.sort_by_key(|alarm| alarm.number);
+        let over = self.over.split_off(half.min(self.over.len()));
+        let raised = self.raised.split_off(half - self.over.len());
+        [self, News { raised, over }]
     }
 }
 
@@ -74,28 +90,68 @@ fn place(alarm: &Alarm) -> String {
     }
 }
 
-/// All of it, for a person: what happened, since when, what it means, and what to do.
-pub fn text(news: &News) -> String {
+/// The news for a person, in at most `bytes_max` bytes: what happened, since when, what it means, and what to do. If that is too
+/// long, the text is a summary by rule.
+pub fn text(news: &News, bytes_max: usize) -> String {
     let mut lines = vec![subject(news), String::new()];
-    for alarm in news.raised.iter().take(NAMED_COUNT_MAX) {
-        let severity = alarm.severity.name().to_uppercase();
-        let since = DateTime::of(alarm.since_ms);
-        lines.push(format!("{severity} {} {}: {}", alarm.rule, place(alarm), alarm.message));
-        lines.push(format!("  since {since}. {}", alarm.means));
+    for alarm in &news.raised {
+        lines.push(format!("{} {}: {}", label(alarm), place(alarm), alarm.message));
+        lines.push(format!("  since {}. {}", DateTime::of(alarm.since_ms), alarm.means));
         lines.push(format!("  {}", alarm.advice));
     }
-    for alarm in news.over.iter().take(NAMED_COUNT_MAX) {
+    for alarm in &news.over {
         let until = alarm.until_ms.unwrap_or(alarm.since_ms);
         let seconds = until.0.saturating_sub(alarm.since_ms.0) / 1000;
-        let (rule, place, message) = (&alarm.rule, place(alarm), &alarm.message);
-        lines.push(format!("OVER {rule} {place}, after {seconds} s. It was: {message}"));
+        let (label, place, message) = (label(alarm), place(alarm), &alarm.message);
+        lines.push(format!("{label} {place}, after {seconds} s. It was: {message}"));
     }
-    let left = news.raised.len().saturating_sub(NAMED_COUNT_MAX)
-        + news.over.len().saturating_sub(NAMED_COUNT_MAX);
-    if left > 0 {
-        lines.push(format!("{left} more: see `pollux alarm list`"));
+    let text = lines.join("\n");
+    if text.len() <= bytes_max { text } else { summary(news, bytes_max) }
+}
+
+/// `WARNING node-down`, or `OVER node-down`.
+fn label(alarm: &Alarm) -> String {
+    match alarm.until_ms {
+        None => format!("{} {}", alarm.severity.name().to_uppercase(), alarm.rule),
+        Some(_) => format!("OVER {}", alarm.rule),
     }
-    lines.join("\n")
+}
+
+/// Each rule gets an equal share of the room that is left, so that many alarms of one rule hide no other rule.
+fn summary(news: &News, bytes_max: usize) -> String {
+    let mut groups: Vec<(String, Vec<&Alarm>)> = Vec::new();
+    for alarm in news.raised.iter().chain(&news.over) {
+        let label = label(alarm);
+        match groups.iter_mut().find(|(known, _)| *known == label) {
+            Some((_, alarms)) => alarms.push(alarm),
+            None => groups.push((label, vec![alarm])),
+        }
+    }
+    let mut text = format!("{}\n\n", subject(news));
+    for (index, (label, alarms)) in groups.iter().enumerate() {
+        let room = bytes_max.saturating_sub(text.len() + SEE_ALL.len());
+        if room < GROUP_BYTES_MIN {
+            break;
+        }
+        let share = (room / (groups.len() - index)).max(GROUP_BYTES_MIN) - 1;
+        text.push_str(&group_text(label, alarms, share));
+        text.push('\n');
+    }
+    text.push_str(SEE_ALL);
+    shortened(&text, bytes_max)
+}
+
+/// Where the alarms of one rule are, and the first of them as an example.
+fn group_text(label: &str, alarms: &[&Alarm], bytes_max: usize) -> String {
+    let places: Vec<String> = alarms.iter().map(|alarm| place(alarm)).collect();
+    let places = shortened(&places.join(", "), bytes_max / 2);
+    let mut lines = vec![format!("{label} ({}): {places}", alarms.len())];
+    if let Some(first) = alarms.first().filter(|alarm| alarm.until_ms.is_none()) {
+        // A long example must leave room for the advice.
+        lines.push(format!("  {}: {}", place(first), shortened(&first.message, bytes_max / 4)));
+        lines.push(format!("  {} {}", first.means, first.advice));
+    }
+    shortened(&lines.join("\n"), bytes_max)
 }
 
 #[cfg(test)]
@@ -127,6 +183,7 @@ mod tests {
             heard,
             trouble: None,
             name: String::new(),
+            options: Default::default(),
         }
     }
 
@@ -169,12 +226,39 @@ mod tests {
         let state = state(vec![alarm(1, 5_000, None), alarm(2, 6_000, None)], vec![]);
         let news = news(&state, &recipient(&[], 0), UnixMs(10_000));
         assert_eq!(subject(&news), "Pollux warning: node-down node-1 (shop) and 1 more");
-        let text = text(&news);
+        let text = text(&news, 4_000);
         for part in ["it died", "since 1970-01-01T00:00:05", "One copy of the data", "Its agent"] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
-        let many = (0..30).map(|number| alarm(number, 5_000, None)).collect();
-        let news = super::news(&self::state(many, vec![]), &recipient(&[], 0), UnixMs(10_000));
-        assert!(super::text(&news).ends_with("10 more: see `pollux alarm list`"));
+    }
+
+    #[test]
+    fn a_text_that_is_too_long_names_every_rule() {
+        let mut raised: Vec<RaisedAlarm> =
+            (1..=200).map(|number| alarm(number, 5_000, None)).collect();
+        raised[199].what.rule = "host-silent".to_owned();
+        raised[0].what.message = "\u{20ac}".repeat(340);
+        let state = state(raised, vec![alarm(201, 5_000, Some(9_000))]);
+        let news = news(&state, &recipient(&[], 0), UnixMs(10_000));
+        for bytes_max in [500, 2_000, 4_000] {
+            let text = text(&news, bytes_max);
+            assert!(text.len() <= bytes_max && text.ends_with(SEE_ALL), "{text}");
+            for part in ["WARNING node-down (199): node-1", "WARNING host-silent", "OVER node-down"]
+            {
+                assert!(text.contains(part), "{part} is missing in\n{text}");
+            }
+        }
+        assert!(text(&news, 4_000).contains("One copy of the data"));
+    }
+
+    #[test]
+    fn the_first_half_of_a_message_hides_nothing_of_the_second() {
+        let over = [4, 1, 2].map(|number| alarm(number, 5_000, Some(9_000)));
+        let state = state(vec![alarm(3, 5_000, None)], over.into());
+        let at = UnixMs(10_000);
+        let [first, second] = news(&state, &recipient(&[], 0), at).halves();
+        assert_eq!((first.len(), second.len()), (2, 2));
+        let heard = first.over.iter().map(|alarm| alarm.number).max().unwrap();
+        assert_eq!(news(&state, &recipient(&[], heard), at), second);
     }
 }

@@ -1,5 +1,7 @@
 //! Alarms: what is wrong, since when, what it means, what to do, and who is told.
 
+use std::collections::BTreeMap;
+
 use base::UnixMs;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -121,6 +123,64 @@ pub struct ChangeAlarm {
     pub is_default: bool,
 }
 
+/// The body that a webhook gets.
+// Raft names these by their number: new ones come last.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum WebhookFormat {
+    /// Pollux's own: the alarms as fields, and a `text` for people.
+    Json,
+    Slack,
+    Discord,
+    Teams,
+    #[serde(rename = "google-chat")]
+    GoogleChat,
+    Telegram,
+    PagerDuty,
+}
+
+impl WebhookFormat {
+    pub const ALL: [WebhookFormat; 7] = [
+        WebhookFormat::Json,
+        WebhookFormat::Slack,
+        WebhookFormat::Discord,
+        WebhookFormat::Teams,
+        WebhookFormat::GoogleChat,
+        WebhookFormat::Telegram,
+        WebhookFormat::PagerDuty,
+    ];
+
+    /// The name on the command line and in JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            WebhookFormat::Json => "json",
+            WebhookFormat::Slack => "slack",
+            WebhookFormat::Discord => "discord",
+            WebhookFormat::Teams => "teams",
+            WebhookFormat::GoogleChat => "google-chat",
+            WebhookFormat::Telegram => "telegram",
+            WebhookFormat::PagerDuty => "pagerduty",
+        }
+    }
+}
+
+impl std::fmt::Display for WebhookFormat {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl std::str::FromStr for WebhookFormat {
+    /// Lists the names.
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<WebhookFormat, String> {
+        let mut all = WebhookFormat::ALL.into_iter();
+        let named = all.find(|format| format.name().eq_ignore_ascii_case(text.trim()));
+        named.ok_or_else(|| WebhookFormat::ALL.map(WebhookFormat::name).join(", "))
+    }
+}
+
 /// `GET /v1/contacts`: who is told of alarms.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Contact {
@@ -137,6 +197,12 @@ pub struct Contact {
     /// Why the newest message did not arrive, if it did not.
     #[serde(default)]
     pub trouble: Option<String>,
+    /// The body that a webhook gets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<WebhookFormat>,
+    /// Names of the extra headers of a webhook. Their values are never shown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<String>,
 }
 
 /// Body of `POST /v1/contacts`: `webhook` or `email`.
@@ -152,9 +218,15 @@ pub struct AddContact {
     /// Tells it from others; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// The body that the webhook gets. By default the host of the URL decides.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format: Option<WebhookFormat>,
+    /// Extra headers of each request to the webhook, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
-/// Without the webhook: its URL may hold a token.
+/// Without the webhook and its headers: they may hold a token.
 impl std::fmt::Debug for AddContact {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("AddContact").field("email", &self.email).finish_non_exhaustive()
@@ -176,6 +248,9 @@ pub struct MailServer {
     pub password: String,
     /// Address of the sender.
     pub from: String,
+    /// The name that Pollux gives in EHLO. Empty: the name of the host.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ehlo_name: String,
 }
 
 impl std::fmt::Debug for MailServer {

@@ -46,7 +46,7 @@ pub use access::{
 };
 pub use alarm::{
     AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Severity,
-    Silence,
+    Silence, WebhookFormat,
 };
 pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
 pub use backup::{

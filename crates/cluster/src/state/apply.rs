@@ -101,6 +101,7 @@ impl State {
             Command::ChangeBackups(change) => self.change_backups(at, change),
             Command::ChangeOperation(change) => self.change_operation(at, change),
             Command::ChangeRecovery(change) => self.change_recovery(at, change),
+            Command::ChangeContacts(change) => self.alarms.change_contacts(change),
         }
     }
 

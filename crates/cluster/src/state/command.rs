@@ -479,6 +479,8 @@ pub enum Command {
     ChangeOperation(OperationChange),
     /// Restores, as far as 0.2.0 does not know them.
     ChangeRecovery(super::RecoveryChange),
+    /// Contacts and mail servers with options.
+    ChangeContacts(super::ContactChange),
 }
 
 impl From<BackupChange> for Command {

@@ -73,6 +73,7 @@ pub use operation::{
     RAISED_COUNT_MAX, RECIPIENTS_COUNT_MAX, RaisedAlarm, Recipient, RuleChange, RulesChange,
     SILENCES_COUNT_MAX, Session, SignInLink, TokenState,
 };
+pub use operation::{ContactChange, WebhookOptions};
 pub use proxies::Proxy;
 pub use recall::EndpointOwner;
 pub use recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};

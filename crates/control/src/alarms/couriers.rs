@@ -16,7 +16,7 @@ use cluster::state::{AlarmChange, Recipient, State};
 use tokio::task::JoinSet;
 
 use super::commit;
-use super::message::{Message, deliver};
+use super::message::{Delivery, Destination, Message};
 use crate::rest::App;
 
 /// When a host fails, several alarms follow each other: how long they are gathered for one message, ms.
@@ -42,9 +42,7 @@ struct Courier {
 #[derive(Debug)]
 struct Sent {
     to: u64,
-    outcome: Result<(), String>,
-    /// If it has arrived.
-    told: AlarmChange,
+    delivery: Delivery,
 }
 
 #[derive(Debug, Default)]
@@ -106,26 +104,24 @@ impl Couriers {
     }
 
     fn send(&mut self, app: &App, state: &State, (to, recipient): (u64, &Recipient), news: News) {
-        let numbers = |alarms: &[Alarm]| alarms.iter().map(|alarm| alarm.number).collect();
-        let (raised, over) = (numbers(&news.raised), numbers(&news.over));
-        let told = AlarmChange::Tell { id: to, raised, over };
         let message = Message::of(app.cluster, news);
-        let (address, mail) = (recipient.address.clone(), state.alarms.mail.clone());
+        let destination = Destination::of(&state.alarms, recipient);
         self.couriers.entry(to).or_default().is_away = true;
-        self.away.spawn(async move {
-            let outcome = deliver(&address, mail.as_ref(), &message).await;
-            Sent { to, outcome, told }
-        });
+        self.away.spawn(async move { Sent { to, delivery: destination.deliver(&message).await } });
     }
 
-    async fn come_back(&mut self, app: &App, Sent { to, outcome, told }: Sent) {
+    async fn come_back(&mut self, app: &App, Sent { to, delivery }: Sent) {
+        let Delivery { arrived, trouble } = delivery;
         let now = clock::tick();
         let courier = self.couriers.entry(to).or_default();
-        let Err(why) = outcome else {
+        // If only a part has arrived, the rest is the next message.
+        let Some(why) = trouble.filter(|_| arrived.is_empty()) else {
             (courier.waits, courier.failures) = (None, 0);
             courier.next = now.plus_ms(PAUSE_MS);
+            let numbers = |alarms: &[Alarm]| alarms.iter().map(|alarm| alarm.number).collect();
+            let (raised, over) = (numbers(&arrived.raised), numbers(&arrived.over));
             // It does not set out again before the state knows.
-            self.unnoted.push((to, told));
+            self.unnoted.push((to, AlarmChange::Tell { id: to, raised, over }));
             return;
         };
         let pause_ms = RETRY_MS.saturating_mul(1 << courier.failures.min(20)).min(RETRY_MS_MAX);

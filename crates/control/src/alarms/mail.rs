@@ -1,13 +1,16 @@
 //! Messages by email, through the server that people have named.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
+use base::random;
 use cluster::api::MailServer;
 use cluster::state::{Hidden, Mail, MailSecurity};
 use lettre::message::Mailbox;
-use lettre::message::header::ContentType;
+use lettre::message::header::{ContentType, MIME_VERSION_1_0};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message as Letter, Tokio1Executor};
 
 use super::message::Message;
@@ -19,6 +22,12 @@ const ANSWER: Duration = Duration::from_secs(25);
 const TLS_PORT: u16 = 465;
 /// Longest of each part, bytes.
 const PART_BYTES_MAX: usize = 1024;
+/// Longest name of a host (RFC 5321, section 4.5.3.1.2), bytes.
+const DOMAIN_BYTES_MAX: usize = 255;
+/// A longer text becomes a summary, bytes. Every server takes 64 KiB (RFC 5321, section 4.5.3.1.7).
+const TEXT_BYTES_MAX: usize = 48 << 10;
+const SERVER_FORM: &str =
+    "server: HOST:PORT, such as smtp.example.org:587, without smtp:// and without a user";
 
 /// Whether mail can go there.
 pub(crate) fn is_address(text: &str) -> bool {
@@ -30,8 +39,11 @@ pub(crate) fn check(wanted: &MailServer, known: Option<&Mail>) -> Result<Option<
     if *wanted == MailServer::default() {
         return Ok(None);
     }
-    let MailServer { server, security, user, password, from } = wanted;
-    let (host, port) = place(server).ok_or("server: host:port")?;
+    let MailServer { server, security, user, password, from, ehlo_name } = wanted;
+    let (host, port) = place(server).ok_or(SERVER_FORM)?;
+    if !ehlo_name.is_empty() && !is_host(ehlo_name) {
+        return Err("the name for EHLO is that of a host, such as db1.example.org".to_owned());
+    }
     let security = match security.as_str() {
         "" if port == TLS_PORT => MailSecurity::Tls,
         "" | "starttls" => MailSecurity::StartTls,
@@ -64,27 +76,65 @@ fn place(server: &str) -> Option<(&str, u16)> {
     let (host, port) = server.rsplit_once(':')?;
     let host = host.trim_matches(['[', ']']);
     let port = port.parse::<u16>().ok().filter(|port| *port > 0)?;
-    (!host.is_empty()).then_some((host, port))
+    is_host(host).then_some((host, port))
 }
 
-pub(super) async fn send(server: &Mail, to: &str, message: &Message) -> Result<(), String> {
+/// Whether the text is the name of a host, or an IP address.
+fn is_host(text: &str) -> bool {
+    let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_name = (1..=DOMAIN_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_letter);
+    // An address of IPv6 may name its interface: fe80::1%eth0.
+    is_name || text.split('%').next().is_some_and(|address| address.parse::<IpAddr>().is_ok())
+}
+
+/// The name for EHLO, which RFC 5321 (section 4.1.4) wants fully qualified. Relays refuse `localhost` and names without a domain, so the
+/// domain of the sender completes or replaces those.
+fn own_name(host: &str, domain: &str) -> String {
+    let host = host.trim().trim_end_matches(".localdomain");
+    if !is_host(host) || host.starts_with("localhost") {
+        domain.to_owned()
+    } else if host.contains('.') {
+        host.to_owned()
+    } else {
+        format!("{host}.{domain}")
+    }
+}
+
+/// `ehlo_name`: may be empty.
+pub(super) async fn send(
+    server: &Mail,
+    ehlo_name: &str,
+    to: &str,
+    message: &Message,
+) -> Result<(), String> {
     let mailbox = |text: &str| {
         text.parse::<Mailbox>().map_err(|_| format!("{text:?} is no address that mail can go to"))
     };
+    let from = mailbox(&server.from)?;
+    let name = match ehlo_name {
+        "" => {
+            let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+            own_name(&host, from.email.domain())
+        }
+        name => name.to_owned(),
+    };
+    // The default ends in `@localhost`, which spam filters count against a message.
+    let id = random::token::<16>().ok().map(|id| format!("<{id}@{}>", from.email.domain()));
     let letter = Letter::builder()
-        .from(mailbox(&server.from)?)
+        .from(from)
         .to(mailbox(to)?)
-        .message_id(None)
-        .subject(message.subject.clone())
+        .message_id(id)
+        .subject(message.subject())
+        .header(MIME_VERSION_1_0)
         .header(ContentType::TEXT_PLAIN)
-        .body(message.text.clone())
+        .body(message.text(TEXT_BYTES_MAX))
         .map_err(|error| format!("the message cannot be written: {error}"))?;
-    let sent = transport(server)?.send(letter).await;
+    let sent = transport(server, name)?.send(letter).await;
     sent.map(drop).map_err(|error| trust::explain(&error).unwrap_or_else(|| error.to_string()))
 }
 
-fn transport(server: &Mail) -> Result<AsyncSmtpTransport<Tokio1Executor>, String> {
-    let (host, port) = place(&server.server).ok_or("the mail server has no port")?;
+fn transport(server: &Mail, name: String) -> Result<AsyncSmtpTransport<Tokio1Executor>, String> {
+    let (host, port) = place(&server.server).ok_or(SERVER_FORM)?;
     let rules = || {
         TlsParameters::new(host.to_owned()).map_err(|error| format!("TLS cannot be used: {error}"))
     };
@@ -94,7 +144,12 @@ fn transport(server: &Mail) -> Result<AsyncSmtpTransport<Tokio1Executor>, String
         MailSecurity::Plain => Tls::None,
     };
     let builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host);
-    let builder = builder.port(port).tls(tls).timeout(Some(ANSWER));
+    let name = match name.parse() {
+        Ok(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Ok(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        Err(_) => ClientId::Domain(name),
+    };
+    let builder = builder.port(port).hello_name(name).tls(tls).timeout(Some(ANSWER));
     let login = || Credentials::new(server.user.clone(), server.password.0.clone());
     Ok(match server.user.is_empty() {
         true => builder.build(),
@@ -113,6 +168,7 @@ mod tests {
             user: "pollux".to_owned(),
             password: password.to_owned(),
             from: "Pollux <pollux@example.org>".to_owned(),
+            ehlo_name: String::new(),
         }
     }
 
@@ -126,6 +182,9 @@ mod tests {
             ("[::1]:25", "plain", Some(MailSecurity::Plain)),
             ("mail.example.org", "", None),
             ("mail.example.org:0", "", None),
+            ("smtp://mail.example.org:587", "", None),
+            ("me@mail.example.org:587", "", None),
+            ("mail example.org:587", "", None),
             ("mail.example.org:587", "none", None),
         ] {
             let found = check(&wanted(server, security, "s"), None);
@@ -133,6 +192,22 @@ mod tests {
             assert_eq!(found, expect, "{server} {security}");
         }
         assert_eq!(check(&MailServer::default(), None), Ok(None), "no mail is sent any more");
+    }
+
+    #[test]
+    fn the_name_for_ehlo_has_a_domain() {
+        for (host, expect) in [
+            ("db1.example.com\n", "db1.example.com"),
+            ("db1", "db1.example.org"),
+            ("db1.localdomain", "db1.example.org"),
+            ("localhost.localdomain", "example.org"),
+            ("(none)", "example.org"),
+            ("", "example.org"),
+        ] {
+            assert_eq!(own_name(host, "example.org"), expect);
+        }
+        let ehlo_name = "a\r\nRCPT TO:<b>".to_owned();
+        assert!(check(&MailServer { ehlo_name, ..wanted("a:25", "", "") }, None).is_err());
     }
 
     #[test]

@@ -5,8 +5,7 @@ use std::time::Duration;
 use base::ClusterId;
 use cluster::alarms::{News, subject, text};
 use cluster::api::Alarm;
-use cluster::state::{Address, Mail};
-use serde::Serialize;
+use cluster::state::{Address, AlarmState, Mail, Recipient, WebhookOptions};
 
 use super::{mail, webhook};
 
@@ -14,55 +13,117 @@ use super::{mail, webhook};
 /// a program first.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a webhook gets as JSON. docs/alarms.md describes it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+const TEST_SUBJECT: &str = "Pollux: this is a test";
+
+/// Alarms for one recipient.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Message {
-    /// All of it, for a person. Chat services show it.
-    pub(crate) text: String,
-    /// In one line.
-    pub(crate) subject: String,
-    pub(crate) cluster: ClusterId,
-    pub(crate) raised: Vec<Alarm>,
-    pub(crate) over: Vec<Alarm>,
-    /// Somebody wants to see whether messages arrive.
-    pub(crate) test: bool,
+    pub(super) cluster: ClusterId,
+    pub(super) news: News,
+    /// A user wants to see whether messages arrive.
+    pub(super) is_test: bool,
 }
 
 impl Message {
     pub(super) fn of(cluster: ClusterId, news: News) -> Message {
-        let (text, subject) = (text(&news), subject(&news));
-        Message { text, subject, cluster, raised: news.raised, over: news.over, test: false }
+        Message { cluster, news, is_test: false }
     }
 
-    /// `alarm`: what such an alarm looks like.
+    /// `alarm`: an example to show.
     pub(crate) fn test(cluster: ClusterId, alarm: Option<Alarm>) -> Message {
         let news = News { raised: alarm.into_iter().collect(), over: Vec::new() };
-        let subject = "Pollux: this is a test".to_owned();
-        let mut lines = vec![subject.clone(), "Messages about alarms arrive here.".to_owned()];
-        if !news.is_empty() {
-            lines.push(format!("\nNothing is wrong; such an alarm says:\n{}", text(&news)));
+        Message { cluster, news, is_test: true }
+    }
+
+    /// The message in one line.
+    pub(super) fn subject(&self) -> String {
+        if self.is_test { TEST_SUBJECT.to_owned() } else { subject(&self.news) }
+    }
+
+    /// The message for a person, in at most `bytes_max` bytes.
+    pub(super) fn text(&self, bytes_max: usize) -> String {
+        if !self.is_test {
+            return text(&self.news, bytes_max);
         }
-        let (text, raised) = (lines.join("\n"), news.raised);
-        Message { text, subject, cluster, raised, over: Vec::new(), test: true }
+        let mut head = format!("{TEST_SUBJECT}\nMessages about alarms arrive here.");
+        if self.news.is_empty() {
+            return head;
+        }
+        head.push_str("\n\nNothing is wrong; such an alarm says:\n");
+        let example = text(&self.news, bytes_max.saturating_sub(head.len()));
+        head + &example
     }
 }
 
-/// The error says why it did not arrive, without anything secret.
-pub(crate) async fn deliver(
-    address: &Address,
-    server: Option<&Mail>,
-    message: &Message,
-) -> Result<(), String> {
-    let sent = async {
-        match (address, server) {
-            (Address::Webhook(url), _) => webhook::post(&url.0, message).await,
-            (Address::Email(to), Some(server)) => mail::send(server, to, message).await,
+/// All that is needed to reach one recipient.
+#[derive(Clone, Debug)]
+pub(crate) struct Destination {
+    address: Address,
+    options: WebhookOptions,
+    server: Option<Mail>,
+    ehlo_name: String,
+}
+
+/// What came of a message.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    /// The alarms that the recipient has taken. A message may go in several parts, so after a failure there may be some.
+    pub(super) arrived: News,
+    /// Why the rest did not arrive, without anything secret.
+    pub(crate) trouble: Option<String>,
+}
+
+impl Destination {
+    pub(crate) fn of(state: &AlarmState, recipient: &Recipient) -> Destination {
+        Destination {
+            address: recipient.address.clone(),
+            options: recipient.options.clone(),
+            server: state.mail.clone(),
+            ehlo_name: state.ehlo_name.clone(),
+        }
+    }
+
+    pub(crate) async fn deliver(&self, message: &Message) -> Delivery {
+        let mut arrived = News::default();
+        let sent = tokio::time::timeout(PATIENCE, self.send(message, &mut arrived)).await;
+        let late = || Err(format!("it has not taken the message in {} s", PATIENCE.as_secs()));
+        Delivery { arrived, trouble: sent.unwrap_or_else(|_| late()).err() }
+    }
+
+    async fn send(&self, message: &Message, arrived: &mut News) -> Result<(), String> {
+        match (&self.address, &self.server) {
+            (Address::Webhook(url), _) => {
+                webhook::post(&url.0, &self.options, message, arrived).await
+            }
+            (Address::Email(to), Some(server)) => {
+                mail::send(server, &self.ehlo_name, to, message).await?;
+                arrived.clone_from(&message.news);
+                Ok(())
+            }
             (Address::Email(_), None) => {
                 Err("nobody has said which server sends email: see `pollux notify mail --help`"
                     .to_owned())
             }
         }
-    };
-    let late = || Err(format!("it has not taken the message in {} s", PATIENCE.as_secs()));
-    tokio::time::timeout(PATIENCE, sent).await.unwrap_or_else(|_| late())
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in crate::alarms) fn alarm(number: u64) -> Alarm {
+        serde_json::from_value(serde_json::json!({
+            "number": number, "rule": "node-down", "severity": "warning", "instance": "shop", "subject": format!("node-{number}"),
+            "message": "it died", "means": "A copy is missing.", "advice": "Look at its log.", "since_ms": 0,
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn a_test_message_says_that_nothing_is_wrong() {
+        let text = Message::test(ClusterId(7), Some(alarm(0))).text(2_000);
+        assert!(text.starts_with(TEST_SUBJECT) && text.contains("Nothing is wrong"), "{text}");
+        assert!(text.contains("it died"), "{text}");
+    }
 }

@@ -12,6 +12,7 @@
 //! - Logs, events and the status have no URL, password or token: see [`message`].
 
 mod couriers;
+mod format;
 mod mail;
 mod message;
 mod outage;
@@ -29,9 +30,9 @@ use tokio::time::MissedTickBehavior;
 use crate::rest::App;
 use couriers::Couriers;
 pub(crate) use mail::{check as check_mail, is_address};
-pub(crate) use message::{Message, deliver};
+pub(crate) use message::{Destination, Message};
 use outage::Outage;
-pub(crate) use webhook::{check as check_webhook, shown as shown_webhook};
+pub(crate) use webhook::{check as check_webhook, format_of, shown as shown_webhook};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 

@@ -13,7 +13,7 @@ use cluster::state::{NewAlarm, RaisedAlarm, State};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::message::{Message, deliver};
+use super::message::{Destination, Message};
 use crate::consensus::Consensus;
 use crate::rest::App;
 
@@ -107,10 +107,10 @@ fn tell(app: &App, state: &State, servers: &ClusterStatus, away: &mut JoinSet<()
         if recipient.severity > setting.severity {
             continue;
         }
-        let (mail, message) = (state.alarms.mail.clone(), Arc::clone(&message));
-        let (address, to) = (recipient.address.clone(), recipient.shown.clone());
+        let destination = Destination::of(&state.alarms, recipient);
+        let (message, to) = (Arc::clone(&message), recipient.shown.clone());
         away.spawn(async move {
-            if let Err(why) = deliver(&address, mail.as_ref(), &message).await {
+            if let Some(why) = destination.deliver(&message).await.trouble {
                 tracing::warn!(to, why, "a message about alarms has not arrived");
             }
         });

@@ -12,7 +12,8 @@ use cluster::api::{
     NewSilence, Silence,
 };
 use cluster::state::{
-    Address, AlarmChange, AlarmState, Hidden, Mail, MailSecurity, NewAlarm, RaisedAlarm, Recipient,
+    Address, AlarmChange, AlarmState, Command, ContactChange, Hidden, Mail, MailSecurity, NewAlarm,
+    RaisedAlarm, Recipient, WebhookOptions,
 };
 use futures_util::future::join_all;
 
@@ -22,7 +23,8 @@ use super::table::Rule::Anyone;
 use super::table::{ADMINISTRATOR, OPERATOR, Route, Table};
 use super::{App, Failure, parse};
 use crate::alarms::{
-    Message, check_mail, check_webhook, deliver, is_address, shown_webhook as shown_url,
+    Destination, Message, check_mail, check_webhook, format_of, is_address,
+    shown_webhook as shown_url,
 };
 
 /// Longest silence, ms.
@@ -146,12 +148,12 @@ async fn send_test(
     recipients: Vec<(u64, Recipient)>,
 ) -> Vec<Contact> {
     let message = Arc::new(Message::test(app.cluster, alarm));
-    let server = app.controller.consensus.state().alarms.mail.clone();
     let sent = recipients.into_iter().map(|(id, recipient)| {
-        let (message, server) = (Arc::clone(&message), server.clone());
+        let message = Arc::clone(&message);
+        let destination = Destination::of(&app.controller.consensus.state().alarms, &recipient);
         async move {
-            let sent = deliver(&recipient.address, server.as_ref(), &message).await;
-            (id, Recipient { trouble: sent.err(), ..recipient })
+            let trouble = destination.deliver(&message).await.trouble;
+            (id, Recipient { trouble, ..recipient })
         }
     });
     let sent = join_all(sent).await;
@@ -170,9 +172,9 @@ async fn send_test(
 }
 
 fn contact(id: u64, recipient: &Recipient) -> Contact {
-    let kind = match recipient.address {
-        Address::Webhook(_) => "webhook",
-        Address::Email(_) => "email",
+    let (kind, format) = match &recipient.address {
+        Address::Webhook(url) => ("webhook", Some(format_of(&url.0, &recipient.options))),
+        Address::Email(_) => ("email", None),
     };
     Contact {
         id,
@@ -181,6 +183,8 @@ fn contact(id: u64, recipient: &Recipient) -> Contact {
         name: name_of(recipient),
         severity: recipient.severity,
         trouble: recipient.trouble.clone(),
+        format,
+        headers: recipient.options.headers.keys().cloned().collect(),
     }
 }
 
@@ -204,25 +208,33 @@ async fn contacts(State(app): State<App>) -> Result<Json<Vec<Contact>>, Failure>
 }
 
 async fn add_contact(State(app): State<App>, body: Bytes) -> Result<Json<Contact>, Failure> {
-    let AddContact { webhook, email, severity, name } = parse(&body)?;
+    let AddContact { webhook, email, severity, name, format, headers } = parse(&body)?;
     let name = name.trim().to_owned();
     if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
         return Err(invalid(format!("name: one line, at most {NAME_BYTES_MAX} bytes")).into());
     }
-    let (address, shown) = match (webhook, email) {
+    let (address, shown, options) = match (webhook, email) {
         (Some(url), None) => {
-            check_webhook(&url).map_err(invalid)?;
+            let options = check_webhook(&url, format, headers).map_err(invalid)?;
             let shown = shown_url(&url);
-            (Address::Webhook(Hidden(url)), shown)
+            (Address::Webhook(Hidden(url)), shown, options)
         }
-        (None, Some(email)) if is_address(&email) => (Address::Email(email.clone()), email),
+        (None, Some(_)) if format.is_some() || !headers.is_empty() => {
+            return Err(invalid("only a webhook has a format and headers").into());
+        }
+        (None, Some(email)) if is_address(&email) => {
+            (Address::Email(email.clone()), email, WebhookOptions::default())
+        }
         (None, Some(email)) => return Err(invalid(format!("{email:?} is no address")).into()),
         _ => return Err(invalid("name a `webhook` or an `email`").into()),
     };
-    let new = address.clone();
-    let change = match name.is_empty() {
-        true => AlarmChange::AddRecipient { address: new, shown, severity },
-        false => AlarmChange::AddNamed { name, address: new, shown, severity },
+    // The oldest command that will do: config servers of an older version may take part.
+    let change: Command = match address.clone() {
+        Address::Webhook(url) if !options.is_empty() => {
+            ContactChange::AddWebhook { name, url, shown, severity, options }.into()
+        }
+        address if name.is_empty() => AlarmChange::AddRecipient { address, shown, severity }.into(),
+        address => AlarmChange::AddNamed { name, address, shown, severity }.into(),
     };
     commit(&app, change).await?;
     let state = app.controller.consensus.state();
@@ -243,7 +255,7 @@ async fn remove_contact(
 }
 
 /// Without its password. Nothing in it: no email is sent.
-fn shown_mail(mail: Option<&Mail>) -> MailServer {
+fn shown_mail(mail: Option<&Mail>, ehlo_name: &str) -> MailServer {
     let Some(Mail { server, security, user, from, .. }) = mail else {
         return MailServer::default();
     };
@@ -258,11 +270,12 @@ fn shown_mail(mail: Option<&Mail>) -> MailServer {
         user: user.clone(),
         password: String::new(),
         from: from.clone(),
+        ehlo_name: ehlo_name.to_owned(),
     }
 }
 
 async fn mail(State(app): State<App>) -> Result<Json<MailServer>, Failure> {
-    Ok(Json(look(&app, |state, _| shown_mail(state.mail.as_ref()))?))
+    Ok(Json(look(&app, |state, _| shown_mail(state.mail.as_ref(), &state.ehlo_name))?))
 }
 
 async fn set_mail(State(app): State<App>, body: Bytes) -> Result<Json<MailServer>, Failure> {
@@ -272,8 +285,13 @@ async fn set_mail(State(app): State<App>, body: Bytes) -> Result<Json<MailServer
     if mail.as_ref().is_some_and(|mail| mail.security == MailSecurity::Plain) {
         tracing::warn!(server = request.server, "email goes to this machine without encryption");
     }
-    let shown = shown_mail(mail.as_ref());
-    commit(&app, AlarmChange::SetMail { mail }).await?;
+    let ehlo_name = request.ehlo_name;
+    let shown = shown_mail(mail.as_ref(), &ehlo_name);
+    let change: Command = match mail {
+        Some(mail) if !ehlo_name.is_empty() => ContactChange::SetMail { mail, ehlo_name }.into(),
+        mail => AlarmChange::SetMail { mail }.into(),
+    };
+    commit(&app, change).await?;
     Ok(Json(shown))
 }
 
@@ -348,6 +366,7 @@ mod tests {
                 heard: 0,
                 trouble: None,
                 name: name.to_owned(),
+                options: WebhookOptions::default(),
             };
             assert_eq!(name_of(&recipient), expect, "{path}");
         }

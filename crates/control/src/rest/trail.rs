@@ -27,7 +27,7 @@ const NO_CHANGES: [&str; 3] =
 const BACKUP: &str = "/v1/backup";
 
 /// Parts of names of fields whose values belong into no log.
-const SECRET_WORDS: [&str; 6] = ["pass", "secret", "token", "auth", "link", "credential"];
+const SECRET_WORDS: [&str; 7] = ["pass", "secret", "token", "auth", "link", "credential", "header"];
 /// The field with the rules of a user of an instance.
 const USER_RULES: &str = "rules";
 /// The rules of ACL SETUSER that are one word.

@@ -1,11 +1,14 @@
 //! Alarms over REST, and their messages to a webhook and a mail server of this test, both on loopback.
 
+use axum::Json;
+use axum::http::{HeaderMap, StatusCode};
 use base::UnixMs;
 use cluster::api::{
     AddContact, Alarm, ChangeAlarm, Contact, DiskRoom, DiskState, ErrorCode, MailServer,
-    NewSilence, Severity,
+    NewSilence, Severity, WebhookFormat,
 };
 use cluster::client::{Client, ClientError};
+use serde_json::Value;
 use testkit::webhook::Webhook;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -92,6 +95,38 @@ async fn a_webhook_does_not_lead_to_other_servers() {
     // What came of it is remembered.
     let known = world.client.contacts().await.expect("contacts");
     assert!(known[0].trouble.is_some(), "{known:?}");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_webhook_gets_its_format_and_headers_and_says_why_it_refuses() {
+    let world = single().await;
+    let client = &world.client;
+    let answer = |headers: HeaderMap, Json(body): Json<Value>| async move {
+        let key = headers["x-key"].to_str().expect("text");
+        let shown = body["content"].as_str().and_then(|text| text.lines().next());
+        (StatusCode::FORBIDDEN, format!("{key} has {} bytes, {shown:?}", key.len()))
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let request = AddContact {
+        webhook: Some(format!("http://{}/", listener.local_addr().expect("an address"))),
+        format: Some(WebhookFormat::Discord),
+        headers: [("x-key".to_owned(), "s3cret".to_owned())].into(),
+        ..AddContact::default()
+    };
+    let router = axum::Router::new().route("/", axum::routing::post(answer));
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    let contact = client.add_contact(&request).await.expect("added");
+    assert_eq!((contact.format, contact.headers), (request.format, vec!["x-key".to_owned()]));
+    let told = client.test_contact(contact.id).await.expect("an answer");
+    let expect = r#"it answers 403 Forbidden: *** has 6 bytes, Some("Pollux: this is a test")"#;
+    assert_eq!(told.trouble.as_deref(), Some(expect));
+    let entry = eventually("the entry in the audit log", async || {
+        let entries = client.audit(&Default::default()).await.ok()?;
+        entries.into_iter().find(|entry| entry.what == "POST /v1/contacts")
+    })
+    .await;
+    assert!(!entry.details.contains("s3cret"), "{entry:?}");
     world.server.stop().await;
 }
 
@@ -192,6 +227,7 @@ async fn email_goes_through_the_server_that_people_name() {
         user: "pollux".to_owned(),
         password: "s3cret".to_owned(),
         from: "pollux@example.org".to_owned(),
+        ehlo_name: "db1.example.org".to_owned(),
     };
     let shown = client.set_mail(&server).await.expect("changed");
     assert_eq!((shown.password.as_str(), shown.security.as_str()), ("", "plain"));
@@ -199,10 +235,17 @@ async fn email_goes_through_the_server_that_people_name() {
         let (stream, _) = listener.accept().await.expect("a client");
         take_letter(stream).await
     });
+    assert_eq!(client.mail().await.expect("an answer").ehlo_name, server.ehlo_name);
     let told = client.test_contact(contact.id).await.expect("an answer");
     assert_eq!(told.trouble, None);
     let said = letter.await.expect("a letter").join("\n");
-    for part in ["RCPT TO:<ops@example.org>", "Subject: Pollux: this is a test", "arrive here"] {
+    for part in [
+        "RCPT TO:<ops@example.org>",
+        "Subject: Pollux: this is a test",
+        "arrive here",
+        "EHLO db1.example.org",
+        "MIME-Version: 1.0",
+    ] {
         assert!(said.contains(part), "{part} is missing in\n{said}");
     }
     world.server.stop().await;

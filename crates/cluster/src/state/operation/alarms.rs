@@ -17,7 +17,7 @@ use base::text::lasted;
 use serde::{Deserialize, Serialize};
 
 use super::super::{Rejected, State};
-use super::Hidden;
+use super::{Hidden, WebhookOptions};
 use crate::api::{EventKind, Severity, Silence};
 
 /// Alarms that can be raised at the same time. The worst come first.
@@ -39,6 +39,9 @@ pub struct AlarmState {
     /// Who is told, by number.
     pub recipients: BTreeMap<u64, Recipient>,
     pub mail: Option<Mail>,
+    /// The name for EHLO; empty: that of the host. It is not in [`Mail`], whose form in the Raft log is fixed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ehlo_name: String,
     pub silences: BTreeMap<u64, Silence>,
     /// Numbers of recipients and silences handed out so far.
     pub made: u64,
@@ -85,6 +88,8 @@ pub struct Recipient {
     /// What people call it; may be empty.
     #[serde(default)]
     pub name: String,
+    #[serde(default, skip_serializing_if = "WebhookOptions::is_empty")]
+    pub options: WebhookOptions,
 }
 
 /// The server that sends email.
@@ -173,7 +178,7 @@ pub enum AlarmChange {
         /// More is known of these now.
         renewed: Vec<(u64, String)>,
     },
-    /// A recipient has heard of these, which is all that it had missed.
+    /// A recipient has heard of these. No ended alarm with a smaller number is left to tell.
     Tell {
         id: u64,
         raised: Vec<u64>,
@@ -320,7 +325,10 @@ impl AlarmState {
                 let known = self.recipients.remove(id);
                 known.ok_or_else(|| Rejected::NotFound(format!("contact {id}")))?;
             }
-            AlarmChange::SetMail { mail } => self.mail.clone_from(mail),
+            AlarmChange::SetMail { mail } => {
+                self.mail.clone_from(mail);
+                self.ehlo_name.clear();
+            }
             AlarmChange::Silence { silence } => {
                 let living = self.silences.values().filter(|silence| silence.until_ms > at);
                 if living.count() >= SILENCES_COUNT_MAX {
@@ -340,11 +348,11 @@ impl AlarmState {
         Ok(None)
     }
 
-    fn add_recipient(
+    pub(super) fn add_recipient(
         &mut self,
         name: String,
         (address, shown, severity): (&Address, &str, Severity),
-    ) -> Result<(), Rejected> {
+    ) -> Result<&mut Recipient, Rejected> {
         if self.recipients.len() >= RECIPIENTS_COUNT_MAX {
             let text = format!("at most {RECIPIENTS_COUNT_MAX} contacts");
             return Err(Rejected::Conflict(text));
@@ -366,10 +374,10 @@ impl AlarmState {
             heard: older.max().unwrap_or(0),
             trouble: None,
             name,
+            options: WebhookOptions::default(),
         };
         let id = self.next_number();
-        self.recipients.insert(id, recipient);
-        Ok(())
+        Ok(self.recipients.entry(id).or_insert(recipient))
     }
 
     /// What became of a message.

@@ -3,6 +3,7 @@
 mod access;
 mod alarms;
 mod audit;
+mod contacts;
 mod people;
 
 use base::UnixMs;
@@ -17,6 +18,7 @@ pub use alarms::{
     RAISED_COUNT_MAX, RECIPIENTS_COUNT_MAX, RaisedAlarm, Recipient, RuleChange, SILENCES_COUNT_MAX,
 };
 pub use audit::{AUDIT_COUNT_MAX, AuditState};
+pub use contacts::{ContactChange, WebhookOptions};
 pub use people::{
     Hidden, PeopleChange, PeopleState, PersonChange, PersonState, Proof, Provider, Session,
     SignInLink, TokenState,

@@ -209,7 +209,7 @@ function contactTable(rows, again) {
       "Nobody is told of alarms. Add a webhook or an email address, so that you hear of them before your users do.",
     columns: [
       { title: "Name", show: (one) => one.name || "–" },
-      { title: "Kind", show: (one) => one.kind },
+      { title: "Kind", show: (one) => (one.format ? `${one.kind} (${one.format})` : one.kind) },
       { title: "To", name: true, class: "wide", show: (one) => one.to },
       { title: "From severity", show: (one) => one.severity },
       {
@@ -236,6 +236,31 @@ function contactTable(rows, again) {
   });
 }
 
+/** @type {[string, string][]} */
+const FORMATS = [
+  ["", "By the address"],
+  ["json", "JSON"],
+  ["slack", "Slack"],
+  ["discord", "Discord"],
+  ["teams", "Teams"],
+  ["google-chat", "Google Chat"],
+  ["telegram", "Telegram"],
+  ["pagerduty", "PagerDuty"],
+];
+
+/**
+ * The options of a webhook, as far as the form has any.
+ * @param {unknown} format
+ * @param {unknown} header
+ */
+function options(format, header) {
+  const [name = "", ...value] = String(header ?? "").split(":");
+  return {
+    ...(format ? { format: String(format) } : {}),
+    ...(name ? { headers: { [name.trim()]: value.join(":").trim() } } : {}),
+  };
+}
+
 /** @param {() => void} again */
 const addContact = (again) =>
   ask("Tell somebody of alarms", {
@@ -257,6 +282,24 @@ const addContact = (again) =>
         mono: true,
       },
       {
+        name: "format",
+        label: "Format",
+        type: "select",
+        optional: true,
+        options: FORMATS,
+        hint: "Telegram needs ?chat_id= in the address, PagerDuty ?routing_key=.",
+        when: ({ kind }) => kind === "webhook",
+      },
+      {
+        name: "header",
+        label: "Header",
+        optional: true,
+        placeholder: "Authorization: Bearer ...",
+        check: (text) => (!text || text.includes(":") ? "" : "Write it as Name: value."),
+        when: ({ kind }) => kind === "webhook",
+        mono: true,
+      },
+      {
         name: "email",
         label: "Address",
         type: "email",
@@ -273,7 +316,7 @@ const addContact = (again) =>
       await operation.addContact(
         values.kind === "email"
           ? { email: String(values.email), severity, name }
-          : { webhook: String(values.webhook), severity, name },
+          : { webhook: String(values.webhook), severity, name, ...options(values.format, values.header) },
       );
       again();
       return "Send a test to see whether it arrives.";

@@ -208,11 +208,18 @@ const changeMail = (now, again) =>
         initial: now.from,
         placeholder: "pollux@example.com",
       },
+      {
+        name: "ehlo_name",
+        label: "Name for EHLO",
+        initial: now.ehlo_name ?? "",
+        optional: true,
+        hint: "Empty: the name of the host.",
+      },
     ],
     submit: "Save",
     run: async (values) => {
-      const { server, security, user, password, from } = /** @type {Record<string, string>} */ (values);
-      await operation.setMail({ server, security, user, from, ...(password ? { password } : {}) });
+      const { server, security, user, password, from, ehlo_name } = /** @type {Record<string, string>} */ (values);
+      await operation.setMail({ server, security, user, from, ehlo_name, ...(password ? { password } : {}) });
       again();
       return "Send a test from Alarms, “Who is told”.";
     },
