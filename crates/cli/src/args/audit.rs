@@ -7,7 +7,7 @@ use crate::moment::Moment;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  pollux events\n  pollux events --limit 5 --json\n  pollux events --since '7d ago'\n\n\
+    after_help = "Examples:\n  pollux events\n  pollux events --limit 5 --json\n  pollux events --instance shop --since '7d ago'\n\n\
                   Events are kept for 90 days."
 )]
 pub(crate) struct Events {
@@ -16,6 +16,9 @@ pub(crate) struct Events {
     /// Only since this time: '2026-12-21 10:00:05', 2026-12-21T09:00:05Z, '2h ago'
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<Moment>,
+    /// Only events of this instance
+    #[arg(long, value_name = "NAME")]
+    pub(crate) instance: Option<String>,
     /// Only the latest N [default: 20; with --since all]
     #[arg(long, value_name = "N", value_parser = number::<usize>(.., 20))]
     pub(crate) limit: Option<usize>,

@@ -23,13 +23,14 @@ pub(crate) async fn events(args: &args::Events) -> Result<()> {
     let limit = limit(args.limit, args.since);
     let found = match (args.since, limit) {
         // The leader has so many in its memory, and knows for certain that they are the newest.
-        (None, Some(limit)) if limit <= EVENTS_COUNT_MAX => client
+        (None, Some(limit)) if limit <= EVENTS_COUNT_MAX && args.instance.is_none() => client
             .events(0)
             .await
             .map(|mut events| events.split_off(events.len().saturating_sub(limit))),
         (since, limit) => {
             let since = since.map(|since| since.0);
-            client.find_events(&Search { since, limit, ..Search::default() }).await
+            let instance = args.instance.clone();
+            client.find_events(&Search { instance, since, limit, ..Search::default() }).await
         }
     };
     let events = found.map_err(|error| unreachable(&args.at.dir, error))?;
@@ -38,10 +39,9 @@ pub(crate) async fn events(args: &args::Events) -> Result<()> {
         return Ok(());
     }
     if events.is_empty() {
-        say(match args.since {
-            None => "nothing has happened yet",
-            Some(_) => "nothing has happened since then",
-        });
+        let to = args.instance.as_ref().map(|name| format!(" to {name}")).unwrap_or_default();
+        let when = if args.since.is_some() { "since then" } else { "yet" };
+        say(format_args!("nothing has happened{to} {when}"));
     }
     for event in &events {
         say(event_text(event));

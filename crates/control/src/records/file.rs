@@ -303,6 +303,11 @@ impl File {
         self.may_lack.swap(false, Ordering::Relaxed)
     }
 
+    /// The same, without counting as a call.
+    pub(super) fn has_unseen_gaps(&self) -> bool {
+        self.may_lack.load(Ordering::Relaxed)
+    }
+
     /// Numbers from `first` up to `last` that are missing, though they were not removed: the first and the last of each gap.
     pub(super) fn gaps(&self, kind: Kind, first: u64, last: u64) -> Result<Vec<(u64, u64)>, Error> {
         let transaction = self.db.begin_read()?;

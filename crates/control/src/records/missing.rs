@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base::clock;
@@ -47,8 +48,24 @@ impl Records {
                 Err(error) => tracing::debug!(%error, "not known what is missing"),
             }
             gaps = self.fill(app, gaps).await;
+            self.is_fetching.store(gaps.iter().any(|gap| gap.asked.is_empty()), Ordering::SeqCst);
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Whether numbers after `after` and up to `last` are missing that other servers may still give.
+    pub(crate) async fn still_lacks(
+        self: &Arc<Records>,
+        kind: Kind,
+        after: u64,
+        last: u64,
+    ) -> io::Result<bool> {
+        let records = Arc::clone(self);
+        self.with(move |file| {
+            let may_get = file.has_unseen_gaps() || records.is_fetching.load(Ordering::SeqCst);
+            Ok(may_get && !file.gaps(kind, after.saturating_add(1), last)?.is_empty())
+        })
+        .await
     }
 
     /// All gaps, if there may be others than before.
@@ -56,7 +73,9 @@ impl Records {
         let state = app.controller.consensus.state();
         let newest = [(Kind::Events, state.events_made), (Kind::Audit, state.audit.made)];
         drop(state);
+        let records = Arc::clone(self);
         self.with(move |file| {
+            records.is_fetching.fetch_or(file.has_unseen_gaps(), Ordering::SeqCst);
             if !file.may_lack_more() {
                 return Ok(None);
             }

@@ -52,6 +52,8 @@ pub(crate) struct Records {
     /// `None`: it was not needed yet, or has failed.
     file: Mutex<Option<Arc<File>>>,
     is_closed: AtomicBool,
+    /// No other config server has answered yet about some gap of the file.
+    is_fetching: AtomicBool,
     queue: Queue,
     searches: Semaphore,
 }
@@ -63,6 +65,7 @@ impl Records {
             path: dir.join(FILE_NAME),
             file: Mutex::default(),
             is_closed: AtomicBool::new(false),
+            is_fetching: AtomicBool::new(false),
             queue: Queue::new(),
             searches: Semaphore::new(SEARCHES_COUNT_MAX),
         })

@@ -91,7 +91,12 @@ pub(super) async fn events(
     Query(filter): Query<Filter>,
 ) -> Result<Json<Vec<Event>>, Failure> {
     let consensus = &app.controller.consensus;
-    if filter.is_plain() {
+    // Our own client asks for the newest events with `after=0`.
+    let is_own = headers.contains_key(CLUSTER_HEADER);
+    let after = filter.after.filter(|after| *after > 0 || !is_own);
+    let oldest = consensus.state().events.front().map_or(0, |event| event.id);
+    let is_in_state = after.is_none_or(|after| oldest <= after.saturating_add(1));
+    if filter.is_plain() && is_in_state {
         let newest = |state: &state::State| -> Vec<Event> {
             let is_wanted = |event: &&Event| {
                 event.id > filter.after.unwrap_or(0)
@@ -102,12 +107,13 @@ pub(super) async fn events(
         return match app.controller.with(|state, _, _| newest(state)) {
             Ok(events) => Ok(Json(events)),
             // Our own client goes on to the leader, which knows everything that was confirmed.
-            Err(error) if headers.contains_key(CLUSTER_HEADER) => Err(error.into()),
+            Err(error) if is_own => Err(error.into()),
             Err(_) => Ok(Json(newest(&consensus.state()))),
         };
     }
     let is_backwards = filter.after.is_none();
-    let (wanted, limit) = (filter.wanted(Kind::Events, is_backwards), filter.limit());
+    let limit = if filter.is_plain() { state::EVENTS_COUNT_MAX } else { filter.limit() };
+    let wanted = filter.wanted(Kind::Events, is_backwards);
     let is_wanted = move |event: &Event| {
         let instance = event.instance.as_ref();
         filter.names(instance) && sees(&actor.instances, instance)
@@ -116,6 +122,13 @@ pub(super) async fn events(
     let mut events = found.map_err(|error| unreadable(&error))?;
     if is_backwards {
         events.reverse();
+    } else if let Some(last) = events.last() {
+        let lacks = app.records.still_lacks(Kind::Events, after.unwrap_or(0), last.id).await;
+        if lacks.map_err(|error| unreadable(&error))? {
+            let text = "this config server is still fetching events that it has missed";
+            let error = ApiError::new(ErrorCode::NoLeader, text);
+            return Err(error.hint("ask again, or ask another config server").into());
+        }
     }
     Ok(Json(events))
 }

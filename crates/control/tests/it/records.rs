@@ -7,7 +7,7 @@ use base::UnixMs;
 use cluster::api::{AuditEntry, ChangeInstance, Event};
 use cluster::client::Client;
 use cluster::client::audit::Search;
-use cluster::state::AUDIT_COUNT_MAX;
+use cluster::state::{AUDIT_COUNT_MAX, EVENTS_COUNT_MAX};
 use control::Server;
 use serde_json::Value;
 use trust::Name;
@@ -96,6 +96,34 @@ async fn a_server_that_was_away_gets_what_it_missed() {
     for server in servers {
         server.stop().await;
     }
+}
+
+#[tokio::test]
+async fn events_after_a_number_leave_none_out() {
+    let world = single().await;
+    let http = crate::world::http(Name::agent(CLUSTER, "h"));
+    let url = |path: &str| format!("https://127.0.0.1:{}/v1/{path}", world.ports[0]);
+    let change = async |number: usize| {
+        let request = http.put(url("access/groups/office")).header("x-pollux-secret", SECRET);
+        let list = [format!("10.{}.{}.0/24", number / 256, number % 256)];
+        assert!(request.json(&list).send().await.expect("answer").status().is_success());
+    };
+    for number in 0..EVENTS_COUNT_MAX + 10 {
+        change(number).await;
+    }
+    let mut ids = vec![0];
+    loop {
+        let page = http.get(url(&format!("events?after={}", ids[ids.len() - 1]))).send().await;
+        let page: Vec<Event> = page.expect("answer").json().await.expect("events");
+        if page.is_empty() {
+            break;
+        }
+        ids.extend(page.iter().map(|event| event.id));
+    }
+    let newest = world.client.events(0).await.expect("events").last().expect("an event").id;
+    assert!(newest > EVENTS_COUNT_MAX as u64, "our own client gets the newest");
+    assert_eq!(ids, (0..=newest).collect::<Vec<u64>>());
+    world.server.stop().await;
 }
 
 #[tokio::test]
