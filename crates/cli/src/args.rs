@@ -331,9 +331,11 @@ pub(crate) struct At {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  pollux status\n  pollux status --dir /var/lib/pollux --json | jq .instances"
+    after_help = "Examples:\n  pollux status\n  pollux status default\n  pollux status --dir /var/lib/pollux --json | jq .instances"
 )]
 pub(crate) struct Status {
+    /// Name of an instance [default: everything]
+    pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) at: At,
     /// Print the status as JSON

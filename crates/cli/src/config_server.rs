@@ -151,6 +151,7 @@ impl ConfigServer {
                 dns: self.dns.map(|zone| zone.options(self.address.ip())),
             },
             rules: &NodeRules,
+            probes: true,
         })
     }
 }

@@ -41,7 +41,7 @@ use cluster::api::{
     NodeStatus, ProxyWord, Restoring, ShardStatus, StateWord, Status,
 };
 use cluster::client::{Client, ClientError, LEADER_WAIT};
-use cluster::health::{Finding, findings};
+use cluster::health::{Finding, findings, keep_instances};
 use comfy_table::CellAlignment;
 
 use crate::args;
@@ -60,10 +60,16 @@ const DIAGNOSIS_WAIT: Duration = Duration::from_secs(3);
 
 pub(crate) async fn status(args: &args::Status) -> Result<()> {
     let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
-    let status = match client.status().await {
+    let mut status = match client.status().await {
         Ok(status) => status,
         Err(error) => return Err(health::why_unknown(&client, &args.at.dir, error).await),
     };
+    if let Some(name) = &args.name {
+        keep_instances(&mut status, |other| other == name);
+        if status.instances.is_empty() {
+            bail!(health::no_instance(name));
+        }
+    }
     if args.json {
         say_json(&status);
         return Ok(());
@@ -297,6 +303,7 @@ fn findings_text(status: &Status) -> Vec<String> {
         HealthWord::Look | HealthWord::Well => format!("warning: {finding}"),
     };
     let mut lines: Vec<String> = findings(status).iter().map(line).collect();
+    lines.extend(alarm::summary(&status.alarms));
     if !lines.is_empty() {
         lines.push(String::new());
     }
@@ -516,7 +523,11 @@ mod tests {
                     ]
                 }]
             }],
-            "hosts": [{"name": "local", "silent_ms": 20, "agent_pid": 4}]
+            "hosts": [{"name": "local", "silent_ms": 20, "agent_pid": 4}],
+            "alarms": [{
+                "number": 1, "rule": "memory-full", "severity": "critical", "instance": "default", "subject": "default",
+                "message": "writes are refused", "means": "", "advice": "", "since_ms": 0, "silenced": 1
+            }]
         }))
         .unwrap();
         let text = status_text(&status);
@@ -530,6 +541,7 @@ mod tests {
             "epoch 3",
             "PROBLEM: instance default: replica is late",
             "node-1: why",
+            "alarms: memory-full (silenced); see `pollux alarm list`",
             "local (agent pid 4)",
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");

@@ -131,6 +131,7 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
             dns: layout.dns.as_ref().filter(|_| id == 1).map(|zone| zone.options(layout.listen)),
         },
         rules: &NodeRules,
+        probes: true,
     })
 }
 

@@ -204,6 +204,28 @@ pub fn shown(
     }
 }
 
+/// Why no client can connect, if the list of networks has none that reaches the endpoints.
+pub(crate) fn lockout(desired: &State, instance: &Instance) -> Option<String> {
+    let name = &instance.name;
+    let rules = desired.access.instances.get(name).filter(|rules| !rules.is_open())?;
+    let loopback = |endpoint: &String| {
+        endpoint.parse::<SocketAddr>().ok().map(|at| at.ip()).filter(IpAddr::is_loopback)
+    };
+    let ips: Vec<IpAddr> =
+        desired.endpoints(instance).iter().map(loopback).collect::<Option<_>>()?;
+    let ip = *ips.first()?;
+    // A client may choose any address of 127.0.0.0/8.
+    let is_local = |it: &Network| it.first().is_ipv4() == ip.is_ipv4() && it.first().is_loopback();
+    let mut networks = desired.networks_of(rules);
+    let source = if ip.is_ipv4() { LOOPBACK } else { ip };
+    (!networks.any(|network| network.contains(source) || is_local(network))).then(|| {
+        format!(
+            "nobody can connect: {name} listens on {ip} only, and that is not in the list; `pollux access allow {name} \
+             {source}` lets this machine in"
+        )
+    })
+}
+
 fn warnings(
     desired: &State,
     observed: &Observed,
@@ -228,12 +250,9 @@ fn warnings(
     };
     let allows = |ip: IpAddr| desired.networks_of(rules).any(|network| network.contains(ip));
     let is_for_all = ips.iter().any(IpAddr::is_unspecified);
-    if is_local && !allows(LOOPBACK) {
-        warnings.push(format!(
-            "nobody can connect: {name} listens on {LOOPBACK} only, and that is not in the list; `pollux access allow {name} \
-             {LOOPBACK}` lets this machine in"
-        ));
-    } else if is_for_all && !allows(LOOPBACK) {
+    if let Some(lockout) = lockout(desired, instance) {
+        warnings.push(lockout);
+    } else if (is_local || is_for_all) && !allows(LOOPBACK) {
         warnings.push(format!(
             "programs on the hosts of {name} cannot connect by {LOOPBACK}, which is not in the list"
         ));

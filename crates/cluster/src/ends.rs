@@ -60,6 +60,11 @@ impl Ends {
         self.at.iter().all(|at| distance(at) >= newest).then_some(newest)
     }
 
+    /// How long ago the newest end was, ms.
+    pub(crate) fn age_ms(&self, now: Tick) -> Option<u64> {
+        self.at.back().map(|at| now.ms_since(*at))
+    }
+
     /// Tells the newest one from others.
     pub(crate) fn occasion(&self) -> u64 {
         self.process.map_or(0, |process| process.pid.into())

@@ -2,8 +2,8 @@
 
 use base::{Epoch, ShardId};
 
-use crate::api::{Edition, HealthWord, InstanceHealth, InstanceStatus, Status};
-use crate::proxies;
+use crate::api::{Alarm, Edition, HealthWord, InstanceHealth, InstanceStatus, Severity, Status};
+use crate::{alarms, proxies};
 
 /// One thing that is wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -53,8 +53,29 @@ pub fn findings(status: &Status) -> Vec<Finding> {
         state: HealthWord::Look,
         text: warning.clone(),
     }));
-    findings.sort_by_key(|finding| std::cmp::Reverse(finding.state));
-    findings
+    let is_new = |alarm: &&Alarm| findings.iter().all(|known| known.text != alarm.message);
+    let mut all: Vec<Finding> = status.alarms.iter().filter(is_new).filter_map(of_alarm).collect();
+    all.append(&mut findings);
+    all.sort_by_key(|finding| std::cmp::Reverse(finding.state));
+    all
+}
+
+/// An alarm counts unless it is silenced, only informs, or repeats what the status says.
+fn of_alarm(alarm: &Alarm) -> Option<Finding> {
+    let Alarm { severity, rule, message, advice, .. } = alarm;
+    let is_left_out = alarms::find(rule).is_some_and(|rule| rule.is_in_status || rule.is_moment);
+    (*severity > Severity::Info && alarm.silenced.is_none() && !is_left_out).then(|| Finding {
+        instance: alarm.instance.clone(),
+        state: HealthWord::Look,
+        text: format!("{severity} alarm {rule}: {message}. {advice}"),
+    })
+}
+
+/// Cuts a status down to some instances, without what concerns hosts or the whole cluster.
+pub fn keep_instances(status: &mut Status, is_kept: impl Fn(&str) -> bool) {
+    status.instances.retain(|instance| is_kept(&instance.name));
+    status.alarms.retain(|alarm| alarm.instance.as_deref().is_some_and(&is_kept));
+    status.warnings.clear();
 }
 
 fn of(instance: &InstanceStatus) -> Vec<Finding> {
@@ -198,6 +219,33 @@ mod tests {
             let text = found.problems.join("; ");
             assert!(text.contains(expect.unwrap_or_default()), "{text}");
             assert_eq!(found.state == HealthWord::Down, expect.is_some(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_alarm_counts_unless_it_is_silenced_or_says_nothing_new() {
+        let well =
+            serde_json::json!({"id": "shard-0", "epoch": 3, "master": "node-1", "nodes": []});
+        for (rule, severity, silenced, expect) in [
+            ("memory-full", "critical", None, HealthWord::Look),
+            ("latency-high", "warning", None, HealthWord::Look),
+            ("of-a-newer-version", "warning", None, HealthWord::Look),
+            ("memory-full", "critical", Some(1), HealthWord::Well),
+            ("eviction", "info", None, HealthWord::Well),
+            ("no-master", "critical", None, HealthWord::Well),
+        ] {
+            let alarm = serde_json::json!({
+                "number": 1, "rule": rule, "severity": severity, "instance": "quiet", "subject": "quiet",
+                "message": "the fact", "means": "", "advice": "The remedy.", "since_ms": 0, "silenced": silenced,
+            });
+            let mut status = status(&well, &serde_json::json!([]));
+            status.alarms.push(serde_json::from_value(alarm).expect("an alarm"));
+            let found = report(&status, Some("quiet")).expect("it is there");
+            assert_eq!(found.state, expect, "{rule}");
+            let text = format!("instance quiet: {severity} alarm {rule}: the fact. The remedy.");
+            assert_eq!(found.problems.contains(&text), expect == HealthWord::Look, "{found:?}");
+            keep_instances(&mut status, |name| name == "busy");
+            assert!(!format!("{:?}", report(&status, None)).contains("quiet"));
         }
     }
 

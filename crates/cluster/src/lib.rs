@@ -43,6 +43,7 @@ pub mod scaling;
 mod service;
 pub mod settings;
 mod settle;
+pub mod silent;
 pub mod state;
 pub mod status;
 pub mod switchover;

@@ -89,6 +89,8 @@ pub struct Observed {
     pub(crate) resharding: SeenMoves,
     /// What hosts remember where the state is an older copy.
     pub(crate) recall: Recall,
+    /// When processes on silent hosts last answered, by address: see [`silent`](crate::silent).
+    pub answers: BTreeMap<String, Tick>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -227,6 +229,7 @@ impl Observed {
             slot_maps: SlotMaps::default(),
             resharding: SeenMoves::default(),
             recall: Recall::default(),
+            answers: BTreeMap::new(),
         }
     }
 

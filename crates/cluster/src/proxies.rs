@@ -159,7 +159,10 @@ pub(crate) fn status(
             pid: seen.and_then(|seen| seen.process.running()).map(|process| process.pid),
             address: desired.proxies_at(instance, &proxy.host),
             clients: state.map_or(0, |state| state.clients),
-            state: word(observed, proxy, now),
+            state: match crate::silent::proxy_answers(desired, observed, proxy, now) {
+                true => ProxyWord::Serving,
+                false => word(observed, proxy, now),
+            },
             error: seen.and_then(|seen| seen.trouble(now)).cloned(),
         }
     });

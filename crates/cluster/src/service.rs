@@ -11,6 +11,7 @@ use crate::api::{HostWord, NodePhase, ProcessState};
 use crate::failover::{Rule, Verdict, choose};
 use crate::observed::{FRESH_MS, Observed, SeenNode};
 use crate::settle;
+use crate::silent;
 use crate::state::{Mastership, Shard, State};
 use crate::status::hosts;
 
@@ -36,7 +37,8 @@ pub(crate) fn problem(
     }
     let since = observed.shards.get(&shard.id).and_then(|seen| seen.unserved_since);
     let is_long = since.is_some_and(|since| now.ms_since(since) >= MOMENT_MS);
-    if !is_long || observed.is_master_heard(desired, shard, now) == Some(true) {
+    let is_heard = || observed.is_master_heard(desired, shard, now) == Some(true);
+    if !is_long || is_heard() || silent::master_answers(desired, observed, shard, now) {
         return shard.problem.clone();
     }
     if let Some(loading) = loading(desired, observed, shard, now) {
@@ -170,6 +172,11 @@ pub(crate) fn concerns(
             silent_ms / 1000
         ));
     }
+    if concerns.is_empty() && silent::master_answers(desired, observed, shard, now) {
+        concerns.push(format!(
+            "its master {master} answers, but the agent of host {host} does not: nobody restarts the master if it fails"
+        ));
+    }
     concerns.extend(few_copies(desired, observed, shard, now));
     if shard.in_sync.len() > 1 {
         for id in shard.nodes.iter().filter(|id| observed.was_closed(**id, now)) {
@@ -240,13 +247,19 @@ fn why_incomplete(desired: &State, observed: &Observed, id: NodeId, now: Tick) -
 pub(crate) fn silent_hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<String> {
     let silent = hosts(desired, observed, now).into_iter();
     let silent = silent.filter(|host| host.state == HostWord::Silent);
-    silent.map(|host| silence(&host.name, observed.host_silent_ms(&host.name, now))).collect()
+    silent.map(|host| silence(desired, observed, &host.name, now)).collect()
 }
 
-/// What a person is told of a silent host. `ms`: since its last report.
-pub(crate) fn silence(name: &str, ms: u64) -> String {
-    format!(
-        "host {name} has been silent for {} s: start its agent, or, if it is lost for good, `pollux host remove {name} --lost`",
-        ms / 1000
-    )
+/// What a person is told of a silent host. Giving it up would lose data while its processes run.
+pub(crate) fn silence(desired: &State, observed: &Observed, name: &str, now: Tick) -> String {
+    let seconds = observed.host_silent_ms(name, now) / 1000;
+    let remedy = match silent::is_host_alive(desired, observed, name, now) {
+        true => {
+            ", but processes there still answer: start its agent, or check its network".to_owned()
+        }
+        false => format!(
+            ": start its agent, or, if it is lost for good, `pollux host remove {name} --lost`"
+        ),
+    };
+    format!("host {name} has been silent for {seconds} s{remedy}")
 }

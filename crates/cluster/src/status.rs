@@ -19,6 +19,7 @@ use crate::recycle_bin;
 use crate::relocation;
 use crate::resharding;
 use crate::service;
+use crate::silent;
 use crate::state::{Host, Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::{ports, unknown, vip};
 
@@ -39,6 +40,7 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
         hosts: hosts(desired, observed, now),
         sentinels: desired.sentinels.values().map(ToString::to_string).collect(),
         warnings,
+        alarms: Vec::new(),
         revision: desired.revision,
     }
 }
@@ -73,6 +75,7 @@ fn instance_status(
                 concerns.map(move |text| health::of_shard(count, id, &text))
             })
             .chain(proxies::concerns(observed, &proxies))
+            .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
             .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))
             .chain(recovery.iter().flat_map(|recovery| recovery.warnings.clone()))
@@ -236,8 +239,10 @@ fn node_status(
 
 fn word(desired: &State, observed: &Observed, shard: &Shard, id: NodeId, now: Tick) -> StateWord {
     let Some(seen) = observed.nodes.get(&id) else { return StateWord::Starting };
-    let host = desired.nodes.get(&id).map(|node| node.host.as_str()).unwrap_or_default();
-    if observed.host_silent_ms(host, now) > FRESH_MS {
+    let node = desired.nodes.get(&id);
+    let host = node.map(|node| node.host.as_str()).unwrap_or_default();
+    let answers = || node.is_some_and(|node| silent::node_answers(desired, observed, node, now));
+    if observed.host_silent_ms(host, now) > FRESH_MS && !answers() {
         return StateWord::Down;
     }
     if seen.process.running().is_none() {

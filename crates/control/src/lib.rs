@@ -22,6 +22,7 @@ mod directory;
 mod metrics;
 mod outside;
 mod peers;
+pub mod probe;
 mod records;
 mod rest;
 mod roster;

@@ -52,6 +52,8 @@ pub struct Options {
     pub sentinel: SentinelOptions,
     /// What nodes know of parameters and users.
     pub rules: &'static dyn Rules,
+    /// Whether processes on silent hosts are asked if they still serve. Tests with made-up addresses say no.
+    pub probes: bool,
 }
 
 impl std::fmt::Debug for Options {
@@ -203,7 +205,7 @@ impl Server {
         let operating = [
             tokio::spawn(Arc::clone(&metrics).run(app.clone())),
             tokio::spawn(Arc::clone(&records).run(app.clone())),
-            tokio::spawn(alarms::run(app.clone())),
+            tokio::spawn(alarms::run(app.clone(), options.probes)),
         ];
         let calling = Arc::clone(consensus.roster()).call(consensus.clone());
         let tending = servers::tend(controller.clone(), options.sentinel.addresses.clone());

@@ -239,6 +239,19 @@ fn place(alarm: &Alarm) -> String {
     }
 }
 
+/// One line for `pollux status`, with the rules of all alarms that are raised.
+pub(super) fn summary(raised: &[Alarm]) -> Option<String> {
+    let mut rules: Vec<String> = Vec::new();
+    for alarm in raised {
+        let silenced = if alarm.silenced.is_some() { " (silenced)" } else { "" };
+        let rule = format!("{}{silenced}", alarm.rule);
+        if !rules.contains(&rule) {
+            rules.push(rule);
+        }
+    }
+    (!rules.is_empty()).then(|| format!("alarms: {}; see `pollux alarm list`", rules.join(", ")))
+}
+
 fn raised_text(found: &Alarms) -> String {
     let mut lines: Vec<String> = found.raised.iter().map(alarm_text).collect();
     if lines.is_empty() {

@@ -4,24 +4,16 @@
 //! replicas hear it.
 
 use std::path::Path;
-use std::time::Duration;
 
-use anyhow::{Result, bail};
-use base::access::Refusal;
+use anyhow::Result;
 use cluster::api::{ClusterStatus, Health, HealthWord};
 use cluster::client::{Client, ClientError};
 use cluster::health::report;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use wire::resp::reply::refusal_line;
+use control::probe::serves;
 
 use super::{DIAGNOSIS_WAIT, connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, with_causes};
-
-/// An endpoint that does not answer within this does not serve.
-const ANSWER: Duration = Duration::from_secs(2);
 
 /// Ends the process: each state has an exit status of its own.
 pub(crate) async fn health(args: &args::Health) -> Result<()> {
@@ -53,6 +45,10 @@ pub(super) async fn why_unknown(client: &Client, dir: &Path, error: ClientError)
     }
 }
 
+pub(super) fn no_instance(name: &str) -> Trouble {
+    Trouble::new(format!("there is no instance {name:?}"), "`pollux instance list` shows them")
+}
+
 fn leaderless(servers: &ClusterStatus) -> Trouble {
     let voters = servers.members.iter().filter(|server| server.voter);
     let voters: Vec<&str> = voters.map(|server| server.address.as_str()).collect();
@@ -76,13 +72,8 @@ async fn look(args: &args::Health) -> Result<Health> {
     let leader = leader.map(|server| server.address.clone());
     match status {
         Ok(status) => {
-            let Some(found) = report(&status, name) else {
-                let name = name.unwrap_or_default();
-                bail!(Trouble::new(
-                    format!("there is no instance {name:?}"),
-                    "`pollux instance list` shows them",
-                ));
-            };
+            let found =
+                report(&status, name).ok_or_else(|| no_instance(name.unwrap_or_default()))?;
             Ok(Health {
                 live: true,
                 ready: true,
@@ -111,7 +102,7 @@ async fn ask_endpoints(mut health: Health, name: Option<&str>) -> Health {
     for instance in &mut health.instances {
         instance.state = HealthWord::Down;
         for endpoint in &instance.endpoints {
-            if matches!(timeout(ANSWER, serves(endpoint)).await, Ok(Ok(true))) {
+            if serves(endpoint).await {
                 instance.state = HealthWord::Look;
             }
         }
@@ -123,20 +114,6 @@ async fn ask_endpoints(mut health: Health, name: Option<&str>) -> Health {
     let worst = health.instances.iter().map(|instance| instance.state).max();
     health.state = worst.unwrap_or(HealthWord::Down);
     health
-}
-
-/// Whether a master answers there, even if it wants a password first.
-async fn serves(endpoint: &str) -> std::io::Result<bool> {
-    let mut stream = TcpStream::connect(endpoint).await?;
-    stream.write_all(b"PING\r\n").await?;
-    let mut answer = [0; 64];
-    let length = stream.read(&mut answer).await?;
-    let answer = &answer[..length];
-    // This machine need not be one that may connect.
-    let refused = refusal_line(Refusal::Network);
-    Ok([&b"+PONG"[..], b"-NOAUTH", b"-NOPERM", &refused]
-        .iter()
-        .any(|good| answer.starts_with(good)))
 }
 
 fn text(health: &Health) -> String {

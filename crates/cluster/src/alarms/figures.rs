@@ -26,12 +26,16 @@ impl Facts<'_> {
         self.figure(process, name) / seconds
     }
 
-    /// Whether a node is too busy to report new figures. Its rates are then unknown, not 0.
-    pub(super) fn is_too_busy_to_answer(&self, node: &str) -> bool {
+    /// Whether a node has reported no new figures. Its rates are then unknown, not 0.
+    pub(super) fn is_late(&self, node: &str) -> bool {
         // Proxies and nodes of version 0.1.0 do not tell this figure.
         let has_answered = self.figure(node, "memory_used_bytes") > 0.0;
-        let is_working = self.figure(node, "cpu_us") >= WORKING_US;
-        has_answered && is_working && self.covered_us(node) < COVERED_US_MIN
+        has_answered && self.covered_us(node) < COVERED_US_MIN
+    }
+
+    /// Whether a node is late because it works.
+    pub(super) fn is_too_busy_to_answer(&self, node: &str) -> bool {
+        self.is_late(node) && self.figure(node, "cpu_us") >= WORKING_US
     }
 
     /// The time that the newest figures of a node cover, by its own clock. 0 for other processes.

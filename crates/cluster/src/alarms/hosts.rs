@@ -73,11 +73,11 @@ pub(super) fn disk_low(scene: &Scene<'_>) -> Vec<Sign> {
 }
 
 pub(super) fn host_silent(scene: &Scene<'_>) -> Vec<Sign> {
-    let Facts { observed, now, .. } = *scene.facts;
+    let Facts { desired, observed, now, .. } = *scene.facts;
     let hosts = scene.facts.status.hosts.iter();
     let silent = hosts.filter(|host| host.state == HostWord::Silent);
     let sign = |host: &HostStatus| {
-        let silence = service::silence(&host.name, observed.host_silent_ms(&host.name, now));
+        let silence = service::silence(desired, observed, &host.name, now);
         let nodes: Vec<String> = host.nodes.iter().map(ToString::to_string).collect();
         let message = match nodes.is_empty() {
             true => silence,

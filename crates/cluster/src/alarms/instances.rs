@@ -15,6 +15,8 @@ use crate::{cutover, failover, proxies, service};
 
 /// The alarm of a failover also tells of the end of the old master's process, if they are at most this far apart, ms.
 const MOVED_MS: u64 = 60_000;
+/// The end of a process is news for this long, ms. Without a bound it would be told when `node-restarts` is over, minutes later.
+const NEWS_MS: u64 = 90_000;
 
 pub(super) fn no_master(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |(instance, shard): (&InstanceStatus, &ShardStatus)| {
@@ -93,18 +95,22 @@ pub(super) fn node_ended(scene: &Scene<'_>) -> Vec<Sign> {
                 && distance.is_some_and(|ms| ms < MOVED_MS)
         })
     };
+    let of_ends = |ends: &Ends, sign: Sign| {
+        let is_stale = ends.age_ms(now).is_some_and(|ms| ms > NEWS_MS);
+        Sign { occasion: ends.occasion(), is_stale, ..sign }
+    };
     let of_nodes = scene.nodes().filter_map(|(instance, shard, node)| {
         let ends = &observed.nodes.get(&node.id)?.ends;
         let how = ends.newest().filter(|_| !is_told(node.id, ends))?;
         let NodeStatus { id, host, role, .. } = node;
         let message = format!("the process of {role} {id} on host {host} has ended: {how}");
-        Some(Sign { occasion: ends.occasion(), ..of_node(instance, shard, node, message) })
+        Some(of_ends(ends, of_node(instance, shard, node, message)))
     });
     let of_proxies = scene.proxies().filter_map(|(instance, proxy)| {
         let ends = &observed.proxies.get(&proxy.id)?.ends;
         let (id, host, how) = (proxy.id, &proxy.host, ends.newest()?);
         let message = format!("the process of {id} on host {host} has ended: {how}");
-        Some(Sign { occasion: ends.occasion(), ..of_proxy(instance, proxy, message) })
+        Some(of_ends(ends, of_proxy(instance, proxy, message)))
     });
     of_nodes.chain(of_proxies).collect()
 }

@@ -2,9 +2,10 @@
 
 use base::text::size;
 
-use super::Facts;
 use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
+use super::{Facts, REFUSALS_TOTAL};
+use crate::access;
 use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
@@ -71,35 +72,34 @@ fn of_clients(scene: &Scene<'_>, names: &[&str], what: &str) -> Vec<Sign> {
     scene.instances().filter_map(sign).collect()
 }
 
-/// What happens to keys when there is no more room.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Policy {
-    /// Writes are refused.
-    Refuse,
-    /// Keys with a deadline go.
-    SomeGo,
-    AllGo,
-}
+/// With less room than this, memory counts as full once a command was refused.
+const ROOM_BYTES: f64 = (1 << 20) as f64;
 
-fn policy(facts: &Facts<'_>, instance: &InstanceStatus) -> Policy {
+/// If the policy may remove a smaller part of the keys, that only delays the refusal of writes.
+const EVICTABLE_PERCENT_MIN: f64 = 10.0;
+
+fn policy(facts: &Facts<'_>, instance: &InstanceStatus) -> String {
     let instance = facts.desired.instances.get(&instance.name);
     let policy = instance.and_then(|instance| instance.params.get("maxmemory-policy"));
-    match policy.map(String::as_str) {
-        Some(name) if name.starts_with("allkeys-") => Policy::AllGo,
-        Some(name) if name.starts_with("volatile-") => Policy::SomeGo,
-        Some(_) | None => Policy::Refuse,
+    policy.map_or_else(|| "noeviction".to_owned(), |name| name.to_ascii_lowercase())
+}
+
+/// The part of the keys of a master that its policy may remove, in percent.
+fn evictable_percent(facts: &Facts<'_>, instance: &InstanceStatus, master: &str) -> f64 {
+    match policy(facts, instance).split('-').next() {
+        Some("allkeys") => 100.0,
+        Some("volatile") => {
+            percent(facts.figure(master, "keys_with_expiry"), facts.figure(master, "keys"))
+        }
+        Some(_) | None => 0.0,
     }
 }
 
-/// With less room than this, memory counts as full.
-const ROOM_BYTES: f64 = (1 << 20) as f64;
-
 /// How the master of a shard stands.
 struct Memory {
-    percent: f64,
+    master: String,
+    used: f64,
     limit: Limit,
-    /// There is no room for anything that is not small, or commands have just been refused.
-    is_full: bool,
     evicted: f64,
     /// In words.
     text: String,
@@ -112,35 +112,41 @@ fn memory(facts: &Facts<'_>, shard: &ShardStatus) -> Option<Memory> {
     let text =
         format!("its master {master} uses {} of {} (maxmemory)", size(used), size(limit.value));
     let evicted = facts.rate(&master, "keys_evicted");
-    let room = ROOM_BYTES.min(limit.value / 20.0);
-    let is_full = used + room > limit.value || facts.figure(&master, "memory_refusals") > 0.0;
-    let percent = percent(used, limit.value);
-    (limit.value > 0.0).then_some(Memory { percent, limit, is_full, evicted, text })
+    (limit.value > 0.0).then_some(Memory { master, used, limit, evicted, text })
 }
 
 pub(super) fn memory_high(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |(instance, shard): (&InstanceStatus, &ShardStatus)| {
-        let found = memory(scene.facts, shard)?;
-        let is_high = scene.bound.is_near(found.percent);
-        let is_high = is_high && policy(scene.facts, instance) == Policy::Refuse;
-        let Memory { percent, limit, text, .. } = found;
+        let Memory { master, used, limit, text, .. } = memory(scene.facts, shard)?;
+        let percent = percent(used, limit.value);
+        let evictable = evictable_percent(scene.facts, instance, &master);
+        let is_high = scene.bound.is_near(percent) && evictable < EVICTABLE_PERCENT_MIN;
         is_high.then(|| of_shard(instance, shard, text).with(percent).within(limit))
     };
     scene.shards().filter_map(sign).collect()
 }
 
 pub(super) fn memory_full(scene: &Scene<'_>) -> Vec<Sign> {
+    let facts = scene.facts;
     let sign = |(instance, shard): (&InstanceStatus, &ShardStatus)| {
-        let found = memory(scene.facts, shard)?;
-        let policy = policy(scene.facts, instance);
-        // While keys go, there is room.
-        let is_stuck = found.evicted == 0.0 && policy != Policy::AllGo;
-        let message = format!("writes are refused: {}", found.text);
-        let sign = of_shard(instance, shard, message).within(found.limit);
-        let seen = (found.is_full && is_stuck).then_some(sign);
+        let Memory { master, used, limit, evicted, text } = memory(facts, shard)?;
+        let is_stuck = evicted == 0.0 && evictable_percent(facts, instance, &master) == 0.0;
+        // After a refusal the memory is a little below the limit again: the request itself has counted.
+        let is_near = used + ROOM_BYTES.min(limit.value / 20.0) > limit.value
+            && facts.figure(&master, REFUSALS_TOTAL) > 0.0;
+        let refused = if facts.figure(&master, "memory_refusals") > 0.0
+            || (is_stuck && used >= limit.value)
+        {
+            Some("writes")
+        } else {
+            (is_stuck && is_near).then_some("larger writes")
+        };
+        let seen = refused.map(|what| {
+            of_shard(instance, shard, format!("{what} are refused: {text}")).within(limit)
+        });
         // Without new figures nobody knows whether keys go, or commands are refused.
-        let is_sure = seen.is_some() && policy == Policy::Refuse;
-        unknown_of_shard(scene.facts, instance, shard).filter(|_| !is_sure).or(seen)
+        let is_sure = seen.is_some() && policy(facts, instance) == "noeviction";
+        unknown_of_shard(facts, instance, shard).filter(|_| !is_sure).or(seen)
     };
     scene.shards().filter_map(sign).collect()
 }
@@ -175,6 +181,22 @@ pub(super) fn clients_high(scene: &Scene<'_>) -> Vec<Sign> {
 
 pub(super) fn clients_rejected(scene: &Scene<'_>) -> Vec<Sign> {
     of_clients(scene, &["connections_rejected"], "refused connections (maxclients)")
+}
+
+/// The list lets nobody in, or all clients that try are refused.
+pub(super) fn locked_out(scene: &Scene<'_>) -> Vec<Sign> {
+    let facts = scene.facts;
+    let sign = |instance: &InstanceStatus| {
+        let by_list = access::lockout(facts.desired, facts.desired.instances.get(&instance.name)?);
+        let denied = sum(facts, instance, &["connections_denied"]);
+        let is_nobody_in = sum(facts, instance, &["clients", "connections"]) == 0.0;
+        let by_figures = (denied > 0.0 && is_nobody_in).then(|| {
+            let count = number(denied.ceil());
+            format!("no client is connected, and {count} connections a second are denied")
+        });
+        Some(Sign::of_instance(&instance.name, by_list.or(by_figures)?))
+    };
+    scene.instances().filter_map(sign).collect()
 }
 
 pub(super) fn connection_flood(scene: &Scene<'_>) -> Vec<Sign> {
@@ -233,16 +255,32 @@ pub(super) fn latency_high(scene: &Scene<'_>) -> Vec<Sign> {
     let sign = |instance: &InstanceStatus| {
         let places = endpoints(instance);
         let all = places.iter().flat_map(|place| {
-            ["read", "write"].map(|kind| (latency(scene.facts, place, kind), kind, place))
+            // Scripts and EXEC are among the others. So are rare commands that may take long, and at a proxy those that block.
+            let is_node = instance.proxies.is_empty();
+            let many = scene.facts.rate(place, "latency_other_us") >= MANY_PER_SECOND;
+            let kinds = ["read", "write"].into_iter().chain((is_node && many).then_some("other"));
+            kinds.map(move |kind| (latency(scene.facts, place, kind), kind, place))
         });
         let ((ms, part), kind, place) = all.max_by(|one, other| one.0.0.total_cmp(&other.0.0))?;
+        let kind = if kind == "other" { "are scripts, EXEC or others" } else { kind };
         let message =
             format!("{part} commands that {kind} takes {} ms at {place}", number(ms.round()));
         let sign = Sign::of_instance(&instance.name, message).with(ms);
-        if places.iter().any(|place| is_amid_command(scene.facts, place)) {
+        let is_unknown =
+            |place: &String| scene.facts.is_late(place) || is_amid_command(scene.facts, place);
+        if places.iter().any(is_unknown) {
             return Some(sign.unknown());
         }
-        unknown(scene.facts, instance).or(scene.bound.is_near(ms).then_some(sign))
+        if scene.bound.is_near(ms) {
+            return Some(sign);
+        }
+        // A long command leaves few requests in its second, however many wait for it.
+        let is_stalled = |place: &String| {
+            let p99 = |kind| scene.facts.figure(place, &format!("latency_{kind}_us_p99"));
+            busy_percent(scene.facts, place) >= MOSTLY_PERCENT
+                && scene.bound.is_near(p99("read").max(p99("write")) / 1000.0)
+        };
+        places.iter().any(is_stalled).then(|| sign.unknown())
     };
     scene.instances().filter_map(sign).collect()
 }

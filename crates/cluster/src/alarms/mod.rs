@@ -36,8 +36,11 @@ pub use news::{News, news, subject, text};
 pub use rules::{RULES, Rule, find};
 pub use settings::{Setting, changed, setting};
 pub use sign::{Bound, number};
-pub use view::{shown, view};
+pub use view::{raised, shown, view};
 pub use watch::Watch;
+
+/// A figure of [`Facts::latest`] that only alarms have: `memory_refusals` since the start of the node.
+pub const REFUSALS_TOTAL: &str = "memory_refusals_total";
 
 /// What the leader knows at one moment.
 #[derive(Clone, Copy, Debug)]

@@ -21,6 +21,8 @@ pub struct Rule {
     pub over_seconds: u64,
     /// It tells of something that has happened, and is over after 10 minutes without a word.
     pub is_moment: bool,
+    /// The status has the same fact in its own words, as long as it is so.
+    pub is_in_status: bool,
     /// What raises it; `{}` stands for the threshold.
     pub about: &'static str,
     /// What it means for clients and data.
@@ -28,7 +30,7 @@ pub struct Rule {
     /// What to do.
     pub advice: &'static str,
     pub(super) excuse: Excuse,
-    /// Not raised where one of these is seen: they say more of the same.
+    /// Not raised where one of these is seen or raised: they say more of the same.
     pub(super) unless: &'static [&'static str],
     pub(super) look: fn(&Scene<'_>) -> Vec<Sign>,
 }
@@ -45,6 +47,7 @@ const PLAIN: Rule = Rule {
     seconds: 0,
     over_seconds: 10,
     is_moment: false,
+    is_in_status: false,
     about: "",
     means: "",
     advice: "",
@@ -59,6 +62,7 @@ pub const RULES: &[Rule] = &[
         name: "no-master",
         severity: Critical,
         seconds: 4,
+        is_in_status: true,
         about: "a shard has no master that serves clients",
         means: "Clients of the shard are not served.",
         advice: "The message says what is missing. `pollux status` shows all nodes, `pollux events` what happened before.",
@@ -70,6 +74,7 @@ pub const RULES: &[Rule] = &[
         name: "no-proxy",
         severity: Critical,
         seconds: 4,
+        is_in_status: true,
         about: "an instance of the cluster edition has no proxy that serves clients",
         means: "Clients of the endpoint are not served. Those that connect to nodes directly are.",
         advice: "See the hosts of the proxies in `pollux status`. More of them: `pollux instance scale NAME --proxies 2`.",
@@ -80,6 +85,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "master-alone",
         seconds: 5,
+        is_in_status: true,
         about: "only the master of a shard has all of its data",
         means: "Clients are served. If the master fails now, nobody can take over.",
         advice: "Bring back the host or node that the message names, or let another host join: `pollux host invite`.",
@@ -100,6 +106,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "node-down",
         seconds: 4,
+        is_in_status: true,
         about: "a node or proxy does not run or does not answer, and its host does",
         means: "One copy of the data, or one way to it, is missing.",
         advice: "Its agent starts it again and again. The message says why that fails; the log of the node says more.",
@@ -165,6 +172,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "data-differs",
         severity: Critical,
+        is_in_status: true,
         about: "a comparison has found that a replica does not hold what its master holds",
         means: "If it becomes master, clients see other data.",
         advice: "Compare again: `pollux instance verify NAME`. If it still differs, remove the replica by draining its host, and report this.",
@@ -174,6 +182,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "source-lost",
         severity: Critical,
+        is_in_status: true,
         about: "the server whose data an instance takes over does not answer",
         means: "The instance does not get writes any more, and takes none itself.",
         advice: "Start that server again. If it is gone for good: `pollux instance cutover NAME --source-lost`.",
@@ -186,7 +195,7 @@ pub const RULES: &[Rule] = &[
         bound: Bound::AtLeast(90.0, "%"),
         seconds: 3,
         over_seconds: 30,
-        about: "a master uses {} of its maxmemory, and its policy removes no keys",
+        about: "a master uses {} of its maxmemory, and its policy can remove less than a tenth of the keys",
         means: "When it is full, commands that add data are refused.",
         advice: "Give it more: `pollux instance set NAME maxmemory=4gb`. See what is large: `pollux instance bigkeys NAME`.",
         unless: &["memory-full"],
@@ -235,6 +244,15 @@ pub const RULES: &[Rule] = &[
         means: "Some applications do not get a connection.",
         advice: "See whether an application opens too many: CLIENT LIST. Let in more: `pollux instance set NAME maxclients=20000`.",
         look: load::clients_rejected,
+        ..PLAIN
+    },
+    Rule {
+        name: "locked-out",
+        seconds: 5,
+        about: "the list of networks lets nobody in, or every client that tries is denied",
+        means: "Clients cannot connect.",
+        advice: "See who may connect: `pollux access list NAME`. Without a list or a password, only clients of the same host may.",
+        look: load::locked_out,
         ..PLAIN
     },
     Rule {
@@ -287,7 +305,7 @@ pub const RULES: &[Rule] = &[
         bound: Bound::AtLeast(50.0, "ms"),
         seconds: 5,
         over_seconds: 60,
-        about: "one of a hundred commands takes {}; where there are fewer than 20 a second, one of two",
+        about: "one of a hundred commands takes {}, waiting included; where there are fewer than 20 a second, one of two",
         means: "Applications wait, and some give up.",
         advice: "See what else is raised: slow commands, a busy CPU or a slow disk are the usual causes. `pollux top NAME` shows them.",
         excuse: Excuse::Moves,
@@ -311,8 +329,9 @@ pub const RULES: &[Rule] = &[
     // --- hosts
     Rule {
         name: "host-silent",
+        is_in_status: true,
         about: "the agent of a host has not reported for 5 s",
-        means: "Its nodes are lost, or cut off. Replicas elsewhere take over, and copies are made again after 5 minutes.",
+        means: "Its agent has stopped, or its nodes are lost or cut off. Replicas elsewhere take over, and copies are made again after 5 minutes.",
         advice: "Start the host or its agent again. If it is lost for good: `pollux host remove HOST --lost`.",
         excuse: Excuse::Stops,
         look: hosts::host_silent,
@@ -334,6 +353,7 @@ pub const RULES: &[Rule] = &[
         name: "disk-full",
         severity: Critical,
         over_seconds: 30,
+        is_in_status: true,
         about: "the disk of a host has no room for more data",
         means: "Masters there refuse commands that add data, until a replica with a better disk takes over.",
         advice: "Free space on it. Delete nothing in the directories of nodes: `pollux log prune` knows what can go.",
@@ -344,6 +364,7 @@ pub const RULES: &[Rule] = &[
         name: "disk-fails",
         severity: Critical,
         over_seconds: 60,
+        is_in_status: true,
         about: "the disk of a host has refused a write or an fsync",
         means: "What is written there may not last. A replica with a better disk takes over.",
         advice: "Empty the host, and replace the disk: `pollux host drain HOST`.",
@@ -353,6 +374,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "disk-slow",
         over_seconds: 60,
+        is_in_status: true,
         about: "the disk of a host has written nothing for 1 s, or ended no fsync for 3 s",
         means: "Writes wait where replies wait for the disk. After 10 s a replica takes over.",
         advice: "See what else uses the disk. If it stays so: `pollux host drain HOST`.",
@@ -386,6 +408,7 @@ pub const RULES: &[Rule] = &[
         name: "clock-wrong",
         seconds: 2,
         over_seconds: 30,
+        is_in_status: true,
         about: "the clock of a host is 10 s off those of most others, or was set",
         means: "Keys with a deadline (EXPIREAT) may expire early or late. Far off, certificates are not accepted.",
         advice: "Let NTP keep the clocks of all hosts right.",
@@ -397,6 +420,7 @@ pub const RULES: &[Rule] = &[
         name: "certificate-ends",
         seconds: 6,
         over_seconds: 30,
+        is_in_status: true,
         about: "a certificate of the cluster ends soon, and was not renewed",
         means: "After its end the process cannot connect to others.",
         advice: "See which ones: `pollux trust status`. Agents renew them as long as they reach the config servers.",
@@ -410,6 +434,7 @@ pub const RULES: &[Rule] = &[
         // Agents renew what ended while the machine slept.
         seconds: 6,
         over_seconds: 30,
+        is_in_status: true,
         about: "a certificate of the cluster has ended",
         means: "The process cannot make new connections to others.",
         advice: "See which ones: `pollux trust status`. Check the clock of the host, then start its agent again.",
@@ -422,6 +447,7 @@ pub const RULES: &[Rule] = &[
         // What was due while the machine slept is made first.
         seconds: 180,
         over_seconds: 180,
+        is_in_status: true,
         about: "two backups were due since the newest one that was verified",
         means: "If all copies are lost, data comes back as of an older time, or not at all.",
         advice: "See what is in the way: `pollux backup list NAME`. Make one now: `pollux backup create NAME`.",
@@ -431,6 +457,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "backup-damaged",
         over_seconds: 180,
+        is_in_status: true,
         about: "a backup was tested, and is damaged",
         means: "It cannot be restored. Others can.",
         advice: "Make a new one: `pollux backup create NAME`. Then delete the damaged one, and look at the store.",
@@ -441,6 +468,7 @@ pub const RULES: &[Rule] = &[
         name: "archive-lags",
         seconds: 4,
         over_seconds: 180,
+        is_in_status: true,
         about: "the archive lacks changes that are a minute old, or complains",
         means: "If everything else is lost now, these changes are.",
         advice: "The message says what is in the way: often the store, its credentials, or its space. See `pollux backup policy NAME`.",
@@ -451,6 +479,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "recovery-gap",
         over_seconds: 180,
+        is_in_status: true,
         about: "a part of the recovery window is missing in the store",
         means: "The instance cannot be restored as of that time. Later and earlier times are there.",
         advice: "Nothing brings it back. Make a backup, so that there is a sound one after it: `pollux backup create NAME`.",
@@ -461,6 +490,7 @@ pub const RULES: &[Rule] = &[
     Rule {
         name: "server-missing",
         seconds: 3,
+        is_in_status: true,
         about: "a config server does not answer",
         means: "Clients notice nothing. With one more loss nobody may replace a master that fails.",
         advice: "Start it again, or let another one join: `pollux config list` shows them.",

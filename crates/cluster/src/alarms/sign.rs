@@ -121,6 +121,8 @@ pub(crate) struct Sign {
     pub(crate) host: Option<String>,
     /// The value is not known at the moment. The sign neither raises nor holds an alarm, but a wait that has begun goes on.
     pub(crate) is_unknown: bool,
+    /// It happened too long ago to be news. The sign holds an alarm, and raises none.
+    pub(crate) is_stale: bool,
 }
 
 impl Sign {

@@ -9,13 +9,18 @@ use super::settings::setting;
 use crate::api::{Alarm, Alarms, Silence};
 use crate::state::{AlarmState, RaisedAlarm};
 
-/// `GET /v1/alarms`
-pub fn view(state: &AlarmState, at: UnixMs) -> Alarms {
+/// The alarms that hold, the worst first.
+pub fn raised(state: &AlarmState, at: UnixMs) -> Vec<Alarm> {
     let mut raised: Vec<Alarm> =
         state.raised.values().map(|alarm| shown(state, alarm, at)).collect();
     raised.sort_by_key(|alarm| (Reverse(alarm.severity), Reverse(alarm.number)));
+    raised
+}
+
+/// `GET /v1/alarms`
+pub fn view(state: &AlarmState, at: UnixMs) -> Alarms {
     Alarms {
-        raised,
+        raised: raised(state, at),
         over: state.over.iter().rev().map(|alarm| shown(state, alarm, at)).collect(),
         rules: RULES.iter().map(|rule| setting(state, rule).shown()).collect(),
         silences: silences(state, at),

@@ -104,7 +104,12 @@ impl Watch {
         let state = &facts.desired.alarms;
         let planned = Planned::of(facts, &self.memory);
         let is_reached = |(setting, sign): &&(Setting, Sign)| {
-            !sign.is_unknown && setting.bound.is_reached(sign.value)
+            if sign.is_unknown {
+                // It counts as it was at the last look that knew.
+                let key = (setting.rule.name, sign.subject.clone(), sign.occasion);
+                return self.pending.contains_key(&key);
+            }
+            setting.bound.is_reached(sign.value)
         };
         let reached: BTreeSet<(&str, &str)> = signs
             .iter()
@@ -127,15 +132,20 @@ impl Watch {
                 }
                 continue;
             }
-            let is_seen = |other: &&str| reached.contains(&(*other, sign.subject.as_str()));
-            let is_explained =
-                rule.unless.iter().any(is_seen) || planned.explains(rule.excuse, sign);
-            let is_old = rule.is_moment && is_told(state, &alarm, facts.at);
+            let is_explained = planned.explains(rule.excuse, sign);
+            let is_old = sign.is_stale || (rule.is_moment && is_told(state, &alarm, facts.at));
             if !setting.bound.is_reached(sign.value) || is_explained || is_old {
                 continue;
             }
             let since = self.pending.get(&key).copied().unwrap_or(facts.now);
-            if facts.now.ms_since(since) >= setting.seconds * 1000 {
+            // The wait goes on meanwhile: a rule that is seen now and then, and never raised, must not hide this one.
+            let says_more = |other: &&str| {
+                let mut raised = state.raised.values().map(|known| &known.what);
+                reached.contains(&(*other, sign.subject.as_str()))
+                    || raised.any(|it| it.rule == *other && it.subject == sign.subject)
+            };
+            let is_due = facts.now.ms_since(since) >= setting.seconds * 1000;
+            if is_due && !rule.unless.iter().any(says_more) {
                 new.push(alarm);
             }
             pending.insert(key, since);

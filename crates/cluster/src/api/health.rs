@@ -23,6 +23,13 @@ pub struct Health {
     pub instances: Vec<InstanceHealth>,
 }
 
+/// `GET /v1/live`: for probes that restart a config server when it does not answer. The status is 200, whatever else is wrong.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Live {
+    /// Always true.
+    pub live: bool,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceHealth {
     pub name: String,

@@ -65,7 +65,7 @@ pub use browse::{
 pub use drill::{DrillKind, DrillOrder, DrillPlan, DrillRequest, Victim};
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
-pub use health::{Health, HealthWord, InstanceHealth};
+pub use health::{Health, HealthWord, InstanceHealth, Live};
 pub use host::{
     Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
     NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,

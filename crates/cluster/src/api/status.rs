@@ -6,6 +6,7 @@ use base::{ClusterId, Durability, Epoch, NodeId, ProxyId, ShardId, SlotSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::alarm::Alarm;
 use super::backup::{RecoveryStatus, Restoring};
 use super::instance::Edition;
 use super::join::Place;
@@ -26,6 +27,9 @@ pub struct Status {
     /// What a person should look at although clients are served, in words: silent hosts, wrong clocks, certificates, config servers.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The alarms that are raised, the worst first, as in `GET /v1/alarms`.
+    #[serde(default)]
+    pub alarms: Vec<Alarm>,
     /// Revision of the desired state that this page shows.
     #[serde(default)]
     pub revision: u64,

@@ -233,3 +233,23 @@ fn people_are_told_whom_a_list_locks_out() {
         assert!(told.contains(want) && told.is_empty() == want.is_empty(), "{list}: {told}");
     }
 }
+
+#[test]
+fn health_tells_of_a_list_that_lets_nobody_in() {
+    for (endpoint, list, expect) in [
+        ("127.0.0.1:7000", "10.0.0.0/8", true),
+        ("127.0.0.1:7000", "10.0.0.0/8 ::1", true),
+        ("127.0.0.1:7000", "127.0.0.2", false),
+        ("127.0.0.1:7000", "0.0.0.0/0", false),
+        ("[::1]:7000", "::1", false),
+        ("10.0.0.1:7000", "192.168.0.0/16", false),
+    ] {
+        let mut state = world();
+        let name = state.instances.keys().next().expect("an instance").clone();
+        endpoint.clone_into(&mut state.instances.get_mut(&name).expect("found above").endpoint);
+        edit(&mut state, &name, list).expect("a good list");
+        let status = cluster::status::status(&state, &Observed::new(Tick(0)), Tick(0));
+        let told = cluster::health::report(&status, Some(&name)).expect("it is there").problems;
+        assert_eq!(told.concat().contains("nobody can connect"), expect, "{endpoint} {list}");
+    }
+}

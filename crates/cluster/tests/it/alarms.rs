@@ -18,9 +18,11 @@ use std::path::Path;
 use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
 use cluster::alarms::{Facts, Gap, RULES, Watch};
 use cluster::api::{
-    Candidate, Cause, ClusterStatus, DrillKind, Event, EventKind, LastExit, LatestMetrics,
-    MemberStatus, MoveRecord, ProcessId,
+    Candidate, Cause, ClusterStatus, DrillKind, Event, EventKind, HealthWord, LastExit,
+    LatestMetrics, MemberStatus, MoveRecord, ProcessId,
 };
+use cluster::health::report;
+use cluster::observed::Observed;
 use cluster::state::{
     AlarmChange, Backups, Command, Drill, Mismatch, OperationChange, Proposal, RuleChange, State,
 };
@@ -288,12 +290,13 @@ fn alarms_of_a_late_node(lines: &str, rates: &[(&str, f64)]) -> Vec<String> {
 fn a_node_that_answers_late_raises_the_same_alarms() {
     let slow = "metric node-1 latency_read_us_p99 80000\n";
     let full = "metric node-1 memory_limit_bytes 100\nparam maxmemory-policy volatile-lru\n";
+    let cache = &format!("{full}metric node-1 keys 10\nmetric node-1 keys_with_expiry 9\n");
     for (lines, rate, expect) in [
         ("", ("slow_commands", 3.0), vec!["slow-commands a"]),
         ("", ("slow_commands", 1.0), vec![]),
         ("", ("connections", 50_000.0), vec!["connection-flood a"]),
         (slow, ("latency_read_us", 30.0), vec!["latency-high a"]),
-        (full, ("keys_evicted", 10.0), vec!["eviction a"]),
+        (cache, ("keys_evicted", 10.0), vec!["eviction a"]),
         (full, ("keys_evicted", 0.0), vec!["memory-full a"]),
     ] {
         assert_eq!(alarms_of_a_late_node(lines, &[rate]), expect, "{rate:?}");
@@ -315,6 +318,25 @@ fn latency_stays_high_while_a_long_command_runs() {
         }
         assert_eq!(raised(&scene.world.desired), expect, "{busy_us}");
     }
+}
+
+/// The figures come in uneven parts. One part looks like many slow commands, another like few requests.
+#[test]
+fn a_long_command_every_few_seconds_raises_an_alarm() {
+    let mut scene = Scene::read(WELL);
+    let mut watch = Watch::new(scene.world.now);
+    scene.set("node-1", "latency_read_us_p50", 40.0);
+    scene.set("node-1", "latency_read_us_p99", 800_000.0);
+    let parts = [(340.0, 0.0, 700.0, 1_000.0), (60.0, 1.0, 100.0, 200.0), (5.0, 0.0, 800.0, 50.0)];
+    for (reads, slow, busy_ms, idle_ms) in parts.repeat(3) {
+        scene.set("node-1", "latency_read_us", reads);
+        scene.set("node-1", "slow_commands", slow);
+        scene.set("node-1", "executor_busy_us", busy_ms * 1000.0);
+        scene.set("node-1", "executor_idle_us", idle_ms * 1000.0);
+        scene.pass(1000);
+        scene.step(&mut watch);
+    }
+    assert_eq!(raised(&scene.world.desired), ["latency-high a"]);
 }
 
 #[test]
@@ -405,6 +427,15 @@ fn a_node_that_ends_again_and_again_is_told_from_one_that_ended_once() {
     assert_eq!(end(23, true), ["node-restarts node-2"]);
     let told = &scene.world.desired.alarms.raised.values().next().expect("one alarm").what;
     assert!(told.message.contains("pid 23 ended by signal 9"), "{}", told.message);
+    // The oldest ends are forgotten first, and the newest one is no news by then.
+    scene.pass(200_000);
+    let seen = scene.world.observed.nodes.get_mut(&NodeId(2)).expect("it was seen");
+    seen.last_exit.as_mut().expect("it has ended").process.pid = 24;
+    for second in 0..700 {
+        scene.pass(1000);
+        let raised = scene.step(&mut watch);
+        assert!(raised.iter().all(|it| it == "node-restarts node-2"), "{second} s: {raised:?}");
+    }
 }
 
 #[test]
@@ -495,6 +526,28 @@ fn a_proxy_that_does_not_come_back_soon_raises_an_alarm() {
         (!raised.is_empty()).then_some((seconds, raised))
     });
     assert_eq!(raised, Some((4, vec!["node-down proxy-1".to_owned()])));
+}
+
+#[test]
+fn processes_that_answer_on_a_silent_host_are_not_given_up() {
+    let shard = "now 90000\nunserved 60000\nshard epoch 3 held node-1 pid 10 in-sync node-1\n\
+                 node-1 host a runs 10 master 3 ready at 3-500 acts seen 60000";
+    for (first, proxy) in [("", ""), ("proxies 1\n", "proxy-1 host a serves\n")] {
+        let mut scene = Scene::read(&format!("{first}{shard}\n{proxy}host a silent 30000"));
+        scene.hurry();
+        let World { desired, observed, now } = &mut scene.world;
+        desired.nodes.values_mut().for_each(|node| node.address = Some("10.0.0.1:9".to_owned()));
+        let told =
+            |observed: &Observed| report(&status(desired, observed, *now), None).expect("all");
+        let before = told(observed);
+        assert!(before.state == HealthWord::Down && before.problems.concat().contains("--lost"));
+        let addresses = cluster::silent::addresses(desired, observed, *now);
+        observed.answers = addresses.into_iter().map(|address| (address, *now)).collect();
+        let after = told(observed);
+        assert_eq!(after.state, HealthWord::Look, "{after:?}");
+        assert!(!after.problems.concat().contains("--lost"), "{after:?}");
+        assert_eq!(scene.step(&mut Watch::new(scene.world.now)), ["host-silent host/a"]);
+    }
 }
 
 /// The message tells the cause, also when that is known later.

@@ -43,8 +43,15 @@ struct Leading {
     couriers: Couriers,
 }
 
-/// Until it is dropped.
-pub(crate) async fn run(app: App) {
+/// Until it is dropped. `probes`: see [`Options::probes`](crate::Options::probes).
+pub(crate) async fn run(app: App, probes: bool) {
+    tokio::select! {
+        () = watch(app.clone()) => {}
+        () = crate::probe::run(app), if probes => {}
+    }
+}
+
+async fn watch(app: App) {
     let mut looks = tokio::time::interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut leading, mut outage) = (None, Outage::default());
@@ -78,7 +85,7 @@ fn look(
 ) -> Result<Option<AlarmChange>, ApiError> {
     let consensus = &app.controller.consensus;
     let servers = consensus.roster().status(consensus, app.cluster);
-    let latest = app.metrics.latest();
+    let latest = app.metrics.latest_for_alarms();
     app.controller.with(|desired, observed, now| {
         let since = observed.leading_since;
         let known = leading.take().filter(|known| known.since == since);

@@ -27,6 +27,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use base::{NodeId, ProxyId, clock};
+use cluster::alarms::REFUSALS_TOTAL;
 use cluster::api::{
     ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample,
 };
@@ -150,6 +151,19 @@ impl Metrics {
     /// The newest figures of everything: none is older than 10 s.
     pub(crate) fn latest(&self) -> LatestMetrics {
         self.live().latest(clock::unix_ms())
+    }
+
+    /// The same with [`REFUSALS_TOTAL`]: a look may miss the second in which a write was refused.
+    pub(crate) fn latest_for_alarms(&self) -> LatestMetrics {
+        let (live, now) = (self.live(), clock::unix_ms());
+        let mut latest = live.latest(now);
+        for (subject, row) in live.told(now) {
+            let total = row::place("memory_refusals").map_or(0, |place| row[place]);
+            if let Some(figures) = latest.subjects.get_mut(subject) {
+                figures.insert(REFUSALS_TOTAL.to_owned(), total as f64);
+            }
+        }
+        latest
     }
 
     /// All figures that can be asked for.

@@ -26,7 +26,7 @@ use super::{
 use crate::consensus::BODY_BYTES_MAX;
 
 /// Open to everybody also where reading takes a sign-in: whether clients are served, and whom to ask.
-const ALWAYS_OPEN: [&str; 3] = ["/v1/health", "/v1/health/{name}", "/v1/cluster"];
+const ALWAYS_OPEN: [&str; 4] = ["/v1/health", "/v1/health/{name}", "/v1/live", "/v1/cluster"];
 /// Longest body of a caller who is not known: a password, or the request of a host that joins. 256 of them may come at once.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 

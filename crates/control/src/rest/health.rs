@@ -5,51 +5,76 @@
 //! | 200 | clients are served; `state` says whether a person should look |
 //! | 503 | clients of an instance are not served, or the config servers have no leader |
 //!
+//! Users who are limited to some instances get the health of those. Where reading takes a sign-in, others get only the state.
+//!
 //! Processes of the cluster name it in a header, and always get 200: they read the body, and older ones take any other status for the
 //! answer of a program that is no config server.
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use cluster::api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Status};
-use cluster::health::{Report, report};
+use axum::{Extension, Json};
+use cluster::api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status};
+use cluster::health::{Report, keep_instances, report};
 use cluster::majority;
 use reqwest::Method;
 
+use super::actor::Actor;
 use super::instances::no_instance;
 use super::{App, Failure, pages};
 
 /// A leader that does not answer a follower within this is not there.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn all(State(app): State<App>, headers: HeaderMap) -> Result<Response, Failure> {
-    look(&app, None, &headers).await
+pub(super) async fn live() -> Json<Live> {
+    Json(Live { live: true })
+}
+
+pub(super) async fn all(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    look(&app, &actor, None, &headers).await
 }
 
 pub(super) async fn one(
     State(app): State<App>,
+    Extension(actor): Extension<Actor>,
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    look(&app, Some(&name), &headers).await
+    look(&app, &actor, Some(&name), &headers).await
 }
 
-async fn look(app: &App, name: Option<&str>, headers: &HeaderMap) -> Result<Response, Failure> {
+async fn look(
+    app: &App,
+    actor: &Actor,
+    name: Option<&str>,
+    headers: &HeaderMap,
+) -> Result<Response, Failure> {
     let leader = app.controller.consensus.servers().leader_address();
     let status = match (pages::whole_status(app), &leader) {
         (Ok(status), _) => Some(status),
         (Err(_), Some(leader)) => ask(app, leader).await,
         (Err(_), None) => None,
     };
-    let found = match &status {
-        Some(status) => report(status, name),
-        None => leaderless(app, name),
+    let found = match status {
+        Some(mut status) => {
+            if !actor.instances.is_empty() {
+                keep_instances(&mut status, |name| actor.sees(name));
+            }
+            report(&status, name)
+        }
+        None => leaderless(app, actor, name),
     };
-    let Report { state, problems, instances } =
-        found.ok_or_else(|| no_instance(name.unwrap_or_default()))?;
+    let mut found = found.ok_or_else(|| no_instance(name.unwrap_or_default()))?;
+    if actor.role.is_none() && app.controller.consensus.state().people.is_reading_closed {
+        found = Report { state: found.state, ..Report::default() };
+    }
+    let Report { state, problems, instances } = found;
     let is_good = state < HealthWord::Down || headers.contains_key(CLUSTER_HEADER);
     let health = Health {
         live: true,
@@ -71,13 +96,14 @@ async fn ask(app: &App, leader: &str) -> Option<Status> {
 }
 
 /// Nobody can say whether clients are served. Masters go on as long as their replicas hear them.
-fn leaderless(app: &App, name: Option<&str>) -> Option<Report> {
+fn leaderless(app: &App, actor: &Actor, name: Option<&str>) -> Option<Report> {
     let consensus = &app.controller.consensus;
     let state = consensus.state();
     let known = state
         .instances
         .values()
-        .filter(|instance| !instance.deleting && name.is_none_or(|name| name == instance.name));
+        .filter(|instance| !instance.deleting && name.is_none_or(|name| name == instance.name))
+        .filter(|instance| actor.sees(&instance.name));
     let instances: Vec<InstanceHealth> = known
         .map(|instance| InstanceHealth {
             name: instance.name.clone(),

@@ -5,7 +5,7 @@ use axum::extract::State;
 use base::clock;
 use cluster::api::{ApiError, ClusterStatus, Status};
 use cluster::status::status as status_of;
-use cluster::{majority, rotation};
+use cluster::{alarms, majority, rotation};
 
 use super::{App, Failure};
 
@@ -32,6 +32,6 @@ pub(super) fn whole_status(app: &App) -> Result<Status, ApiError> {
         let status = status_of(state, observed, now);
         warnings.extend(rotation::warnings(state, observed, clock::unix_ms()));
         warnings.extend(status.warnings);
-        Status { warnings, ..status }
+        Status { warnings, alarms: alarms::raised(&state.alarms, clock::unix_ms()), ..status }
     })
 }

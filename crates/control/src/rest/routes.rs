@@ -57,6 +57,7 @@ fn of_cluster(table: Table) -> Table {
     table
         .add(Route::get("/v1/health", Anyone, "Are clients served, and should a person look?").gives::<Health>().local(), health::all)
         .add(Route::get("/v1/health/{name}", Anyone, "Are clients of this instance served, and should a person look?").gives::<Health>().local(), health::one)
+        .add(Route::get("/v1/live", Anyone, "Does the process of this config server work? Always 200").gives::<cluster::api::Live>().local(), health::live)
         .add(Route::get("/v1/cluster", Anyone, "The config servers").gives::<ClusterStatus>().local(), pages::cluster)
         .add(Route::get("/v1/status", Anyone, "The state of everything").gives::<Status>(), pages::status)
         .add(Route::get("/v1/events", Anyone, "What happened in the last 90 days, oldest first").query(&["after", "before", "from_ms", "to_ms", "instance", "limit"]).gives::<Vec<Event>>().local(), audit::events)

@@ -34,10 +34,11 @@ const LATEST_METRICS: &str = "/v1/metrics/latest";
 const METRICS: &str = "/v1/metrics";
 
 /// What is the same for everybody, or is cut down by its handler.
-const COMMON: [&str; 9] = [
+const COMMON: [&str; 10] = [
     "/v1/audit",
     "/v1/cluster",
     "/v1/health",
+    "/v1/live",
     "/v1/metrics/names",
     "/v1/session",
     "/v1/sessions",
@@ -63,7 +64,10 @@ const LISTS: &[(&str, &[(&str, &str)])] = &[
     ("/v1/events", &[("", "instance")]),
     ("/v1/instances", &[("", "name")]),
     ("/v1/silences", &[("", "instance")]),
-    ("/v1/status", &[("/instances", "name"), ("/hosts", ""), ("/warnings", "")]),
+    (
+        "/v1/status",
+        &[("/instances", "name"), ("/hosts", ""), ("/warnings", ""), ("/alarms", "instance")],
+    ),
 ];
 
 /// What becomes of an answer.

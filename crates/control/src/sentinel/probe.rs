@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use base::{Tick, clock};
 use futures_util::{StreamExt as _, stream};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::picture::{self, Address, Master};
+use super::picture::{self, Master};
 use super::standing::{Standing, TRUST};
 use crate::controller::Controller;
+use crate::probe::ping;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 const ANSWER: Duration = Duration::from_secs(1);
@@ -44,24 +43,21 @@ async fn probe(master: Master) -> Option<(String, Tick)> {
     master.node?;
     for address in master.addresses() {
         let asked = clock::tick();
-        if let Ok(Ok(b'+' | b'-')) = timeout(ANSWER, ping(address)).await {
+        let reply = timeout(ANSWER, ping((address.ip.as_str(), address.port))).await;
+        // An error such as NOAUTH shows as well that the process is not frozen.
+        if let Some([b'+' | b'-', ..]) = reply.ok().flatten().as_deref() {
             return Some((master.name.clone(), asked));
         }
     }
     None
 }
 
-/// The first byte of the reply. An error such as NOAUTH shows as well that the process is not frozen.
-async fn ping(address: &Address) -> std::io::Result<u8> {
-    let mut stream = TcpStream::connect((address.ip.as_str(), address.port)).await?;
-    stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
-    stream.read_u8().await
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
 
+    use super::super::picture::Address;
     use super::*;
 
     #[tokio::test]

@@ -221,7 +221,7 @@ async fn somebody_of_another_instance_sees_nothing_of_this_one() {
         }
     }
     assert_eq!(otto.get("/v1/instances/other").await.status().as_u16(), 200);
-    for path in ["/v1/instances", "/v1/status", "/v1/events", "/v1/backups"] {
+    for path in ["/v1/instances", "/v1/status", "/v1/events", "/v1/backups", "/v1/health"] {
         let text = otto.get(path).await.text().await.expect("text");
         assert!(!text.contains("cache"), "{path}: {text}");
     }
@@ -413,11 +413,16 @@ async fn reading_can_take_a_sign_in() {
     for path in ["/v1/status", "/v1/instances/cache/settings"] {
         assert_eq!(refusal(nobody.get(path).await).await, ErrorCode::Unauthorized, "{path}");
     }
-    for path in ["/v1/cluster", "/v1/session/ways"] {
+    for path in ["/v1/cluster", "/v1/live", "/v1/session/ways"] {
         assert_eq!(nobody.get(path).await.status().as_u16(), 200, "{path}");
     }
     // No master has been seen, so nobody is served.
-    assert_eq!(nobody.get("/v1/health").await.status().as_u16(), 503);
+    for path in ["/v1/health", "/v1/health/cache"] {
+        let answer = nobody.get(path).await;
+        assert_eq!(answer.status().as_u16(), 503);
+        let body = answer.text().await.expect("a body");
+        assert!(body.contains("down") && !body.contains("cache"), "{body}");
+    }
     let vera = Browser::with_password(world.ports[0], "vera").await;
     assert_eq!(vera.get("/v1/status").await.status().as_u16(), 200);
     world.client.status().await.expect("the secret is enough");

@@ -47,6 +47,7 @@ pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {
         authority: Some(authority_file(parent)),
         sentinel,
         rules: &AnyParameter,
+        probes: false,
     }
 }
 
