@@ -47,6 +47,7 @@ const TABLE: &[(&str, &[u8])] = embed![
     "index.html",
     "js/actions/backup.js",
     "js/actions/data.js",
+    "js/actions/fit.js",
     "js/actions/instance.js",
     "js/actions/settings.js",
     "js/api/data.js",

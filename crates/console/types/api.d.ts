@@ -33,6 +33,7 @@ declare namespace Api {
     warnings: string[];
     source?: SourceState | null;
     scaling?: ScalingStatus | null;
+    effects?: string[];
     becomes?: Edition | null;
     recovery?: RecoveryStatus | null;
     restoring?: Restoring | null;
@@ -120,6 +121,13 @@ declare namespace Api {
     percent: number;
     seconds_left?: number | null;
     waits: string[];
+    moves: MoveStatus[];
+    given_up?: string | null;
+  }
+  interface MoveStatus {
+    from: string;
+    to: string;
+    error?: string | null;
   }
   interface RecoveryStatus {
     from_ms?: number | null;
@@ -220,6 +228,8 @@ declare namespace Api {
     edition?: Edition;
     proxies?: number;
     spec?: string;
+    dry_run?: boolean;
+    force?: boolean;
   }
   interface ChangeUser {
     name: string;
@@ -253,11 +263,13 @@ declare namespace Api {
     proxies?: number;
     replicas?: number;
     dry_run?: boolean;
+    force?: boolean;
   }
   interface ScalePlan {
     instance: string;
     steps: string[];
     moves: string[];
+    warnings?: string[];
   }
   interface InstanceSettings {
     version: number;

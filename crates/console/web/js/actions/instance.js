@@ -7,6 +7,7 @@ import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
 import { act, ask } from "../parts/form.js";
 import { Preview } from "../parts/preview.js";
+import { FORCE, warnings } from "./fit.js";
 
 /** @param {View.Child[]} lines */
 const list = (lines) =>
@@ -74,7 +75,11 @@ function force(instance, vacant) {
           null,
           `${vacant.map((shard) => shard.id).join(", ")}: no node is known to hold all acknowledged writes. If the host of the old master can come back, wait for it: then nothing is lost.`,
         ),
-        h("p", null, "If you go on, the node that has most takes over. Writes that it does not have are lost."),
+        h(
+          "p",
+          null,
+          "If you go on, the node that has most takes over. Writes that it does not have are lost. A shard without any node that has data begins empty: to get its keys back from the archive, use the command that the status names instead.",
+        ),
       ),
     ],
     submit: "Go on, and accept the loss",
@@ -158,10 +163,11 @@ const planOf = (plan) =>
 /** @param {Api.InstanceStatus} instance */
 export function scale(instance) {
   const replicas = Math.max(0, (instance.shards[0]?.nodes.length ?? 1) - 1);
-  const sizeOf = (/** @type {import("../parts/form.js").Values} */ { shards, replicas, proxies }) => ({
+  const sizeOf = (/** @type {import("../parts/form.js").Values} */ { shards, replicas, proxies, force }) => ({
     shards: Number(shards),
     replicas: Number(replicas),
     proxies: Number(proxies),
+    force: force === true,
   });
   const number = (
     /** @type {string} */ name,
@@ -199,12 +205,13 @@ export function scale(instance) {
         "Without a replica a failure of a host takes a part of the data away.",
       ),
       number("proxies", "Proxies", instance.proxies.length, 1, 1024, "They have the address that clients connect to."),
+      FORCE,
     ],
     below: (values) =>
       part(Preview, {
         of: JSON.stringify(sizeOf(values)),
         load: () => instances.scale(instance.name, { ...sizeOf(values), dry_run: true }),
-        show: stepsOf,
+        show: (/** @type {Api.ScalePlan} */ plan) => [warnings(plan.warnings), stepsOf(plan)],
       }),
     submit: "Scale",
     run: async (values) => {

@@ -4,6 +4,7 @@ import * as format from "../core/format.js";
 import { h } from "../core/view.js";
 import { note } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
+import { FORCE, effectsOf } from "./fit.js";
 
 const DURABILITIES = /** @type {[string, string, string][]} */ ([
   ["async", "async", "Fastest. A failover can lose the writes of the last seconds; it usually loses none."],
@@ -64,12 +65,17 @@ export const parameter = (name, known, parameter, done) =>
         hint: "It holds for all nodes at once, and after each failover.",
       },
     ],
+    below: (values) => {
+      const which = parameter ?? String(values.parameter).trim();
+      const isAboutMemory = /^maxmemory(-policy)?$/i.test(which) && values.value !== "";
+      return isAboutMemory ? effectsOf(name, { set: { [which]: String(values.value) } }) : null;
+    },
     submit: "Save",
     run: async (values) => {
       const which = parameter ?? String(values.parameter).trim();
-      await instances.change(name, { set: { [which]: String(values.value) } });
+      const { effects = [] } = await instances.change(name, { set: { [which]: String(values.value) } });
       done();
-      return `${which} is changed on all nodes.`;
+      return [`${which} is changed on all nodes.`, ...effects].join(" ");
     },
   });
 
@@ -217,10 +223,12 @@ export const spec = (instance, specs, present, done) =>
         ],
         hint: "The limits hold at once. The number of shards, replicas and proxies follows while clients work.",
       },
+      FORCE,
     ],
+    below: ({ spec, force }) => effectsOf(instance.name, { spec: String(spec), force: force === true }),
     submit: "Save",
-    run: async ({ spec }) => {
-      await instances.change(instance.name, { spec: String(spec) });
+    run: async ({ spec, force }) => {
+      await instances.change(instance.name, { spec: String(spec), force: force === true });
       done();
     },
   });

@@ -76,6 +76,7 @@ function troubles(instance) {
 /** @param {Api.InstanceStatus} instance */
 function underWay(instance) {
   const { scaling, source, restoring } = instance;
+  if (scaling?.given_up) return note("look", h("p", null, `The scaling is given up: ${scaling.given_up}`));
   if (scaling) {
     const left = scaling.seconds_left ? `, about ${format.duration(scaling.seconds_left * 1000)} left` : "";
     const text = `It gets ${format.plural(scaling.shards, "shard")}: ${format.count(scaling.slots_left)} of ${format.count(scaling.slots)} slots still have to move${left}.`;
@@ -84,6 +85,9 @@ function underWay(instance) {
       h("p", null, text),
       h("progress", { max: 100, value: scaling.percent, "aria-label": "Slots that have moved" }),
       scaling.waits.map((wait) => h("p", null, prose(wait))),
+      scaling.moves
+        .slice(0, 8)
+        .map(({ from, to, error }) => (error ? h("p", null, `${from} to ${to}: ${error}`) : null)),
     );
   }
   if (restoring) return note("info", h("p", null, "It gets its data from a store, and serves nobody yet."));
@@ -192,7 +196,9 @@ function nodes(instance, pointed) {
 function nodeActions(instance) {
   const hasReplicas = instance.shards.some((shard) => shard.nodes.length > 1);
   return [
-    hasReplicas ? button("Failover…", () => actions.failover(instance), { small: true }) : null,
+    hasReplicas || instance.shards.some((shard) => shard.problem)
+      ? button("Failover…", () => actions.failover(instance), { small: true })
+      : null,
     hasReplicas ? button("Drill…", () => actions.drill(instance), { small: true }) : null,
     instance.edition === "cluster" ? button("Scale…", () => actions.scale(instance), { small: true }) : null,
     hasReplicas ? button("Compare replicas", () => void actions.compare(instance), { small: true }) : null,
