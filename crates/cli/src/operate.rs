@@ -12,6 +12,7 @@ mod host;
 mod import;
 mod jobs;
 mod loader;
+mod lost;
 mod origin;
 mod recover;
 mod recycle_bin;
@@ -29,6 +30,7 @@ mod top_keys;
 mod trust;
 mod user;
 mod verify;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};

@@ -19,6 +19,7 @@ mod charts;
 mod metrics;
 mod people;
 mod search;
+mod shards;
 mod specs;
 
 use std::collections::VecDeque;

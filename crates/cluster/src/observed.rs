@@ -23,7 +23,8 @@ use crate::ends::Ends;
 use crate::jobs::Jobs;
 use crate::lease::Leases;
 use crate::recall::Recall;
-use crate::resharding::SeenMoves;
+use crate::resharding::{SeenMoves, Stalls};
+use crate::resources::Resources;
 use crate::routes::SlotMaps;
 use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
 use crate::top_keys::Questions;
@@ -87,6 +88,10 @@ pub struct Observed {
     pub slot_maps: SlotMaps,
     /// Of slots that change their shard.
     pub(crate) resharding: SeenMoves,
+    /// Since when scalings have not advanced.
+    pub(crate) stalls: Stalls,
+    /// Free disk space and memory of hosts.
+    pub resources: Resources,
     /// What hosts remember where the state is an older copy.
     pub(crate) recall: Recall,
     /// When processes on silent hosts last answered, by address: see [`silent`](crate::silent).
@@ -228,6 +233,8 @@ impl Observed {
             at_rest: BTreeMap::new(),
             slot_maps: SlotMaps::default(),
             resharding: SeenMoves::default(),
+            stalls: Stalls::default(),
+            resources: Resources::default(),
             recall: Recall::default(),
             answers: BTreeMap::new(),
         }
@@ -441,6 +448,7 @@ impl Observed {
         let mut resharding = std::mem::take(&mut self.resharding);
         resharding.refresh(desired, self, now);
         self.resharding = resharding;
+        self.stalls = self.stalls.refreshed(desired, self, now);
         let mut backups = std::mem::take(&mut self.backups);
         backups.refresh(desired, self, now);
         self.backups = backups;
@@ -467,6 +475,7 @@ impl Observed {
             shard.closed_since = shard.closed_since.map(|_| now);
         }
         self.resharding.forgive_pause(now);
+        self.stalls = Stalls::default();
     }
 
     /// Whether clients are served by the master, and whether nothing but its endpoint keeps it from that. Remembers of the node

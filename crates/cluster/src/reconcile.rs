@@ -13,12 +13,14 @@ use crate::disk;
 use crate::drill;
 use crate::failover::{self, Rule, Verdict, choose, timing};
 use crate::lease;
+use crate::lost;
 use crate::observed::{Observed, SeenNode};
 use crate::preference;
 use crate::proxies;
 use crate::recall;
 use crate::recovery;
 use crate::recycle_bin;
+use crate::refill;
 use crate::relocation;
 use crate::resharding;
 use crate::rotation;
@@ -57,6 +59,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
             }
         }
     }
+    plan.extend(lost::step(desired, observed, now));
     plan.extend(relocation::forget(desired, observed));
     plan.extend(proxies::step(desired, observed, now));
     plan.extend(conversion::step(desired, observed, now));
@@ -73,7 +76,8 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
         }
     }
     if plan.is_empty() {
-        plan.extend(preference::spread(desired, observed, now));
+        let next = refill::step(desired, observed, now);
+        plan.extend(next.or_else(|| preference::spread(desired, observed, now)));
     }
     plan
 }

@@ -18,8 +18,8 @@ use base::{NodeId, Tick};
 use crate::api::{Edition, NodePhase, ProcessState};
 use crate::observed::Observed;
 use crate::placement::{self, Crowding, Spot, best, crowding};
-use crate::ports;
 use crate::state::{Command, Instance, Node, Shard, State};
+use crate::{ports, refill, resources};
 
 /// A node of the shard on its host.
 #[derive(Clone, Copy)]
@@ -68,6 +68,12 @@ pub(crate) fn step(
         };
         let is_kept = |node: &Node| keep.iter().any(|seat| seat.id == node.id);
         let is_settled = keep.iter().all(|seat| seat.holds == Holds::Everything);
+        let is_relieved = |node: &Node| !is_kept(node) && why(node).is_none();
+        if is_settled
+            && shard.master().and_then(|id| desired.nodes.get(&id)).is_some_and(is_relieved)
+        {
+            return refill::hand_over(desired, observed, shard, now);
+        }
         // A master that has to leave hands over first; see `preference`.
         let leaves = |node: &&Node| {
             !is_kept(node)
@@ -80,17 +86,21 @@ pub(crate) fn step(
         return Some(Command::RetireNode { shard: id, epoch, node: node.id, reason });
     }
     let free = free_hosts(desired, observed, shard, now);
+    let is_ample = |spot: &Spot<'_>| !resources::is_disk_short(desired, observed, spot.host);
+    let ample = || free.iter().copied().filter(is_ample).collect::<Vec<_>>();
     if keep.len() < wanted {
-        let host = best(&free, &spots_of(&keep))?.host;
+        // A copy on a nearly full disk is better than none.
+        let others = spots_of(&keep);
+        let host = best(&ample(), &others).or_else(|| best(&free, &others))?.host;
         let reason = nodes.find_map(why).unwrap_or_else(|| "a node is missing".into());
         return Some(place(desired, observed, shard, host, reason));
     }
-    let host = better_host(&keep, &free)?;
+    let host = better_host(&keep, &ample())?;
     Some(place(desired, observed, shard, host, "its nodes stand apart then".to_owned()))
 }
 
 /// The command that gives the shard a node on `host`.
-fn place(
+pub(crate) fn place(
     desired: &State,
     observed: &Observed,
     shard: &Shard,
@@ -114,17 +124,27 @@ pub(crate) fn concern(
     shard: &Shard,
     now: Tick,
 ) -> Option<String> {
+    shortage(desired, observed, shard, now)
+        .or_else(|| placement::concern(&spots_of(&kept(desired, observed, shard, now))))
+}
+
+/// Says so if the shard needs a node for which there is no host.
+pub(crate) fn shortage(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+) -> Option<String> {
     let (wanted, keep) = (shard.nodes_wanted(), kept(desired, observed, shard, now));
     let is_stuck = keep.len() < wanted
         && shard.nodes.len() <= wanted
         && free_hosts(desired, observed, shard, now).is_empty();
-    if is_stuck {
+    is_stuck.then(|| {
         let missing = wanted - keep.len();
-        return Some(format!(
+        format!(
             "{missing} of {wanted} nodes should be on another host, and no host can take it: let one join"
-        ));
-    }
-    placement::concern(&spots_of(&keep))
+        )
+    })
 }
 
 /// The nodes that are worth keeping.
@@ -137,7 +157,35 @@ fn kept<'a>(desired: &'a State, observed: &Observed, shard: &Shard, now: Tick) -
         is_master: shard.master() == Some(node.id),
         holds: holds(desired, observed, shard, node, now),
     };
-    worth_keeping(stays.map(seat).collect(), shard.nodes_wanted())
+    let mut seats: Vec<Seat<'a>> = stays.map(seat).collect();
+    if seats.len() == shard.nodes_wanted() + 1
+        && let Some(at) = relieved(desired, shard, &seats)
+    {
+        seats.remove(at);
+    }
+    worth_keeping(seats, shard.nodes_wanted())
+}
+
+/// The seat that makes way for the newest node, if that node is on an undrained host with fewer nodes: see [`refill`].
+fn relieved(desired: &State, shard: &Shard, seats: &[Seat<'_>]) -> Option<usize> {
+    let new = seats.iter().max_by_key(|seat| seat.id)?;
+    let is_sound = |seat: &Seat<'_>| seat.id == new.id || seat.holds >= Holds::Nearly;
+    if !desired.undrained.contains(new.spot.host) || !seats.iter().all(is_sound) {
+        return None;
+    }
+    let without = |id: NodeId| {
+        let rest: Vec<Seat<'_>> = seats.iter().copied().filter(|seat| seat.id != id).collect();
+        crowding(&spots_of(&rest))
+    };
+    let may_go = |(_, seat): &(usize, &Seat<'_>)| {
+        let node = desired.nodes.get(&seat.id);
+        seat.spot.nodes > new.spot.nodes
+            && node.is_some_and(|node| refill::is_movable(desired, shard, node, &new.spot))
+            && without(seat.id) <= without(new.id)
+    };
+    let rank =
+        |(_, seat): &(usize, &Seat<'_>)| (without(seat.id), std::cmp::Reverse(seat.spot.nodes));
+    seats.iter().enumerate().filter(may_go).min_by_key(rank).map(|(at, _)| at)
 }
 
 /// What the node has. A node that does not answer counts by what was seen of it last.

@@ -7,6 +7,7 @@ use base::{Durability, ShardId, SlotSet};
 
 use crate::api::{Edition, PROXIES, SHARDS, ScaleRequest};
 use crate::balance::{self, Transfer};
+use crate::fit;
 use crate::observed::Observed;
 use crate::state::{Command, Instance, Shard, SlotChange, State};
 
@@ -98,7 +99,8 @@ pub fn moves(
     slots.extend(next.map(|id| (id, SlotSet::default())));
     let held: BTreeMap<ShardId, usize> =
         slots.iter().map(|(id, slots)| (*id, slots.len())).collect();
-    let known = desired.scalings.get(&instance.name).map(|scaling| &scaling.parts);
+    let known = desired.scalings.get(&instance.name).filter(|scaling| scaling.given_up.is_none());
+    let known = known.map(|scaling| &scaling.parts);
     let known = known.filter(|parts| parts.len() == wanted).cloned();
     let parts = known.unwrap_or_else(|| balance::parts(&held, wanted));
     let mut told = Vec::new();
@@ -124,10 +126,8 @@ fn give(slots: &mut BTreeMap<ShardId, SlotSet>, from: ShardId, to: ShardId, move
 /// What so many slots of the shard take in memory, if they are like its others.
 fn bytes_of(desired: &State, observed: &Observed, id: ShardId, slots: usize) -> Option<u64> {
     let shard: &Shard = desired.shards.get(&id)?;
-    let state = observed.nodes.get(&shard.master()?)?.state.as_ref()?;
-    let slots = u64::try_from(slots).ok()?;
-    let bytes = state.memory_bytes.checked_mul(slots)?;
-    bytes.checked_div(u64::try_from(shard.slots.len()).ok()?).filter(|bytes| *bytes > 0)
+    let usage = fit::usage_of(observed, shard)?.part(slots as u64, shard.slots.len() as u64);
+    Some(usage.data_bytes).filter(|bytes| *bytes > 0)
 }
 
 fn change_replicas(
@@ -220,8 +220,12 @@ mod tests {
 
     #[test]
     fn only_what_differs_is_done_and_only_what_is_possible() {
-        let size =
-            |shards, replicas, proxies| ScaleRequest { shards, replicas, proxies, dry_run: false };
+        let size = |shards, replicas, proxies| ScaleRequest {
+            shards,
+            replicas,
+            proxies,
+            ..ScaleRequest::default()
+        };
         let mut state = state();
         for (name, wanted, expect) in [
             ("shop", size(None, None, None), Ok("")),

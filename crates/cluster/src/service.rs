@@ -9,6 +9,7 @@ use base::{NodeId, Tick};
 
 use crate::api::{HostWord, NodePhase, ProcessState};
 use crate::failover::{Rule, Verdict, choose};
+use crate::lost;
 use crate::observed::{FRESH_MS, Observed, SeenNode};
 use crate::settle;
 use crate::silent;
@@ -28,6 +29,9 @@ pub(crate) fn problem(
     let is_deleting = desired.instances.get(&shard.instance).is_some_and(|i| i.deleting);
     if is_deleting {
         return shard.problem.clone();
+    }
+    if let Some(problem) = lost::problem(desired, observed, shard) {
+        return Some(problem);
     }
     if shard.unsettled {
         return settle::concern(desired, observed, shard, now);
@@ -134,20 +138,23 @@ fn ending(seen: &SeenNode) -> String {
 
 /// What a person can do when no node may take over without one.
 fn remedy(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> String {
-    let force = format!("`pollux instance failover {} --accept-data-loss`", shard.instance);
+    let way_out = lost::way_out(desired, observed, shard, now);
     let hosts = shard.in_sync.iter().filter_map(|id| Some(&desired.nodes.get(id)?.host));
     let lost = hosts.clone().find(|host| observed.host_silent_ms(host, now) > FRESH_MS);
-    match (lost, hosts.count()) {
-        (Some(host), _) => format!(
-            "Start host {host} again: it has the newest data. If it is lost for good: `pollux host remove {host} --lost`, then {force}"
+    match (lost, hosts.count(), way_out) {
+        (Some(host), _, way_out) => format!(
+            "Start host {host} again: it has the newest data. If it is lost for good: `pollux host remove {host} --lost`{}",
+            way_out.map_or(String::new(), |commands| format!(", then {commands}"))
         ),
-        (None, 0) => format!(
+        (None, 0, Some(force)) => format!(
             "The newest data was on a host that is lost. To go on with what is left: {force}"
         ),
-        (None, _) if shard.mastership == Mastership::Vacant && shard.epoch.0 > 0 => format!(
-            "The nodes are tried again all the time. To go on without what they hold: {force}"
-        ),
-        (None, _) => "It is tried again all the time".to_owned(),
+        (None, _, Some(force)) if shard.mastership == Mastership::Vacant && shard.epoch.0 > 0 => {
+            format!(
+                "The nodes are tried again all the time. To go on without what they hold: {force}"
+            )
+        }
+        (None, ..) => "It is tried again all the time".to_owned(),
     }
 }
 

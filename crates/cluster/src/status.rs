@@ -74,6 +74,7 @@ fn instance_status(
                 let concerns = service::concerns(desired, observed, shard, now).into_iter();
                 concerns.map(move |text| health::of_shard(count, id, &text))
             })
+            .chain(resharding::concerns(desired, observed, instance, now))
             .chain(proxies::concerns(observed, &proxies))
             .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
@@ -83,6 +84,7 @@ fn instance_status(
         proxies,
         source,
         scaling: resharding::status(desired, observed, instance, now),
+        effects: Vec::new(),
         becomes: desired.becomes(instance),
         recovery,
         restoring: is_restoring.then_some(Restoring { replaces }),

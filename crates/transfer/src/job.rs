@@ -103,6 +103,10 @@ fn do_task(
             progress.begin("listing the backups");
             instances::backups(&open(store)?).map(answer)
         }
+        TransferTask::FindShard { store, shard } => {
+            progress.begin("looking for the end of the archive");
+            crate::plan::newest_of_shard(&open(store)?, order.cluster, *shard).map(answer)
+        }
         TransferTask::Verify { store, id } => {
             let store = open(store)?;
             let mut worst = None;

@@ -91,7 +91,8 @@ pub(crate) enum Instance {
                             pollux instance scale big --shards 5 --dry-run\n  \
                             pollux instance scale big --proxies 4 --replicas 2\n\n\
                             It returns when everything is in its place. Ctrl-C ends only the waiting; the same command again shows \
-                            how far it is. --dry-run lists the slots that would move.")]
+                            how far it is. A size into which the data does not fit is refused. --dry-run checks the same, and lists \
+                            the slots that would move.")]
     Scale(Scale),
     /// Show an instance: its parameters, its users, and how they have changed
     #[command(after_help = "Examples:\n  pollux instance show default\n  \
@@ -168,6 +169,15 @@ pub(crate) struct Set {
     /// Another specification of the same edition: see `pollux spec list`. The size changes while clients work; `none`: no limits
     #[arg(long, value_name = "SPEC", conflicts_with = "edition", group = "change")]
     pub(crate) spec: Option<String>,
+    /// Only check the change, and show what it would do to the data
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Go on although the data does not fit, and do not ask. Keys may be evicted
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Print the status of the instance as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 impl Set {
@@ -202,6 +212,9 @@ pub(crate) struct Scale {
     /// Only show what would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Go on although memory, disks or clocks speak against it. Keys may be evicted
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -404,7 +417,7 @@ pub(crate) struct Failover {
     /// How long the target may take to catch up: seconds, or a duration such as 2m
     #[arg(long, default_value_t = 10, value_name = "SECONDS", value_parser = timeout(1..=3600, 30))]
     pub(crate) timeout: u64,
-    /// If no complete copy is left, accept one that may lack acknowledged writes
+    /// If no complete copy is left, accept one that may lack acknowledged writes. A shard without any copy begins empty
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
     /// Print the outcome as JSON

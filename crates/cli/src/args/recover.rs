@@ -49,6 +49,10 @@ pub(crate) struct Recover {
     #[arg(long, group = "state",
           conflicts_with_all = ["new_name", "port", "in_place", "keys", "dry_run", "shift_expiry", "store", "cluster"])]
     pub(crate) undo: bool,
+    /// Restore only this shard, which has lost all of its nodes, up to the end of its archive. The other shards go on
+    #[arg(long, value_name = "SHARD", value_parser = shard, group = "state",
+          conflicts_with_all = ["new_name", "port", "in_place", "keys", "shift_expiry", "store", "cluster"])]
+    pub(crate) shard: Option<ShardId>,
     /// Name of the new instance [default: NAME, or NAME-restored if NAME exists]
     #[arg(long = "as", value_name = "NEW", conflicts_with_all = ["in_place", "keys"])]
     pub(crate) new_name: Option<String>,

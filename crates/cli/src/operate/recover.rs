@@ -30,6 +30,9 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
     if args.undo {
         return undo(&client, dir, args).await;
     }
+    if let Some(shard) = args.shard {
+        return super::lost::restore(&client, args, shard).await;
+    }
     if let Some(from) = &args.from {
         return take_file(&client, dir, args, from).await;
     }

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::{InstanceStatus, ProxyWord, ScaleRequest, StateWord, size_text};
+use cluster::api::{EventKind, InstanceStatus, ProxyWord, ScaleRequest, StateWord, size_text};
 use cluster::client::Client;
+use cluster::client::audit::Search;
 
-use super::{connect, slots, state_text, unreachable};
+use super::{connect, slots, state_text, unreachable, watch};
 use crate::args;
 use crate::out::{Trouble, say};
 
@@ -16,17 +17,19 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const TELL_EVERY: Duration = Duration::from_secs(2);
 /// Nodes on their way that are named, not counted.
 const NODES_NAMED_MAX: usize = 4;
+/// Among so many events the reason is looked for why a scaling has ended.
+const EVENTS_MAX: usize = 2_000;
 
 pub(super) async fn scale(args: &args::Scale) -> Result<()> {
     let client = connect(&args.at.dir)?;
-    let args::Scale { name, shards, proxies, replicas, dry_run, .. } = args;
-    let size =
-        ScaleRequest { shards: *shards, proxies: *proxies, replicas: *replicas, dry_run: *dry_run };
+    let args::Scale { ref name, shards, proxies, replicas, dry_run, force, .. } = *args;
+    let size = ScaleRequest { shards, proxies, replicas, dry_run, force };
     let plan = client.scale(name, &size).await;
     let plan = plan.map_err(|error| unreachable(&args.at.dir, error))?;
     for step in &plan.steps {
         say(format_args!("{name}: {step}"));
     }
+    plan.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
     if size.dry_run {
         plan.moves.iter().for_each(|one| say(format_args!("  {one}")));
         let told = if plan.steps.is_empty() { "nothing to do" } else { "nothing was changed" };
@@ -47,11 +50,16 @@ async fn wait(client: &Client, args: &args::Scale, size: &ScaleRequest) -> Resul
     let name = &args.name;
     let (mut told, mut told_at) = (String::new(), Instant::now());
     loop {
-        let found = client.instance(name).await;
-        let instance = found.map_err(|error| unreachable(&args.at.dir, error))?;
+        let instance = watch::look(client, name).await?;
+        if has_ended_otherwise(size, &instance) {
+            bail!(why_ended(client, &instance).await);
+        }
         let mut missing = missing(size, &instance);
         missing.extend(instance.scaling.as_ref().map(slots::text));
-        if missing.is_empty() {
+        let is_done = missing.is_empty();
+        let waits = instance.warnings.iter().filter(|text| text.starts_with("the scaling "));
+        missing.extend(waits.cloned());
+        if is_done {
             let (shards, proxies) = (instance.shards.len(), instance.proxies.len());
             let nodes: usize = instance.shards.iter().map(|shard| shard.nodes.len()).sum();
             let size = size_text(shards, proxies);
@@ -65,6 +73,28 @@ async fn wait(client: &Client, args: &args::Scale, size: &ScaleRequest) -> Resul
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+}
+
+/// Whether no slot moves any more although the instance does not have these shards with equal parts.
+fn has_ended_otherwise(size: &ScaleRequest, instance: &InstanceStatus) -> bool {
+    let slots = || instance.shards.iter().map(|shard| shard.slots.len());
+    let is_even = slots().max().zip(slots().min()).is_some_and(|(most, least)| most - least <= 1);
+    let is_other = |wanted: u16| instance.shards.len() != usize::from(wanted) || !is_even;
+    instance.scaling.is_none() && size.shards.is_some_and(is_other)
+}
+
+async fn why_ended(client: &Client, instance: &InstanceStatus) -> Trouble {
+    let (name, shards) = (&instance.name, instance.shards.len());
+    let search =
+        Search { instance: Some(name.clone()), limit: Some(EVENTS_MAX), ..Search::default() };
+    let events = client.find_events(&search).await.unwrap_or_default();
+    let newest = events.into_iter().rev().take_while(|it| it.kind != EventKind::ScalingStarted);
+    let mut given_up = newest.filter(|it| it.kind == EventKind::MoveGivenUp);
+    let why = given_up.find(|it| it.message.starts_with("the scaling ")).map(|it| it.message);
+    Trouble::new(
+        why.unwrap_or_else(|| format!("the scaling of {name} has ended at another size")),
+        format!("{name} goes on with {shards} shards; `pollux events` has the details"),
+    )
 }
 
 /// What an instance lacks of this size, except for slots that have to move.
@@ -133,9 +163,24 @@ mod tests {
     }
 
     #[test]
+    fn the_wait_ends_when_the_scaling_was_given_up() {
+        let size = |shards| ScaleRequest { shards, ..ScaleRequest::default() };
+        let even = instance(&[(1, SlotSet::part(0, 2)), (1, SlotSet::part(1, 2))], &[]);
+        let uneven = instance(&[(1, SlotSet::part(0, 2)), (1, SlotSet::part(3, 4))], &[]);
+        assert!(!has_ended_otherwise(&size(Some(2)), &even));
+        assert!(has_ended_otherwise(&size(Some(1)), &even));
+        assert!(has_ended_otherwise(&size(Some(2)), &uneven));
+        assert!(!has_ended_otherwise(&size(None), &uneven));
+    }
+
+    #[test]
     fn it_is_done_when_nothing_is_missing() {
-        let size =
-            |shards, replicas, proxies| ScaleRequest { shards, proxies, replicas, dry_run: false };
+        let size = |shards, replicas, proxies| ScaleRequest {
+            shards,
+            proxies,
+            replicas,
+            ..ScaleRequest::default()
+        };
         let two = [(2, SlotSet::part(0, 2)), (2, SlotSet::part(1, 2))];
         let instance = instance(&two, &["serving", "starting"]);
         for (size, expect) in [

@@ -1,6 +1,7 @@
 //! `pollux instance set`: changes an instance live, and waits until its master goes by it.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -9,10 +10,10 @@ use cluster::api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use cluster::client::Client;
 use kernel::config::instance::is_without_effect;
 
-use super::{access, connect, is_served, settings, unreachable};
+use super::{access, connect, is_served, settings, unreachable, watch};
 use crate::args;
 use crate::layout::{Found, Layout};
-use crate::out::{Trouble, say};
+use crate::out::{Trouble, keep_for_json, say, say_json};
 use crate::rules::without_effect;
 use crate::up::INSTANCE;
 
@@ -30,11 +31,58 @@ const ANY_ZONE: &str = "any";
 const NO_SPEC: &str = "none";
 
 pub(super) async fn set(args: &args::Set) -> Result<()> {
+    if args.json {
+        keep_for_json();
+    }
     let client = connect(&args.at.dir)?;
+    let request = request(args);
+    confirm(&client, args, &request).await?;
+    let changed = client.change_instance(&args.name, &request).await;
+    let mut instance = changed.map_err(|error| unreachable(&args.at.dir, error))?;
+    instance.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
+    if args.dry_run {
+        say(format_args!("{}: the change is possible; nothing was changed", args.name));
+    } else {
+        follow(&client, args, instance.clone()).await?;
+        if args.json {
+            let now = watch::look(&client, &args.name).await?;
+            instance = InstanceStatus { effects: instance.effects, ..now };
+        }
+    }
+    if args.json {
+        say_json(&instance);
+    }
+    Ok(())
+}
+
+/// Asks the user at a terminal before a lower `maxmemory` evicts keys or stops writes. Scripts are not asked.
+async fn confirm(client: &Client, args: &args::Set, request: &ChangeInstance) -> Result<()> {
+    let mut names = request.set.keys();
+    let is_risky = names.any(|name| name.to_ascii_lowercase().starts_with("maxmemory"));
+    let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+    if !is_risky || !is_terminal || args.force || args.dry_run {
+        return Ok(());
+    }
+    let trial = ChangeInstance { dry_run: true, ..request.clone() };
+    // The real request reports errors. An older config server knows no dry run.
+    let tried = client.change_instance(&args.name, &trial).await;
+    let effects = tried.map(|instance| instance.effects).unwrap_or_default();
+    if effects.is_empty() {
+        return Ok(());
+    }
+    say(format_args!("{}\nType yes to go on:", effects.join("\n")));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    match answer.trim() {
+        "yes" => Ok(()),
+        _ => bail!(Trouble::new("nothing was changed", "--force goes on without this question")),
+    }
+}
+
+fn request(args: &args::Set) -> ChangeInstance {
     let zone = args.prefer_zone.as_deref();
-    let params = args.all_params();
-    let set: BTreeMap<String, String> = params.iter().cloned().collect();
-    let request = ChangeInstance {
+    let set: BTreeMap<String, String> = args.all_params().into_iter().collect();
+    ChangeInstance {
         durability: args.durability,
         bind: args.vip.clone(),
         prefer_zone: zone.map(|zone| if zone == ANY_ZONE { "" } else { zone }.to_owned()),
@@ -50,15 +98,20 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         edition: args.edition,
         proxies: args.proxies,
         spec: args.spec.as_deref().map(|spec| if spec == NO_SPEC { "" } else { spec }.to_owned()),
-    };
-    let changed = client.change_instance(&args.name, &request).await;
-    let instance = changed.map_err(|error| unreachable(&args.at.dir, error))?;
+        dry_run: args.dry_run,
+        force: args.force,
+    }
+}
+
+/// Says what was changed, and waits until it is in effect.
+async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> Result<()> {
+    let (zone, params) = (args.prefer_zone.as_deref(), args.all_params());
     let names = params.iter().map(|(name, _)| name).chain(&args.unset);
     let (idle, names): (Vec<&str>, Vec<&str>) =
         names.map(String::as_str).partition(|name| is_without_effect(name));
     if !names.is_empty() {
         say(format_args!("{}: changed on all nodes: {}", args.name, names.join(", ")));
-        access::warn(&client, &args.name).await;
+        access::warn(client, &args.name).await;
     }
     if let Some(told) = without_effect(idle.into_iter()) {
         say(format_args!("{}: {told}", args.name));
@@ -77,7 +130,7 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         say(format_args!("zone of the master of {}: {zone}", args.name));
     }
     if args.spec.is_some() {
-        tell_limits(&client, args, &instance).await?;
+        tell_limits(client, args, &instance).await?;
     }
     for (node, priority) in &args.priority {
         say(format_args!("priority of {node}: {priority}"));
@@ -86,13 +139,13 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         keep_port(args, port)?;
     }
     if let Some(edition) = args.edition {
-        wait_for_edition(&client, args, edition).await?;
+        wait_for_edition(client, args, edition).await?;
     }
     if args.vip.is_some() || args.port.is_some() || args.edition.is_some() {
-        wait_for_endpoint(&client, args).await?;
+        wait_for_endpoint(client, args).await?;
     }
     match args.durability {
-        Some(durability) => wait_for(&client, args, durability, instance).await,
+        Some(durability) => wait_for(client, args, durability, instance).await,
         None => Ok(()),
     }
 }
@@ -133,8 +186,7 @@ fn keep_port(args: &args::Set, port: u16) -> Result<()> {
 async fn wait_for_edition(client: &Client, args: &args::Set, edition: Edition) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let found = client.instance(&args.name).await;
-        let instance = found.map_err(|error| unreachable(&args.at.dir, error))?;
+        let instance = watch::look(client, &args.name).await?;
         if instance.edition == edition {
             say(format_args!("{} is of the {edition} edition", args.name));
             return Ok(());
@@ -158,8 +210,7 @@ async fn wait_for_edition(client: &Client, args: &args::Set, edition: Edition) -
 async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
     let deadline = Instant::now() + ENDPOINT_PATIENCE;
     loop {
-        let found = client.instance(&args.name).await;
-        let instance = found.map_err(|error| unreachable(&args.at.dir, error))?;
+        let instance = watch::look(client, &args.name).await?;
         if is_served(&instance) {
             say(format_args!("endpoint of {}: {}", args.name, instance.endpoint));
             return Ok(());
@@ -219,8 +270,7 @@ async fn wait_for(
             ));
         }
         tokio::time::sleep(LOOK_EVERY).await;
-        let found = client.instance(&args.name).await;
-        instance = found.map_err(|error| unreachable(&args.at.dir, error))?;
+        instance = watch::look(client, &args.name).await?;
     }
     say(format_args!("durability of {}: {durability}", args.name));
     durability_notes(durability, &instance.shards).iter().for_each(say);

@@ -8,6 +8,9 @@ const MOVES_LISTED_MAX: usize = 8;
 /// How far all of them are, then a line for each move. Keys are copied first, and slots change their shard at the end of their move: so
 /// the percentage is ahead of the slots.
 pub(super) fn text(scaling: &ScalingStatus) -> String {
+    if let Some(why) = &scaling.given_up {
+        return format!("the scaling is given up, and its copies are being removed: {why}");
+    }
     let ScalingStatus { slots, slots_left, percent, seconds_left, moves, waits, .. } = scaling;
     let moved = slots.saturating_sub(*slots_left);
     let mut text = format!("{percent} % copied, {moved} of {slots} slots have their new shard");

@@ -199,6 +199,8 @@ pub enum TransferTask {
     /// Finds the op of each shard where a recovery ends. Answer: [`RecoveryPlan`]. In a store that a host has for itself, of the shards
     /// that are there: the config servers put the plans of several hosts together.
     Plan { store: String, source: Origin, target: Target },
+    /// Finds the newest data of one shard of this cluster. Answer: [`ArchivedShard`](super::ArchivedShard).
+    FindShard { store: String, shard: ShardId },
     /// Lists the backups of a store, also those of other clusters. Answer: `Vec<Backup>`.
     List { store: String },
     /// Restores a backup in memory, and compares. Answer: [`Check`].

@@ -92,6 +92,12 @@ pub struct ChangeInstance {
     /// The new specification, of the same edition; empty: no limits. The instance gets its size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<String>,
+    /// Only check the request. The answer has the `effects` that it would have.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// Assign the specification although memory, disks or clocks speak against it. Keys may be evicted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// The endpoint is at the address of the host that has the master.
@@ -320,6 +326,7 @@ pub struct FailoverRequest {
     pub timeout_ms: Option<u64>,
     /// With no member of the in-sync set alive: all shards without a master get one that is not known to hold all acknowledged writes. What
     /// only those members have is lost. Asked for by a person who does not want to wait for one of them.
+    /// A shard of which no node has any data is replaced by an empty one.
     #[serde(default)]
     pub accept_data_loss: bool,
 }

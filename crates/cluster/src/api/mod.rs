@@ -23,6 +23,7 @@ mod health;
 mod host;
 mod instance;
 mod join;
+mod lost;
 mod metrics;
 mod moves;
 mod node;
@@ -81,6 +82,7 @@ pub use join::{
     JoinRequest, JoiningHost, MACHINE_HEADER, NAME_BYTES_MAX, NoToken, Place, ServerAdded, Token,
     is_name,
 };
+pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
 pub use metrics::{LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series};
 pub use moves::{MoveOrder, MoveState, MoveTask};
 pub use node::{
@@ -98,7 +100,7 @@ pub use proxy::{
 pub use recovery::{
     BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
 };
-pub use scaling::{MoveStatus, ScalingStatus};
+pub use scaling::{MoveStatus, ScalingStatus, Usage};
 pub use settings::{ChangeUser, InstanceSettings, SettingsChange, Wish};
 pub use source::{
     COMPARING_MS_MAX, CutoverOutcome, CutoverRequest, Ending, ImportRequest, Source, SourceState,

@@ -145,6 +145,9 @@ pub struct NodeState {
     /// Memory that its process has, which only its agent can tell; 0: not known.
     #[serde(default)]
     pub memory_bytes: u64,
+    /// `None`: its data is not loaded, or it is older than 0.3.0.
+    #[serde(default)]
+    pub usage: Option<super::Usage>,
     /// It takes `POLLUX SETTINGS`.
     #[serde(default)]
     pub takes_settings: bool,
@@ -211,6 +214,7 @@ impl NodeState {
             moves: Vec::new(),
             removals: Vec::new(),
             memory_bytes: 0,
+            usage: None,
             takes_settings: false,
             wish: None,
             error: None,

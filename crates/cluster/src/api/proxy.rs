@@ -120,6 +120,9 @@ pub struct ScaleRequest {
     /// Only tell what would be done.
     #[serde(default)]
     pub dry_run: bool,
+    /// Go on although memory, disks or clocks speak against it. Keys may be evicted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Answer of the same: what is done from now on, or would be. The status of the instance tells how far that is.
@@ -131,4 +134,7 @@ pub struct ScalePlan {
     /// The slots that change their shard, in words.
     #[serde(default)]
     pub moves: Vec<String>,
+    /// What `force` has overridden, and what could not be checked.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

@@ -65,6 +65,9 @@ pub struct InstanceStatus {
     /// It gets another number of shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling: Option<ScalingStatus>,
+    /// Only in the answer to a change: what it does to the data, such as evicting keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<String>,
     /// It gets another edition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub becomes: Option<Edition>,

@@ -6,6 +6,7 @@
 //!   it has the last op on the slots?                     --> CommitMove     too late? --> FenceMove(false), again later
 //!   one of the two has another master?                   --> GiveUpMove --> what was copied is removed --> BeginMove
 //!   a shard that is to go has no slots any more?         --> ForgetShard
+//!   a move cannot end?                                   --> GiveUpScaling, see `stall.rs`
 //! ```
 //!
 //! Why no write is lost. The giving master says at which op it has run the last command on the slots, after it was told to hold them, and it
@@ -18,6 +19,7 @@
 mod orders;
 mod progress;
 mod seen;
+mod stall;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +35,7 @@ use crate::state::{
 pub(crate) use orders::orders;
 pub(crate) use progress::status;
 pub(crate) use seen::SeenMoves;
+pub(crate) use stall::{Stalls, concerns};
 
 /// How long commands on slots may be held, ms. After that they go on, and it is tried again.
 const FENCE_MS_MAX: u64 = 1_000;
@@ -51,9 +54,10 @@ const DONE: &str = "done";
 
 /// The next commands for all moves.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
-    let mut plan = Vec::new();
+    let (mut plan, mut given_up) = (Vec::new(), Vec::new());
     for (name, scaling) in &desired.scalings {
         let Some(instance) = desired.instances.get(name) else { continue };
+        given_up.extend(stall::give_up(desired, observed, (instance, scaling), now));
         let ahead = desired.slots_ahead(instance);
         let moves = moves_of(desired, instance);
         for one in &moves {
@@ -66,7 +70,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
     }
     let leftovers = desired.leftovers.iter();
     plan.extend(leftovers.filter_map(|(id, left)| end_leftover(desired, observed, *id, left)));
-    plan.into_iter().map(Command::ChangeSlots).collect()
+    plan.into_iter().map(Command::ChangeSlots).chain(given_up).collect()
 }
 
 fn moves_of<'a>(desired: &'a State, instance: &Instance) -> Vec<&'a Move> {

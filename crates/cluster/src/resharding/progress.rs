@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base::Tick;
 
 use super::seen::SeenMove;
-use super::{FENCED, told, why_not};
+use super::{FENCED, stall, told, why_not};
 use crate::api::{MoveState, MoveStatus, ScalingStatus};
 use crate::balance::{self, Transfer};
 use crate::observed::Observed;
@@ -31,7 +31,11 @@ pub(super) fn done(
 }
 
 /// What the taking master said last.
-fn taken<'a>(desired: &State, observed: &'a Observed, one: &Move) -> Option<&'a MoveState> {
+pub(super) fn taken<'a>(
+    desired: &State,
+    observed: &'a Observed,
+    one: &Move,
+) -> Option<&'a MoveState> {
     let master = desired.shards.get(&one.to)?.master()?;
     told(observed.nodes.get(&master)?.state.as_ref()?, one.id, "take")
 }
@@ -62,6 +66,12 @@ pub(crate) fn status(
         .begun(&instance.name)
         .and_then(|(begun, first)| seconds_left(begun, first as u64, done as u64, all as u64, now));
     let moves = desired.moves.values().filter(|one| instance.shards.contains(&one.from));
+    let moves: Vec<MoveStatus> = moves.map(|one| of_move(desired, observed, one, now)).collect();
+    let waits = waits(desired, observed, instance, scaling, now);
+    let is_blocked = moves.iter().any(|one| one.error.is_some())
+        || (moves.is_empty() && !waits.is_empty())
+        || scaling.given_up.is_some()
+        || observed.stalls.is_paused(&instance.name, now);
     Some(ScalingStatus {
         shards: scaling.parts.len(),
         slots: scaling.slots,
@@ -69,9 +79,10 @@ pub(crate) fn status(
         percent: (done * 100)
             .checked_div(all)
             .map_or(100, |percent| u8::try_from(percent.min(100)).unwrap_or(100)),
-        seconds_left,
-        moves: moves.map(|one| of_move(desired, observed, one, now)).collect(),
-        waits: waits(desired, observed, instance, scaling, now),
+        seconds_left: seconds_left.filter(|_| !is_blocked),
+        moves,
+        waits,
+        given_up: scaling.given_up.clone(),
     })
 }
 
@@ -79,7 +90,8 @@ fn of_move(desired: &State, observed: &Observed, one: &Move, now: Tick) -> MoveS
     let taken = taken(desired, observed, one);
     let (keys, keys_total) = taken.map_or((0, 0), |taken| (taken.keys, taken.keys_total));
     let first = observed.resharding.of(one.id).and_then(SeenMove::first);
-    let is_copying = keys < keys_total;
+    let error = stall::trouble(desired, observed, one);
+    let is_copying = keys < keys_total && error.is_none();
     MoveStatus {
         id: one.id,
         slots: one.slots.clone(),
@@ -96,12 +108,12 @@ fn of_move(desired: &State, observed: &Observed, one: &Move, now: Tick) -> MoveS
         seconds_left: first
             .filter(|_| is_copying)
             .and_then(|(begun, first)| seconds_left(begun, first, keys, keys_total, now)),
-        error: taken.and_then(|taken| taken.error.clone()),
+        error,
     }
 }
 
 /// Why slots do not move that should.
-fn waits(
+pub(super) fn waits(
     desired: &State,
     observed: &Observed,
     instance: &Instance,

@@ -48,6 +48,7 @@ impl State {
             | Command::RemoveProxy { .. }
             | Command::NoteProxy { .. } => self.change_proxies(at, command),
             Command::ChangeSlots(change) => self.change_slots(at, change),
+            Command::ChangeShards(change) => self.change_shards(at, change),
             Command::ChangeSpecs(change) => self.change_specs(at, change),
             Command::StartConversion { .. } | Command::EndConversion { .. } => {
                 self.convert(at, command)

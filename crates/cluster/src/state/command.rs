@@ -481,6 +481,8 @@ pub enum Command {
     ChangeRecovery(super::RecoveryChange),
     /// Contacts and mail servers with options.
     ChangeContacts(super::ContactChange),
+    /// A lost shard is replaced, or a scaling is forced or given up.
+    ChangeShards(super::ShardChange),
 }
 
 impl From<BackupChange> for Command {

@@ -125,6 +125,8 @@ impl State {
             return Ok(None);
         }
         host.draining = draining;
+        self.undrained.retain(|other| other != name && self.hosts.contains_key(other));
+        self.undrained.extend((!draining).then(|| name.to_owned()));
         let (kind, message) = match draining {
             true => (EventKind::HostDraining, format!("host {name} is being drained")),
             false => (EventKind::HostDraining, format!("host {name} takes nodes again")),

@@ -44,6 +44,7 @@ mod proxies;
 mod recall;
 mod recovery;
 mod recycle_bin;
+mod replacement;
 mod restore;
 mod settings;
 mod slots;
@@ -78,6 +79,7 @@ pub use proxies::Proxy;
 pub use recall::EndpointOwner;
 pub use recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};
 pub use recycle_bin::{Deleted, Keep, Undeletion};
+pub use replacement::{Replacement, ShardChange};
 pub use restore::REVISIONS_MAX;
 pub use settings::{CHANGES_COUNT_MAX, Settings};
 pub use slots::{Leftover, Move, MovePhase, Scaling, SlotChange};
@@ -103,6 +105,9 @@ pub struct State {
     /// Names of hosts that were removed, the newest last: they come back only with a token.
     #[serde(default)]
     pub removed_hosts: VecDeque<String>,
+    /// Hosts that take nodes again after a drain. They get nodes from hosts that have more.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub undrained: BTreeSet<String>,
     /// Sentinel ports of the config servers.
     #[serde(default)]
     pub sentinels: BTreeMap<u64, SocketAddr>,
@@ -165,6 +170,9 @@ pub struct State {
     /// What the first nodes of shards begin with, until one of them is master.
     #[serde(default)]
     pub seeds: BTreeMap<ShardId, Seed>,
+    /// Shards whose seed replaces a lost shard, while the rest of their instance serves.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub seeded_alone: BTreeSet<ShardId>,
     /// Instances that are to take the place of others, with the names of these.
     #[serde(default)]
     pub replacing: BTreeMap<String, String>,

@@ -11,6 +11,12 @@ use crate::placement::Spot;
 /// Priority of a node unless someone sets another.
 const PRIORITY_DEFAULT: u32 = 100;
 
+impl Node {
+    pub(crate) fn has_default_priority(&self) -> bool {
+        self.priority == PRIORITY_DEFAULT
+    }
+}
+
 impl State {
     /// The hosts that can take nodes of new shards, if there is one for each of the `count` nodes of a shard, or that is not asked for.
     pub(super) fn free_spots<'a>(

@@ -124,7 +124,7 @@ impl State {
         parts.retain(|_, slots| *slots > 0);
         if parts.len() < instance.shards.len() {
             // The others have given their slots away since, or never had any.
-            self.scalings.insert(name.to_owned(), Scaling { parts, slots: 0 });
+            self.scalings.insert(name.to_owned(), Scaling::new(parts, 0));
         }
         if changed == 0 {
             return Ok(None);

@@ -27,7 +27,7 @@ use crate::placement::{Spot, spread_to_homes};
 /// For so long the state before a restore in place can be brought back, ms.
 const UNDO_MS: u64 = 86_400_000;
 /// Replaced timelines of an instance that are remembered.
-const EARLIER_COUNT_MAX: usize = 16;
+pub(super) const EARLIER_COUNT_MAX: usize = 16;
 /// The longest allow-list that a description holds. Descriptions are part of the orders of each host, ten times a second.
 const DESCRIBED_NETWORKS_COUNT_MAX: usize = 1_000;
 
@@ -93,7 +93,8 @@ impl State {
 
     /// Its data is still on its way from a store.
     pub fn is_restoring(&self, instance: &Instance) -> bool {
-        instance.shards.iter().any(|shard| self.seeds.contains_key(shard))
+        let mut seeded = instance.shards.iter().filter(|shard| self.seeds.contains_key(shard));
+        seeded.any(|shard| !self.seeded_alone.contains(shard))
     }
 
     /// The ID of an instance: its first timeline. No other instance of the cluster ever has it.

@@ -31,6 +31,18 @@ pub struct Scaling {
     pub parts: BTreeMap<ShardId, usize>,
     /// How many slots had to change their shard when it began.
     pub slots: usize,
+    /// It goes on even if the data is not expected to fit.
+    #[serde(default)]
+    pub is_forced: bool,
+    /// Why it was given up. `parts` then names the slots that the shards have, and only the cleanup is left.
+    #[serde(default)]
+    pub given_up: Option<String>,
+}
+
+impl Scaling {
+    pub(super) fn new(parts: BTreeMap<ShardId, usize>, slots: usize) -> Scaling {
+        Scaling { parts, slots, is_forced: false, given_up: None }
+    }
 }
 
 /// Slots on their way from one shard to another.
@@ -130,7 +142,7 @@ impl State {
     /// Whether the instance has so many shards with equal parts of the slots, or is on its way there.
     pub fn is_scaled_to(&self, instance: &Instance, shards: usize) -> bool {
         match self.scalings.get(&instance.name) {
-            Some(scaling) => scaling.parts.len() == shards,
+            Some(scaling) => scaling.parts.len() == shards && scaling.given_up.is_none(),
             None => {
                 let held = self.slots_held(instance);
                 held.len() == shards && balance::parts(&held, shards) == held
@@ -196,7 +208,7 @@ impl State {
         let instance = self.instances.get(name).expect("looked up above");
         let parts = balance::parts(&self.slots_ahead(instance), shards);
         let slots = balance::to_move(&self.slots_held(instance), &parts);
-        self.scalings.insert(name.to_owned(), Scaling { parts, slots });
+        self.scalings.insert(name.to_owned(), Scaling::new(parts, slots));
         self.renew_limits(name);
         let message = format!("{name}: shards: {before} -> {wanted}; {slots} slots move");
         Ok(Some(self.leave_instance_event(at, EventKind::ScalingStarted, name, message)))
@@ -318,7 +330,7 @@ impl State {
         if !self.is_scaled_to(instance, shards) {
             let parts = balance::parts(&held, shards);
             let slots = balance::to_move(&held, &parts);
-            self.scalings.insert(name.to_owned(), Scaling { parts, slots });
+            self.scalings.insert(name.to_owned(), Scaling::new(parts, slots));
         }
     }
 

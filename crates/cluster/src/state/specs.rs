@@ -185,11 +185,14 @@ impl State {
     pub(super) fn renew_limits(&mut self, name: &str) {
         let Some(instance) = self.instances.get(name) else { return };
         let Some(memory) = self.limits.get(name).map(|limits| limits.spec.memory) else { return };
+        let shards = instance.shards.len();
         let shard_memory = match self.scalings.get(name) {
-            None => memory / instance.shards.len().max(1) as u64,
-            Some(scaling) => {
+            None if self.is_scaled_to(instance, shards) => memory / shards.max(1) as u64,
+            // Slots move, or are spread unevenly after a scaling was given up.
+            scaling => {
                 let held = self.slots_held(instance);
-                let slots = held.values().chain(scaling.parts.values()).max().copied().unwrap_or(0);
+                let parts = scaling.into_iter().flat_map(|scaling| scaling.parts.values());
+                let slots = held.values().chain(parts).max().copied().unwrap_or(0);
                 memory / Slot::COUNT as u64 * slots as u64
             }
         };

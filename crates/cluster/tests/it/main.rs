@@ -18,6 +18,7 @@ mod slots;
 mod specs;
 mod state;
 mod top_keys;
+mod ways_out;
 mod world;
 
 use std::fmt::Write as _;

@@ -155,7 +155,9 @@ fn masters_stay_while_something_speaks_against_a_move() {
     check("slots are about to move", &|shop| {
         let shards = shop.state.shards.values();
         let parts = shards.map(|shard| (shard.id, shard.slots.len())).collect();
-        shop.state.scalings.insert("shop".into(), Scaling { parts, slots: 1 });
+        shop.state
+            .scalings
+            .insert("shop".into(), Scaling { parts, slots: 1, is_forced: false, given_up: None });
     });
     check("a replica is not in sync", &|shop| {
         let shard = shop.state.shards.get_mut(&ShardId(2)).expect("a shard");

@@ -12,7 +12,7 @@ use cluster::state::{Command, Rejected, State};
 
 use crate::state::{apply, create, record};
 
-fn create_cluster(shards: u64, proxies: u16, taken: &[u16]) -> Command {
+pub(crate) fn create_cluster(shards: u64, proxies: u16, taken: &[u16]) -> Command {
     let mut instance = create("shop", 1, "host:6400");
     if let Command::CreateInstance { edition, share_hosts, .. } = &mut instance {
         (*edition, *share_hosts) = (Edition::Cluster, false);
@@ -21,7 +21,7 @@ fn create_cluster(shards: u64, proxies: u16, taken: &[u16]) -> Command {
     Command::CreateCluster { instance, hash_seeds, proxies, taken: taken.iter().copied().collect() }
 }
 
-fn hosts(names: &[&str]) -> State {
+pub(crate) fn hosts(names: &[&str]) -> State {
     let mut state = State::default();
     for (host, last) in names.iter().zip(1..) {
         let place = Place { address: Some([10, 0, 0, last].into()), ..Place::default() };

@@ -1,6 +1,8 @@
 //! `PATCH /v1/instances/{name}` with an `edition`: the instance gets proxies, or does without them again.
 
-use cluster::api::{ApiError, Edition, ErrorCode, PROXIES, PROXIES_DEFAULT, ValidationError};
+use cluster::api::{
+    ApiError, ChangeInstance, Edition, ErrorCode, PROXIES, PROXIES_DEFAULT, ValidationError,
+};
 use cluster::ports;
 use cluster::state::{Command, Node};
 
@@ -9,13 +11,22 @@ use super::instances::{check_agents, no_instance, silent_hosts};
 use super::{App, free};
 
 /// Orders it. The status of the instance shows when it is done.
-pub(super) async fn start(
+pub(super) async fn start(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {
+    if let Some(command) = plan(app, name, request).await? {
+        commit(app, command).await?;
+        app.controller.step().await;
+    }
+    Ok(())
+}
+
+/// The command that changes the edition; `None`: no other edition is asked for.
+pub(super) async fn plan(
     app: &App,
     name: &str,
-    edition: Edition,
-    proxies: Option<u16>,
-) -> Result<(), ApiError> {
-    let proxies = proxies.unwrap_or(PROXIES_DEFAULT);
+    request: &ChangeInstance,
+) -> Result<Option<Command>, ApiError> {
+    let Some(edition) = request.edition else { return Ok(None) };
+    let proxies = request.proxies.unwrap_or(PROXIES_DEFAULT);
     if !PROXIES.contains(&proxies) {
         let (from, to) = PROXIES.into_inner();
         let error = ValidationError::Size { what: "proxies", from, to };
@@ -24,7 +35,7 @@ pub(super) async fn start(
     let state = app.controller.consensus.state();
     let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
     if state.becomes(instance).unwrap_or(instance.edition) == edition {
-        return Ok(());
+        return Ok(None);
     }
     let has_proxies = instance.edition == Edition::Cluster;
     if has_proxies && edition != Edition::Cluster && ports::is_tls_only(&instance.params) {
@@ -38,10 +49,7 @@ pub(super) async fn start(
         free::check_port(app, &instance.endpoint).await?;
     }
     let (name, silent) = (name.to_owned(), silent_hosts(app)?);
-    let command = Command::StartConversion { name, edition, proxies, silent };
-    commit(app, command).await?;
-    app.controller.step().await;
-    Ok(())
+    Ok(Some(Command::StartConversion { name, edition, proxies, silent }))
 }
 
 /// Refuses while a node of the instance runs the program of the first release, though its agent is newer: it does not know of slots, and

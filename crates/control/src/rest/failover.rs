@@ -2,6 +2,7 @@
 //!
 //! With a living master this is a switchover. Without one the controller is at work already, and the request
 //! waits for it; only `accept_data_loss` lets a person go further than the controller may.
+//! A shard without any node that has data is then replaced by an empty one.
 //! Where there are several shards the target says which of them is meant, and `accept_data_loss` all that have no master.
 
 use std::time::Duration;
@@ -25,7 +26,7 @@ use futures_util::future::join_all;
 use super::commit::commit;
 use super::hosts::{check_machine, machine_of};
 use super::instances::no_instance;
-use super::{App, Failure, after_commit, parse};
+use super::{App, Failure, after_commit, lost, parse};
 
 /// What a switchover may take beyond the time for catching up: fence, election of a config leader, commit.
 const GRACE: Duration = Duration::from_secs(5);
@@ -109,8 +110,16 @@ async fn move_master(
     timeout_ms: u64,
 ) -> Result<FailoverOutcome, ApiError> {
     let deadline = Duration::from_millis(timeout_ms) + GRACE;
+    let replaced = match request.accept_data_loss && request.target.is_none() {
+        true => lost::begin_empty(app, shard).await?,
+        false => None,
+    };
+    let shard = replaced.as_ref().and_then(|event| event.shard).unwrap_or(shard);
     let moved = async {
-        let began = begin(app, shard, request, timeout_ms).await?;
+        let began = match &replaced {
+            Some(event) => event.id,
+            None => begin(app, shard, request, timeout_ms).await?,
+        };
         app.controller.step().await;
         let event = end_of(app, shard, began).await.map_err(after_commit)?;
         if is_served_after(event.kind) {
@@ -135,7 +144,7 @@ async fn move_master(
             shard,
             master: now.and_then(Shard::master),
             epoch: now.map_or(0, |shard| shard.epoch.0),
-            event,
+            event: replaced.unwrap_or(event),
         }),
     }
 }

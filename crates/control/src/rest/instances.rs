@@ -23,7 +23,7 @@ use super::actor::Actor;
 use super::commit::commit;
 use super::import::only_one_shard;
 use super::settings as changing;
-use super::{App, Failure, conversion, deleted, free, not_proposed, parse, specs};
+use super::{App, Failure, conversion, deleted, fit, free, not_proposed, parse, specs};
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
     let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
@@ -71,7 +71,7 @@ pub(super) async fn create_from(
     free::check_endpoint(app, &request.name, &request.endpoint(), &params)?;
     free::check_port(app, &request.endpoint()).await?;
     // Asked before the proposal, so that a server that does not lead refuses at once.
-    let silent = silent_hosts(app)?;
+    let silent = fit::avoided_hosts(app, 1 + usize::from(replicas))?;
     let command = Command::CreateInstance {
         name: request.name.clone(),
         edition: request.edition,
@@ -174,8 +174,7 @@ pub(super) async fn change(
     }
     let before = find(&app, &name)?;
     let endpoint = new_endpoint(&app, &name, &request)?;
-    changing::check(&app, &name, &request)?;
-    specs::check(&app, &name, &request)?;
+    let effects = changing::check(&app, &name, &request).await?;
     if request.proxies.is_some() && request.edition != Some(Edition::Cluster) {
         let hint = format!("`pollux instance scale {name} --proxies N` changes their number");
         let text = "proxies go with the edition cluster";
@@ -193,6 +192,9 @@ pub(super) async fn change(
         }
         commands.push(Command::SetDurability { name: name.clone(), durability });
     }
+    if request.dry_run {
+        return Ok(Json(InstanceStatus { effects, ..before }));
+    }
     // First what may turn out to be impossible on the host of the master.
     if let Some(endpoint) = endpoint {
         free::check_port(&app, &endpoint).await?;
@@ -206,10 +208,8 @@ pub(super) async fn change(
         commit(&app, command).await?;
     }
     specs::assign(&app, &name, &request).await?;
-    if let Some(edition) = request.edition {
-        conversion::start(&app, &name, edition, request.proxies).await?;
-    }
-    Ok(Json(find(&app, &name)?))
+    conversion::start(&app, &name, &request).await?;
+    Ok(Json(InstanceStatus { effects, ..find(&app, &name).map_err(super::after_commit)? }))
 }
 
 /// The endpoint that is asked for; `None`: the instance has it.
@@ -399,6 +399,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         warnings: Vec::new(),
         source: None,
         scaling: None,
+        effects: Vec::new(),
         becomes: None,
         recovery: None,
         restoring: None,

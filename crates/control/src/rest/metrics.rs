@@ -79,6 +79,8 @@ pub(super) async fn hear(
         return Err(ApiError::new(ErrorCode::Invalid, text).into());
     }
     app.metrics.hear(&app.controller.consensus.state(), &report);
+    // An error: another server leads, and only the leader places nodes.
+    _ = app.controller.with(|state, observed, _| observed.resources.hear(state, &report));
     Ok(Json(()))
 }
 

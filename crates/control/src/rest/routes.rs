@@ -92,6 +92,7 @@ fn of_backups(table: Table) -> Table {
         .add(Route::post("/v1/backups/{id}/export", Data(PersonRole::Operator), "Make an RDB file of a backup").takes::<ExportBackup>().gives::<JobStatus>(), backups::export)
         .add(Route::post("/v1/instances/{name}/restore", OPERATOR, "Bring data back").takes::<RestoreRequest>().gives::<JobStatus>(), recovery::restore)
         .add(Route::delete("/v1/instances/{name}/restore", OPERATOR, "Bring back what was there before the last restore in place").query(&["force"]).gives::<JobStatus>(), recovery::undo)
+        .add(Route::post("/v1/instances/{name}/restore-shard", OPERATOR, "Restore a shard that has lost all of its nodes from its archive").takes::<cluster::api::RestoreShard>().gives::<JobStatus>(), super::lost::restore)
         .add(Route::get("/v1/jobs/{id}", VIEWER, "How far a job is, and its result, with keys for those who may see data").gives::<JobStatus>(), jobs::show)
         .add(Route::get("/v1/deleted", Anyone, "Deleted instances that can come back").gives::<Vec<DeletedInstance>>(), deleted::list)
         .add(Route::post("/v1/deleted/{name}", OPERATOR, "Bring a deleted instance back").takes::<Undelete>().gives::<InstanceSummary>(), deleted::undelete)

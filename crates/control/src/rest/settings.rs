@@ -12,8 +12,8 @@ use cluster::vip;
 
 use super::commit::{UPGRADE_HINT, check_understood};
 use super::instances::no_instance;
-use super::specs::check_params;
-use super::{App, Failure, free, not_proposed};
+use super::specs::{self, check_params};
+use super::{App, Failure, conversion, fit, free, not_proposed};
 use crate::consensus::ProposeError;
 
 /// Others may change the same settings at the same time; each attempt means that one of them got through.
@@ -66,9 +66,29 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
     Ok(command)
 }
 
-/// Refuses what could not be committed.
-pub(super) fn check(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {
-    plan(app, name, request).map(drop)
+/// Refuses parameters, users, a specification or an edition that could not be committed. Returns what the change does to the data.
+///
+/// A specification into which the data does not fit is refused unless it is forced. A lower `maxmemory` alone is not refused: that is
+/// how scripts and CONFIG SET shrink a cache.
+pub(super) async fn check(
+    app: &App,
+    name: &str,
+    request: &ChangeInstance,
+) -> Result<Vec<String>, ApiError> {
+    let is_about_memory = |command: &Command| {
+        let Command::ChangeSettings { params, .. } = command else { return false };
+        params.keys().any(|name| name.starts_with("maxmemory"))
+    };
+    let mut commands = Vec::from_iter(plan(app, name, request)?.filter(is_about_memory));
+    commands.extend(specs::commands(app, name, request)?);
+    // Another endpoint may be what allows the edition: then the edition is checked after the endpoint has changed.
+    let mut names = request.set.keys().chain(&request.unset);
+    let has_port = request.port.is_some() || names.any(|name| name.ends_with("port"));
+    if request.bind.is_none() && !has_port {
+        commands.extend(conversion::plan(app, name, request).await?);
+    }
+    let findings = fit::check(app, name, &commands).await?;
+    fit::judge(findings, request.force || request.spec.is_none())
 }
 
 /// Commits what is new in parameters and users.

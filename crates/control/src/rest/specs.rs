@@ -3,13 +3,10 @@
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use base::text::size;
 use cluster::api::{
     ApiError, ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode, ScaleRequest, Spec,
 };
-use cluster::observed::Observed;
-use cluster::scaling;
-use cluster::state::{self, Instance, Limits, SpecChange};
+use cluster::state::{Command, Limits, SpecChange};
 
 use super::commit::commit;
 use super::instances::{check_agents, no_instance};
@@ -95,7 +92,8 @@ pub(super) fn check_params<'a>(
 enum Wanted {
     Nothing,
     NoLimits,
-    Limits(Spec, ScaleRequest),
+    /// With the commands that give the instance its size.
+    Limits(Spec, Vec<Command>),
 }
 
 fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiError> {
@@ -110,9 +108,9 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiEr
         shards: Some(spec.shards),
         replicas: Some(spec.replicas),
         proxies: is_cluster.then_some(spec.proxies),
-        dry_run: false,
+        ..ScaleRequest::default()
     };
-    app.controller.with(|state, observed, _| {
+    app.controller.with(|state, _, _| {
         let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
         let edition = state.becomes(instance).unwrap_or(instance.edition);
         if (edition == Edition::Cluster) != is_cluster {
@@ -121,28 +119,24 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiEr
             return Err(ApiError::new(ErrorCode::Conflict, text)
                 .hint(format!("first `pollux instance set {name} --edition {wanted}`")));
         }
-        let used = data(state, observed, instance);
-        if used > spec.memory {
-            let (used, memory) = (size(used as f64), size(spec.memory as f64));
-            let text = format!("{name} has {used} of data, and {} is for {memory}", spec.name);
-            return Err(ApiError::new(ErrorCode::Conflict, text));
-        }
-        let possible = scaling::plan(state, instance, &shape);
-        possible.map(drop).map_err(|why| ApiError::new(ErrorCode::Invalid, why))
+        Ok(())
     })??;
-    Ok(Wanted::Limits(spec, shape))
+    Ok(Wanted::Limits(spec, scale::plan(app, name, &shape)?.commands))
 }
 
-/// Memory of all masters, bytes.
-fn data(state: &state::State, observed: &Observed, instance: &Instance) -> u64 {
-    let masters = instance.shards.iter().filter_map(|id| state.shards.get(id)?.master());
-    let states = masters.filter_map(|master| observed.nodes.get(&master)?.state.as_ref());
-    states.map(|state| state.memory_bytes).sum()
-}
-
-/// Refuses what could not be committed.
-pub(super) fn check(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {
-    plan(app, name, request).map(drop)
+/// The commands that give the instance the specification that is asked for, to be checked.
+pub(super) fn commands(
+    app: &App,
+    name: &str,
+    request: &ChangeInstance,
+) -> Result<Vec<Command>, ApiError> {
+    let (spec, mut commands) = match plan(app, name, request)? {
+        Wanted::Nothing => return Ok(Vec::new()),
+        Wanted::NoLimits => (None, Vec::new()),
+        Wanted::Limits(spec, commands) => (Some(spec), commands),
+    };
+    commands.push(SpecChange::Limit { instance: name.to_owned(), spec, by: String::new() }.into());
+    Ok(commands)
 }
 
 /// Gives the instance the specification that is asked for. Its size changes step by step after that; the status tells how far it is.
@@ -154,8 +148,8 @@ pub(super) async fn assign(
     let spec = match plan(app, name, request)? {
         Wanted::Nothing => return Ok(()),
         Wanted::NoLimits => None,
-        Wanted::Limits(spec, size) => {
-            scale::order(app, name, &size).await?;
+        Wanted::Limits(spec, commands) => {
+            scale::commit_plan(app, name, commands, request.force).await?;
             Some(spec)
         }
     };

@@ -152,6 +152,7 @@ impl Site {
                     notes: self.notes.clone()
                 })
             }
+            TransferTask::FindShard { .. } => unreachable!("no shard is lost here"),
             TransferTask::List { .. } => json!([backup("old-1", ShardId(7))]),
             TransferTask::Verify { .. } => {
                 json!(Check { at_ms: now(), outcome: CheckOutcome::Verified, why: None })

@@ -319,3 +319,63 @@ async fn data_is_taken_over_by_one_shard_only() {
     assert!(code == Some(ErrorCode::Invalid) && text.contains("cluster edition"), "{text}");
     world.server.stop().await;
 }
+
+#[tokio::test]
+async fn a_change_into_which_the_data_does_not_fit_is_refused_or_announced() {
+    let (world, mut host) = running().await;
+    let client = &world.client;
+    let usage = cluster::api::Usage { data_bytes: 40 << 20, keys: 1000, ..Default::default() };
+    let states = host.nodes.values_mut().filter_map(|node| node.state.as_mut());
+    states.for_each(|state| state.usage = Some(usage));
+    host.exchange(client).await.expect("sync");
+    let limit = |maxmemory: &str, dry_run: bool| {
+        let set = [("maxmemory", maxmemory), ("maxmemory-policy", "allkeys-lru")];
+        let set = set.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        ChangeInstance { set, dry_run, ..ChangeInstance::default() }
+    };
+    for dry_run in [true, false] {
+        let lowered = host.change(client, NAME, &limit("30mb", dry_run)).await.expect("possible");
+        assert!(lowered.effects.concat().contains("evict about 500 of 2000 keys"), "{lowered:?}");
+        let settings = client.instance_settings(NAME).await.expect("settings");
+        assert_eq!(settings.params.contains_key("maxmemory"), !dry_run);
+    }
+    let raised = host.change(client, NAME, &limit("50mb", false)).await.expect("raised");
+    assert_eq!(raised.effects, [""; 0]);
+    let one = ScaleRequest { shards: Some(1), ..ScaleRequest::default() };
+    for request in [one, ScaleRequest { dry_run: true, ..one }] {
+        let (code, text) = refusal(host.during(client, client.scale(NAME, &request)).await);
+        assert_eq!(code, Some(ErrorCode::Conflict));
+        assert!(text.contains("80 MiB and does not fit into maxmemory 50 MiB"), "{text}");
+    }
+    assert_eq!(client.instance(NAME).await.expect("status").scaling, None);
+    let forced = ScaleRequest { force: true, ..one };
+    let plan = host.during(client, client.scale(NAME, &forced)).await.expect("forced");
+    assert_eq!((plan.steps.len(), plan.warnings.len()), (1, 1));
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_shard_without_any_data_begins_empty_when_the_loss_is_accepted() {
+    let (world, mut host) = running().await;
+    let client = &world.client;
+    let before = client.instance(NAME).await.expect("status").shards;
+    let kept = cluster::api::RestoreShard { shard: before[0].id, dry_run: false };
+    assert_eq!(refusal(client.restore_shard(NAME, &kept).await).0, Some(ErrorCode::Conflict));
+    for node in &before[1].nodes {
+        host.kill(node.id);
+        host.nodes.get_mut(&node.id).expect("a node").lost_data = true;
+    }
+    eventually("the advice", async || {
+        host.exchange(client).await.expect("sync");
+        let problem = client.instance(NAME).await.expect("status").shards.remove(1).problem?;
+        problem.contains("begins without its keys").then_some(())
+    })
+    .await;
+    let forced = FailoverRequest { accept_data_loss: true, ..FailoverRequest::default() };
+    let outcome = host.during(client, client.failover(NAME, &forced)).await.expect("replaced");
+    assert_eq!(outcome.event.kind, EventKind::DataLost);
+    let after = ready(client, &mut host, (2, 2)).await.shards;
+    assert_eq!((after[0].master, after[0].epoch), (before[0].master, before[0].epoch));
+    assert_eq!((after[1].id, &after[1].slots), (outcome.shard, &before[1].slots));
+    world.server.stop().await;
+}

@@ -81,6 +81,8 @@ pub(crate) struct State {
     credentials: Option<String>,
     /// Whose data the instance takes over.
     source: Option<AdoptionReport>,
+    /// `None` until its data is complete.
+    usage: Option<Usage>,
     takes_settings: bool,
     /// A change of the instance's settings that a client waits for.
     wish: Option<Wish>,
@@ -93,6 +95,27 @@ pub(crate) struct State {
     /// What has taken many keys at once in the last hour.
     removals: Vec<Removal>,
     error: Option<String>,
+}
+
+/// Memory as `maxmemory` counts it: the config servers check with it whether a change fits.
+#[derive(Clone, Debug, Serialize)]
+struct Usage {
+    base_bytes: u64,
+    data_bytes: u64,
+    keys: usize,
+    keys_with_expiry: usize,
+}
+
+impl Usage {
+    fn new(node: &Node, keys: &Keyspace) -> Usage {
+        let store = keys.store();
+        Usage {
+            base_bytes: node.facts.startup_bytes,
+            data_bytes: node.data_bytes(keys),
+            keys: store.len(),
+            keys_with_expiry: (0..store.databases()).map(|db| store.db(db).volatile_len()).sum(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -262,6 +285,7 @@ impl Replication {
             disk: DiskState::new(disk, keys.log_health()),
             credentials: self.identity.credentials.as_ref().map(|credentials| credentials.seal()),
             source: node.adoption_report(keys, self),
+            usage: (phase == "ready").then(|| Usage::new(node, keys)),
             takes_settings: true,
             wish: node.wish(),
             routes: self.routes.unwrap_or(0),

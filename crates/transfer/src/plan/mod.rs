@@ -6,6 +6,7 @@
 //!   a backup         the end that each of its parts names
 //! ```
 
+mod alone;
 mod cuts;
 mod shard;
 
@@ -23,6 +24,7 @@ use crate::manifest::Manifest;
 use crate::names::InstanceFolder;
 use crate::settings;
 use crate::store::Store;
+pub(crate) use alone::newest_of_shard;
 use cuts::Cut;
 use shard::{End, Shard};
 

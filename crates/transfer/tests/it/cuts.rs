@@ -135,3 +135,19 @@ fn a_host_answers_for_the_shards_that_it_has() {
     let shared = format!("shared:{}", store.display());
     assert!(plan(&shared, &store, Target::Newest).is_err());
 }
+
+#[test]
+fn one_shard_alone_ends_with_its_last_op_and_not_at_a_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, cuts) = sample(dir.path());
+    let find = |shard: u32| {
+        let task = TransferTask::FindShard { store: String::new(), shard: ShardId(shard) };
+        job(&store, JobWork::Task(task))
+    };
+    let found: cluster::api::ArchivedShard = serde_json::from_value(find(0).unwrap()).unwrap();
+    assert!(found.plan.end > cuts[2].ends[0].position, "{found:?}");
+    assert_eq!(found.plan.slots.to_string(), "0-4095");
+    let (position, _) = rebuild(&store, seed(0, found.plan.end), &dir.path().join("new")).unwrap();
+    assert_eq!(position, found.plan.end);
+    assert!(find(7).unwrap_err().contains("has no archive of shard-7"));
+}
