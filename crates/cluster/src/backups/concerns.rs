@@ -136,6 +136,15 @@ fn why_behind(
             "it is not archived, so the newest changes cannot be restored: {why}"
         ));
     }
+    let is_waiting = |shard: &&ShardId| archive(shard).is_some_and(|it| it.reach.is_none());
+    let waiting = instance.shards.iter().filter(is_waiting);
+    let waited_ms = waiting.map(|shard| observed.backups.silent_ms(*shard, now)).max().unwrap_or(0);
+    if waited_ms >= BEGIN_MS {
+        return Some(format!(
+            "its archive has not begun after {} min, so nothing can be restored: the first image is not in the store yet",
+            waited_ms / MINUTE_MS
+        ));
+    }
     let lag_ms = lag_ms(observed, instance, now);
     (lag_ms > LAG_MS_MAX).then(|| {
         format!(
@@ -307,6 +316,41 @@ mod tests {
         desired.backups.insert("shop".to_owned(), backups);
         let told = status(&desired, &observed, &instance, Tick(0)).expect("an archive");
         assert_eq!((told.from_ms, told.gaps.len(), told.warnings.len()), (None, 0, 1));
+    }
+
+    #[test]
+    fn an_archive_that_does_not_begin_is_told_unless_the_instance_is_empty() {
+        let instance = json!({
+            "name": "shop", "edition": "single", "endpoint": "host:1", "params": {}, "shards": ["shard-0"],
+            "deleting": false,
+        });
+        let instance: Instance = serde_json::from_value(instance).expect("an instance");
+        let shard = json!({
+            "id": "shard-0", "instance": "shop", "epoch": 1, "mastership": "Vacant", "in_sync": ["node-1"],
+            "nodes": ["node-1"], "hash_seed": 0,
+        });
+        let mut desired = State::default();
+        desired.hosts.insert("a".to_owned(), Host { place: Place::default(), draining: false });
+        desired.shards.insert(ShardId(0), serde_json::from_value(shard).expect("a shard"));
+        for (op, minutes, is_told) in [(7, 1, false), (7, 3, true), (0, 3, false)] {
+            let report = json!({"archives": [{
+                "node": "node-1", "shard": "shard-0", "timeline": "shard-0", "store": "/data", "lag_ms": 5, "needs": {"after": op},
+            }]});
+            let (mut observed, later) =
+                (Observed::new(Tick(0)), Tick(0).plus_ms(minutes * MINUTE_MS));
+            let mut seen = std::mem::take(&mut observed.backups);
+            seen.hear("a", serde_json::from_value(report).expect("a report"), Tick(0));
+            for now in [Tick(0), later] {
+                seen.refresh(&desired, &observed, now);
+            }
+            observed.backups = seen;
+            let why = why_behind(&desired, &observed, &instance, later);
+            assert_eq!(
+                why.is_some_and(|why| why.contains("has not begun")),
+                is_told,
+                "{op} {minutes}"
+            );
+        }
     }
 
     #[test]

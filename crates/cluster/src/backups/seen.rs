@@ -115,7 +115,11 @@ impl SeenBackups {
         }
         self.removals = told;
         let archives = self.reports.values().flat_map(|(_, report)| &report.archives);
-        let is_whole = |it: &&ArchiveState| it.lag_ms.is_some() || it.needs == LogNeed::Nothing;
+        // The log alone restores nothing if it does not begin with the first op. An empty shard has nothing to archive.
+        let has_begun = |it: &ArchiveState| it.reach.is_some() || it.needs == LogNeed::After(0);
+        let is_whole = |it: &&ArchiveState| {
+            it.lag_ms.is_some() && has_begun(it) || it.needs == LogNeed::Nothing
+        };
         let whole: BTreeSet<ShardId> = archives.filter(is_whole).map(|it| it.shard).collect();
         let heard = desired.shards.keys().map(|shard| match self.heard.get(shard) {
             Some(at) if !whole.contains(shard) => (*shard, *at),
