@@ -52,6 +52,7 @@ impl Rules for NodeRules {
 
 #[cfg(test)]
 mod tests {
+    use cluster::backups::SECRET_PARAMS;
     use cluster::settings::first_params;
 
     use super::*;
@@ -61,5 +62,16 @@ mod tests {
         let params = BTreeMap::from([("maxmemmory".to_owned(), "1gb".to_owned())]);
         let refusal = first_params(&params, &NodeRules).unwrap_err();
         assert_eq!(refusal, "there is no parameter \"maxmemmory\"; did you mean maxmemory?");
+    }
+
+    /// The table of docs/settings.md is made from the table of the nodes.
+    #[test]
+    fn every_secret_parameter_is_kept_out_of_stores() {
+        let rows = include_str!("../../../docs/settings.md").lines();
+        let names = rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+        let mut secrets: Vec<&str> = names.filter(|name| is_secret(name.as_bytes())).collect();
+        secrets.sort_unstable();
+        secrets.dedup();
+        assert_eq!(secrets, SECRET_PARAMS);
     }
 }

@@ -135,6 +135,7 @@ pub fn hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<HostStatus>
             proxies,
             deleted: deleted.collect(),
             isolation: seen.and_then(|seen| seen.isolation.clone()),
+            backups_warning: None,
         }
     };
     desired.hosts.iter().map(host).collect()

@@ -67,7 +67,9 @@ impl TransferError {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             TransferError::Damaged { .. } => true,
-            TransferError::Store(error) => error.is_missing(),
+            TransferError::Store(error) => {
+                error.is_missing() || matches!(error, StoreError::Damaged { .. })
+            }
             TransferError::OutOfReach(_)
             | TransferError::Local { .. }
             | TransferError::Log(_)

@@ -107,6 +107,10 @@ fn do_task(
             progress.begin("looking for the end of the archive");
             crate::plan::newest_of_shard(&open(store)?, order.cluster, *shard).map(answer)
         }
+        TransferTask::Probe { store } => {
+            progress.begin("testing the store");
+            Ok(answer(crate::store::probe(store, &order.own_store, order.cluster)?))
+        }
         TransferTask::Verify { store, id } => {
             let store = open(store)?;
             let mut worst = None;

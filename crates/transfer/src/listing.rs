@@ -12,7 +12,7 @@ use crate::catalog::{Catalog, Image, OutOfReach, Route};
 use crate::error::TransferError;
 use crate::manifest::{ImageNote, Manifest};
 use crate::names::{FileName, ShardFolder};
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 
 /// What is unfinished may be completed until then, ms.
 const UNFINISHED_MS: u64 = 3_600_000;
@@ -108,6 +108,10 @@ impl Listing {
                     Ok(None)
                 }
             },
+            Err(StoreError::Damaged { .. }) => {
+                self.damaged.push(file);
+                Ok(None)
+            }
             Err(error) if error.is_missing() => Ok(None),
             Err(error) => Err(error.into()),
         }

@@ -7,11 +7,13 @@
 //!              goes            B stays: the newest before it. So does the log after B,  and whatever a backup names
 //! ```
 //!
-//! Where there is no room the oldest days go first, of the window and of the backups.
+//! To keep within `--space-max` the oldest days go first, of the window and of the backups. A disk that gets full costs only days of the
+//! window, and only if that helps.
 //!
 //! Invariants
 //! - What could be restored in the window can be restored afterwards, and so can each backup that is kept.
 //! - The newest backup that is verified is never removed, nor the newest image with the log after it.
+//! - Only the policy removes a backup: by its age, or by `--space-max` if that bound can be met.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +34,25 @@ pub(crate) struct Rules {
     pub window_ms: u64,
     /// What the shard may take.
     pub bytes_max: u64,
+    pub shortage: Option<Shortage>,
+}
+
+/// The disk of the store is nearly full.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Shortage {
+    /// So much more should be free.
+    bytes: u64,
+    /// To free less than this does not help.
+    worthwhile_bytes: u64,
+}
+
+impl Shortage {
+    /// A twentieth of a disk should be free. A tenth of that is a help.
+    pub(crate) fn of_disk(free_bytes: u64, total_bytes: u64) -> Option<Shortage> {
+        let reserve = total_bytes / 20;
+        let bytes = reserve.saturating_sub(free_bytes);
+        (bytes > 0).then_some(Shortage { bytes, worthwhile_bytes: bytes.min(reserve / 10) })
+    }
 }
 
 /// What is to go.
@@ -39,8 +60,10 @@ pub(crate) struct Rules {
 pub(crate) struct Removals {
     /// In this order: a description goes before what it describes.
     pub files: Vec<FileName>,
-    /// For want of room nothing is kept of what was before.
+    /// For want of room the window begins only then.
     pub shortened: Option<UnixMs>,
+    /// What is never removed takes this much more than the shard may take.
+    pub excess_bytes: u64,
 }
 
 /// What the rules allow to remove at the time `now`, which is by the clock of the shard.
@@ -49,16 +72,28 @@ pub(crate) fn removals(catalog: &Catalog, rules: &Rules, now: UnixMs) -> Removal
     let begin = begin(catalog, now);
     let ago = |ms: u64| UnixMs(now.0.saturating_sub(ms.saturating_add(SPARE_MS))).max(begin);
     let (mut window, mut keep) = (ago(rules.window_ms), ago(rules.keep_ms));
+    let by_age = window;
+    let bytes = |window, keep| Kept::find(catalog, &line, window, keep).bytes(catalog);
+    let excess_bytes = bytes(now, now).saturating_sub(rules.bytes_max);
     let mut shortened = None;
-    loop {
-        let kept = Kept::find(catalog, &line, window, keep);
-        if kept.bytes(catalog) <= rules.bytes_max || window.min(keep) >= now {
-            return Removals { files: kept.others(catalog, &line, now), shortened };
-        }
+    while excess_bytes == 0 && window.min(keep) < now && bytes(window, keep) > rules.bytes_max {
         let oldest = window.min(keep).plus_ms(DAY_MS).min(now);
         (window, keep) = (window.max(oldest), keep.max(oldest));
         shortened = Some(oldest);
     }
+    // Other bounds cost only log.
+    let without_window = bytes(now, keep);
+    let helps = |shortage: &Shortage| {
+        bytes(by_age, keep).saturating_sub(without_window) >= shortage.worthwhile_bytes
+    };
+    let by_disk = rules.shortage.filter(helps).map(|it| catalog.bytes().saturating_sub(it.bytes));
+    let bytes_max = by_disk.unwrap_or(u64::MAX).min(rules.bytes_max).max(without_window);
+    while window < now && bytes(window, keep) > bytes_max {
+        window = window.plus_ms(DAY_MS).min(now);
+        shortened = Some(window);
+    }
+    let files = Kept::find(catalog, &line, window, keep).others(catalog, &line, now);
+    Removals { files, shortened, excess_bytes }
 }
 
 /// The time of the oldest thing that there is.
@@ -249,7 +284,7 @@ mod tests {
     #[test]
     fn the_newest_image_before_the_window_stays() {
         let catalog = catalog(3 * DAY / 10, &[500, 1000, 2000, 4000], &[]);
-        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND };
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
         // The window begins with op 2820, and an hour is spared.
         let removals = removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE));
         let left = after(&catalog, &removals);
@@ -261,7 +296,7 @@ mod tests {
     #[test]
     fn without_an_older_image_the_whole_log_stays() {
         let catalog = catalog(3 * DAY / 10, &[4000], &[]);
-        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND };
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
         assert_eq!(removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)), Removals::default());
     }
 
@@ -272,7 +307,7 @@ mod tests {
         catalog.checks.insert("b505".into(), checked(CheckOutcome::Verified));
         catalog.checks.insert("b1005".into(), checked(CheckOutcome::Verified));
         catalog.checks.insert("b2005".into(), checked(CheckOutcome::Read));
-        let rules = Rules { keep_ms: 0, window_ms: 0, bytes_max: 0 };
+        let rules = Rules { keep_ms: 0, window_ms: 0, bytes_max: 0, shortage: None };
         let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)));
         assert_eq!(left.backups.keys().collect::<Vec<_>>(), ["b1005"]);
         let images: Vec<u64> = left.images.iter().map(|image| image.position.opid).collect();
@@ -283,12 +318,46 @@ mod tests {
     fn the_oldest_days_go_where_there_is_no_room() {
         let images: Vec<u64> = (1..=10).map(|day| day * DAY).collect();
         let catalog = catalog(10 * DAY / 10, &images, &[]);
-        let rules = Rules { keep_ms: 7 * DAY_MS, window_ms: 7 * DAY_MS, bytes_max: 5000 };
+        let rules =
+            Rules { keep_ms: 7 * DAY_MS, window_ms: 7 * DAY_MS, bytes_max: 5000, shortage: None };
         let removals = removals(&catalog, &rules, UnixMs(10 * DAY * MINUTE));
         let left = after(&catalog, &removals);
         let bytes = left.logs.values().sum::<u64>() + left.images.len() as u64 * 50;
         assert!(bytes <= 5000 && bytes > 5000 - 1600, "{bytes}");
         assert!(removals.shortened.is_some());
+    }
+
+    /// Ten days, with an image and a verified backup at the end of each.
+    fn ten_days() -> Catalog {
+        let images: Vec<u64> = (1..=10).map(|day| day * DAY).collect();
+        let backups: Vec<(u64, u64)> = images.iter().map(|opid| (*opid, *opid)).collect();
+        let mut catalog = catalog(10 * DAY / 10, &images, &backups);
+        let checks = catalog.backups.keys().map(|id| (id.clone(), checked(CheckOutcome::Verified)));
+        catalog.checks = checks.collect();
+        catalog
+    }
+
+    #[test]
+    fn nothing_goes_to_make_room_in_vain() {
+        let (catalog, now) = (ten_days(), UnixMs(10 * DAY * MINUTE));
+        let (keep_ms, window_ms) = (30 * DAY_MS, 30 * DAY_MS);
+        let check = |bytes_max, shortage| {
+            let removals =
+                removals(&catalog, &Rules { keep_ms, window_ms, bytes_max, shortage }, now);
+            let left = after(&catalog, &removals);
+            (left.backups.len(), left.logs.len() as u64 * 10 / DAY, removals.excess_bytes)
+        };
+        // A day of log takes 1440 bytes, a backup 50.
+        assert_eq!(check(NO_BOUND, Shortage::of_disk(5_000, 100_000)), (10, 10, 0));
+        assert_eq!(check(NO_BOUND, Shortage::of_disk(3_000, 100_000)), (10, 8, 0));
+        assert_eq!(check(NO_BOUND, Shortage::of_disk(0, 1_000_000)), (10, 0, 0));
+        assert_eq!(
+            check(NO_BOUND, Shortage::of_disk(0, 100_000_000)),
+            (10, 10, 0),
+            "others fill it"
+        );
+        assert_eq!(check(5_000, None), (3, 3, 0));
+        assert_eq!(check(40, None), (10, 0, 10), "no backup would fit");
     }
 
     proptest! {
@@ -315,7 +384,7 @@ mod tests {
             }
             let now = UnixMs(count * 10 * MINUTE);
             let (keep_ms, window_ms) = (keep_hours * 60 * MINUTE, window_hours * 60 * MINUTE);
-            let rules = Rules { keep_ms, window_ms, bytes_max: NO_BOUND };
+            let rules = Rules { keep_ms, window_ms, bytes_max: NO_BOUND, shortage: None };
             let left = after(&catalog, &removals(&catalog, &rules, now));
             let (before, line) = (catalog.line(), left.line());
             for opid in (now.0.saturating_sub(window_ms) / MINUTE).max(1)..=count * 10 {

@@ -15,6 +15,7 @@ pub(crate) enum Backup {
                             pollux backup policy shop --schedule '0 */6 * * *' --keep 14d\n  \
                             pollux backup policy shop --store s3://backups/pollux\n  \
                             pollux backup policy shop --store shared:/mnt/nfs/backups --space-max 50gb\n  \
+                            pollux backup policy shop --encrypt-key-file /etc/pollux.key\n  \
                             pollux backup policy cache --schedule off --recovery-window off\n\n\
                             The schedule has the five fields of crontab, in UTC: minute, hour, day, month, day of the week. Credentials of \
                             a store come from the environment of each agent or from a file: see docs/backup.md.")]
@@ -43,6 +44,9 @@ pub(crate) enum Backup {
         /// List the backups in this store instead, for example of a cluster that is lost
         #[arg(long, value_name = "STORE")]
         store: Option<String>,
+        /// The file on the hosts with the key of that store
+        #[arg(long, value_name = "FILE", requires = "store")]
+        encrypt_key_file: Option<PathBuf>,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -93,6 +97,12 @@ pub(crate) struct Policy {
     /// az://...; `own`: `backups` in the directory of each host
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<String>,
+    /// Encrypt everything in the store with the key in this file, which each host must have; `off`: no encryption
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encrypt_key_file: Option<PathBuf>,
+    /// Choose the store without testing it
+    #[arg(long)]
+    pub(crate) force: bool,
     /// When backups are made, as in crontab, in UTC: '0 3 * * *', @daily; `off`: only by `pollux backup create`
     #[arg(long, value_name = "CRON")]
     pub(crate) schedule: Option<String>,

@@ -378,6 +378,9 @@ pub(crate) struct Erase {
     /// Look into this store too, besides those that instances use
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<String>,
+    /// The file on the hosts with the key of that store
+    #[arg(long, value_name = "FILE", requires = "store")]
+    pub(crate) encrypt_key_file: Option<std::path::PathBuf>,
     /// Confirm that nothing can bring the data back
     #[arg(long)]
     pub(crate) yes: bool,

@@ -83,6 +83,9 @@ pub(crate) struct Recover {
     /// Take the data from this store, not from that of the instance
     #[arg(long, value_name = "STORE")]
     pub(crate) store: Option<String>,
+    /// The file on the hosts with the key of that store
+    #[arg(long, value_name = "FILE", requires = "store")]
+    pub(crate) encrypt_key_file: Option<std::path::PathBuf>,
     /// Take the data of the cluster with this ID, if several use the store and have an instance of that name
     #[arg(long, value_name = "ID", value_parser = cluster_id, requires = "store")]
     pub(crate) cluster: Option<ClusterId>,

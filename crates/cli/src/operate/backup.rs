@@ -1,11 +1,14 @@
 //! `pollux backup`: the policy of an instance, and what is done with backups.
 
+use std::path::Path;
+
 use anyhow::{Result, bail};
 use base::text::size;
 use cluster::api::{
     Backup, BackupFile, BackupPolicy, ChangeBackupPolicy, Check, CheckOutcome, ExportBackup,
     FindBackups, NEVER, RecoveryStatus,
 };
+use cluster::backups::StoreName;
 use cluster::client::Client;
 use serde::Serialize;
 
@@ -34,7 +37,8 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
             }
             Ok(())
         }
-        args::Backup::List { name, at, store, json } => {
+        args::Backup::List { name, at, store, encrypt_key_file, json } => {
+            let store = store.map(|store| store_name(&store, encrypt_key_file.as_deref()));
             let mut found = list(&connect(&at.dir)?, &at, name.as_deref(), store, json).await?;
             found.retain(|backup| name.as_ref().is_none_or(|name| backup.instance == *name));
             match json {
@@ -94,7 +98,7 @@ async fn list(
 ) -> Result<Vec<Backup>> {
     match store {
         Some(store) => {
-            let asked = client.find_backups(&FindBackups { store: store_name(store) }).await;
+            let asked = client.find_backups(&FindBackups { store }).await;
             jobs::result(client, &at.dir, asked, is_quiet).await
         }
         None => client.backups(name).await.map_err(|error| unreachable(&at.dir, error)),
@@ -102,8 +106,16 @@ async fn list(
 }
 
 /// What the config servers call the store that a person names.
-pub(super) fn store_name(store: String) -> String {
-    if store == OWN_STORE { String::new() } else { store }
+pub(super) fn store_name(store: &str, key_file: Option<&Path>) -> String {
+    let place = if store.trim() == OWN_STORE { "" } else { store.trim() };
+    let key_file = key_file.map(key_path);
+    StoreName { place, key_file: key_file.as_deref().filter(|file| !file.is_empty()), key_id: None }
+        .to_string()
+}
+
+/// The whole path of a key file; empty for `off`.
+fn key_path(file: &Path) -> String {
+    if file == Path::new("off") { String::new() } else { absolute(file).display().to_string() }
 }
 
 /// A policy, and what it has brought.
@@ -117,7 +129,9 @@ struct Shown {
 async fn policy(args: &Policy) -> Result<()> {
     let (client, name) = (connect(&args.at.dir)?, &args.name);
     let change = ChangeBackupPolicy {
-        store: args.store.clone().map(store_name),
+        store: args.store.as_ref().map(|store| store_name(store, None)),
+        encrypt_key_file: args.encrypt_key_file.as_deref().map(key_path),
+        force: args.force,
         schedule: args.schedule.clone(),
         keep_seconds: args.keep,
         window_seconds: args.recovery_window,
@@ -139,7 +153,8 @@ async fn policy(args: &Policy) -> Result<()> {
 }
 
 fn policy_text(Shown { policy, recovery }: &Shown) -> String {
-    let store = match policy.store.as_str() {
+    let StoreName { place, key_file, .. } = StoreName::parse(&policy.store);
+    let store = match place {
         "" => "own: `backups` in the directory of each host",
         store => store,
     };
@@ -162,6 +177,7 @@ fn policy_text(Shown { policy, recovery }: &Shown) -> String {
         format!("recovery window  {window}"),
         format!("space            {space}"),
     ];
+    lines.extend(key_file.map(|file| format!("encrypted with   {file}")));
     if let Some(recovery) = recovery {
         lines.push(String::new());
         lines.push(recovery_text(recovery));

@@ -65,6 +65,7 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
             let removed = connect(&at.dir)?.remove_host(&name, lost).await;
             let host = removed.map_err(|error| unreachable(&at.dir, error))?;
             say(format_args!("host {name} is removed"));
+            warn_of_backups(&host);
             if !host.nodes.is_empty() {
                 say(format_args!("given up with it: {}; see `pollux status`", list(&host.nodes)));
             }
@@ -87,6 +88,7 @@ async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
     let request = ChangeHost { draining: Some(true) };
     let changed = client.change_host(name, &request).await;
     let mut host = changed.map_err(|error| unreachable(&at.dir, error))?;
+    warn_of_backups(&host);
     let (mut said, mut emptied): (String, Option<Instant>) = (String::new(), None);
     loop {
         let status = client.status().await.map_err(|error| unreachable(&at.dir, error))?;
@@ -111,6 +113,12 @@ async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
             bail!("host {name} was removed meanwhile");
         };
         host = found;
+    }
+}
+
+fn warn_of_backups(host: &HostStatus) {
+    if let Some(warning) = &host.backups_warning {
+        say(format_args!("warning: {warning}"));
     }
 }
 

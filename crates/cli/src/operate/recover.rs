@@ -42,7 +42,7 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
     }
     let mut request = RestoreRequest {
         target,
-        store: args.store.clone().map(store_name),
+        store: args.store.as_ref().map(|store| store_name(store, args.encrypt_key_file.as_deref())),
         cluster: args.cluster,
         timeline: args.timeline,
         shard_ops: args.shard_ops.iter().copied().collect(),

@@ -113,8 +113,9 @@ pub(super) async fn erase(args: &args::Erase) -> Result<()> {
         ));
     }
     let client = connect(dir)?;
-    let asked =
-        client.erase(name, &EraseRequest { store: args.store.clone().map(store_name) }).await;
+    let key_file = args.encrypt_key_file.as_deref();
+    let store = args.store.as_ref().map(|store| store_name(store, key_file));
+    let asked = client.erase(name, &EraseRequest { store }).await;
     let erased: Erased = jobs::result(&client, dir, asked, args.json).await?;
     match args.json {
         true => say_json(&erased),

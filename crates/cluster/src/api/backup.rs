@@ -25,7 +25,8 @@ const DAY: u64 = 86_400;
 #[serde(default)]
 pub struct BackupPolicy {
     /// A path, or `s3://BUCKET/PREFIX`, `gs://...`, `az://...`; `shared:PATH`: all hosts see the same directory there. Empty: `backups`
-    /// in the directory of each host, which `pollux backup policy` calls `own`.
+    /// in the directory of each host, which `pollux backup policy` calls `own`. An encrypted store ends with
+    /// `?encrypt-key-file=PATH&key-id=ID`.
     pub store: String,
     /// Five fields as in crontab, UTC; `off`: only when asked for.
     pub schedule: String,
@@ -76,6 +77,12 @@ pub struct ChangeBackupPolicy {
     pub keep_seconds: Option<u64>,
     pub window_seconds: Option<u64>,
     pub space_max: Option<u64>,
+    /// The path of a file on each host, with the key that encrypts everything in the store. Empty: no encryption.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypt_key_file: Option<String>,
+    /// Choose the store without testing it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// An op, and when it was written.
@@ -201,6 +208,8 @@ pub enum TransferTask {
     Plan { store: String, source: Origin, target: Target },
     /// Finds the newest data of one shard of this cluster. Answer: [`ArchivedShard`](super::ArchivedShard).
     FindShard { store: String, shard: ShardId },
+    /// Writes and reads a file. Answer: `Option<String>`, the ID of the store's key. Agents of 0.2.0 cannot read this task.
+    Probe { store: String },
     /// Lists the backups of a store, also those of other clusters. Answer: `Vec<Backup>`.
     List { store: String },
     /// Restores a backup in memory, and compares. Answer: [`Check`].

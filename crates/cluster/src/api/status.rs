@@ -241,6 +241,9 @@ pub struct HostStatus {
     /// Whether control groups keep its instances apart: `on`, or what is missing. `None`: not known.
     #[serde(default)]
     pub isolation: Option<String>,
+    /// Only in the answer to draining or removing the host: which backups leave the cluster with it, and how to keep them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups_warning: Option<String>,
 }
 
 /// One word for a host.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, ShardId};
 
+use super::secrets::without_secrets;
 use crate::api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
 use crate::observed::Observed;
 use crate::state::{Backups, Instance, Node, Shard, State};
@@ -32,7 +33,8 @@ pub(crate) fn order(
         since_ms: backup.since,
         cut: BackupCut::Without,
     });
-    Some(ArchiveOrder { policy, instance: desired.description_of(instance)?, backup })
+    let instance = without_secrets(desired.description_of(instance)?);
+    Some(ArchiveOrder { policy, instance, backup })
 }
 
 /// What is said of the backups of the instance, if the shard is archived.

@@ -12,10 +12,13 @@ mod catalog;
 mod concerns;
 mod cut;
 mod due;
+mod leaving;
 mod policy;
 mod removals;
 mod schedule;
+mod secrets;
 mod seen;
+mod store_name;
 
 use base::Tick;
 
@@ -25,9 +28,12 @@ pub use catalog::{Found, Place, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};
 pub use cut::with_cut;
 pub use due::{id_now, is_made, trouble};
+pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
+pub use secrets::SECRET_PARAMS;
 pub use seen::{SeenBackups, has_all_until, has_op};
+pub use store_name::StoreName;
 
 use crate::observed::Observed;
 use crate::state::{BackupChange, Command, State};

@@ -1,7 +1,7 @@
 //! What people ask of the backups of an instance, checked before it is ordered.
 
 use crate::api::{BackupPolicy, ChangeBackupPolicy, NEVER, SHARED};
-use crate::backups::Schedule;
+use crate::backups::{Schedule, StoreName};
 
 const HOUR: u64 = 3_600;
 /// Ten years.
@@ -15,9 +15,9 @@ const SCHEMES: [&str; 3] = ["s3://", "gs://", "az://"];
 /// The policy with what is named changed. The error says what is wrong, for the person who asks.
 pub fn changed(before: &BackupPolicy, change: &ChangeBackupPolicy) -> Result<BackupPolicy, String> {
     let mut policy = before.clone();
-    if let Some(store) = &change.store {
-        check_store(store)?;
-        policy.store.clone_from(store);
+    if change.store.is_some() || change.encrypt_key_file.is_some() {
+        policy.store = changed_store(&before.store, change);
+        check_store(&policy.store)?;
     }
     if let Some(schedule) = change.schedule.as_deref().map(super::schedule::stored_form) {
         if schedule != NEVER {
@@ -49,12 +49,29 @@ pub fn changed(before: &BackupPolicy, change: &ChangeBackupPolicy) -> Result<Bac
     Ok(policy)
 }
 
+/// The key stays when only the place changes, and the place when only the key changes.
+fn changed_store(before: &str, change: &ChangeBackupPolicy) -> String {
+    let mut name = StoreName::parse(before);
+    if let Some(store) = &change.store {
+        let new = StoreName::parse(store.trim());
+        name = if new.key_file.is_some() { new } else { StoreName { place: new.place, ..name } };
+    }
+    if let Some(file) = &change.encrypt_key_file {
+        (name.key_file, name.key_id) = (Some(file.trim()).filter(|file| !file.is_empty()), None);
+    }
+    name.to_string()
+}
+
 /// Whether a store can be named so. Credentials in the name would be seen by everybody who looks at the policy.
 pub fn check_store(store: &str) -> Result<(), String> {
     if store.len() > STORE_BYTES_MAX || store.chars().any(char::is_control) {
         return Err(format!(
             "the name of a store has {STORE_BYTES_MAX} bytes at most, on one line"
         ));
+    }
+    let StoreName { place: store, key_file, .. } = StoreName::parse(store);
+    if key_file.is_some_and(|file| !file.starts_with('/') || file.contains("://")) {
+        return Err("the key file is named by its whole path on the hosts, from / on".into());
     }
     let path = store.strip_prefix(SHARED).unwrap_or(store);
     if store.is_empty() || path.starts_with('/') {
@@ -103,6 +120,26 @@ mod tests {
         ] {
             let error = changed(&before, &change).expect_err(why);
             assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn place_and_key_of_a_store_change_one_by_one() {
+        let encrypted = "/a?encrypt-key-file=/k&key-id=01";
+        for (before, store, key_file, expect) in [
+            ("", Some(" /a "), None, Ok("/a")),
+            ("", None, Some("/k"), Ok("?encrypt-key-file=/k")),
+            (encrypted, Some("s3://b"), None, Ok("s3://b?encrypt-key-file=/k&key-id=01")),
+            (encrypted, None, Some("/new"), Ok("/a?encrypt-key-file=/new")),
+            (encrypted, None, Some(""), Ok("/a")),
+            ("/b", Some(encrypted), None, Ok(encrypted)),
+            ("/a", None, Some("key"), Err(())),
+        ] {
+            let before = BackupPolicy { store: before.into(), ..BackupPolicy::default() };
+            let (store, encrypt_key_file) = (store.map(Into::into), key_file.map(Into::into));
+            let change = ChangeBackupPolicy { store, encrypt_key_file, ..Default::default() };
+            let after = changed(&before, &change).map(|policy| policy.store);
+            assert_eq!(after.as_deref().map_err(drop), expect, "{change:?}");
         }
     }
 

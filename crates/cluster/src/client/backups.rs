@@ -1,12 +1,18 @@
 //! Requests about backups, recovery and deleted instances. What takes a while answers with the job that does it.
 
+use std::time::Duration;
+
 use reqwest::Method;
 
-use super::{CHANGE, Client, ClientError, ONCE, PLAIN, instance, plain};
+use super::{CHANGE, Client, ClientError, Manner, ONCE, PLAIN, instance, plain};
 use crate::api::{
     Backup, BackupPolicy, ChangeBackupPolicy, DeletedInstance, ExportBackup, FindBackups,
     InstanceSummary, JobStatus, RestoreRequest, TransferReport, Undelete,
 };
+
+/// A change that waits until the hosts have tested a store.
+const PROBING: Manner =
+    Manner { patience: Duration::from_secs(15), turn_away: Duration::from_secs(12), ..CHANGE };
 
 impl Client {
     /// `GET /v1/instances/{name}/backup-policy`
@@ -22,7 +28,7 @@ impl Client {
         change: &ChangeBackupPolicy,
     ) -> Result<BackupPolicy, ClientError> {
         let path = format!("{}/backup-policy", instance(name));
-        self.call(Method::PATCH, &path, Some(change), &CHANGE).await
+        self.call(Method::PATCH, &path, Some(change), &PROBING).await
     }
 
     /// `GET /v1/backups`, or those of one instance: `GET /v1/instances/{name}/backups`. The newest first.

@@ -18,7 +18,7 @@ use cluster::state::BackupChange;
 use super::commit::{check_understood, commit};
 use super::instances::no_instance;
 use super::jobs::{self, Job};
-use super::{App, Failure, parse};
+use super::{App, Failure, parse, stores};
 
 pub(super) type JobAnswer = Result<(StatusCode, Json<JobStatus>), Failure>;
 
@@ -45,9 +45,19 @@ pub(super) async fn change_policy(
     body: Bytes,
 ) -> Result<Json<BackupPolicy>, Failure> {
     let request: ChangeBackupPolicy = parse(&body)?;
+    let change = |before: &BackupPolicy| {
+        backups::changed(before, &request).map_err(|why| ApiError::new(ErrorCode::Invalid, why))
+    };
     let before = policy_of(&app, &name)?;
-    let policy = backups::changed(&before, &request);
-    let policy = policy.map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+    let store = change(&before)?.store;
+    let chosen = match store == before.store {
+        true => None,
+        false => Some(stores::choose(&app, &name, &store, request.force).await?),
+    };
+    // The test of a store takes seconds, in which others may change the policy.
+    let before = policy_of(&app, &name)?;
+    let mut policy = change(&before)?;
+    policy.store = chosen.unwrap_or(policy.store);
     if policy != before {
         let (instance, by) = (name.clone(), "REST".to_owned());
         commit(&app, BackupChange::SetPolicy { instance, policy, by }).await?;

@@ -22,7 +22,7 @@ use trust::{Issued, Role};
 
 use super::commit::commit;
 use super::join::check_names;
-use super::{App, Failure, not_proposed, parse};
+use super::{App, Failure, not_proposed, parse, stores};
 use crate::consensus::ProposeError;
 
 /// How long a report is parked while there is nothing new to answer.
@@ -30,6 +30,9 @@ const PARK: Duration = Duration::from_millis(100);
 /// The same while a choice among replicas waits for their next answers: for so long at most is it hurried.
 const PARK_HURRIED: Duration = Duration::from_millis(10);
 const HURRY_MS: u64 = 1000;
+/// How long a host may take to list its backups. Clients wait 4 s for the answer to a drain, and 10 s for that to a removal.
+const DRAIN_LISTING: Duration = Duration::from_secs(2);
+const REMOVAL_LISTING: Duration = Duration::from_secs(6);
 /// Longest time after which replicas are made anew: 30 days.
 const REPLACE_SECONDS_MAX: u64 = 30 * 86_400;
 
@@ -189,12 +192,16 @@ pub(super) async fn change(
 ) -> Result<Json<HostStatus>, Failure> {
     let request: ChangeHost = parse(&body)?;
     find(&app, &host)?;
+    let mut backups_warning = None;
     if let Some(draining) = request.draining {
         let command = Command::DrainHost { host: host.clone(), draining };
         commit(&app, command).await?;
         app.controller.step().await;
+        if draining {
+            backups_warning = stores::leaving_with(&app, &host, DRAIN_LISTING).await?;
+        }
     }
-    Ok(Json(find(&app, &host)?))
+    Ok(Json(HostStatus { backups_warning, ..find(&app, &host)? }))
 }
 
 #[derive(Debug, Deserialize)]
@@ -214,6 +221,9 @@ pub(super) async fn remove(
     if removal.lost {
         check_lost(&app, &host)?;
     }
+    let has_nodes = !before.nodes.is_empty();
+    let wait = if has_nodes || removal.lost { Duration::ZERO } else { REMOVAL_LISTING };
+    let backups_warning = stores::leaving_with(&app, &host, wait).await?;
     let command = Command::RemoveHost { host: host.clone(), lost: removal.lost };
     let committed = app.controller.commit(&command).await;
     committed.map_err(|error| {
@@ -226,7 +236,10 @@ pub(super) async fn remove(
         }
     })?;
     app.controller.step().await;
-    Ok(Json(before))
+    if let Some(warning) = &backups_warning {
+        tracing::warn!("{warning}");
+    }
+    Ok(Json(HostStatus { backups_warning, ..before }))
 }
 
 /// Nobody's word stands against what is seen: a host that reports is not lost, and a master there may write as long as its

@@ -54,6 +54,7 @@ mod servers;
 mod session;
 mod settings;
 mod specs;
+mod stores;
 mod table;
 mod tokens;
 mod top_keys;

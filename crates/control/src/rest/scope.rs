@@ -204,7 +204,7 @@ fn check_rights(
 
 fn changes_store(body: &Bytes, store: impl Fn() -> String) -> bool {
     parse(body).is_ok_and(|change: ChangeBackupPolicy| {
-        change.store.is_some_and(|wanted| wanted != store())
+        change.encrypt_key_file.is_some() || change.store.is_some_and(|wanted| wanted != store())
     })
 }
 

@@ -153,6 +153,7 @@ impl Site {
                 })
             }
             TransferTask::FindShard { .. } => unreachable!("no shard is lost here"),
+            TransferTask::Probe { store } => json!(store.contains("key-file").then_some("01")),
             TransferTask::List { .. } => json!([backup("old-1", ShardId(7))]),
             TransferTask::Verify { .. } => {
                 json!(Check { at_ms: now(), outcome: CheckOutcome::Verified, why: None })
@@ -384,6 +385,40 @@ async fn backups_are_made_tested_exported_and_removed() {
     site.trouble = Some("the bucket does not exist".into());
     let refused = site.result::<Vec<Backup>>(client, client.find_backups(&store)).await;
     assert!(refused.is_err_and(|why| why.contains("the bucket does not exist")));
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_store_is_tested_when_it_is_chosen() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let store = Some("s3://far".to_owned());
+    let mut change = ChangeBackupPolicy { store, ..ChangeBackupPolicy::default() };
+    site.trouble = Some("there is no such bucket".into());
+    let refused = site.during(client, client.change_backup_policy(NAME, &change)).await;
+    let why = refused.expect_err("refused").to_string();
+    assert!(why.contains("host h") && why.contains("no such bucket"), "{why}");
+    assert_eq!(client.backup_policy(NAME).await.expect("shown").store, "");
+    change.force = true;
+    assert_eq!(client.change_backup_policy(NAME, &change).await.expect("forced").store, "s3://far");
+
+    site.trouble = None;
+    let encrypt_key_file = Some("/key".to_owned());
+    let change = ChangeBackupPolicy { encrypt_key_file, ..ChangeBackupPolicy::default() };
+    let changed = site.during(client, client.change_backup_policy(NAME, &change)).await;
+    assert_eq!(changed.expect("tested").store, "s3://far?encrypt-key-file=/key&key-id=01");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn draining_a_host_names_the_backups_that_only_it_has() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let drain = cluster::api::ChangeHost { draining: Some(true) };
+    let host = site.during(client, client.change_host("h", &drain)).await.expect("it drains");
+    let warning = host.backups_warning.expect("a warning");
+    // No archive reports this one: only the list of the store has it.
+    assert!(warning.contains("old-1"), "{warning}");
     world.server.stop().await;
 }
 

@@ -12,6 +12,7 @@ use cluster::api::LogNeed;
 
 use super::backup::Pending;
 use super::{Archiver, merge};
+use crate::catalog::Line;
 use crate::error::TransferError;
 use crate::follow::{self, Next, Stretch};
 use crate::names::{FileName, LogName};
@@ -81,6 +82,12 @@ impl Archiver {
     /// Begins after the last op that log and archive have in common, or after the newest checkpoint if the log lacks what follows that op.
     fn find_place(&mut self, survey: &Survey) -> Result<Start, TransferError> {
         let (history, end) = follow::history(survey)?;
+        let catalog = &self.listing.catalog;
+        if catalog.histories.is_empty() && !(catalog.logs.is_empty() && catalog.images.is_empty()) {
+            // The store has lost the history, without which no other file counts.
+            self.history = history.clone();
+            self.tell_history(end)?;
+        }
         let line = self.listing.catalog.line();
         let archived = line.end();
         let common = history.common_point(end, line.history(), archived.opid);
@@ -111,9 +118,30 @@ impl Archiver {
             }
             _ => history.position(common),
         };
+        let hole = self.first_hole(&line, newest, oldest).filter(|hole| *hole < place.opid);
+        let place = hole.map_or(place, |hole| history.position(hole));
         self.history = history;
         self.merged = self.merged.min(place.opid);
         Ok(Start::At(place))
+    }
+
+    /// The op before the first hole in the archive that the node's log can fill. That log begins with op `oldest`. `checkpoint`: the one that
+    /// becomes the next image.
+    fn first_hole(&self, line: &Line, checkpoint: Option<Position>, oldest: u64) -> Option<u64> {
+        // What was removed on purpose is not written again.
+        let is_wanted = !self.has_no_window() && self.shortened.is_none();
+        let spans = if is_wanted { self.spans_in_window(line) } else { &[] };
+        let ends = spans.iter().map(|span| span.to.position.opid);
+        let mut reached = checkpoint.map_or(0, |checkpoint| checkpoint.opid);
+        for leg in line.legs() {
+            if leg.first <= reached + 1 {
+                reached = reached.max(leg.last);
+            }
+        }
+        // An image may stand for the log that is missing after the checkpoint.
+        let is_bridged = line.spans().last().is_some_and(|span| span.to.position == line.end());
+        let after_checkpoint = (!is_bridged).then_some(reached);
+        ends.chain(after_checkpoint).filter(|opid| opid + 1 >= oldest).min()
     }
 
     /// Stores a stretch, and before it what is to be known of it. `false`: the log does not have it any more.
@@ -125,6 +153,10 @@ impl Archiver {
         self.tell_history(last.get())?;
         for (position, slots) in &stretch.slots {
             self.tell_slots(*position, slots)?;
+        }
+        // After a hole the store has some of the log already, and may refuse to replace it.
+        if self.listing.catalog.logs.contains_key(&stretch.name) {
+            return Ok(true);
         }
         self.add_log(survey, &stretch.name, stretch.bytes)
     }
@@ -153,7 +185,7 @@ impl Archiver {
     }
 
     /// Stores the records that `name` tells of. `false`: the log does not have them any more.
-    fn add_log(
+    pub(super) fn add_log(
         &mut self,
         survey: &Survey,
         name: &LogName,

@@ -1,7 +1,8 @@
 //! The archive of one shard, kept by one host: the log of a node goes into a store, with images and backups.
 //!
 //! ```text
-//!   look ---> log        what is new, into a small file; one file for many small ones
+//!   look ---> compare    is the store still what it was?
+//!        ---> log        what is new, into a small file; one file for many small ones
 //!        ---> images     when there is none to begin with, when the log since is long, for each backup
 //!        ---> backups    a manifest, when the log has digests
 //!        ---> tidying    what is too old, or has no room
@@ -14,14 +15,16 @@
 //! - The node is told that it may drop ops only when they are in the store.
 
 mod backup;
+mod compare;
 mod digests;
 mod follow;
 mod merge;
 mod past;
+mod renew;
 mod tidy;
 mod upload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -32,7 +35,7 @@ use binlog::{Checkpoint, History, Survey};
 use cluster::api::{ArchiveOrder, ArchiveState, LogNeed, NodeArchive, Point};
 
 use crate::LOG_DIRECTORY;
-use crate::catalog::Image;
+use crate::catalog::{Image, Line, Span};
 use crate::error::TransferError;
 use crate::follow::NodeLog;
 use crate::listing::Listing;
@@ -43,8 +46,6 @@ use crate::sum::Sum;
 use backup::Pending;
 use follow::Behind;
 
-/// How often the files of the store are listed again, ms: others may write there, too.
-const LIST_EVERY_MS: u64 = 3_600_000;
 const SIGN_EVERY_MS: u64 = 24 * 3_600_000;
 /// A new image is made when the log since the newest one exceeds both: these bytes, and this many times the image.
 const LOG_BYTES_MAX: u64 = 1 << 30;
@@ -89,12 +90,19 @@ pub struct Archiver {
     uploads: Uploads,
     listing: Listing,
     listed_at: Option<UnixMs>,
+    /// When names and sizes were last compared with the store.
+    compared_at: Option<UnixMs>,
+    /// The time of the last look, by the clock of this host.
+    looked_at: UnixMs,
+    /// Files of log that the store has lost.
+    spoiled: BTreeSet<LogName>,
+    /// How far back the archive reached before the store lost files, by the clock of the shard.
+    reached_back_to: Option<UnixMs>,
     /// A change of the store has failed, and may have been made all the same.
     is_unsure: bool,
-    /// The store refuses access, or has no room.
-    is_refused: bool,
+    /// The store has no room.
     is_full: bool,
-    /// What `instance.json` says.
+    /// What `instance.json` says. `None`: it is to be read again.
     described: Option<About>,
     log: NodeLog,
     /// The last look at the log has left nothing to do.
@@ -116,7 +124,10 @@ pub struct Archiver {
     backup: Option<Pending>,
     past: past::Past,
     tidied_at: Option<UnixMs>,
-    /// Files that others have taken the place of, since when that was seen.
+    /// What the last tidying has found.
+    tidy_warnings: Vec<String>,
+    renewed_at: Option<UnixMs>,
+    /// Files that are to be removed later, since when that was seen.
     replaced: BTreeMap<FileName, UnixMs>,
     /// For want of room there is nothing before this time.
     shortened: Option<UnixMs>,
@@ -152,8 +163,11 @@ impl Archiver {
             uploads,
             listing: Listing::new(instance.shard(shard)),
             listed_at: None,
+            compared_at: None,
+            looked_at: UnixMs(0),
+            spoiled: BTreeSet::new(),
+            reached_back_to: None,
             is_unsure: false,
-            is_refused: false,
             is_full: false,
             described: None,
             log: NodeLog::new(dir.join(LOG_DIRECTORY)),
@@ -169,6 +183,8 @@ impl Archiver {
             backup: None,
             past: past::Past::default(),
             tidied_at: None,
+            tidy_warnings: Vec::new(),
+            renewed_at: None,
             replaced: BTreeMap::new(),
             shortened: None,
             failures: 0,
@@ -183,6 +199,7 @@ impl Archiver {
 
     /// Does what there is to do. `now`: by the clock of this host.
     pub fn look(&mut self, now: UnixMs) {
+        self.looked_at = now;
         match self.work(now) {
             Ok(()) => (self.failures, self.error, self.is_full) = (0, None, false),
             Err(error) => self.note(&error),
@@ -191,16 +208,10 @@ impl Archiver {
 
     fn work(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let begun = Instant::now();
-        if self.is_unsure || is_due(self.listed_at, LIST_EVERY_MS, now) {
-            self.listing.refresh(&self.store, now)?;
-            (self.listed_at, self.behind, self.is_at_rest) = (Some(now), None, false);
-            if std::mem::take(&mut self.is_unsure) {
-                self.place = None;
-            }
-        }
+        self.compare(now)?;
         // Nothing can be written to a store that is full, until this has made room.
         self.tidy(now)?;
-        self.describe()?;
+        self.describe(now)?;
         self.sign(now)?;
         self.keep_past(now)?;
         self.take_image()?;
@@ -215,6 +226,7 @@ impl Archiver {
             return Ok(());
         }
         let Some(survey) = self.log.look(self.cluster, self.shard)? else { return Ok(()) };
+        self.repair(&survey);
         self.find_digests(&survey)?;
         let is_whole = self.follow(&survey)?;
         if is_whole {
@@ -234,6 +246,18 @@ impl Archiver {
         self.order.policy.window_seconds == 0
     }
 
+    /// When the recovery window begins, by the clock of the shard.
+    fn window_begin(&self, line: &Line) -> UnixMs {
+        let window_ms = self.order.policy.window_seconds.saturating_mul(1000);
+        UnixMs(line.to_shard(self.looked_at).0.saturating_sub(window_ms))
+    }
+
+    /// The spans from the one on in which the recovery window begins. Older spans are backups: no log should be between them.
+    fn spans_in_window<'l>(&self, line: &'l Line) -> &'l [Span] {
+        let (spans, begin) = (line.spans(), self.window_begin(line));
+        &spans[spans.iter().rposition(|span| span.from.at_ms <= begin).unwrap_or(0)..]
+    }
+
     fn note(&mut self, error: &TransferError) {
         self.failures += 1;
         let is_of_node = matches!(error, TransferError::Log(_) | TransferError::NodeLog(_));
@@ -247,23 +271,28 @@ impl Archiver {
         self.error = Some(text);
         if let TransferError::Store(error) = error {
             self.is_unsure = true;
-            self.is_refused = matches!(error, StoreError::Denied { .. });
             self.is_full = matches!(error, StoreError::Full { .. });
         }
     }
 
-    /// Writes down what the instance is, when that is news.
-    fn describe(&mut self) -> Result<(), TransferError> {
+    /// Writes down what the instance is, unless the store says so already and the file is young.
+    fn describe(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let ArchiveOrder { policy, instance, .. } = &self.order;
         let about = About {
             instance: instance.clone(),
             kept_seconds: policy.keep_seconds.max(policy.window_seconds),
         };
-        if self.described.as_ref() == Some(&about) {
+        // It is renewed with the signature, so that no lifecycle rule expires it.
+        let signed = self.listing.catalog.signature.map(|signature| signature.seen_ms);
+        let is_old = is_due(signed, SIGN_EVERY_MS, now);
+        if self.described.as_ref() == Some(&about) && !is_old {
             return Ok(());
         }
         let text = serde_json::to_vec_pretty(&about).expect("a description is JSON");
-        self.store.put(&self.listing.folder.instance.description(), &text)?;
+        let file = self.listing.folder.instance.description();
+        if is_old || !self.store.get(&file).is_ok_and(|there| there == text) {
+            self.store.put(&file, &text)?;
+        }
         self.described = Some(about);
         Ok(())
     }
@@ -351,16 +380,11 @@ impl Archiver {
         self.listed_at = None;
     }
 
-    /// The store has refused access.
-    pub fn is_refused(&self) -> bool {
-        self.is_refused
-    }
-
     /// As it is told to people.
     pub fn state(&self) -> ArchiveState {
         let line = self.listing.catalog.line();
         let told = |point: Point| Point { at_ms: line.to_system(point.at_ms), ..point };
-        let spans = line.spans();
+        let spans = self.spans_in_window(&line);
         let reach = spans.first().zip(spans.last()).map(|(first, last)| {
             let (from, mut to) = (told(first.from), told(last.to));
             if to.position == line.end() {
@@ -371,8 +395,16 @@ impl Archiver {
         });
         // Between backups alone there are no gaps: nothing should be there.
         let reach = reach.filter(|_| !self.has_no_window());
-        let gaps = if reach.is_some() { spans } else { &[] };
-        let gaps = gaps.windows(2).skip(gaps.len().saturating_sub(GAPS_TOLD + 1));
+        let mut gaps: Vec<(Point, Point)> =
+            spans.windows(2).map(|pair| (told(pair[0].to), told(pair[1].from))).collect();
+        // The log after a hole is of no use until a newer image is there.
+        if let Some((_, to)) = reach.filter(|(_, to)| to.position != line.end()) {
+            let at_ms = self.whole_at.map_or(self.looked_at, |(at, _)| at);
+            gaps.push((to, Point { position: line.end(), at_ms }));
+        }
+        gaps.drain(
+            ..if reach.is_some() { gaps.len().saturating_sub(GAPS_TOLD) } else { gaps.len() },
+        );
         let mut backups = self.listing.backups(self.store.name());
         backups.truncate(BACKUPS_TOLD);
         ArchiveState {
@@ -381,7 +413,7 @@ impl Archiver {
             timeline: self.order.instance.timeline,
             store: self.store.name().to_owned(),
             reach,
-            gaps: gaps.map(|pair| (told(pair[0].to), told(pair[1].from))).collect(),
+            gaps,
             lag_ms: self.whole_at.map(|(_, at)| ms_since(at)),
             needs: self.needs,
             cut_offer: self.cut_offer(),

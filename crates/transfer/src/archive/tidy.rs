@@ -2,18 +2,20 @@
 
 use base::UnixMs;
 use base::calendar::DateTime;
+use base::text::size;
 
 use super::{Archiver, is_due};
 use crate::catalog::Line;
 use crate::error::TransferError;
 use crate::names::FileName;
-use crate::retention::{Removals, Rules, SPARE_MS, removals};
+use crate::retention::{Removals, Rules, SPARE_MS, Shortage, removals};
+use crate::store::StoreError;
 
 /// How often, ms; where the store is full, it is done more often.
 const EVERY_MS: u64 = 600_000;
 const EVERY_MS_IF_FULL: u64 = 60_000;
-/// One part in this many of a disk stays free.
-const FREE_PART: u64 = 20;
+/// A lock of the store may last this much longer than the policy keeps a file, ms.
+const LOCK_SPARE_MS: u64 = 86_400_000;
 
 impl Archiver {
     /// Removes what is not needed any more, from time to time.
@@ -29,63 +31,124 @@ impl Archiver {
         // The time of a shard goes on where the clock of a host is set wrong.
         let Some(newest) = line.spans().last().map(|span| span.to.at_ms) else { return Ok(()) };
         let by_shard = line.to_shard(now).min(newest);
-        let Removals { files, shortened } = removals(&self.listing.catalog, &rules, by_shard);
-        self.remove(files, shortened.is_some(), now)?;
+        let Removals { files, shortened, excess_bytes } =
+            removals(&self.listing.catalog, &rules, by_shard);
+        self.tidy_warnings.clear();
+        if let Some((file, error)) = self.remove(files, shortened.is_some(), now) {
+            tracing::debug!(shard = %self.shard, "archive: {file} stays: {error}");
+            // A bucket with a retention rule refuses until its lock has ended.
+            let unlocked = self.time_of(&file).map(|at| at.plus_ms(self.kept_ms()));
+            if unlocked.is_some_and(|at| at.plus_ms(LOCK_SPARE_MS) < by_shard) {
+                self.tidy_warnings.push(format!(
+                    "old files cannot be removed, so the store grows: {error}. Allow removals, or set --keep to the time of the store's lock"
+                ));
+            }
+        }
+        if excess_bytes > 0 {
+            self.tidy_warnings.push(format!(
+                "even the newest backup takes {} more than --space-max allows, so no backup is removed for it. Raise --space-max",
+                size(excess_bytes as f64)
+            ));
+        }
+        if rules.shortage.is_some() {
+            let text = "the disk of the store is more than 95 % full. Free some space: backups are not removed for that";
+            self.tidy_warnings.push(text.to_owned());
+        }
         let logs = &self.listing.catalog.logs;
         self.sums.retain(|name, _| logs.contains_key(name));
-        self.shortened = shortened.or(self.shortened).filter(|_| rules.bytes_max < u64::MAX);
+        let is_bounded = rules.bytes_max < u64::MAX || rules.shortage.is_some();
+        self.reached_back_to = self.reached_back_to.filter(|_| shortened.is_none());
+        self.shortened = shortened.or(self.shortened).filter(|_| is_bounded);
+        self.renew(now);
         Ok(())
     }
 
-    /// Removes files. Those of the log stay for a while, as a recovery may have looked before others took their place, unless there `is_need`
-    /// of room.
+    /// Removes files in their order, up to the first one that the store does not remove; returns that one. Files of log stay for a while,
+    /// as a recovery may have looked before others took their place, unless there `is_need` of room.
     fn remove(
         &mut self,
         files: Vec<FileName>,
         is_need: bool,
         now: UnixMs,
-    ) -> Result<(), TransferError> {
-        let known = std::mem::take(&mut self.replaced);
+    ) -> Option<(FileName, StoreError)> {
+        let (known, mut refused) = (std::mem::take(&mut self.replaced), None);
         for file in files {
             let since = known.get(&file).copied().unwrap_or(now);
             let is_log = matches!(file, FileName::Log(_));
-            if is_log && !is_need && !is_due(Some(since), SPARE_MS, now) {
-                self.replaced.insert(file, since);
-                continue;
+            let must_wait = is_log && !is_need && !is_due(Some(since), SPARE_MS, now);
+            if refused.is_none() && !must_wait {
+                match self.store.remove(&self.listing.folder.file(&file)) {
+                    Ok(()) => {
+                        self.listing.catalog.forget(&file);
+                        continue;
+                    }
+                    Err(error) => refused = Some((file.clone(), error)),
+                }
             }
-            self.store.remove(&self.listing.folder.file(&file))?;
-            self.listing.catalog.forget(&file);
+            self.replaced.insert(file, since);
         }
-        Ok(())
+        refused
+    }
+
+    /// The time of the data in a file, by the clock of the shard.
+    fn time_of(&self, file: &FileName) -> Option<UnixMs> {
+        let catalog = &self.listing.catalog;
+        match file {
+            FileName::Log(name) => Some(name.to),
+            FileName::Backup(id) | FileName::Check(id) => Some(catalog.backups.get(id)?.at_ms),
+            FileName::Image(position) | FileName::ImageNote(position) => {
+                let image = catalog.images.iter().find(|image| image.position == *position);
+                Some(image?.note.at_ms)
+            }
+            FileName::Shard | FileName::History(_) | FileName::Slots(_) => None,
+        }
+    }
+
+    /// The policy keeps nothing for longer, ms.
+    pub(super) fn kept_ms(&self) -> u64 {
+        let policy = &self.order.policy;
+        policy.keep_seconds.max(policy.window_seconds).saturating_mul(1000)
     }
 
     fn rules(&self) -> Result<Rules, TransferError> {
         let policy = &self.order.policy;
         // Each shard has an equal part.
         let shards = u64::try_from(self.order.instance.shards.len()).unwrap_or(1).max(1);
-        let mut bytes_max = match policy.space_max {
+        let bytes_max = match policy.space_max {
             0 => u64::MAX,
             all => all / shards,
         };
         let room = self.store.room()?;
-        if room.is_some_and(|room| room.free_bytes < room.total_bytes / FREE_PART) {
-            // A day goes each time, here and in the other archives on this disk, until there is room.
-            bytes_max = bytes_max.min(self.listing.catalog.bytes().saturating_sub(1));
-        }
+        let shortage = room.and_then(|room| Shortage::of_disk(room.free_bytes, room.total_bytes));
         let ms = |seconds: u64| seconds.saturating_mul(1000);
         let (keep_ms, window_ms) = (ms(policy.keep_seconds), ms(policy.window_seconds));
-        Ok(Rules { keep_ms, window_ms, bytes_max })
+        Ok(Rules { keep_ms, window_ms, bytes_max, shortage })
     }
 
     /// What a person should know, although the archive goes on.
     pub(super) fn warnings(&self, line: &Line) -> Vec<String> {
+        let told = |at: UnixMs| DateTime::of(line.to_system(at));
         let shortened = self.shortened.map(|since| {
             // Without a newer image the log stays, even where it has no room.
-            let begin = line.spans().first().map_or(since, |span| span.from.at_ms);
-            let begin = DateTime::of(line.to_system(begin));
-            format!("there is no room for all that should be kept: what is before {begin} has gone")
+            let begin = line.spans().last().map_or(since, |span| span.from.at_ms);
+            format!(
+                "there is no room for all that should be kept: the log before {} has gone",
+                told(begin)
+            )
+        });
+        let begin = self.spans_in_window(line).first().map(|span| span.from.at_ms);
+        let promised = self.reached_back_to.map(|at| at.max(self.window_begin(line)));
+        let lost = promised.zip(begin).filter(|(promised, begin)| promised < begin);
+        let lost = lost.filter(|_| !self.has_no_window()).map(|(promised, begin)| {
+            format!(
+                "files have vanished from the store, so {} to {} cannot be restored. Check that the store is mounted, and that no rule \
+                 removes its files",
+                told(promised),
+                told(begin)
+            )
         });
         let damaged = self.listing.damaged.first().map(|file| format!("{file} cannot be read"));
-        shortened.into_iter().chain(damaged).collect()
+        let all = shortened.into_iter().chain(lost).chain(damaged);
+        all.chain(self.tidy_warnings.iter().cloned()).collect()
     }
 }

@@ -13,7 +13,7 @@ use crate::head::{Head, Seal, Sealed};
 use crate::manifest::ImageNote;
 use crate::names::{FileName, ShardFolder};
 use crate::store::Store;
-use crate::sum::Summed;
+use crate::sum::{Sum, Summed};
 
 const COPY_BYTES: usize = 256 << 10;
 
@@ -47,7 +47,13 @@ pub(super) fn image(
     io::copy(&mut whole, &mut out).map_err(TransferError::copying(&path))?;
     out.seal.check().map_err(|error| damaged(&error))?;
     let (upload, sum) = out.out.finish();
-    upload.finish()?;
+    let sum = match upload.finish() {
+        // An earlier process may have stored the image and died before its description, in a bucket that replaces nothing.
+        Err(error) if store.is_bucket() && error.is_refusal() => {
+            stored_sum(store, &name).ok_or(error)?
+        }
+        finished => finished.map(|()| sum)?,
+    };
     let note = ImageNote {
         sum,
         at_ms: facts.made_at().unwrap_or_default(),
@@ -58,4 +64,12 @@ pub(super) fn image(
     let text = serde_json::to_vec(&note).expect("a description is JSON");
     store.put(&folder.file(&FileName::ImageNote(checkpoint.position)), &text)?;
     Ok(Some(Image { position: checkpoint.position, note }))
+}
+
+/// The sum of the image that the store has by this name, if that image is sound.
+fn stored_sum(store: &Store, name: &str) -> Option<Sum> {
+    let mut from = Summed::new(store.read(name).ok()?);
+    let mut sealed = Sealed { out: io::sink(), seal: Seal::default() };
+    io::copy(&mut from, &mut sealed).and_then(|_| sealed.seal.check()).ok()?;
+    Some(from.sum())
 }

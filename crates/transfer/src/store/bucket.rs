@@ -6,31 +6,24 @@
 //!   read   <-- piece of 8 MiB <-- the next one is on its way
 //! ```
 //!
-//! Requests that fail are repeated with growing pauses, for half a minute.
+//! Requests that fail or stall are repeated with growing pauses.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use base::{UnixMs, clock};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::multipart::{MultipartStore, PartId};
+use object_store::multipart::PartId;
 use object_store::path::Path;
-use object_store::{
-    BackoffConfig, ClientOptions, Error, GetOptions, MultipartId, ObjectStore, ObjectStoreExt as _,
-    PutOptions, PutPayload, RetryConfig,
-};
+use object_store::{Error, GetOptions, MultipartId, ObjectStoreExt as _, PutOptions, PutPayload};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use super::settings::Settings;
+use super::clients::{Clients, Objects};
 use super::{Found, StoreError};
 
 /// Size of the parts of an upload. Only the last one may be smaller.
@@ -39,54 +32,13 @@ const PART_BYTES: usize = 8 << 20;
 const PARTS_COUNT_MAX: u64 = 9_000;
 /// Parts on their way at a time.
 const PARTS_IN_FLIGHT: usize = 2;
-/// The whole of one request with little data.
-const ANSWER: Duration = Duration::from_secs(120);
-/// Data of such requests at most (bytes).
-const LITTLE_BYTES_MAX: usize = 1 << 20;
-/// The whole of one request with a part: the way to the store may be as slow as 20 KB/s.
-const PART_ANSWER: Duration = Duration::from_secs(900);
 /// Folder that has the IDs of unfinished uploads.
 const UPLOADS: &str = "uploads";
 /// An upload that was begun this long ago (ms) is not going on. Azure removes the parts by itself then.
 const ABANDONED_AFTER_MS: u64 = 7 * 24 * 3_600_000;
-const CONNECT: Duration = Duration::from_secs(5);
-/// Longest part of an answer that a message shows (bytes).
-const WORDS_BYTES_MAX: usize = 300;
-
-/// Where a service finds credentials. Without any of them the library would ask the machine for some, at an address of its provider.
-const AWS: [&str; 6] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_METADATA_ENDPOINT",
-    "AWS_SKIP_SIGNATURE",
-];
-const GOOGLE: [&str; 6] = [
-    "GOOGLE_APPLICATION_CREDENTIALS",
-    "GOOGLE_SERVICE_ACCOUNT",
-    "GOOGLE_SERVICE_ACCOUNT_PATH",
-    "GOOGLE_SERVICE_ACCOUNT_KEY",
-    "GOOGLE_BEARER_TOKEN",
-    "GOOGLE_SKIP_SIGNATURE",
-];
-const AZURE: [&str; 7] = [
-    "AZURE_STORAGE_ACCOUNT_KEY",
-    "AZURE_STORAGE_SAS_TOKEN",
-    "AZURE_STORAGE_TOKEN",
-    "AZURE_CLIENT_SECRET",
-    "AZURE_FEDERATED_TOKEN_FILE",
-    "AZURE_MSI_ENDPOINT",
-    "AZURE_SKIP_SIGNATURE",
-];
 
 /// Distinguishes the uploads of one process.
 static NEXT_UPLOAD: AtomicU64 = AtomicU64::new(0);
-
-/// A service, with uploads that another process can give up.
-trait Objects: ObjectStore + MultipartStore {}
-
-impl<S: ObjectStore + MultipartStore> Objects for S {}
 
 #[derive(Debug)]
 pub(super) struct Bucket {
@@ -98,88 +50,15 @@ pub(super) struct Bucket {
 struct Way {
     /// The whole name of the store.
     name: Arc<str>,
-    objects: Arc<dyn Objects>,
-    /// The same, with more time for each request.
-    patient: Arc<dyn Objects>,
+    clients: Arc<Clients>,
     /// Folder of the bucket that is the store.
     prefix: Arc<str>,
     runtime: Arc<Runtime>,
-    secrets: Arc<[String]>,
-}
-
-/// Requests are repeated so.
-fn patience() -> RetryConfig {
-    let backoff = BackoffConfig {
-        init_backoff: Duration::from_millis(100),
-        max_backoff: Duration::from_secs(10),
-        base: 2.0,
-    };
-    RetryConfig { backoff, max_retries: 8, retry_timeout: Duration::from_secs(30) }
-}
-
-/// An object store by its builder, with the settings that the service has.
-macro_rules! build {
-    ($builder:ty, $url:expr, $settings:expr, $prefix:expr, $retry:expr, $answer:expr) => {{
-        let options = ClientOptions::new().with_timeout($answer).with_connect_timeout(CONNECT);
-        let mut builder =
-            <$builder>::new().with_url($url).with_retry($retry).with_client_options(options);
-        for (name, value) in $settings.of($prefix) {
-            // Others are for other programs.
-            if let Ok(key) = name.to_ascii_lowercase().parse() {
-                builder = builder.with_config(key, value);
-            }
-        }
-        builder.build().map(|store| Arc::new(store) as Arc<dyn Objects>)
-    }};
 }
 
 impl Bucket {
-    /// `url`: its service is `s3`, `gs` or `az`.
-    pub(super) fn open(url: &str, settings: &Settings) -> Result<Bucket, StoreError> {
-        Bucket::open_with(url, settings, &patience())
-    }
-
-    fn open_with(
-        url: &str,
-        settings: &Settings,
-        retry: &RetryConfig,
-    ) -> Result<Bucket, StoreError> {
-        let url = url.trim_end_matches('/');
-        let (service, place) = url.split_once("://").unwrap_or_default();
-        let (variables, names): (&str, &[&str]) = match service {
-            "gs" => ("GOOGLE_", &GOOGLE),
-            "az" => ("AZURE_", &AZURE),
-            _ => ("AWS_", &AWS),
-        };
-        let wrong = |why: String| StoreError::Settings { store: url.to_owned(), why };
-        if !settings.has_any(names) {
-            return Err(wrong(format!(
-                "there are no credentials: set {}, or name a file with such lines in POLLUX_STORE_CREDENTIALS",
-                names[0]
-            )));
-        }
-        let secrets = settings.secrets(variables);
-        let build = |answer: Duration| {
-            let retry = retry.clone();
-            let built = match service {
-                "gs" => build!(GoogleCloudStorageBuilder, url, settings, variables, retry, answer),
-                "az" => build!(MicrosoftAzureBuilder, url, settings, variables, retry, answer),
-                _ => build!(AmazonS3Builder, url, settings, variables, retry, answer),
-            };
-            built.map_err(|error| wrong(hidden(&trust::why_failed(&error), &secrets)))
-        };
-        let (objects, patient) = (build(ANSWER)?, build(PART_ANSWER)?);
-        let prefix = place.split_once('/').map_or("", |(_, prefix)| prefix);
-        Bucket::of(url, objects, patient, prefix, secrets)
-    }
-
-    fn of(
-        name: &str,
-        objects: Arc<dyn Objects>,
-        patient: Arc<dyn Objects>,
-        prefix: &str,
-        secrets: Vec<String>,
-    ) -> Result<Bucket, StoreError> {
+    /// `name`: for messages. `prefix`: the folder of the bucket that is the store.
+    pub(super) fn open(name: &str, clients: Clients, prefix: &str) -> Result<Bucket, StoreError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("store")
@@ -191,11 +70,9 @@ impl Bucket {
         };
         let way = Way {
             name: name.into(),
-            objects,
-            patient,
+            clients: Arc::new(clients),
             prefix: prefix.into(),
             runtime: Arc::new(runtime.map_err(why)?),
-            secrets: secrets.into(),
         };
         Ok(Bucket { way })
     }
@@ -203,7 +80,7 @@ impl Bucket {
     pub(super) fn list(&self, folder: &str) -> Result<Vec<Found>, StoreError> {
         let way = &self.way;
         let listed = way.runtime.block_on(async {
-            let objects = way.objects.list(Some(&way.path(folder)));
+            let objects = way.objects().list(Some(&way.path(folder)));
             objects.try_collect::<Vec<_>>().await
         });
         let objects = listed.map_err(|error| way.explain(folder, &error))?;
@@ -218,17 +95,21 @@ impl Bucket {
     pub(super) fn folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         let way = &self.way;
         let path = way.path(folder);
-        let listed = way.runtime.block_on(way.objects.list_with_delimiter(Some(&path)));
+        let listed = way.runtime.block_on(way.objects().list_with_delimiter(Some(&path)));
         let listed = listed.map_err(|error| way.explain(folder, &error))?;
         let folders = listed.common_prefixes.iter().filter_map(Path::filename);
         Ok(folders.map(str::to_owned).collect())
     }
 
+    pub(super) fn size(&self, name: &str) -> Result<u64, StoreError> {
+        let way = &self.way;
+        let about = way.runtime.block_on(way.objects().head(&way.path(name)));
+        Ok(about.map_err(|error| way.explain(name, &error))?.size)
+    }
+
     pub(super) fn read(&self, name: &str) -> Result<Download, StoreError> {
         let way = &self.way;
-        let path = way.path(name);
-        let about = way.runtime.block_on(way.objects.head(&path));
-        let bytes = about.map_err(|error| way.explain(name, &error))?.size;
+        let (path, bytes) = (way.path(name), self.size(name)?);
         let mut download = Download {
             way: way.clone(),
             name: name.to_owned(),
@@ -269,14 +150,14 @@ impl Bucket {
             };
             let (note, path) = (way.path(&note.name), way.path(file.trim_start_matches('/')));
             let given_up = way.runtime.block_on(async {
-                let id = way.objects.get_opts(&note, GetOptions::new()).await?.bytes().await?;
+                let id = way.objects().get_opts(&note, GetOptions::new()).await?.bytes().await?;
                 let id = String::from_utf8_lossy(&id).into_owned();
-                match way.objects.abort_multipart(&path, &id).await {
+                match way.objects().abort_multipart(&path, &id).await {
                     // It was completed, or the bucket was faster.
                     Err(Error::NotFound { .. }) => {}
                     aborted => aborted?,
                 }
-                way.objects.delete(&note).await
+                way.objects().delete(&note).await
             });
             if let Err(error) = given_up {
                 tracing::debug!(%path, "parts of an upload stay: {}", way.explain(file, &error));
@@ -288,7 +169,7 @@ impl Bucket {
     pub(super) fn remove(&self, name: &str) -> Result<(), StoreError> {
         let way = &self.way;
         let path = way.path(name);
-        match way.runtime.block_on(way.objects.delete(&path)) {
+        match way.runtime.block_on(way.objects().delete(&path)) {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(way.explain(name, &error)),
         }
@@ -300,9 +181,23 @@ impl Way {
         Path::from(format!("{}/{name}", self.prefix))
     }
 
-    /// The objects, by requests that have the time that this many bytes need.
-    fn objects_for(&self, bytes: usize) -> &Arc<dyn Objects> {
-        if bytes > LITTLE_BYTES_MAX { &self.patient } else { &self.objects }
+    fn objects(&self) -> Arc<dyn Objects> {
+        self.clients.objects()
+    }
+
+    /// Makes requests that write. They are made once more if the bucket asks for checksums.
+    fn write<T>(
+        &self,
+        name: &str,
+        requests: impl AsyncFn() -> object_store::Result<T>,
+    ) -> Result<T, StoreError> {
+        let done = match self.runtime.block_on(requests()) {
+            Err(error) if self.clients.adopt_checksums(&trust::why_failed(&error)) => {
+                self.runtime.block_on(requests())
+            }
+            done => done,
+        };
+        done.map_err(|error| self.explain(name, &error))
     }
 
     /// The name that an object has in the store.
@@ -315,7 +210,7 @@ impl Way {
     /// An error in words, sorted by what a person can do.
     fn explain(&self, name: &str, error: &Error) -> StoreError {
         let store = self.name.to_string();
-        let text = hidden(&trust::why_failed(error), &self.secrets);
+        let text = self.clients.hidden(&trust::why_failed(error));
         let says = |words: &[&str]| words.iter().any(|word| text.contains(word));
         let why = message(&text).unwrap_or_else(|| text.clone());
         if says(&["NoSuchBucket", "ContainerNotFound", "specified bucket does not exist"]) {
@@ -324,7 +219,10 @@ impl Way {
         if says(&["507 ", "QuotaExceeded", "StorageFull", "InsufficientStorage"]) {
             return StoreError::Full { store, why };
         }
-        if says(&["401 Unauthorized", "403 Forbidden"]) {
+        // S3 answers a token that has ended with 400, and a removal that it refuses with 200.
+        let tokens = ["ExpiredToken", "InvalidToken", "TokenRefreshRequired"];
+        if says(&["401 Unauthorized", "403 Forbidden", "AccessDenied"]) || says(&tokens) {
+            self.clients.note_refusal();
             return StoreError::Denied { store, why };
         }
         match error {
@@ -346,15 +244,6 @@ fn message(answer: &str) -> Option<String> {
     Some(format!("{} ({})", element("<Message>")?, element("<Code>")?))
 }
 
-/// A message without secrets, and not too long.
-fn hidden(text: &str, secrets: &[String]) -> String {
-    let text = secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"));
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let mut text = words.join(" ");
-    text.truncate(text.floor_char_boundary(WORDS_BYTES_MAX));
-    text
-}
-
 /// An object that is being read.
 #[derive(Debug)]
 pub(super) struct Download {
@@ -374,9 +263,8 @@ impl Download {
     fn ask(&mut self) {
         if self.asked < self.bytes {
             let range = self.asked..self.bytes.min(self.asked + PART_BYTES as u64);
-            let bytes = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
             self.asked = range.end;
-            let (objects, path) = (Arc::clone(self.way.objects_for(bytes)), self.path.clone());
+            let (objects, path) = (self.way.objects(), self.path.clone());
             self.coming = Some(self.way.runtime.spawn(fetch(objects, path, range)));
         }
     }
@@ -441,14 +329,14 @@ impl Upload {
         let path = way.path(name);
         let number = NEXT_UPLOAD.fetch_add(1, Ordering::Relaxed);
         let note = way.path(&format!("{UPLOADS}/{name}.{}-{number}", std::process::id()));
-        let id = way.objects.create_multipart(&path).await?;
+        let id = way.objects().create_multipart(&path).await?;
         let upload = Upload { id, path, note, begun: 0, sent: Vec::new() };
         let payload = PutPayload::from(upload.id.clone().into_bytes());
-        match way.objects.put_opts(&upload.note, payload, PutOptions::default()).await {
+        match way.objects().put_opts(&upload.note, payload, PutOptions::default()).await {
             Ok(_) => Ok(upload),
             Err(error) => {
                 // It has no parts yet: if it stays it takes no room.
-                let _ = way.objects.abort_multipart(&upload.path, &upload.id).await;
+                let _ = way.objects().abort_multipart(&upload.path, &upload.id).await;
                 Err(error)
             }
         }
@@ -462,14 +350,14 @@ impl Unfinished {
         let upload = match &mut self.upload {
             Some(upload) => upload,
             none => {
-                let begun = way.runtime.block_on(Upload::begin(&way, &self.name));
-                none.insert(begun.map_err(|error| way.explain(&self.name, &error))?)
+                let begun = way.write(&self.name, async || Upload::begin(&way, &self.name).await);
+                none.insert(begun?)
             }
         };
         let payload = PutPayload::from(std::mem::take(&mut self.buffer));
         let (path, id, number) = (upload.path.clone(), upload.id.clone(), upload.begun);
         upload.begun += 1;
-        let objects = Arc::clone(&way.patient);
+        let objects = way.objects();
         let part = async move { objects.put_part(&path, &id, number, payload).await };
         self.in_flight.push_back(way.runtime.spawn(part));
         self.wait_below(PARTS_IN_FLIGHT)
@@ -495,9 +383,10 @@ impl Unfinished {
         if self.upload.is_none() {
             let payload = PutPayload::from(std::mem::take(&mut self.buffer));
             let path = way.path(&self.name);
-            let objects = way.objects_for(payload.content_length());
-            let put = objects.put_opts(&path, payload, PutOptions::default());
-            return way.runtime.block_on(put).map(drop).map_err(|error| failed(&self.name, error));
+            let put = async || {
+                way.objects().put_opts(&path, payload.clone(), PutOptions::default()).await
+            };
+            return way.write(&self.name, put).map(drop);
         }
         if !self.buffer.is_empty() {
             self.send_part()?;
@@ -505,10 +394,11 @@ impl Unfinished {
         self.wait_below(0)?;
         if let Some(upload) = &mut self.upload {
             let parts = std::mem::take(&mut upload.sent);
-            let done = way.patient.complete_multipart(&upload.path, &upload.id, parts);
+            let objects = way.objects();
+            let done = objects.complete_multipart(&upload.path, &upload.id, parts);
             way.runtime.block_on(done).map_err(|error| failed(&self.name, error))?;
             // If the note stays, `clean` has it later.
-            let _ = way.runtime.block_on(way.objects.delete(&upload.note));
+            let _ = way.runtime.block_on(way.objects().delete(&upload.note));
             self.upload = None;
         }
         Ok(())
@@ -534,32 +424,12 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         self.in_flight.iter().for_each(JoinHandle::abort);
         if let Some(upload) = self.upload.take() {
-            let objects = &self.way.objects;
+            let objects = self.way.objects();
             // What stays is removed by `clean` later.
             let _ = self.way.runtime.block_on(async {
                 objects.abort_multipart(&upload.path, &upload.id).await?;
                 objects.delete(&upload.note).await
             });
         }
-    }
-}
-
-#[cfg(test)]
-impl Bucket {
-    /// One in memory.
-    pub(super) fn in_memory() -> Bucket {
-        let objects: Arc<dyn Objects> = Arc::new(object_store::memory::InMemory::new());
-        Bucket::of("s3://test/own", Arc::clone(&objects), objects, "own", Vec::new()).unwrap()
-    }
-
-    /// The bucket at an address. Requests are not repeated.
-    pub(super) fn behind(endpoint: &str) -> Bucket {
-        let mut settings = Settings::default();
-        let text = format!(
-            "AWS_ENDPOINT_URL={endpoint}\nAWS_ALLOW_HTTP=true\nAWS_ACCESS_KEY_ID=AKIDEXAMPLE\nAWS_SECRET_ACCESS_KEY=wJalrXUtnFEMI\n"
-        );
-        settings.add(&text).unwrap();
-        let once = RetryConfig { max_retries: 0, ..patience() };
-        Bucket::open_with("s3://backups/pollux", &settings, &once).unwrap()
     }
 }

@@ -66,6 +66,10 @@ impl Directory {
         Ok(folders.filter_map(|entry| entry.file_name().into_string().ok()).collect())
     }
 
+    pub(super) fn size(&self, name: &str) -> io::Result<u64> {
+        Ok(fs::metadata(self.path.join(name))?.len())
+    }
+
     pub(super) fn read(&self, name: &str) -> io::Result<File> {
         File::open(self.path.join(name))
     }

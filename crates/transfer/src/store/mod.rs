@@ -3,6 +3,7 @@
 //! ```text
 //!   /mnt/backups, shared:/nfs/backups, file:///mnt/backups --> Directory   <name>.<n>.tmp --fsync, rename--> <name>
 //!   s3://BUCKET/PREFIX, gs://..., az://...                 --> Bucket      long files go and come in parts
+//!   any of them with a key file                            --> the same in its folder encrypted-<ID of the key>, every file encrypted
 //! ```
 //!
 //! Files have names with `/` between their parts. The calls block: who uses a store is a thread that has nothing else to do.
@@ -10,11 +11,18 @@
 //! Invariants
 //! - A file has its name only when all of it is there, for good.
 //! - Credentials come from the environment or a file; they stand in no name, no log and no error.
+//! - With a key nothing is written or read in clear text. Files of different keys never meet.
 
 mod bucket;
+mod cipher;
+mod clients;
+mod credentials;
 mod directory;
 mod pace;
+mod probe;
+mod revisions;
 mod settings;
+mod watchdog;
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -22,14 +30,22 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::UnixMs;
+use cluster::backups::StoreName;
 
 use bucket::Bucket;
+use cipher::{Decryptor, Encryptor, Key};
+use clients::{Clients, Retries};
 use directory::Directory;
 use pace::Pace;
+pub(crate) use probe::probe;
 use settings::Settings;
 
 /// What [`Store::get`] reads at most: descriptions and manifests, not data (bytes).
 const SMALL_BYTES_MAX: u64 = 64 << 20;
+/// A larger file is renewed piece by piece (bytes).
+const RENEWED_AT_ONCE_BYTES_MAX: u64 = 8 << 20;
+/// How the folders begin that have encrypted files. The ID of the key follows.
+const ENCRYPTED: &str = "encrypted-";
 
 /// Why a store does not do what it is asked for.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -48,6 +64,8 @@ pub enum StoreError {
     Full { store: String, why: String },
     #[error("{store} does not answer: {why}")]
     Away { store: String, why: String },
+    #[error("{store}: {name} is damaged: {why}")]
+    Damaged { store: String, name: String, why: String },
     #[error("{store}: {name}: {why}")]
     Other { store: String, name: String, why: String },
 }
@@ -56,6 +74,11 @@ impl StoreError {
     /// Whether the file is not there.
     pub fn is_missing(&self) -> bool {
         matches!(self, StoreError::Missing { .. })
+    }
+
+    /// Whether the store has answered, and does not do it.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, StoreError::Denied { .. } | StoreError::Other { .. })
     }
 
     /// What an error of input or output means for a file: that of a store, if one caused it.
@@ -73,6 +96,7 @@ impl StoreError {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 StoreError::Full { store, why }
             }
+            io::ErrorKind::InvalidData => StoreError::Damaged { store, name: name.to_owned(), why },
             _ => StoreError::Other { store, name: name.to_owned(), why },
         }
     }
@@ -85,6 +109,7 @@ impl From<StoreError> for io::Error {
             StoreError::Missing { .. } => io::ErrorKind::NotFound,
             StoreError::Full { .. } => io::ErrorKind::StorageFull,
             StoreError::Denied { .. } => io::ErrorKind::PermissionDenied,
+            StoreError::Damaged { .. } => io::ErrorKind::InvalidData,
             StoreError::Name { .. }
             | StoreError::Settings { .. }
             | StoreError::NoBucket { .. }
@@ -121,6 +146,7 @@ enum Place {
 pub struct Store {
     name: String,
     place: Place,
+    key: Option<Key>,
     /// Bounds what is written in a second.
     pace: Pace,
     /// See [`Store::break_after`].
@@ -130,30 +156,56 @@ pub struct Store {
 impl Store {
     /// Opens the store that a person has named. `own`: the directory that an empty name stands for. Nothing is asked of it yet.
     pub fn open(name: &str, own: &Path) -> Result<Store, StoreError> {
-        let settings = Settings::read()?;
+        Store::open_with(name, own, Settings::environment(), Retries::USUAL)
+    }
+
+    fn open_with(
+        name: &str,
+        own: &Path,
+        environment: Settings,
+        retries: Retries,
+    ) -> Result<Store, StoreError> {
+        let pace = Pace::new(environment.with_file()?.bytes_per_second()?);
+        let parts = StoreName::parse(name);
+        let key = read_key(&parts)?;
+        let folder = key.as_ref().map(|key| format!("{ENCRYPTED}{}", key.id()));
         let wrong = |why| StoreError::Name { store: without_user(name), why };
-        let directory = |path: &str| match Path::new(path) {
-            path if path.is_absolute() => Ok(Place::Directory(Directory::new(path.to_owned()))),
+        let directory = |path: &Path| {
+            let path = folder.as_ref().map_or_else(|| path.to_owned(), |folder| path.join(folder));
+            Place::Directory(Directory::new(path))
+        };
+        let absolute = |path: &str| match Path::new(path) {
+            path if path.is_absolute() => Ok(directory(path)),
             _ => Err(wrong("a directory is named by its whole path, from / on")),
         };
-        let place = match name.split_once("://") {
-            None if name.is_empty() => Place::Directory(Directory::new(own.to_owned())),
-            None => directory(name.strip_prefix("shared:").unwrap_or(name))?,
-            Some(("file", path)) => directory(path)?,
+        let shown = match parts.place {
+            "" => own.display().to_string(),
+            place => place.trim_end_matches('/').to_owned(),
+        };
+        let place = match parts.place.split_once("://") {
+            None if parts.place.is_empty() => directory(own),
+            None => absolute(parts.place.strip_prefix("shared:").unwrap_or(parts.place))?,
+            Some(("file", path)) => absolute(path)?,
             Some(("s3" | "gs" | "az", rest)) if rest.contains(['@', '?', '#']) => {
                 return Err(wrong(
                     "an address has a bucket and a path; credentials belong into the environment",
                 ));
             }
-            Some(("s3" | "gs" | "az", _)) => Place::Bucket(Bucket::open(name, &settings)?),
+            Some(("s3" | "gs" | "az", rest)) => {
+                let prefix = rest.split_once('/').map_or("", |(_, prefix)| prefix);
+                let prefix = format!("{prefix}/{}", folder.as_deref().unwrap_or_default());
+                let clients = Clients::new(&shown, environment, retries)?;
+                Place::Bucket(Bucket::open(&shown, clients, &prefix)?)
+            }
             Some(_) => return Err(wrong("it may begin with s3://, gs://, az:// or file://")),
         };
-        let name = match name {
-            "" => own.display().to_string(),
-            name => name.trim_end_matches('/').to_owned(),
-        };
-        let pace = Pace::new(settings.bytes_per_second()?);
-        Ok(Store { name, place, pace, changes_left: AtomicU64::new(u64::MAX) })
+        let name = StoreName { place: &shown, ..parts }.to_string();
+        Ok(Store { name, place, key, pace, changes_left: AtomicU64::new(u64::MAX) })
+    }
+
+    /// Whether each request takes a while, and may cost money.
+    pub(crate) fn is_bucket(&self) -> bool {
+        matches!(self.place, Place::Bucket(_))
     }
 
     /// By which it can be opened again on this host.
@@ -163,6 +215,14 @@ impl Store {
 
     /// All files in a folder and in those below it, in no order. One that is not there is empty.
     pub fn list(&self, folder: &str) -> Result<Vec<Found>, StoreError> {
+        let mut found = revisions::fold(self.list_objects(folder)?);
+        if self.key.is_some() {
+            found.iter_mut().for_each(|file| file.bytes = cipher::plain_bytes(file.bytes));
+        }
+        Ok(found)
+    }
+
+    fn list_objects(&self, folder: &str) -> Result<Vec<Found>, StoreError> {
         match &self.place {
             Place::Directory(directory) => {
                 directory.list(folder).map_err(|error| self.failed(folder, &error))
@@ -171,8 +231,26 @@ impl Store {
         }
     }
 
-    /// The names of the folders in a folder.
+    /// The names of the folders in a folder. A store whose files all need another key is not empty: that is an error.
     pub fn folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        let folders = self.all_folders(folder)?;
+        let is_encrypted = |name: &String| name.starts_with(ENCRYPTED);
+        if !folder.is_empty() || !folders.iter().all(is_encrypted) {
+            return Ok(folders);
+        }
+        let store = StoreName::parse(&self.name).place.to_owned();
+        let why = match self.key {
+            None if folders.is_empty() => return Ok(folders),
+            None => "its backups are encrypted: name the key with --encrypt-key-file",
+            Some(_) if Store::open(&store, Path::new(""))?.all_folders("")?.is_empty() => {
+                return Ok(folders);
+            }
+            Some(_) => "nothing in it is encrypted with this key",
+        };
+        Err(StoreError::Settings { store, why: why.to_owned() })
+    }
+
+    fn all_folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         match &self.place {
             Place::Directory(directory) => {
                 directory.folders(folder).map_err(|error| self.failed(folder, &error))
@@ -181,46 +259,91 @@ impl Store {
         }
     }
 
+    /// Whether the file is there.
+    pub(crate) fn has(&self, name: &str) -> Result<bool, StoreError> {
+        let name = &self.object_of(name)?;
+        let size = match &self.place {
+            Place::Directory(directory) => {
+                directory.size(name).map_err(|error| self.failed(name, &error))
+            }
+            Place::Bucket(bucket) => bucket.size(name),
+        };
+        match size {
+            Err(error) if error.is_missing() => Ok(false),
+            size => size.map(|_| true),
+        }
+    }
+
+    /// The object that has the present content of a file.
+    fn object_of(&self, name: &str) -> Result<String, StoreError> {
+        Ok(self.objects_of(name)?.pop().expect("the file itself is among them"))
+    }
+
     /// Reads a file from its beginning.
     pub fn read(&self, name: &str) -> Result<Box<dyn Read + Send>, StoreError> {
-        match &self.place {
+        self.read_object(&self.object_of(name)?)
+    }
+
+    fn read_object(&self, name: &str) -> Result<Box<dyn Read + Send>, StoreError> {
+        let stored: Box<dyn Read + Send> = match &self.place {
             Place::Directory(directory) => {
                 let file = directory.read(name).map_err(|error| self.failed(name, &error))?;
-                Ok(Box::new(FileReader { store: self.name.clone(), name: name.to_owned(), file }))
+                Box::new(FileReader { store: self.name.clone(), name: name.to_owned(), file })
             }
-            Place::Bucket(bucket) => Ok(Box::new(bucket.read(name)?)),
-        }
+            Place::Bucket(bucket) => Box::new(bucket.read(name)?),
+        };
+        Ok(match &self.key {
+            Some(key) => Box::new(Decryptor::new(key, name, stored)),
+            None => stored,
+        })
     }
 
     /// All of a small file.
     pub fn get(&self, name: &str) -> Result<Vec<u8>, StoreError> {
+        self.get_object(&self.object_of(name)?)
+    }
+
+    fn get_object(&self, name: &str) -> Result<Vec<u8>, StoreError> {
         let mut bytes = Vec::new();
-        let read = self.read(name)?.take(SMALL_BYTES_MAX).read_to_end(&mut bytes);
+        let read = self.read_object(name)?.take(SMALL_BYTES_MAX).read_to_end(&mut bytes);
         read.map_err(|error| self.failed(name, &error))?;
         Ok(bytes)
     }
 
     /// Begins a file of about this size, which gets its name by [`Upload::finish`].
     pub fn create(&self, name: &str, bytes: u64) -> Result<Upload<'_>, StoreError> {
-        let out = match &self.place {
-            Place::Directory(directory) => {
-                let file = directory.create(name).map_err(|error| self.failed(name, &error))?;
-                Out::File(file)
-            }
+        let failed = |error: io::Error| self.failed(name, &error);
+        let mut out = match &self.place {
+            Place::Directory(directory) => Out::File(directory.create(name).map_err(failed)?),
             Place::Bucket(bucket) => Out::Object(Box::new(bucket.create(name, bytes))),
         };
-        Ok(Upload { store: self, name: name.to_owned(), out })
+        let encryptor = self.key.as_ref().map(|key| Encryptor::begin(key, name, &mut out));
+        let encryptor = encryptor.transpose().map_err(failed)?;
+        Ok(Upload { store: self, name: name.to_owned(), out, encryptor })
     }
 
-    /// Stores a small file, in the place of the one that has the name.
-    pub fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+    fn write_object(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let mut upload = self.create(name, bytes.len() as u64)?;
         upload.write_all(bytes).map_err(|error| self.failed(name, &error))?;
         upload.finish()
     }
 
+    /// Writes a file again as it is, so that the store counts its age from now.
+    pub(crate) fn renew(&self, Found { name, bytes, .. }: &Found) -> Result<(), StoreError> {
+        if *bytes < RENEWED_AT_ONCE_BYTES_MAX {
+            return self.put(name, &self.get(name)?);
+        }
+        let (mut from, mut upload) = (self.read(name)?, self.create(name, *bytes)?);
+        io::copy(&mut from, &mut upload).map_err(|error| self.failed(name, &error))?;
+        upload.finish()
+    }
+
     /// Removes a file, if it is there.
     pub fn remove(&self, name: &str) -> Result<(), StoreError> {
+        self.objects_of(name)?.iter().try_for_each(|object| self.remove_object(object))
+    }
+
+    fn remove_object(&self, name: &str) -> Result<(), StoreError> {
         self.count_change(name)?;
         match &self.place {
             Place::Directory(directory) => {
@@ -274,6 +397,21 @@ impl Store {
     }
 }
 
+/// The key that the name of a store asks for.
+fn read_key(name: &StoreName<'_>) -> Result<Option<Key>, StoreError> {
+    let Some(file) = name.key_file else { return Ok(None) };
+    let wrong = |why| StoreError::Settings { store: format!("the key file {file}"), why };
+    let key = Key::read(file).map_err(wrong)?;
+    if name.key_id.is_some_and(|id| id != key.id()) {
+        return Err(wrong(
+            "it has another key than when the store was chosen. Put that key back, or begin a new archive with `pollux backup policy NAME \
+             --encrypt-key-file FILE`"
+                .to_owned(),
+        ));
+    }
+    Ok(Some(key))
+}
+
 /// A file whose errors tell where it lies.
 struct FileReader {
     store: String,
@@ -296,6 +434,7 @@ pub struct Upload<'s> {
     store: &'s Store,
     name: String,
     out: Out,
+    encryptor: Option<Encryptor>,
 }
 
 #[derive(Debug)]
@@ -304,10 +443,26 @@ enum Out {
     Object(Box<bucket::Unfinished>),
 }
 
+impl Write for Out {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Out::File(file) => file.write(bytes),
+            Out::Object(object) => object.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 impl Upload<'_> {
     /// All of it is written: it gets its name.
     pub fn finish(self) -> Result<(), StoreError> {
-        let Upload { store, name, out } = self;
+        let Upload { store, name, mut out, encryptor } = self;
+        if let Some(encryptor) = encryptor {
+            encryptor.finish(&mut out).map_err(|error| store.failed(&name, &error))?;
+        }
         store.count_change(&name)?;
         match out {
             Out::File(file) => file.finish().map_err(|error| store.failed(&name, &error)),
@@ -318,14 +473,16 @@ impl Upload<'_> {
 
 impl Write for Upload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.store.pace.pass(bytes.len());
-        match &mut self.out {
-            Out::File(file) => file.write(bytes).map_err(|error| match error.kind() {
-                io::ErrorKind::Interrupted => error,
-                _ => self.store.failed(&self.name, &error).into(),
-            }),
-            Out::Object(object) => object.write(bytes),
-        }
+        let written = match &mut self.encryptor {
+            Some(encryptor) => encryptor.write(bytes, &mut self.out),
+            None => self.out.write(bytes),
+        };
+        let count = written.map_err(|error| match error.kind() {
+            io::ErrorKind::Interrupted => error,
+            _ => self.store.failed(&self.name, &error).into(),
+        })?;
+        self.store.pace.pass(count);
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -341,5 +498,7 @@ fn without_user(name: &str) -> String {
     if scheme.is_empty() { rest.to_owned() } else { format!("{scheme}://{rest}") }
 }
 
+#[cfg(test)]
+mod mock;
 #[cfg(test)]
 mod tests;

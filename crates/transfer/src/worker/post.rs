@@ -164,8 +164,7 @@ impl Keeper {
             };
             let archive = NodeArchive { order, ..self.archive.clone() };
             let mut archiver = Archiver::new(self.cluster, archive, store, self.uploads.clone());
-            // After a refusal the store is opened again: there may be other credentials.
-            while !is_over() && !archiver.is_refused() {
+            while !is_over() {
                 archiver.obey(lock(&shared.order).clone());
                 let before =
                     std::mem::replace(&mut changes, shared.changes.load(Ordering::Relaxed));

@@ -4,6 +4,7 @@
 mod backups;
 mod broken;
 mod cuts;
+mod lost;
 mod node;
 mod points;
 mod restorable;

@@ -1,0 +1,107 @@
+//! Questions about stores that hosts answer while a request waits: does a store work, and which backups does a host have?
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster::api::{ApiError, Backup, ErrorCode, TransferTask};
+use cluster::backups::{self, StoreName};
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::{App, Failure, jobs};
+
+/// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
+const PROBE_WAIT: Duration = Duration::from_secs(8);
+
+/// Gives a task to the worker of a host. `None`: there is no answer within `wait`.
+async fn ask<T: DeserializeOwned + Send + 'static>(
+    app: &App,
+    host: &str,
+    task: TransferTask,
+    wait: Duration,
+) -> Option<Result<T, ApiError>> {
+    let ((to_request, answer), host) = (oneshot::channel(), host.to_owned());
+    // A job takes its task back also when nobody waits for it any more.
+    let job = jobs::begin(app, "asks a host about a store", |job| async move {
+        _ = to_request.send(job.ask::<T>(&host, task, (0, 99)).await);
+        Ok::<(), ApiError>(())
+    });
+    _ = job.ok()?;
+    timeout(wait, answer).await.ok()?.ok()
+}
+
+/// Has the hosts of an instance test a store, unless `is_forced`. Returns the name for the policy, with the ID of the key.
+pub(super) async fn choose(
+    app: &App,
+    instance: &str,
+    store: &str,
+    is_forced: bool,
+) -> Result<String, Failure> {
+    let (mut hosts, other_version) = app.controller.with(|state, observed, now| {
+        // An older agent cannot read the task, and would take the key file for a part of the path.
+        let is_other = |host: &String| {
+            let seen = observed.hosts.get(host);
+            seen.is_some_and(|seen| seen.agent.version != env!("CARGO_PKG_VERSION"))
+        };
+        let shards = state.instances.get(instance).map_or(&[][..], |it| &it.shards[..]);
+        let has_node = |host: &String| state.nodes_of(host).any(|it| shards.contains(&it.shard));
+        let mut hosts = observed.backups.workers(store, now);
+        hosts.retain(|host| has_node(host) && !is_other(host));
+        (hosts, state.hosts.keys().find(|host| is_other(host)).cloned())
+    })?;
+    let name = StoreName::parse(store);
+    if let Some(host) = other_version.filter(|_| name.key_file.is_some()) {
+        let text = format!("host {host} runs another version of Pollux, which may not encrypt");
+        return Err(ApiError::new(ErrorCode::Conflict, text)
+            .hint("finish the upgrade first")
+            .into());
+    }
+    hosts.retain(|_| !is_forced);
+    let task = TransferTask::Probe { store: store.to_owned() };
+    let probes =
+        hosts.iter().map(|host| ask::<Option<String>>(app, host, task.clone(), PROBE_WAIT));
+    let mut key_ids = BTreeSet::new();
+    for (host, answer) in hosts.iter().zip(join_all(probes).await) {
+        match answer {
+            Some(Ok(key_id)) => key_ids.extend(key_id),
+            Some(Err(error)) => {
+                let text = format!("host {host} cannot use the store: {}", error.message);
+                let hint = "nothing was changed. To choose the store without a test, add --force";
+                return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
+            }
+            None => {}
+        }
+    }
+    if key_ids.len() > 1 {
+        let text = format!("hosts {} have different keys in the key file", hosts.join(", "));
+        return Err(ApiError::new(ErrorCode::Conflict, text)
+            .hint("copy one key to all hosts")
+            .into());
+    }
+    let key_id = key_ids.first().map(String::as_str).or(name.key_id);
+    Ok(StoreName { key_id, ..name }.to_string())
+}
+
+/// The warning about backups that leave the cluster with a host. The host gets `wait` to list those that no archive reports any more.
+pub(super) async fn leaving_with(
+    app: &App,
+    host: &str,
+    wait: Duration,
+) -> Result<Option<String>, ApiError> {
+    let (stores, has_worker) = app.controller.with(|state, observed, now| {
+        let workers = observed.backups.workers("", now);
+        (backups::stores_on_hosts(state), workers.iter().any(|worker| worker == host))
+    })?;
+    let mut listed = None;
+    if has_worker && !wait.is_zero() {
+        let list = |store| ask::<Vec<Backup>>(app, host, TransferTask::List { store }, wait);
+        let answers = join_all(stores.into_iter().map(list)).await;
+        let is_complete = answers.iter().all(|answer| matches!(answer, Some(Ok(_))));
+        let found: Vec<Backup> = answers.into_iter().flatten().flatten().flatten().collect();
+        listed = (is_complete || !found.is_empty()).then_some(found);
+    }
+    app.controller
+        .with(|state, observed, _| backups::leaving_with(state, observed, host, listed.as_deref()))
+}
