@@ -47,8 +47,10 @@ impl Key {
             ));
         }
         let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-        // An editor may add a byte order mark or a line end to a key that is text.
-        let text = std::str::from_utf8(&bytes).map(|text| text.trim_start_matches('\u{feff}'));
+        // A key that is text stays the same whichever editor saves it. Random bytes that happen to be UTF-16 are no text.
+        let decoded = base::text_file::decode(&bytes).ok();
+        let text = decoded.as_deref().and_then(|decoded| str::from_utf8(decoded).ok());
+        let text = text.filter(|text| text.is_ascii() || str::from_utf8(&bytes).is_ok());
         let key = text.map_or(&bytes[..], |text| text.trim().as_bytes());
         if key.len() < KEY_BYTES_MIN {
             return Err(format!(
@@ -270,6 +272,8 @@ mod tests {
         };
         let key = "0123456789abcdef".repeat(4);
         assert_eq!(id(&format!("\u{feff}{key}\r\n")).unwrap(), id(&key).unwrap());
+        let utf_16: String = key.chars().flat_map(|letter| [letter, '\0']).collect();
+        assert_eq!(id(&utf_16).unwrap(), id(&key).unwrap());
         assert!(id("hunter2\n").unwrap_err().contains("openssl rand"));
         assert!(Key::read(dir.path().to_str().unwrap()).unwrap_err().contains("regular file"));
     }
