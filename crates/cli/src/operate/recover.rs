@@ -240,7 +240,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
     if args.json {
         keep_for_json();
     }
-    import::create(dir, request, from, false).await?;
+    import::create(dir, request, from, args.force).await?;
     if args.json {
         let made = client.instance(&name).await.map_err(|error| unreachable(dir, error))?;
         let (at_ms, bytes) = written(Path::new(from)).with_context(|| from.to_owned())?;
