@@ -321,7 +321,7 @@ pub struct ArchiveState {
     /// While a backup waits for its cut.
     #[serde(default)]
     pub cut_offer: Option<CutOffer>,
-    /// Backups of the timelines that restores in place have replaced. Newest first.
+    /// Parts of backups in shards that are gone: by a scaling, or with a timeline that a restore in place has replaced. Newest first.
     #[serde(default)]
     pub earlier: Vec<EarlierPart>,
     #[serde(default)]

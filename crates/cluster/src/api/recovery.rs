@@ -35,7 +35,7 @@ pub struct CutOffer {
     pub needs_digests: bool,
 }
 
-/// A part of a backup that was made before a restore in place.
+/// The part of a backup in a shard that the instance no longer has.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct EarlierPart {
     pub part: Backup,

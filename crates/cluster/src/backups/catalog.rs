@@ -53,6 +53,15 @@ pub fn find_all(observed: &Observed, instance: &Instance) -> Vec<Found> {
             parts.add(host, archive, archive.shard, backup);
         }
     }
+    // Shards that a scaling has removed since have parts too.
+    for (host, archive) in observed.backups.archives(instance) {
+        for EarlierPart { part, .. } in &archive.earlier {
+            let parts = all.get_mut(&(part.timeline, part.id.as_str()));
+            if let (Some(parts), Some(shard)) = (parts, part.shards.first()) {
+                parts.add(host, archive, *shard, part);
+            }
+        }
+    }
     let mut found: Vec<Found> =
         all.into_values().filter_map(|parts| put_together(parts, instance)).collect();
     found.sort_by_key(|found| std::cmp::Reverse(found.backup.at_ms));
@@ -63,7 +72,8 @@ pub fn find_all(observed: &Observed, instance: &Instance) -> Vec<Found> {
 pub fn find_listed(observed: &Observed, instance: &Instance) -> Vec<Found> {
     let mut earlier: BTreeMap<(ShardId, &str), (usize, Parts<'_>)> = BTreeMap::new();
     for (host, archive) in observed.backups.archives(instance) {
-        for EarlierPart { part, parts_count } in &archive.earlier {
+        let replaced = archive.earlier.iter().filter(|it| it.part.timeline != archive.timeline);
+        for EarlierPart { part, parts_count } in replaced {
             let Some(shard) = part.shards.first() else { continue };
             let (count, parts) = earlier.entry((part.timeline, part.id.as_str())).or_default();
             *count = (*count).max(*parts_count);
@@ -149,6 +159,35 @@ mod tests {
             observed.backups.hear(host, report, Tick(0));
         }
         observed
+    }
+
+    #[test]
+    fn parts_of_removed_shards_and_backups_of_replaced_timelines_are_listed() {
+        let instance = serde_json::from_value(json!({
+            "name": "shop", "edition": "cluster", "endpoint": "host:1", "params": {},
+            "shards": ["shard-0"], "deleting": false,
+        }));
+        let instance: Instance = instance.expect("an instance");
+        let earlier = |id: &str, at: u64, timeline: u32, shard: u32| {
+            let mut part = part(id, at, "read");
+            (part["timeline"], part["shards"]) =
+                (json!(ShardId(timeline)), json!([ShardId(shard)]));
+            json!({"part": part, "parts_count": 2})
+        };
+        let archive = json!({
+            "node": "node-1", "shard": "shard-0", "timeline": "shard-0", "store": "/data/backups",
+            "backups": [part("new", 200, "verified")],
+            "earlier": [earlier("new", 200, 0, 1), earlier("old", 100, 5, 5), earlier("expired", 50, 0, 1)],
+        });
+        let mut observed = Observed::new(Tick(0));
+        let report = serde_json::from_value(json!({"archives": [archive]})).expect("a report");
+        observed.backups.hear("a", report, Tick(0));
+        assert_eq!(find_all(&observed, &instance).len(), 1, "the old one protects other data");
+        let found = find_listed(&observed, &instance);
+        let told = found.iter().map(|Found { backup, .. }| {
+            (backup.id.as_str(), backup.keys, backup.is_complete, worth(backup))
+        });
+        assert_eq!(told.collect::<Vec<_>>(), [("new", 4, true, 2), ("old", 2, false, 2)]);
     }
 
     #[test]

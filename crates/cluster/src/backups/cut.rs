@@ -19,6 +19,8 @@ use crate::state::{BackupChange, Instance, State};
 /// Digests are ordered again at most this often, ms, and this many times.
 const RETRY_MS: u64 = 5_000;
 const ATTEMPTS_MAX: u32 = 16;
+/// How long an ordered backup keeps shards without slots from being removed, ms.
+const HOLD_MS: u64 = 300_000;
 
 /// Adds to the order of a node where its part of an ordered backup ends.
 pub fn with_cut(desired: &State, observed: &Observed, mut order: NodeOrder) -> NodeOrder {
@@ -57,6 +59,17 @@ fn choose(observed: &Observed, instance: &Instance, id: &str) -> BackupCut {
         None if overdue.len() == all => BackupCut::Without,
         None => BackupCut::Wanted,
     }
+}
+
+/// Whether all shards must stay: one that has no slots now may have had some at the cut of the backup that is being made.
+pub(crate) fn holds_shards(desired: &State, observed: &Observed, instance: &Instance) -> bool {
+    let ordered = desired.backups.get(&instance.name).and_then(|it| it.ordered.as_ref());
+    ordered.is_some_and(|ordered| {
+        let (id, since) = (&ordered.id, ordered.since);
+        let has_begun = offers(observed, instance, id).next().is_some()
+            || parts(observed, instance, id).next().is_some();
+        has_begun && observed.backups.time.0.abs_diff(since.0) < HOLD_MS
+    })
 }
 
 /// Orders new digests where a scaling has overtaken a backup: a new shard has none, or the last shard has got slots since.

@@ -26,6 +26,7 @@ pub use archivers::needs;
 pub(crate) use archivers::order;
 pub use catalog::{Found, Place, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};
+pub(crate) use cut::holds_shards;
 pub use cut::with_cut;
 pub use due::{id_now, is_made, trouble};
 pub use leaving::{leaving_with, stores_on_hosts};

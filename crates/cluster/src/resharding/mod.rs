@@ -221,7 +221,9 @@ fn finish(
     now: Tick,
 ) -> Vec<SlotChange> {
     let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
-    let gone = shards.filter(|shard| observed.resharding.empty_ms(shard.id, now) >= FAREWELL_MS);
+    let may_go = !crate::backups::holds_shards(desired, observed, instance);
+    let gone =
+        shards.filter(|shard| may_go && observed.resharding.empty_ms(shard.id, now) >= FAREWELL_MS);
     let mut plan: Vec<SlotChange> =
         gone.map(|shard| SlotChange::ForgetShard { shard: shard.id, epoch: shard.epoch }).collect();
     let is_left = |left: &Leftover| instance.shards.contains(&left.shard);

@@ -1,12 +1,12 @@
-//! The past of an instance beside its log: how it was set up, and the backups from before restores in place.
+//! The past of an instance beside its log: how it was set up, and the backups in shards that it no longer has.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use base::UnixMs;
+use base::{ShardId, UnixMs};
 use cluster::api::{Description, EarlierPart, is_shared};
 
-use super::{Archiver, BACKUPS_TOLD};
+use super::{Archiver, BACKUPS_TOLD, is_due};
 use crate::error::TransferError;
 use crate::instances;
 use crate::listing::Listing;
@@ -15,26 +15,38 @@ use crate::settings;
 
 /// Records of settings stay this much longer than the recovery window, ms.
 const SPARE_MS: u64 = 24 * 3_600_000;
+/// How often the store is asked whether another host has tested a part, ms.
+const UNTESTED_EVERY_MS: u64 = 60_000;
 
 /// What an archiver remembers of the past. Each part is read again when the store was listed again.
 #[derive(Debug, Default)]
 pub(super) struct Past {
     /// The newest record of settings.
     recorded: Option<Description>,
-    /// The shards of earlier timelines.
+    /// The shards of earlier timelines, and those that a scaling has removed.
     listings: BTreeMap<ShardFolder, Listing>,
     pub(super) backups: Vec<EarlierPart>,
+    /// The listing of the archiver that this goes with.
     listed_at: Option<UnixMs>,
+    /// When `backups` were read, and the shards of the instance then.
+    read_at: Option<UnixMs>,
+    shards: BTreeSet<ShardId>,
 }
 
 impl Archiver {
     /// Brings both up to date.
     pub(super) fn keep_past(&mut self, now: UnixMs) -> Result<(), TransferError> {
-        if self.past.listed_at != self.listed_at {
-            (self.past.listed_at, self.past.recorded) = (self.listed_at, None);
+        let (past, shards) = (&mut self.past, &self.order.instance.shards);
+        if past.listed_at != self.listed_at {
+            (past.listed_at, past.recorded, past.read_at) = (self.listed_at, None, None);
+        }
+        let is_untested = past.backups.iter().any(|earlier| earlier.part.check.is_none());
+        let every_ms = if is_untested { UNTESTED_EVERY_MS } else { u64::MAX };
+        if past.shards != *shards || is_due(past.read_at, every_ms, now) {
+            (past.read_at, past.shards) = (Some(now), shards.clone());
             // The present log matters more than that list.
             if let Err(error) = self.list_earlier() {
-                tracing::warn!(%error, "backups of earlier timelines are not listed");
+                tracing::warn!(%error, "backups in former shards are not listed");
             }
         }
         self.record_settings(now)
@@ -65,9 +77,12 @@ impl Archiver {
         }
         let mut known = std::mem::take(&mut self.past.listings);
         let mut backups = Vec::new();
-        for timeline in instance.earlier.iter().copied() {
+        for timeline in instance.earlier.iter().copied().chain([instance.timeline]) {
             let folder = InstanceFolder { cluster: self.cluster, timeline };
             for folder in instances::shard_folders(&self.store, folder)? {
+                if timeline == instance.timeline && instance.shards.contains(&folder.shard) {
+                    continue;
+                }
                 let mut listing = known.remove(&folder).unwrap_or_else(|| Listing::new(folder));
                 listing.refresh(&self.store, UnixMs(0))?;
                 for part in listing.backups(self.store.name()) {
