@@ -13,7 +13,7 @@ use base::UnixMs;
 use binlog::Survey;
 
 use super::{Archiver, is_due};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Line};
 use crate::error::TransferError;
 use crate::names::{FileName, LogName};
 
@@ -66,7 +66,10 @@ impl Archiver {
             tracing::warn!(shard = %self.shard, "archive: the store has lost {file}, and perhaps more");
             let begin = self.spans_in_window(&before.line()).first().map(|span| span.from.at_ms);
             self.reached_back_to = self.reached_back_to.into_iter().chain(begin).min();
+            // A manifest that goes alone was deleted by a user, perhaps through another host.
+            self.lost_backups.extend(before.backups.iter().map(|(id, it)| (id.clone(), it.at_ms)));
         }
+        self.lost_backups.retain(|id, _| !self.listing.catalog.backups.contains_key(id));
         if std::mem::take(&mut self.is_unsure) || lost.is_some() {
             self.place = None;
         }
@@ -102,11 +105,25 @@ impl Archiver {
         known.extend(catalog.backups.keys().map(|id| (FileName::Backup(id.clone()), None)));
         for found in self.store.list(&folder.to_string())? {
             let Some(name) = folder.name_of(&found.name) else { continue };
-            if known.remove(&name).flatten().is_some_and(|bytes| bytes != found.bytes) {
+            let is_back =
+                matches!(&name, FileName::Backup(id) if self.lost_backups.contains_key(id));
+            if is_back || known.remove(&name).flatten().is_some_and(|it| it != found.bytes) {
                 return Ok(false);
             }
         }
         Ok(known.is_empty() && self.store.has(&folder.instance.description())?)
+    }
+
+    /// Names the newest backup that the store has lost, for as long as the policy would have kept it.
+    pub(super) fn lost_backups_warning(&self, line: &Line) -> Option<String> {
+        let keep_ms = self.order.policy.keep_seconds.saturating_mul(1000);
+        let now = line.to_shard(self.looked_at);
+        let lost = self.lost_backups.iter().filter(|(_, at)| at.plus_ms(keep_ms) > now);
+        let (id, _) = lost.clone().max_by_key(|(_, at)| **at)?;
+        Some(format!(
+            "backups have vanished from the store: {}, the newest is {id}. Check that the store is mounted, and that no rule removes its files",
+            lost.count()
+        ))
     }
 
     /// Writes lost files of log again under their names, so that the backups that name them are whole again.

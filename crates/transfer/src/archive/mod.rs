@@ -98,10 +98,14 @@ pub struct Archiver {
     spoiled: BTreeSet<LogName>,
     /// How far back the archive reached before the store lost files, by the clock of the shard.
     reached_back_to: Option<UnixMs>,
+    /// Backups that vanished together with other files, with their times by the clock of the shard.
+    lost_backups: BTreeMap<String, UnixMs>,
     /// A change of the store has failed, and may have been made all the same.
     is_unsure: bool,
     /// The store has no room.
     is_full: bool,
+    /// The disk of the store was nearly full at the last tidying.
+    is_disk_short: bool,
     /// What `instance.json` says. `None`: it is to be read again.
     described: Option<About>,
     log: NodeLog,
@@ -167,8 +171,10 @@ impl Archiver {
             looked_at: UnixMs(0),
             spoiled: BTreeSet::new(),
             reached_back_to: None,
+            lost_backups: BTreeMap::new(),
             is_unsure: false,
             is_full: false,
+            is_disk_short: false,
             described: None,
             log: NodeLog::new(dir.join(LOG_DIRECTORY)),
             is_at_rest: false,

@@ -21,12 +21,15 @@ impl Archiver {
     /// Removes what is not needed any more, from time to time.
     pub(super) fn tidy(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let every_ms = if self.is_full { EVERY_MS_IF_FULL } else { EVERY_MS };
-        if !is_due(self.tidied_at, every_ms, now) {
+        // The warning about a full disk ends as soon as there is room.
+        let has_room_again = self.is_disk_short && self.rules()?.shortage.is_none();
+        if !has_room_again && !is_due(self.tidied_at, every_ms, now) {
             return Ok(());
         }
         self.tidied_at = Some(now);
         self.store.clean(&self.listing.folder.to_string())?;
         let rules = self.rules()?;
+        self.is_disk_short = rules.shortage.is_some();
         let line = self.listing.catalog.line();
         // The time of a shard goes on where the clock of a host is set wrong.
         let Some(newest) = line.spans().last().map(|span| span.to.at_ms) else { return Ok(()) };
@@ -49,10 +52,6 @@ impl Archiver {
                 "even the newest backup takes {} more than --space-max allows, so no backup is removed for it. Raise --space-max",
                 size(excess_bytes as f64)
             ));
-        }
-        if rules.shortage.is_some() {
-            let text = "the disk of the store is more than 95 % full. Free some space: backups are not removed for that";
-            self.tidy_warnings.push(text.to_owned());
         }
         let logs = &self.listing.catalog.logs;
         self.sums.retain(|name, _| logs.contains_key(name));
@@ -148,7 +147,10 @@ impl Archiver {
             )
         });
         let damaged = self.listing.damaged.first().map(|file| format!("{file} cannot be read"));
-        let all = shortened.into_iter().chain(lost).chain(damaged);
+        let short = "the disk of the store is more than 95 % full. Free some space: backups are not removed for that";
+        let short = self.is_disk_short.then(|| short.to_owned());
+        let all = shortened.into_iter().chain(lost).chain(self.lost_backups_warning(line));
+        let all = all.chain(damaged).chain(short);
         all.chain(self.tidy_warnings.iter().cloned()).collect()
     }
 }

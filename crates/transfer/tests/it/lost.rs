@@ -115,6 +115,29 @@ fn what_cannot_be_written_again_is_told() {
 }
 
 #[test]
+fn backups_that_vanish_with_their_share_are_named_until_it_is_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let [store, share, hidden] = ["store", "share", "hidden"].map(|name| dir.path().join(name));
+    let mut node = Node::begin(dir.path(), 0, 26);
+    node.write(20);
+    node.digest();
+    let mut archiver = node.archiver(&store);
+    let order = serde_json::json!({"id": "monday", "since_ms": 0});
+    archiver.obey(node.archive(Some(serde_json::from_value(order).unwrap())).order);
+    until("the backup is there", || !node.settle(&mut archiver).backups.is_empty());
+    archiver.obey(node.archive(None).order);
+    fs::rename(&store, &share).unwrap();
+    let warnings = node.settle(&mut archiver).warnings;
+    assert!(warnings.iter().any(|it| it.contains("monday")), "{warnings:?}");
+    fs::rename(&store, &hidden).unwrap();
+    fs::rename(&share, &store).unwrap();
+    node.clock += MINUTE_MS;
+    let state = node.settle(&mut archiver);
+    assert_whole(&state);
+    assert_eq!(state.backups.len(), 1);
+}
+
+#[test]
 fn a_gap_before_the_recovery_window_is_not_told() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("store");
