@@ -732,7 +732,7 @@ mod tests {
             &["backup", "export", "x-20261221-0300"],
             &["backup", "export", "x-20261221-0300", "x.rdb", "--shard", "1"],
             &["restore"],
-            &["restore", "x", "--at", "yesterday"],
+            &["restore", "x", "--at", "01/02/2026"],
             &["restore", "x", "--op", "4711"],
             &["restore", "x", "--at", "10m ago", "--op", "1-4711"],
             &["restore", "x", "--in-place"],

@@ -30,7 +30,7 @@ use crate::args::default_dir;
 use crate::config_server;
 use crate::layout::{Found, Layout};
 use crate::membership::Membership;
-use crate::out::Trouble;
+use crate::out::{Trouble, say_error};
 use hidden::hidden;
 pub(crate) use hidden::{is_about_secret, without_secrets};
 
@@ -241,6 +241,12 @@ fn first_line(name: &str, file: &Path) -> Result<OsString, Trouble> {
     if line.is_empty() {
         let text = format!("--{name}-file: the first line of the file is empty");
         return Err(Trouble::usage(text, "write the secret there"));
+    }
+    if line.trim() != line {
+        // `echo secret > file` of cmd.exe writes one. It may be meant, so it stays.
+        say_error(format_args!(
+            "warning: --{name}-file: the line begins or ends with a blank, which is part of the secret"
+        ));
     }
     Ok(line.into())
 }
