@@ -365,16 +365,12 @@ impl Server {
 
     /// Why this node of a Redis Cluster is not all of the data; `None`: the cluster has one shard.
     fn lacks_slots(&mut self) -> Result<Option<String>, String> {
-        let info = self.input.ask(&["CLUSTER", "INFO"]);
-        let info = info.map_err(|why| {
-            format!("it is a node of a Redis Cluster, and refuses CLUSTER INFO: {why}")
+        let nodes = self.input.ask(&["CLUSTER", "NODES"]).map_err(|why| {
+            format!("it is a node of a Redis Cluster, and refuses CLUSTER NODES: {why}")
         })?;
-        let mut lines = info.iter().flat_map(|text| text.lines());
-        let shards =
-            lines.find_map(|line| line.strip_prefix("cluster_size:")).unwrap_or("?").trim();
-        Ok((shards != "1").then(|| {
-            format!("it is a node of a Redis Cluster with {shards} shards, and has only a part of the keys")
-        }))
+        let has_all = nodes.first().is_some_and(|nodes| has_all_slots(nodes));
+        let why = "it is a node of a Redis Cluster, and has only a part of the keys";
+        Ok((!has_all).then(|| why.to_owned()))
     }
 
     /// `None`: the server does not know this setting.
@@ -420,6 +416,22 @@ fn fence(replicas: u64, has_lag: bool) -> u64 {
 fn before_fence(wanted: &str) -> Option<(u64, bool)> {
     let wanted = wanted.parse::<u64>().ok().filter(|wanted| *wanted / FENCE > 0)?;
     (wanted < 3 * FENCE).then_some((wanted % FENCE, wanted < 2 * FENCE))
+}
+
+/// Whether, by CLUSTER NODES, the node or its master is the only one with slots. `cluster_size` of CLUSTER INFO cannot tell that: it is 1
+/// in the first seconds of every node.
+fn has_all_slots(nodes: &str) -> bool {
+    // id, address, flags, master, two times, epoch, link, slots
+    let nodes: Vec<Vec<&str>> =
+        nodes.lines().map(|line| line.split_ascii_whitespace().collect()).collect();
+    let owners: Vec<&str> =
+        nodes.iter().filter(|words| words.len() > 8).map(|words| words[0]).collect();
+    nodes.iter().any(|words| match words[..] {
+        [id, _, flags, master, ..] if flags.contains("myself") => {
+            owners == [id] || owners == [master]
+        }
+        _ => false,
+    })
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -487,6 +499,24 @@ mod tests {
         assert_eq!(About::of(replica), Some(expect));
         for wrong in ["", "master_repl_offset:x", "db0:keys=5"] {
             assert_eq!(About::of(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn only_the_one_shard_of_a_redis_cluster_has_all_keys() {
+        let all = "a :1@2 master - 0 0 1 connected 0-16383\n";
+        for (nodes, expect) in [
+            (all.replace("master", "myself,master"), true),
+            (format!("{all}b :3@4 myself,slave a 0 0 1 connected\n"), true),
+            (format!("{all}b :3@4 myself,master - 0 0 2 connected\n"), false),
+            (
+                format!("{}b :3@4 myself,master - 0 0 2 connected 0\n", all.replace("0-", "1-")),
+                false,
+            ),
+            ("a :1@2 myself,master - 0 0 0 connected\n".to_owned(), false),
+            (String::new(), false),
+        ] {
+            assert_eq!(has_all_slots(&nodes), expect, "{nodes}");
         }
     }
 
