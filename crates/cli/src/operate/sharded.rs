@@ -73,6 +73,9 @@ fn nodes_table(shards: &[ShardStatus]) -> Table {
     align_right(&mut table, &[6, 8, 9]);
     for shard in shards {
         let mut head = [shard.id.to_string(), slots_text(&shard.slots)];
+        if shard.nodes.is_empty() {
+            table.add_row(head.iter().map(String::as_str).chain(["none"]).collect::<Vec<&str>>());
+        }
         for node in &shard.nodes {
             let [shard, slots] = std::mem::take(&mut head);
             table.add_row([
@@ -112,6 +115,9 @@ fn shards_table(shards: &[ShardStatus]) -> Table {
 
 /// `in-sync`, or the nodes that are not.
 fn shard_state(shard: &ShardStatus) -> String {
+    if shard.nodes.is_empty() {
+        return "no node".to_owned();
+    }
     let late = shard.nodes.iter().filter(|node| node.state != StateWord::InSync);
     let late: Vec<String> = late.map(|node| format!("{}: {}", node.id, state_text(node))).collect();
     if late.is_empty() { StateWord::InSync.to_string() } else { late.join(", ") }

@@ -203,7 +203,7 @@ pub(super) async fn change(
         let moved = tokio::spawn(async move { move_endpoint(&app, &name, endpoint).await }).await;
         moved.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
     }
-    changing::change(&app, &name, &request).await?;
+    changing::change(&app, &name, &request, &effects).await?;
     for command in commands {
         commit(&app, command).await?;
     }

@@ -91,14 +91,20 @@ pub(super) async fn check(
     fit::judge(findings, request.force || request.spec.is_none())
 }
 
-/// Commits what is new in parameters and users.
+/// Commits what is new in parameters and users. The event names the `effects`, which a client of CONFIG SET is not told.
 pub(super) async fn change(
     app: &App,
     name: &str,
     request: &ChangeInstance,
+    effects: &[String],
 ) -> Result<(), ApiError> {
     for _ in 0..ATTEMPTS_MAX {
-        let Some(command) = plan(app, name, request)? else { return Ok(()) };
+        let Some(mut command) = plan(app, name, request)? else { return Ok(()) };
+        if let (Command::ChangeSettings { what, .. }, Some(effect)) =
+            (&mut command, effects.first())
+        {
+            what.push_str(&format!(" ({effect})"));
+        }
         check_understood(app, &command, UPGRADE_HINT).await?;
         match app.controller.commit(&command).await {
             Ok(applied) => return until_followed(app, name, applied.revision).await,

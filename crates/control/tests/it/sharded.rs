@@ -329,16 +329,17 @@ async fn a_change_into_which_the_data_does_not_fit_is_refused_or_announced() {
     states.for_each(|state| state.usage = Some(usage));
     host.exchange(client).await.expect("sync");
     let limit = |maxmemory: &str, dry_run: bool| {
-        let set = [("maxmemory", maxmemory), ("maxmemory-policy", "allkeys-lru")];
-        let set = set.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let set = [("maxmemory".to_owned(), maxmemory.to_owned())].into();
         ChangeInstance { set, dry_run, ..ChangeInstance::default() }
     };
     for dry_run in [true, false] {
         let lowered = host.change(client, NAME, &limit("30mb", dry_run)).await.expect("possible");
-        assert!(lowered.effects.concat().contains("evict about 500 of 2000 keys"), "{lowered:?}");
+        assert!(lowered.effects.concat().contains("writes will be refused"), "{lowered:?}");
         let settings = client.instance_settings(NAME).await.expect("settings");
         assert_eq!(settings.params.contains_key("maxmemory"), !dry_run);
     }
+    let events = client.events(0).await.expect("events");
+    assert!(events.iter().any(|event| event.message.contains("does not fit")), "{events:?}");
     let raised = host.change(client, NAME, &limit("50mb", false)).await.expect("raised");
     assert_eq!(raised.effects, [""; 0]);
     let one = ScaleRequest { shards: Some(1), ..ScaleRequest::default() };

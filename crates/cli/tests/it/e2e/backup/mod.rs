@@ -8,6 +8,7 @@ mod deleted;
 mod export;
 mod first;
 mod keys;
+mod lost;
 mod moments;
 mod s3;
 mod undo;
@@ -29,13 +30,14 @@ use s3::S3;
 
 type Check = fn(&Site);
 
-const CHECKS: [Check; 7] = [
+const CHECKS: [Check; 8] = [
     first::the_first_backup_comes_by_itself,
     export::redis_and_other_instances_load_what_is_exported,
     undo::the_command_in_the_event_undoes_a_flushall,
     moments::a_second_and_an_op_come_back_while_clients_write,
     keys::some_keys_come_back_and_others_stay,
     deleted::a_deleted_instance_comes_back,
+    lost::the_command_in_the_status_restores_a_lost_shard,
     damage::what_is_damaged_is_named_and_not_restored,
 ];
 
