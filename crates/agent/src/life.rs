@@ -23,7 +23,7 @@ use cluster::api::{LastExit, ProcessId, ProcessState};
 use crate::decide::{
     Action, Credit, Duty, KillReason, Patience, Seen, Silence, Wanted, credit, decide,
 };
-use crate::directory::create_private;
+use crate::directory::{create_private, replace_unsynced};
 use crate::effort::Thread;
 use crate::process::{self, Exit, Process, Spec};
 
@@ -266,7 +266,7 @@ impl Life {
             base::file::remove(&self.file(kind))
                 .map_err(|error| self.failed("cannot clean", &error))?;
         }
-        base::file::replace(&self.file("conf"), conf.as_bytes())
+        replace_unsynced(&self.file("conf"), conf.as_bytes())
             .map_err(|error| self.failed("cannot write the configuration in", &error))
     }
 

@@ -26,6 +26,7 @@ use rustix::process::{
 };
 use tokio::io::unix::AsyncFd;
 
+use crate::directory::replace_unsynced;
 use crate::effort::Thread;
 
 /// The log of a process is rotated when it is longer than this (bytes).
@@ -107,7 +108,7 @@ impl Process {
         // Nobody else can reap the child, so its pid is its own until we do.
         let process = Process::watch(Pid::from_child(child), false)?
             .ok_or_else(|| io::Error::other("/proc does not know our child"))?;
-        base::file::replace(&spec.record, &serde_json::to_vec(&process.id)?)?;
+        replace_unsynced(&spec.record, &serde_json::to_vec(&process.id)?)?;
         Ok(process)
     }
 
