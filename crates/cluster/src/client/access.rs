@@ -1,9 +1,21 @@
 //! Requests about access rules.
 
+use std::time::Duration;
+
 use reqwest::Method;
 
-use super::{CHANGE, Client, ClientError, ONCE, PLAIN, instance, plain};
+use super::{CHANGE, Client, ClientError, Manner, ONCE, PLAIN, instance, plain};
 use crate::api::{Access, AccessGroup, AccessGroups, ChangeAccess, ChangeGroup};
+
+/// Time for each network of a change to reach a majority over a slow line, and the most for all of them.
+const NETWORK_TIME: Duration = Duration::from_millis(1);
+const NETWORKS_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Waits longer for a long list: sending it again would only add to the load of the line.
+fn for_networks(count: usize, manner: &Manner) -> Manner {
+    let more = (NETWORK_TIME * u32::try_from(count).unwrap_or(u32::MAX)).min(NETWORKS_TIME_MAX);
+    Manner { patience: manner.patience + more, turn_away: manner.turn_away + more, ..*manner }
+}
 
 impl Client {
     /// `GET /v1/instances/{name}/access`
@@ -20,7 +32,9 @@ impl Client {
     ) -> Result<Access, ClientError> {
         let path = format!("{}/access", instance(name));
         let manner = if change.deny.is_empty() { &CHANGE } else { &ONCE };
-        self.call(Method::PATCH, &path, Some(change), manner).await
+        let count =
+            change.allow.len() + change.deny.len() + change.networks.iter().flatten().count();
+        self.call(Method::PATCH, &path, Some(change), &for_networks(count, manner)).await
     }
 
     /// `GET /v1/access/groups`
@@ -34,7 +48,13 @@ impl Client {
         name: &str,
         networks: &[String],
     ) -> Result<AccessGroup, ClientError> {
-        self.call(Method::PUT, &group(name), Some(&networks), &CHANGE).await
+        self.call(
+            Method::PUT,
+            &group(name),
+            Some(&networks),
+            &for_networks(networks.len(), &CHANGE),
+        )
+        .await
     }
 
     /// `PATCH /v1/access/groups/{name}`
@@ -44,7 +64,8 @@ impl Client {
         change: &ChangeGroup,
     ) -> Result<AccessGroup, ClientError> {
         let manner = if change.remove.is_empty() { &CHANGE } else { &ONCE };
-        self.call(Method::PATCH, &group(name), Some(change), manner).await
+        let manner = for_networks(change.add.len() + change.remove.len(), manner);
+        self.call(Method::PATCH, &group(name), Some(change), &manner).await
     }
 
     /// `DELETE /v1/access/groups/{name}`
