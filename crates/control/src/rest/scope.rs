@@ -371,7 +371,7 @@ mod tests {
         check(restore, json!({"target": "newest", "into": {"new": {"name": "shop"}}}), false);
         check(restore, json!({"target": "newest", "into": {"new": {"name": "other"}}}), true);
         // Fields may come as a list.
-        check(restore, json!(["newest", null, null, {"new": ["other"]}]), true);
+        check(restore, json!(["newest", null, null, null, {}, false, {"new": ["other"]}]), true);
         let elsewhere = json!({"target": "newest", "into": "in-place", "store": "s3://other"});
         check(restore, elsewhere, true);
         let policy = "/v1/instances/{name}/backup-policy";
