@@ -687,7 +687,8 @@ fn config(data: &[u8]) {
     if config.load(&directives).is_err() {
         return;
     }
-    let rewritten = config.rewritten(data, &[], false);
+    let text = base::text_file::decode(data).expect("it was parsed");
+    let rewritten = config.rewritten(&text, &[], false);
     let again = parse(&rewritten).expect("what was rewritten can be read");
     let mut same = Config::default();
     same.load(&again).expect("what was rewritten is obeyed");

@@ -133,8 +133,11 @@ fn a_file_is_read_as_editors_save_it() {
 #[test]
 fn a_rewrite_keeps_comments_in_any_encoding() {
     let config = load("timeout 7\n").unwrap();
-    let new = config.rewritten(b"# caf\xe9\r\nTIMEOUT 5\r\n", &[], false);
-    assert_eq!(new, b"# caf\xe9\ntimeout 7\n");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("redis.conf");
+    std::fs::write(&path, b"# caf\xe9\r\nTIMEOUT 5\r\n").unwrap();
+    config.rewrite(&path, &[], false).unwrap();
+    assert_eq!(std::fs::read(&path).unwrap(), b"# caf\xe9\ntimeout 7\n");
 }
 
 /// redis-server refuses `replicaof ""`.
