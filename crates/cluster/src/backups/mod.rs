@@ -44,6 +44,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
     if !observed.backups.is_time(now) {
         return Vec::new();
     }
+    let mut notes: Vec<Command> = Vec::new();
     let mut plan: Vec<BackupChange> = Vec::new();
     for instance in desired.instances.values() {
         // One that takes the place of another has no name of its own yet, and that of a source is kept there.
@@ -51,11 +52,11 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
             && !desired.replacing.contains_key(&instance.name)
             && !desired.sources.contains_key(&instance.name);
         if is_kept {
-            plan.extend(removals::note(desired, observed, instance, now));
+            notes.extend(removals::note(desired, observed, instance, now).into_iter().flatten());
             plan.extend(due::next(desired, observed, instance, now));
             plan.extend(cut::retry(desired, observed, instance));
             plan.extend(concerns::note_late(desired, observed, instance, now));
         }
     }
-    plan.into_iter().map(Command::ChangeBackups).collect()
+    notes.into_iter().chain(plan.into_iter().map(Command::ChangeBackups)).collect()
 }

@@ -8,18 +8,19 @@ use base::{ShardId, Tick};
 
 use crate::api::Removal;
 use crate::observed::Observed;
-use crate::state::{BackupChange, Instance, State};
+use crate::state::{BackupChange, Command, Instance, RecoveryChange, State};
 
 /// How long shards may take to tell of the same command, ms.
 const TOGETHER_MS: u64 = 2_000;
 
-/// The oldest removal that people do not know of.
+/// The oldest removal that people do not know of, as two commands. The first is refused while a config server of 0.2.0 takes part, and
+/// the second after the first was applied.
 pub(super) fn note(
     desired: &State,
     observed: &Observed,
     instance: &Instance,
     now: Tick,
-) -> Option<BackupChange> {
+) -> Option<[Command; 2]> {
     let known = desired.backups_of(&instance.name).removals;
     let nodes = observed.nodes.values().filter_map(|seen| seen.state.as_ref());
     let its = nodes.filter(|state| instance.shards.contains(&state.shard));
@@ -33,10 +34,10 @@ pub(super) fn note(
     if !is_alone && observed.backups.removal_ms(shard, first.before, now) < TOGETHER_MS {
         return None;
     }
-    Some(BackupChange::NoteRemovals {
-        instance: instance.name.clone(),
-        removals: together(&new, first),
-    })
+    let (instance, removals) = (instance.name.clone(), together(&new, first));
+    let exact =
+        RecoveryChange::NoteRemovals { instance: instance.clone(), removals: removals.clone() };
+    Some([exact.into(), BackupChange::NoteRemovals { instance, removals }.into()])
 }
 
 /// What one command removed from each shard.

@@ -180,7 +180,7 @@ impl State {
                 self.note_late(at, instance, why.as_deref())
             }
             BackupChange::NoteRemovals { instance, removals } => {
-                self.note_removals(at, instance, removals)
+                self.note_removals(at, instance, removals, false)
             }
             BackupChange::Restore(restoration) => self.restore_instance(at, restoration, None),
             BackupChange::Exchange { name } => self.exchange(at, name),
@@ -311,12 +311,14 @@ impl State {
         Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
     }
 
-    /// One event for all shards that the command went to. It names the command that undoes it.
-    fn note_removals(
+    /// One event for all shards that the command went to. It names the command that undoes it. `is_exact`: with the timeline and the op of
+    /// each shard; otherwise in the words of 0.2.0, whose log must give the same events when it is applied again.
+    pub(super) fn note_removals(
         &mut self,
         at: UnixMs,
         instance: &str,
         removals: &BTreeMap<ShardId, Removal>,
+        is_exact: bool,
     ) -> Result<Option<u64>, Rejected> {
         let living = self.living(instance)?;
         let (shards, timeline) = (living.shards.len(), self.timeline_of(living));
@@ -336,14 +338,16 @@ impl State {
         let before: u64 = removals.values().map(|removal| removal.keys_before).sum();
         let Removal { command, user, client, at_ms, .. } = first;
         // Shards that have removed nothing go back to the time.
+        let time = DateTime::of(UnixMs(at_ms.0.saturating_sub(1)));
         let place = match shards {
             1 => format!("--op {}", first.before),
-            _ => {
+            _ if is_exact => {
                 let ops = removals.iter().map(|(shard, it)| format!("{shard}:{}", it.before));
-                let time = DateTime::of(UnixMs(at_ms.0.saturating_sub(1)));
                 format!("--at {time} --shard-ops {}", ops.collect::<Vec<String>>().join(","))
             }
+            _ => format!("--at {time}"),
         };
+        let timeline = timeline.filter(|_| is_exact);
         let timeline = timeline.map(|it| format!(" --timeline {it}")).unwrap_or_default();
         let message = format!(
             "{command} by user {user} from {client} removed {keys} of {before} keys of {instance}. To undo it: \

@@ -21,7 +21,7 @@ use super::recycle_bin::{Deleted, Keep};
 use super::{
     Backups, Command, Instance, InstanceAccess, Leftover, Limits, Rejected, Settings, Shard, State,
 };
-use crate::api::{AccessRules, BackupPolicy, Edition, EventKind, Seed, Spec};
+use crate::api::{AccessRules, BackupPolicy, Edition, EventKind, Removal, Seed, Spec};
 use crate::placement::{Spot, spread_to_homes};
 
 /// For so long the state before a restore in place can be brought back, ms.
@@ -38,6 +38,8 @@ pub enum RecoveryChange {
     Restore { restoration: Box<Restoration>, access: InstanceAccess },
     /// Keys of the running instance are about to be restored.
     NoteKeys { instance: String, restored: KeysRestored },
+    /// One command removed many keys, of these shards. The event names the timeline, and the op of each shard.
+    NoteRemovals { instance: String, removals: BTreeMap<ShardId, Removal> },
 }
 
 /// A restore of keys into a running instance.
@@ -120,6 +122,9 @@ impl State {
         match change {
             RecoveryChange::Restore { restoration, access } => {
                 self.restore_instance(at, restoration, Some(access))
+            }
+            RecoveryChange::NoteRemovals { instance, removals } => {
+                self.note_removals(at, instance, removals, true)
             }
             RecoveryChange::NoteKeys { instance, restored } => {
                 self.living(instance)?;

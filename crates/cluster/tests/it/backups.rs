@@ -7,8 +7,8 @@ use cluster::api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
 use cluster::orders::orders;
 use cluster::recycle_bin;
 use cluster::state::{
-    Applied, BackupChange, Command, Keep, Mastership, Rejected, Restoration, SeededShard,
-    SlotChange, State, Undeletion,
+    Applied, BackupChange, Command, Keep, Mastership, RecoveryChange, Rejected, Restoration,
+    SeededShard, SlotChange, State, Undeletion,
 };
 
 use crate::sharded::{self, order, promote};
@@ -274,13 +274,17 @@ fn removal(opid: u64, at: u64) -> Removal {
 
 #[test]
 fn people_hear_once_who_removed_many_keys_and_how_to_undo_it() {
-    let note = |instance: &str, removals: &[(u32, Removal)]| BackupChange::NoteRemovals {
-        instance: instance.into(),
-        removals: removals.iter().cloned().map(|(id, it)| (ShardId(id), it)).collect(),
+    let note = |instance: &str, removals: &[(u32, Removal)]| {
+        let removals = removals.iter().cloned().map(|(id, it)| (ShardId(id), it)).collect();
+        Command::from(RecoveryChange::NoteRemovals { instance: instance.into(), removals })
     };
     let mut state = state::world();
-    let flush = note("cache", &[(0, removal(4711, 1_000))]);
-    change(&mut state, flush.clone()).expect("news");
+    let removals = [(SHARD, removal(4711, 1_000))].into();
+    let flush = BackupChange::NoteRemovals { instance: "cache".into(), removals };
+    let mut older = state.clone();
+    change(&mut older, flush.clone()).expect("news");
+    assert!(message(&older).ends_with("--op 1-4711 --in-place`"), "as 0.2.0 applies it");
+    apply(&mut state, note("cache", &[(0, removal(4711, 1_000))])).expect("news");
     assert_eq!(
         message(&state),
         "FLUSHALL by user default from 10.0.0.9:4711 removed 10 of 12 keys of cache. To undo it: \
@@ -291,7 +295,7 @@ fn people_hear_once_who_removed_many_keys_and_how_to_undo_it() {
 
     let mut state = sharded::world();
     let removals = [(0, removal(7, 1_795_263_296_789)), (2, removal(9, 1_795_263_296_795))];
-    change(&mut state, note("shop", &removals)).expect("news");
+    apply(&mut state, note("shop", &removals)).expect("news");
     let told = message(&state);
     assert!(told.contains("removed 20 of 24 keys"), "{told}");
     let place =
