@@ -29,13 +29,14 @@ async fn instances_are_created_once_and_deleted_with_their_nodes() {
     let mut encrypted = instance("other", 1, 7001);
     encrypted.params.insert("tls-port".into(), "7000".into());
     assert_eq!(code(client.create_instance(&encrypted).await), ErrorCode::Exists);
-    // A master serves its endpoint without TLS, too.
+    // TLS alone, as 0.1.0 took it.
     encrypted.params.insert("tls-port".into(), "7002".into());
     encrypted.params.insert("port".into(), "0".into());
-    assert_eq!(code(client.create_instance(&encrypted).await), ErrorCode::Invalid);
+    client.create_instance(&encrypted).await.expect("port=0 beside a tls-port");
     assert_eq!(code(client.create_instance(&instance("Other", 1, 7001)).await), ErrorCode::Invalid);
     host.until(client, "the shard has a master", |shard| shard.master.is_some()).await;
     client.delete_instance("cache").await.expect("delete");
+    client.delete_instance("other").await.expect("delete");
     assert_eq!(code(client.delete_instance("nothing").await), ErrorCode::NotFound);
     crate::world::eventually("the instance to be gone", async || {
         host.exchange(client).await.expect("sync");
