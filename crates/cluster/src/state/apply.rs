@@ -21,6 +21,7 @@ impl State {
     }
 
     /// Returns the event that the command has left.
+    #[expect(clippy::too_many_lines, reason = "a table of all commands")]
     fn change(&mut self, at: UnixMs, command: &Command) -> Result<Option<u64>, Rejected> {
         match command {
             Command::JoinHost { .. }

@@ -18,6 +18,8 @@ use crate::world::CLUSTER;
 const MIB: u64 = 1 << 20;
 const NAME: &str = "shop";
 
+type ReportEdit = Box<dyn Fn(NodeId, &mut Value)>;
+
 /// Three shards with a replica each on the hosts a, b and c. Each shard has 1000 keys, half of them with a deadline, in 40 MiB.
 struct Shop {
     state: State,
@@ -25,7 +27,7 @@ struct Shop {
     now: Tick,
     seq: u64,
     /// Changes what a node reports of itself.
-    told: Box<dyn Fn(NodeId, &mut Value)>,
+    told: ReportEdit,
     /// A host that does not report, and one whose clock is an hour ahead.
     silent: &'static str,
     ahead: &'static str,

@@ -94,6 +94,12 @@ const NO_HELLO: ErrorReply = ErrorReply::new("NOAUTH POLLUX HELLO comes first");
 /// The longest fence and lease that an order may ask for, ms.
 const MS_MAX: u64 = 600_000;
 
+/// Whether a verb is for proxies. They may use no other verb, and no other peer may use these.
+fn is_of_proxy(verb: &[u8]) -> bool {
+    matches!(verb, b"SERVE" | b"POSITION" | b"READ" | b"UNBLOCK" | b"MISSED" | b"DENIED")
+        || matches!(verb, b"MAP" | b"PROBE" | b"SCRIPT" | b"LEARN")
+}
+
 /// One command on the node address.
 pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if !args.is(0, "POLLUX") || args.len() < 2 {
@@ -112,20 +118,7 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     };
     let words = args.from(2);
     let name = args.key(1).to_ascii_uppercase();
-    let is_of_proxy = matches!(
-        name.as_slice(),
-        b"SERVE"
-            | b"POSITION"
-            | b"READ"
-            | b"UNBLOCK"
-            | b"MISSED"
-            | b"DENIED"
-            | b"MAP"
-            | b"PROBE"
-            | b"SCRIPT"
-            | b"LEARN"
-    );
-    if matches!(peer, Peer::Proxy(_)) != is_of_proxy {
+    if matches!(peer, Peer::Proxy(_)) != is_of_proxy(&name) {
         return Err(NOT_FOR_PROXIES.into());
     }
     if matches!(peer, Peer::Config(_)) && name != b"CLIENT" {

@@ -254,7 +254,8 @@ impl Driver {
         self.note_sent(token, bytes);
         match outcome {
             Err(error) if !is_passing(error) => {
-                if !self.outlives(token, &io::Error::from(error)) {
+                let is_kept = self.outlives(token, &io::Error::from(error));
+                if !is_kept {
                     self.close_later(token, CloseReason::Failed(error.into()));
                 }
             }
