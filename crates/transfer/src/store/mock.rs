@@ -7,6 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use base::calendar::DateTime;
+use base::{UnixMs, clock};
 use testkit::ports::free_address;
 use testkit::wait::{listening, until};
 
@@ -54,6 +56,8 @@ pub(super) enum Fate {
 struct Content {
     objects: BTreeMap<String, Vec<u8>>,
     parts: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
+    /// When each key was last sent to.
+    written: BTreeMap<String, UnixMs>,
 }
 
 /// Starts the imitation of S3, and returns its address.
@@ -110,6 +114,9 @@ fn serve(
 impl Content {
     fn answer(&mut self, request: &Request) -> (u16, String, Vec<u8>) {
         let (key, body) = (request.key.clone(), request.body.clone());
+        if matches!(request.method.as_str(), "PUT" | "POST") {
+            self.written.insert(key.clone(), clock::unix_ms());
+        }
         let text = match (request.method.as_str(), request.parameter("partNumber")) {
             ("GET", _) if key.is_empty() => self.listing(request),
             ("GET" | "HEAD", _) => return self.object(request),
@@ -155,7 +162,6 @@ impl Content {
 
     fn listing(&self, request: &Request) -> String {
         let prefix = request.parameter("prefix").unwrap_or_default();
-        let now = base::calendar::DateTime::of(base::clock::unix_ms());
         let is_flat = request.parameter("delimiter").is_none();
         let entry = |(key, object): (&String, &Vec<u8>)| {
             Some(match key.strip_prefix(&prefix)?.split_once('/').filter(|_| !is_flat) {
@@ -163,8 +169,9 @@ impl Content {
                     format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
                 }
                 None => format!(
-                    "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>{now}</LastModified></Contents>",
-                    object.len()
+                    "<Contents><Key>{key}</Key><Size>{}</Size><LastModified>{}</LastModified></Contents>",
+                    object.len(),
+                    DateTime::of(self.written.get(key).copied().unwrap_or_default()),
                 ),
             })
         };
