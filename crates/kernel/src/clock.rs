@@ -220,8 +220,11 @@ impl Clock {
 
     /// Our time minus the system's, ms.
     fn lead_over(&self, system_ns: u64) -> i64 {
-        let lead_ns = i128::from(self.time_ns) - i128::from(system_ns);
-        i64::try_from((lead_ns + i128::from(NS / 2)).div_euclid(i128::from(NS))).unwrap_or(0)
+        // Each turn gets here, and a division of 128 bits takes a hundred instructions. Half a millisecond is rounded up.
+        let is_behind = self.time_ns < system_ns;
+        let apart_ns = self.time_ns.abs_diff(system_ns) - u64::from(is_behind);
+        let apart_ms = (apart_ns.saturating_add(NS / 2) / NS).cast_signed();
+        if is_behind { -apart_ms } else { apart_ms }
     }
 
     /// Makes the lead such that our time goes on as it is, although the system's clock was set.

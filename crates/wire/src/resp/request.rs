@@ -350,7 +350,7 @@ fn whole_request(input: &[u8], limits: &RequestLimits, args: &mut Vec<Span>) -> 
 
 /// One to seven digits closed by CRLF, which are nearly all numbers that occur; `None` sends the caller
 /// the long way, whatever the reason. Leading zeros go the long way too.
-#[inline]
+#[inline(always)]
 pub(super) fn short_number(input: &[u8], at: usize) -> Option<(i64, usize)> {
     let digits = input.get(at..)?;
     match digits {
