@@ -14,7 +14,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::flags;
-use crate::servers::{build_example, scratch};
+use crate::servers::{build_example_of, scratch};
 
 const USAGE: &str = "\
 usage: cargo xtask instructions [--save true]
@@ -40,7 +40,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     if Command::new("valgrind").arg("--version").output().is_err() {
         bail!("valgrind is not installed (Debian: valgrind)");
     }
-    let program = build_example(root, "hot_path")?;
+    let program = build_example_of(root, "--package=kernel", "hot_path")?;
     let scratch = scratch()?;
     let mut counts = Counts::new();
     for command in COMMANDS {

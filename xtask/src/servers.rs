@@ -44,7 +44,12 @@ pub(crate) fn build_in(root: &Path, profile: &str) -> Result<PathBuf> {
 /// A program of the project that is only for measurements: an example of a crate, as fast as what `cargo build --release` gives.
 pub(crate) fn build_example(root: &Path, name: &str) -> Result<PathBuf> {
     // With the features of the whole workspace all examples share one build of their dependencies.
-    let folder = cargo_build(root, "release", &["--example", name, "--workspace"])?;
+    build_example_of(root, "--workspace", name)
+}
+
+/// The same with the features of the packages that `packages` selects, such as `--package=kernel`.
+pub(crate) fn build_example_of(root: &Path, packages: &str, name: &str) -> Result<PathBuf> {
+    let folder = cargo_build(root, "release", &["--example", name, packages])?;
     Ok(folder.join("examples").join(name))
 }
 
