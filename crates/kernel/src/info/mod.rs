@@ -671,7 +671,7 @@ fn latencystats(out: &mut Fields, stats: &Stats, percentiles: &[f64]) {
 fn keyspace(out: &mut Fields, keyspace: &Keyspace, now_ms: u64) {
     let store = keyspace.store();
     for number in 0..store.databases() {
-        let (db, keys) = (store.db(number), keyspace.count_seen(number));
+        let keys = keyspace.count_seen(number);
         if keys == 0 {
             continue;
         }
@@ -679,7 +679,7 @@ fn keyspace(out: &mut Fields, keyspace: &Keyspace, now_ms: u64) {
         let avg_ttl = mean_ttl_ms(store, number, now_ms);
         let line = format_args!("db{number}:keys={keys},expires={expires},avg_ttl={avg_ttl}");
         // Where hashes have fields that expire, in the form of 7.4.
-        match db.volatile_hashes_len() {
+        match keyspace.count_volatile_hashes_seen(number) {
             0 => out.line(line),
             hashes => out.line(format_args!("{line},subexpiry={hashes}")),
         }

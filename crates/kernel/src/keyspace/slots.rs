@@ -20,6 +20,8 @@ use super::Keyspace;
 
 /// A flush deletes so many keys one by one, at most, to leave others alone: some ten milliseconds.
 const SINGLE_DELETES_MAX: usize = 50_000;
+/// INFO looks at so many keys with a deadline, at most, to tell seen keys from unseen keys.
+const COUNTED_MAX: usize = 1_000;
 
 /// Slots that are being copied to here, as commands on whole databases have to know them.
 #[derive(Debug, Default)]
@@ -76,10 +78,40 @@ impl Keyspace {
         self.served.as_ref().map_or_else(|| db.len(), |served| db.len_in(served))
     }
 
-    /// Those of them with an expiry. While there are others as well: about, by their share.
+    /// Seen keys with a deadline.
     pub(crate) fn count_volatile_seen(&self, db: u16) -> usize {
-        let (seen, db) = (self.count_seen(db), self.store.db(db));
-        if seen == db.len() { db.volatile_len() } else { db.volatile_len() * seen / db.len() }
+        let index = self.store.db(db);
+        self.count_seen_in(db, index.volatile_len(), |at, visit| index.scan_volatile(at, visit))
+    }
+
+    /// Seen hashes that have a field with a deadline.
+    pub(crate) fn count_volatile_hashes_seen(&self, db: u16) -> usize {
+        let index = self.store.db(db);
+        let total = index.volatile_hashes_len();
+        self.count_seen_in(db, total, |at, visit| index.scan_volatile_hashes(at, visit))
+    }
+
+    /// Seen keys in an index of `total` keys. A long index is not walked: the share of seen keys gives an estimate.
+    fn count_seen_in(
+        &self,
+        db: u16,
+        total: usize,
+        scan: impl Fn(u64, &mut dyn FnMut(&Entry)) -> u64,
+    ) -> usize {
+        let (seen, all) = (self.count_seen(db), self.store.db(db).len());
+        if seen == all {
+            return total;
+        }
+        if total > COUNTED_MAX {
+            return total * seen / all;
+        }
+        let (mut count, mut cursor) = (0, 0);
+        loop {
+            cursor = scan(cursor, &mut |entry| count += usize::from(self.serves(entry.key())));
+            if cursor == 0 {
+                return count;
+            }
+        }
     }
 
     /// As [`store::Db::scan`], of the keys that clients see.
@@ -215,6 +247,19 @@ mod tests {
         keys.serve_slots(None);
         assert_eq!((keys.count_seen(0), keys.iter_seen(0).count()), (3, 3));
         assert_eq!(keys.first_unseen(7), None);
+    }
+
+    #[test]
+    fn deadlines_of_unseen_keys_are_not_counted() {
+        let mut keys = keyspace();
+        let expiry = Expiry::At(base::UnixMs(u64::MAX / 4));
+        keys.apply(Effect::SetString { key: b"bar", value: b"v", expiry });
+        assert_eq!(keys.count_volatile_seen(0), 1);
+        keys.apply(Effect::SetString { key: b"foo", value: b"v", expiry });
+        keys.serve_slots(Some("0-1000".parse().unwrap()));
+        assert_eq!(keys.count_volatile_seen(0), 0);
+        keys.serve_slots(Some("5000-16383".parse().unwrap()));
+        assert_eq!(keys.count_volatile_seen(0), 2);
     }
 
     #[test]
