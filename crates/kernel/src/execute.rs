@@ -365,8 +365,14 @@ impl Stage<'_> {
         args: &Args<'_>,
     ) -> CmdResult {
         let session = self.node.clients.get_mut(token).expect("looked up by the caller");
-        let Some(output) = self.node.net.output(token) else { return Ok(()) };
-        let buffer = output.chunk();
+        let buffer = match self.node.net.output(token) {
+            Some(output) => output.chunk(),
+            // The client has closed its connection without reading. Its commands still run.
+            None => {
+                self.scratch.clear();
+                &mut *self.scratch
+            }
+        };
         let before = buffer.len();
         self.keys.serve(session);
         let reply = ReplyWriter::new(buffer, session.protocol);

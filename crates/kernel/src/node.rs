@@ -404,6 +404,7 @@ impl Node {
         self.counters.accepted_connections += 1;
         let local = self.net.local(token).unwrap_or_else(|| peer.clone());
         self.net.set_paced(token, true);
+        self.net.keep_input(token);
         let session = self.clients.insert(token, peer, local, self.now);
         session.start_as_default(&self.acl);
         if session.is_authenticated {

@@ -4,8 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use testkit::client::Client;
+use testkit::client::{Client, Response};
 use testkit::random::Random;
+use testkit::wait::until;
 use wire::resp::response::encode_command;
 
 use crate::save::with_node;
@@ -116,6 +117,20 @@ fn broken_pipelines_are_answered_alike_however_they_are_cut() {
         let cut = answer(&Server::start(), &[&bytes[..at], &bytes[at..]]);
         assert_eq!(cut, whole, "round {round}, cut at {at}: {}", bytes.escape_ascii());
     }
+}
+
+/// The first replies reach a closed socket, so its system resets the connection.
+#[test]
+fn all_requests_run_of_a_client_that_closes_without_reading() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node(dir.path(), |address, _| {
+        let mut socket = TcpStream::connect(address).unwrap();
+        socket.write_all("INCR k\r\n".repeat(5000).as_bytes()).unwrap();
+        drop(socket);
+        let mut client = Client::connect(address).unwrap();
+        let is_all = |reply: Response| reply == Response::Bulk(b"5000".to_vec());
+        until("all requests to run", || is_all(client.call(&[b"GET", b"k"]).unwrap()));
+    });
 }
 
 /// As `... | nc` does: the client closes its sending side before it reads.
