@@ -5,7 +5,7 @@
 
 use base::{NodeId, Tick};
 
-use crate::api::{Cause, MoveRecord, NodeState, ScrubState};
+use crate::api::{Cause, MoveRecord, NodeRole, NodeState};
 use crate::backups;
 use crate::conversion;
 use crate::cutover;
@@ -108,7 +108,7 @@ fn note_facts(desired: &State, observed: &Observed, shard: &Shard, plan: &mut Ve
             plan.push(Command::NoteDiscarded { node: *id, total, last });
         }
         note_full_sync(node, seen, state, plan);
-        note_scrub(shard, node, &state.scrub, plan);
+        note_scrub(shard, node, state, plan);
     }
 }
 
@@ -123,9 +123,11 @@ fn note_full_sync(node: &Node, seen: &SeenNode, state: &NodeState, plan: &mut Ve
 }
 
 /// What a node has found when it compared its data with its master's. It forgets that when it is started anew.
-fn note_scrub(shard: &Shard, node: &Node, scrub: &ScrubState, plan: &mut Vec<Command>) {
-    let order = scrub.order;
-    if shard.is_verifying && shard.master() == Some(node.id) && order >= shard.verify_order {
+fn note_scrub(shard: &Shard, node: &Node, state: &NodeState, plan: &mut Vec<Command>) {
+    let (scrub, order) = (&state.scrub, state.scrub.order);
+    // A report from before the promotion names an order that the node has only read.
+    let is_master = shard.master() == Some(node.id) && state.role == NodeRole::Master;
+    if shard.is_verifying && is_master && order >= shard.verify_order {
         plan.push(Command::NoteVerified { shard: shard.id, order });
     }
     if scrub.at_ms == 0 {

@@ -73,6 +73,15 @@ pub(crate) struct ScrubReport {
     pub(crate) missed: Option<String>,
 }
 
+impl ScrubReport {
+    /// The last order in the log counts, not the highest: see [`Scrub::answered`].
+    fn hear(&mut self, order: u64) {
+        if order != 0 {
+            self.order = order;
+        }
+    }
+}
+
 /// What a round is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Round {
@@ -141,6 +150,9 @@ pub(crate) struct Scrub {
     has_made_way: bool,
     /// The newest order to a master.
     wanted: u64,
+    /// The newest order that this node has answered as a master. Orders that it has only read do not count: the log of a restored
+    /// shard begins with those of another shard, which may be higher.
+    answered: u64,
     /// When a master last began a round, or became one; none begins before `not_before`.
     begun_at: Option<Tick>,
     not_before: Tick,
@@ -155,6 +167,10 @@ impl Scrub {
             u8::try_from(percent).expect("the part is at most the whole")
         });
         ScrubReport { percent, ..self.report.clone() }
+    }
+
+    pub(crate) fn report_of_master(&self) -> ScrubReport {
+        ScrubReport { order: self.answered, ..self.report() }
     }
 
     /// Of the walk that runs: keys visited, and keys in all.
@@ -184,7 +200,7 @@ impl Scrub {
 
     fn miss(&mut self, order: u64, why: &str) {
         tracing::warn!(why, "the scrub says nothing about this node");
-        self.report.order = self.report.order.max(order);
+        self.report.hear(order);
         self.report.missed = Some(why.to_owned());
     }
 
@@ -280,7 +296,7 @@ impl Scrub {
 
     fn note(&mut self, round: Round, slots: usize, found: &Differences, now: UnixMs) {
         let report = &mut self.report;
-        report.order = report.order.max(round.order);
+        report.hear(round.order);
         (report.op, report.at_ms, report.slots) = (round.at, now.0, slots);
         report.differing = found.slots.len();
         report.differing_slots =

@@ -277,7 +277,10 @@ impl Replication {
             full_syncs: self.full_syncs.by_reason(),
             full_sync: self.full_syncs.needed(),
             sync_restarts: self.full_syncs.restarts(),
-            scrub: keys.scrub.report(),
+            scrub: match self.is_master() {
+                true => keys.scrub.report_of_master(),
+                false => keys.scrub.report(),
+            },
             clock_ahead_ms: if clock.is_stepped { clock.ahead_ms } else { 0 },
             script_ms: script.map_or(0, |script| awake_clock().ms_since(script.began)),
             write_stalled_ms: disk.write_stalled_ms,

@@ -52,6 +52,7 @@ impl Executor {
         }
         let Some((round, digests)) = self.keys.scrub.own.take() else { return };
         self.keys.mark(&Effect::DigestEnd { at: round.at, digests: &digests.encode() });
+        self.keys.scrub.answered = self.keys.scrub.answered.max(round.order);
         self.keys.scrub.note(round, digests.filled(), &Differences::default(), self.node.now);
     }
 }
@@ -66,7 +67,7 @@ fn is_due(scrub: &mut Scrub, node: &Node, now: Tick) -> bool {
     if now < scrub.not_before || scrub.own.is_some() {
         return false;
     }
-    if scrub.wanted > scrub.report.order {
+    if scrub.wanted > scrub.answered {
         return true;
     }
     let every_ms = u64::from(node.config.settings().scrub_interval_seconds) * 1000;

@@ -144,3 +144,21 @@ fn marks_of_the_past_are_not_walked_again() {
     let state = first.state();
     assert_eq!((state.opid, state.scrub.rounds, state.scrub.percent), (3, 0, None));
 }
+
+/// The log of a restored shard has the orders of its origin, and its own orders begin with 1 again.
+#[test]
+fn a_new_master_answers_an_order_below_those_in_its_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (one, two) = (Node::start_with(dir.path(), 1, &[]), Node::start_with(dir.path(), 2, &[]));
+    let (mut first, mut second) = (one.agent(), two.agent());
+    let mut client = first.make_master(1, free_endpoint(), LONG_MS);
+    second.make_replica(1, &one);
+    call(&mut client, "SET key value");
+    second.until_at(first.state().opid);
+    first.order("SCRUB 1 4");
+    second.until(|state| state.scrub.order == 4);
+    second.make_master(2, free_endpoint(), LONG_MS);
+    assert_eq!(second.state().scrub.order, 0);
+    second.order("SCRUB 2 1");
+    second.until(|state| state.scrub.order == 1);
+}
