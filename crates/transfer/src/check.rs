@@ -66,6 +66,7 @@ pub(crate) fn check(
         digests: None,
         restored: None,
         wrong: Vec::new(),
+        damaged_files: Vec::new(),
     };
     progress.expect(manifest.bytes());
     progress.begin(if has_room { "restoring the backup" } else { "reading the backup" });
@@ -123,6 +124,7 @@ struct Checking<'c> {
     /// Those of the restored data at the same op.
     restored: Option<SlotDigests>,
     wrong: Vec<String>,
+    damaged_files: Vec<String>,
 }
 
 impl Checking<'_> {
@@ -143,6 +145,7 @@ impl Checking<'_> {
             Err(error) if error.is_damage() => self.wrong.push(error.to_string()),
             Err(error) => return Err(error),
         }
+        self.damaged_files.push(named.name.clone());
         self.data = None;
         Ok(())
     }
@@ -254,7 +257,11 @@ impl Checking<'_> {
                 }
             }
         };
-        CheckNote { check: Check { at_ms: now, outcome, why }, keys }
+        CheckNote {
+            check: Check { at_ms: now, outcome, why },
+            keys,
+            damaged_files: self.damaged_files,
+        }
     }
 }
 

@@ -160,12 +160,14 @@ fn whole(shards: &[Listing], store: &str) -> Vec<Backup> {
             let manifest = shard.catalog.backups.get(&part.id);
             let count = manifest.map_or(0, |manifest| manifest.instance.shards.len());
             let Some(backup) = backups.iter_mut().find(|backup| backup.id == part.id) else {
-                let cluster = Some(shard.folder.instance.cluster);
-                backups.push(Backup { newest_shard: None, cluster, ..part });
+                let (cluster, parts_count) = (Some(shard.folder.instance.cluster), Some(count));
+                backups.push(Backup { newest_shard: None, parts_count, cluster, ..part });
                 continue;
             };
             backup.shards.extend(part.shards);
-            backup.is_complete = backup.shards.len() >= count;
+            // A later part may name a shard that came after the cut.
+            backup.parts_count = backup.parts_count.min(Some(count));
+            backup.is_complete = Some(backup.shards.len()) >= backup.parts_count;
             backup.at_ms = backup.at_ms.min(part.at_ms);
             backup.bytes += part.bytes;
             backup.keys += part.keys;

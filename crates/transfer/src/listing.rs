@@ -212,6 +212,7 @@ impl Listing {
             shards: vec![manifest.shard],
             is_complete: manifest.instance.shards.len() <= 1,
             newest_shard: manifest.instance.shards.last().copied(),
+            parts_count: None,
             at_ms,
             position: manifest.end(),
             cut: manifest.cut.as_ref().map(|cut| cut.number),

@@ -128,10 +128,12 @@ impl Kept {
         }
         // Without an image before the window the whole log is needed.
         let base = line.images().iter().rfind(|image| image.note.at_ms <= window);
+        // Only the log has cuts, and the image of a quiet shard ends with its last cut.
+        let needs_cut = base.is_some_and(|image| image.note.slots.is_some());
         let base = base.map_or(0, |image| image.position.opid);
         let images = line.images().iter().filter(|image| image.position.opid >= base);
         kept.files.extend(images.map(|image| FileName::Image(image.position)));
-        let legs = line.legs().iter().filter(|leg| leg.last > base);
+        let legs = line.legs().iter().filter(|leg| leg.last + u64::from(needs_cut) > base);
         kept.files.extend(legs.map(|leg| FileName::Log(leg.file)));
         kept
     }
@@ -253,7 +255,11 @@ mod tests {
     }
 
     fn checked(outcome: CheckOutcome) -> CheckNote {
-        CheckNote { check: Check { at_ms: UnixMs(0), outcome, why: None }, keys: 0 }
+        CheckNote {
+            check: Check { at_ms: UnixMs(0), outcome, why: None },
+            keys: 0,
+            damaged_files: Vec::new(),
+        }
     }
 
     /// `count` files of log, images at these ops, and backups of an image up to an op.
@@ -291,6 +297,15 @@ mod tests {
         let images: Vec<u64> = left.images.iter().map(|image| image.position.opid).collect();
         assert_eq!((images, removals.shortened), (vec![2000, 4000], None));
         assert_eq!(left.logs.keys().next(), Some(&log(2001)));
+    }
+
+    #[test]
+    fn the_cut_at_which_the_image_of_a_shard_ends_stays() {
+        let mut catalog = catalog(3 * DAY / 10, &[2000], &[]);
+        catalog.images[0].note.slots = Some("0-8191".parse().unwrap());
+        let rules = Rules { keep_ms: 0, window_ms: DAY_MS, bytes_max: NO_BOUND, shortage: None };
+        let left = after(&catalog, &removals(&catalog, &rules, UnixMs(3 * DAY * MINUTE)));
+        assert_eq!(left.logs.keys().next(), Some(&log(1991)));
     }
 
     #[test]

@@ -128,6 +128,9 @@ pub struct BackupOrder {
     pub id: String,
     /// It is good for an op whose digests were ordered since then.
     pub since_ms: UnixMs,
+    /// Only digests that answer this order to the shard, or a later order, count. Unlike a time it depends on no clock.
+    #[serde(default)]
+    pub verify_order: u64,
     #[serde(default)]
     pub cut: BackupCut,
 }
@@ -350,6 +353,9 @@ pub struct Backup {
     /// Of a part: the newest shard that the instance had then. Shards that came later have no part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newest_shard: Option<ShardId>,
+    /// The number of shards that the instance had then. Only the list of a store has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts_count: Option<usize>,
     /// The cut at which all shards end. `None`: there was one shard, or each has a moment of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut: Option<u64>,

@@ -47,7 +47,7 @@ pub struct EarlierPart {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PlanNotes {
-    /// For a backup of several shards: the cuts at which its parts end. `None`: a part has no cut.
+    /// Of several shards: the cuts at which they end. `None`: a part of a backup has no cut.
     pub cuts: BTreeSet<Option<u64>>,
     /// Other clusters that have an instance of that name in the store.
     pub other_clusters: BTreeSet<ClusterId>,

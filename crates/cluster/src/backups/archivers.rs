@@ -31,6 +31,7 @@ pub(crate) fn order(
     let backup = ordered.map(|backup| BackupOrder {
         id: backup.id,
         since_ms: backup.since,
+        verify_order: shard.verify_order,
         cut: BackupCut::Without,
     });
     let instance = without_secrets(desired.description_of(instance)?);

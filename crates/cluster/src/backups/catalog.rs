@@ -75,8 +75,9 @@ pub fn find_listed(observed: &Observed, instance: &Instance) -> Vec<Found> {
         let replaced = archive.earlier.iter().filter(|it| it.part.timeline != archive.timeline);
         for EarlierPart { part, parts_count } in replaced {
             let Some(shard) = part.shards.first() else { continue };
-            let (count, parts) = earlier.entry((part.timeline, part.id.as_str())).or_default();
-            *count = (*count).max(*parts_count);
+            let entry = earlier.entry((part.timeline, part.id.as_str()));
+            let (count, parts) = entry.or_insert_with(|| (*parts_count, Parts::default()));
+            *count = (*count).min(*parts_count);
             parts.add(host, archive, *shard, part);
         }
     }
@@ -96,6 +97,21 @@ pub fn find(desired: &State, observed: &Observed, id: &str) -> Option<Found> {
     all.into_iter().find(|found| found.backup.id == id)
 }
 
+/// Marks a backup as complete in the list of each host, if the stores of all hosts together have all of its parts.
+pub fn complete_across_hosts(lists: &mut [(String, Vec<Backup>)]) {
+    let key = |backup: &Backup| (backup.cluster, backup.timeline, backup.id.clone());
+    let mut all: BTreeMap<_, (BTreeSet<ShardId>, usize)> = BTreeMap::new();
+    for backup in lists.iter().flat_map(|(_, list)| list) {
+        let (found, needed) = all.entry(key(backup)).or_insert((BTreeSet::new(), usize::MAX));
+        found.extend(&backup.shards);
+        *needed = backup.parts_count.unwrap_or(usize::MAX).min(*needed);
+    }
+    for backup in lists.iter_mut().flat_map(|(_, list)| list) {
+        let (found, needed) = &all[&key(backup)];
+        backup.is_complete |= found.len() >= *needed;
+    }
+}
+
 /// How much is known of a part: the greater the better.
 fn worth(part: &Backup) -> u8 {
     match part.check.as_ref().map(|check| check.outcome) {
@@ -111,7 +127,8 @@ fn put_together(parts: Parts<'_>, instance: &Instance) -> Option<Found> {
     let first = *by_shard.values().next()?;
     let worst = by_shard.values().min_by_key(|part| worth(part))?;
     let shards: Vec<ShardId> = by_shard.keys().copied().collect();
-    let newest = by_shard.values().filter_map(|part| part.newest_shard).max();
+    // A shard that came between the first part and the last part was not in the cut.
+    let newest = by_shard.values().filter_map(|part| part.newest_shard).min();
     let was_there = |shard: &&ShardId| newest.is_none_or(|newest| **shard <= newest);
     let has_all =
         instance.shards.iter().filter(was_there).all(|shard| by_shard.contains_key(shard));
@@ -188,6 +205,39 @@ mod tests {
             (backup.id.as_str(), backup.keys, backup.is_complete, worth(backup))
         });
         assert_eq!(told.collect::<Vec<_>>(), [("new", 4, true, 2), ("old", 2, false, 2)]);
+    }
+
+    #[test]
+    fn parts_in_the_stores_of_several_hosts_make_a_complete_backup() {
+        let listed = |id: &str, shards: &[u32]| Backup {
+            shards: shards.iter().map(|shard| ShardId(*shard)).collect(),
+            parts_count: Some(3),
+            ..serde_json::from_value(part(id, 100, "read")).expect("a backup")
+        };
+        let mut lists = [
+            ("a".to_owned(), vec![listed("spread", &[0, 1]), listed("short", &[0, 1])]),
+            ("b".to_owned(), vec![listed("spread", &[1, 2]), listed("short", &[1])]),
+        ];
+        complete_across_hosts(&mut lists);
+        for (_, list) in lists {
+            assert_eq!((list[0].is_complete, list[1].is_complete), (true, false));
+        }
+    }
+
+    #[test]
+    fn a_shard_that_comes_between_two_parts_is_not_waited_for() {
+        let instance = serde_json::from_value(json!({
+            "name": "shop", "edition": "cluster", "endpoint": "host:1", "params": {},
+            "shards": ["shard-0", "shard-1", "shard-2"], "deleting": false,
+        }));
+        let instance: Instance = instance.expect("an instance");
+        let [early, late] = ["shard-1", "shard-2"].map(|newest| {
+            let mut part = part("shop-1", 100, "");
+            part["newest_shard"] = json!(newest);
+            vec![part]
+        });
+        let found = find_all(&observed(&[("a", 0, early), ("b", 1, late)]), &instance);
+        assert!(found[0].backup.is_complete);
     }
 
     #[test]

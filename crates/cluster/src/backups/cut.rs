@@ -21,6 +21,8 @@ const RETRY_MS: u64 = 5_000;
 const ATTEMPTS_MAX: u32 = 16;
 /// How long an ordered backup keeps shards without slots from being removed, ms.
 const HOLD_MS: u64 = 300_000;
+/// The same while no cut is chosen. Shards without slots take part in no further cut, so only their removal lets the backup end.
+const HOLD_WITHOUT_CUT_MS: u64 = 5_000;
 
 /// Adds to the order of a node where its part of an ordered backup ends.
 pub fn with_cut(desired: &State, observed: &Observed, mut order: NodeOrder) -> NodeOrder {
@@ -68,7 +70,11 @@ pub(crate) fn holds_shards(desired: &State, observed: &Observed, instance: &Inst
         let (id, since) = (&ordered.id, ordered.since);
         let has_begun = offers(observed, instance, id).next().is_some()
             || parts(observed, instance, id).next().is_some();
-        has_begun && observed.backups.time.0.abs_diff(since.0) < HOLD_MS
+        let hold_ms = match choose(observed, instance, id) {
+            BackupCut::Wanted => HOLD_WITHOUT_CUT_MS,
+            BackupCut::At(_) | BackupCut::Without => HOLD_MS,
+        };
+        has_begun && observed.backups.time.0.abs_diff(since.0) < hold_ms
     })
 }
 

@@ -72,7 +72,8 @@ pub(super) fn next(
     let (instance, id) = (name.clone(), id.unwrap_or_default());
     match step {
         Step::Order { due } => is_ready(desired, observed, name, now).then(|| {
-            let id = named(name, due);
+            // An earlier timeline or instance of this name may have a backup of the same minute.
+            let id = if due <= backups.since { id_now(name, time) } else { named(name, due) };
             BackupChange::Order { instance, id, due: Some(due) }
         }),
         Step::Retry { why } => Some(BackupChange::Retry { instance, id, why }),

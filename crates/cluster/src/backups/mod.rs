@@ -24,7 +24,7 @@ use base::Tick;
 
 pub use archivers::needs;
 pub(crate) use archivers::order;
-pub use catalog::{Found, Place, find, find_all, find_listed};
+pub use catalog::{Found, Place, complete_across_hosts, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};
 pub(crate) use cut::holds_shards;
 pub use cut::with_cut;

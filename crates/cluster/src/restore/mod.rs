@@ -10,4 +10,4 @@ pub use erasure::erasure;
 pub(crate) use in_place::{has_same_proxies, proxy_homes, rehome_proxy};
 pub use inheritance::{Inheritance, inheritance};
 pub use keys::{add_memory, misfit};
-pub use plans::{align, has_each_slot_once, keep_one_timeline, notes};
+pub use plans::{align, align_cuts, has_each_slot_once, keep_one_timeline, notes};

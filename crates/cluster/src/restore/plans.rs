@@ -45,6 +45,18 @@ pub fn align(plans: &mut BTreeMap<String, RecoveryPlan>) {
     }
 }
 
+/// Gives plans that end at the same cut the same time. Hosts tell different times for a cut after their clocks were set.
+pub fn align_cuts(plans: &mut BTreeMap<String, RecoveryPlan>) {
+    let mut times = BTreeMap::new();
+    for plan in plans.values().filter(|plan| !plan.notes.cuts.is_empty()) {
+        let time = times.entry(plan.notes.cuts.clone()).or_insert(plan.at_ms);
+        *time = plan.at_ms.max(*time);
+    }
+    for plan in plans.values_mut() {
+        plan.at_ms = times.get(&plan.notes.cuts).copied().unwrap_or(plan.at_ms);
+    }
+}
+
 /// The notes of all hosts together.
 pub fn notes(plans: &BTreeMap<String, RecoveryPlan>) -> PlanNotes {
     let mut all = PlanNotes::default();
@@ -81,6 +93,17 @@ mod tests {
             "shards": [{"shard": timeline, "end": "1-7", "slots": SlotSet::all()}], "at_ms": at_ms, "bytes": 1,
         });
         (format!("on {timeline}"), serde_json::from_value(plan).expect("a plan"))
+    }
+
+    #[test]
+    fn plans_of_one_cut_get_one_time() {
+        let mut plans = BTreeMap::from([plan(0, 100), plan(1, 103), plan(2, 200), plan(3, 50)]);
+        for (plan, cut) in plans.values_mut().zip([17, 17, 18]) {
+            plan.notes.cuts.insert(Some(cut));
+        }
+        align_cuts(&mut plans);
+        let times: Vec<u64> = plans.values().map(|plan| plan.at_ms.0).collect();
+        assert_eq!(times, [103, 103, 200, 50]);
     }
 
     #[test]

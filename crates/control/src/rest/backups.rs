@@ -1,7 +1,7 @@
 //! Backups: what people want of them, what there is, and what is done with one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::body::Bytes;
@@ -24,6 +24,8 @@ pub(super) type JobAnswer = Result<(StatusCode, Json<JobStatus>), Failure>;
 
 /// Between two looks at a backup that is being made.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// A backup that was made can be missing from the reports for this long, while a worker starts again.
+const REPORT_MAX: Duration = Duration::from_secs(15);
 
 pub(super) async fn policy(
     State(app): State<App>,
@@ -125,6 +127,7 @@ pub(super) async fn create(State(app): State<App>, Path(name): Path<String>) -> 
 
 async fn make(job: Job, name: String) -> Result<Backup, ApiError> {
     let id = order(&job, &name).await?;
+    let mut ended_at: Option<Instant> = None;
     loop {
         let (found, is_ordered, is_gone, trouble) =
             job.app.controller.with(|state, observed, _| {
@@ -144,7 +147,9 @@ async fn make(job: Job, name: String) -> Result<Backup, ApiError> {
                 let text = format!("instance {name} was deleted before backup {id} was made");
                 return Err(ApiError::new(ErrorCode::Conflict, text));
             }
-            _ if !is_ordered => {
+            _ if !is_ordered
+                && ended_at.get_or_insert_with(Instant::now).elapsed() > REPORT_MAX =>
+            {
                 let text = format!("backup {id} was given up");
                 return Err(
                     ApiError::new(ErrorCode::Conflict, text).hint("`pollux events` says why")
@@ -219,6 +224,7 @@ async fn list_store(job: &Job, store: &str) -> Result<Vec<(String, Vec<Backup>)>
             Err(error) => failure = Some(error),
         }
     }
+    backups::complete_across_hosts(&mut all);
     match failure {
         Some(error) if all.iter().all(|(_, found)| found.is_empty()) => Err(error),
         _ => Ok(all),

@@ -101,6 +101,7 @@ async fn agree(
 ) -> Result<Joined, ApiError> {
     let plans = &mut answers.plans;
     for _ in 0..ROUNDS_MAX {
+        restore::align_cuts(plans);
         let Some(time) = recovery::common_time(plans) else { break };
         let timeline = plans.values().next().map(|plan| plan.instance.timeline);
         let origin = Origin { timeline, ..origin.clone() };

@@ -222,6 +222,7 @@ fn backup(id: &str, shard: ShardId) -> Backup {
         shards: vec![shard],
         is_complete: false,
         newest_shard: None,
+        parts_count: None,
         cut: None,
         cluster: None,
         at_ms: now(),

@@ -40,8 +40,6 @@ pub(super) struct Pending {
     digests: Option<Digests>,
     /// When the config servers ordered digests last.
     since_ms: UnixMs,
-    /// The instance had several shards when the order came.
-    was_sharded: bool,
     /// From the moment in which the digests are in the archive.
     ends: Option<Ends>,
     /// The instance has lost its other shards since the digests were taken.
@@ -71,7 +69,7 @@ impl Archiver {
         let is_due =
             |order: &&BackupOrder| is_backup_id(&order.id) && !backups.contains_key(&order.id);
         let order = self.order.backup.as_ref().filter(is_due);
-        let Some(BackupOrder { id, since_ms, .. }) = order else {
+        let Some(BackupOrder { id, since_ms, verify_order, .. }) = order else {
             self.backup = None;
             return;
         };
@@ -89,7 +87,7 @@ impl Archiver {
         // The log has the time of the shard. It goes on where the clock of a host is set, also while a backup waits.
         let ago_ms = age_ms.saturating_add(ms_since(heard_at)).saturating_add(SKEW_MS);
         let since = UnixMs(now.0.saturating_add_signed(lead_ms).saturating_sub(ago_ms));
-        let (id, search) = (id.clone(), Search::new(since));
+        let (id, search) = (id.clone(), Search::new(since, *verify_order));
         self.backup = Some(Pending {
             id,
             heard_at,
@@ -98,10 +96,21 @@ impl Archiver {
             search,
             digests: None,
             since_ms: *since_ms,
-            was_sharded: self.order.instance.shards.len() > 1,
             ends: None,
             needs_digests: false,
         });
+        self.distrust_damaged();
+    }
+
+    /// Has files written again that a test has found damaged, so that the next backup does not inherit the damage.
+    fn distrust_damaged(&mut self) {
+        for name in std::mem::take(&mut self.damaged) {
+            if let FileName::Log(log) = name {
+                self.spoiled.insert(log);
+            } else if let FileName::Image(position) = name {
+                self.listing.catalog.images.retain(|image| image.position != position);
+            }
+        }
     }
 
     /// The cuts at which the ordered backup can end.
@@ -186,15 +195,13 @@ impl Archiver {
             }
         }
         let wanted = self.order.backup.as_ref().map_or(BackupCut::Without, |order| order.cut);
-        let Some(Pending { search, ends: Some(ends), was_sharded, needs_digests, .. }) =
-            &mut self.backup
-        else {
+        let Some(Pending { search, ends: Some(ends), needs_digests, .. }) = &mut self.backup else {
             return Ok(Poll::Pending);
         };
         if wanted == BackupCut::Without {
-            let is_left_alone = *was_sharded && self.order.instance.shards.len() == 1;
-            *needs_digests = is_left_alone
-                && slots_at(&self.store, &self.listing, digests.of)? != Some(SlotSet::all());
+            *needs_digests = self.order.instance.shards.len() == 1
+                && slots_at(&self.store, &self.listing, digests.of)?
+                    .is_some_and(|slots| slots != SlotSet::all());
             return Ok(if *needs_digests { Poll::Pending } else { Poll::Ready(None) });
         }
         search.find_cuts(survey, place, (&mut ends.slots, &mut ends.cuts))?;

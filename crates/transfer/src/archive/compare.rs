@@ -58,6 +58,10 @@ impl Archiver {
         (self.listed_at, self.compared_at) = (Some(now), Some(now));
         (self.described, self.behind, self.is_at_rest) = (None, None, false);
         self.spoiled = spoiled_logs(&before, &self.listing.catalog);
+        let checks = self.listing.catalog.checks.iter();
+        let new_checks = checks.filter(|(id, note)| before.checks.get(*id) != Some(note));
+        let damaged = new_checks.flat_map(|(_, note)| &note.damaged_files);
+        self.damaged.extend(damaged.filter_map(|name| name.parse::<FileName>().ok()));
         let found = files_of_history(&self.listing.catalog);
         let mut known = files_of_history(&before).into_iter();
         let lost = known.find(|(name, bytes)| found.get(name) != Some(bytes));

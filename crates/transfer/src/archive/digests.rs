@@ -30,10 +30,11 @@ pub(super) struct Digests {
     pub(super) stand_at: u64,
 }
 
-/// The first ones that were begun since a time.
+/// Looks for the first digests that were begun since a time, and that answer an order.
 #[derive(Debug)]
 pub(super) struct Search {
     since: UnixMs,
+    order: u64,
     /// `None`: nothing was looked at yet.
     next: Option<OpId>,
     /// Those that are being taken: the op, and when they were begun.
@@ -41,8 +42,8 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn new(since: UnixMs) -> Search {
-        Search { since, next: None, begun: None }
+    pub(super) fn new(since: UnixMs, order: u64) -> Search {
+        Search { since, order, next: None, begun: None }
     }
 
     /// Looks at what was written since the last call.
@@ -121,8 +122,9 @@ impl Search {
             return None;
         }
         match Effect::decode(record.payload).ok()? {
-            Effect::DigestBegin { at, .. } => {
-                self.begun = Some((at, record.head.time)).filter(|(_, time)| *time >= self.since);
+            Effect::DigestBegin { at, order } => {
+                let time = record.head.time;
+                self.begun = (time >= self.since && order >= self.order).then_some((at, time));
                 None
             }
             Effect::DigestEnd { at, .. } => {

@@ -96,6 +96,8 @@ pub struct Archiver {
     looked_at: UnixMs,
     /// Files of log that the store has lost.
     spoiled: BTreeSet<LogName>,
+    /// Files that tests of backups have found damaged. Kept here, because users delete these backups with their tests.
+    damaged: BTreeSet<FileName>,
     /// How far back the archive reached before the store lost files, by the clock of the shard.
     reached_back_to: Option<UnixMs>,
     /// Backups that vanished together with other files, with their times by the clock of the shard.
@@ -170,6 +172,7 @@ impl Archiver {
             compared_at: None,
             looked_at: UnixMs(0),
             spoiled: BTreeSet::new(),
+            damaged: BTreeSet::new(),
             reached_back_to: None,
             lost_backups: BTreeMap::new(),
             is_unsure: false,

@@ -57,7 +57,10 @@ impl Archiver {
         self.sums.retain(|name, _| logs.contains_key(name));
         let is_bounded = rules.bytes_max < u64::MAX || rules.shortage.is_some();
         self.reached_back_to = self.reached_back_to.filter(|_| shortened.is_none());
-        self.shortened = shortened.or(self.shortened).filter(|_| is_bounded);
+        // The warning ends when the days that were removed have left the window.
+        let begin = self.window_begin(&line);
+        let earlier = self.shortened.filter(|since| *since > begin);
+        self.shortened = shortened.or(earlier).filter(|_| is_bounded);
         self.renew(now);
         Ok(())
     }

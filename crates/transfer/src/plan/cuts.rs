@@ -5,6 +5,7 @@
 //!   shard-1   ......... | Cut 17 | ... | Cut 18 | ........          the end of the archive: 18 is the newest that both have
 //! ```
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
@@ -26,6 +27,8 @@ pub(super) const LATE_MS: u64 = 10_000;
 /// A cut that can be restored.
 pub(super) struct Cut {
     pub(super) number: u64,
+    /// By the clocks of people.
+    pub(super) at_ms: UnixMs,
     /// Of each shard that had slots: which one it is, its last op, its slots.
     pub(super) ends: Vec<(usize, u64, SlotSet)>,
 }
@@ -36,10 +39,10 @@ impl Cut {
     }
 }
 
-/// The cuts that a shard has, with their ops.
+/// The cuts that a shard has, by their numbers: the op, and the time by the clocks of people.
 #[derive(Default)]
 struct Found {
-    cuts: BTreeMap<u64, u64>,
+    cuts: BTreeMap<u64, (u64, UnixMs)>,
     read: BTreeSet<LogName>,
 }
 
@@ -58,10 +61,11 @@ pub(super) fn newest(
         for (shard, found) in shards.iter().zip(&mut found) {
             read(store, shard, found, since, at)?;
         }
-        let numbers = found.iter().flat_map(|found| found.cuts.range(since.0..=at.0));
-        let numbers: BTreeSet<u64> = numbers.map(|(number, _)| *number).collect();
-        for number in numbers.into_iter().rev().filter(|number| tried.insert(*number)) {
-            let Some(cut) = try_cut(store, shards, &found, number)? else { continue };
+        for (number, at_ms) in times(shards, &found).into_iter().rev() {
+            if !(since..=at).contains(&at_ms) || !tried.insert(number) {
+                continue;
+            }
+            let Some(cut) = try_cut(store, shards, &found, (number, at_ms))? else { continue };
             if cut.slots_count() == Slot::COUNT {
                 return Ok(Some(cut));
             }
@@ -74,6 +78,16 @@ pub(super) fn newest(
         }
     }
     Ok(None)
+}
+
+/// The time of each cut. Where shards disagree, the shard counts whose host's clock was set least.
+fn times(shards: &[Shard], found: &[Found]) -> BTreeMap<u64, UnixMs> {
+    let mut all: Vec<(&Shard, &Found)> = shards.iter().zip(found).collect();
+    all.sort_by_key(|(shard, _)| Reverse(shard.line.lead_ms().unsigned_abs()));
+    let marks = all.into_iter().flat_map(|(_, found)| &found.cuts);
+    let mut times = BTreeMap::new();
+    times.extend(marks.map(|(number, (_, at_ms))| (*number, *at_ms)));
+    times
 }
 
 /// Finds the cuts of a time.
@@ -95,7 +109,10 @@ fn read(
             if only_key(record.payload).is_none()
                 && let Ok(Effect::Cut { number }) = Effect::decode(record.payload)
             {
-                found.cuts.insert(number, record.head.opid.get());
+                // The number is a time of the first shard. A shard that began after a clock was set has another time.
+                let is_alike = number.abs_diff(record.head.time.0) <= SKEW_MS;
+                let time = if is_alike { UnixMs(number) } else { record.head.time };
+                found.cuts.insert(number, (record.head.opid.get(), shard.line.to_system(time)));
             }
             ControlFlow::Continue(())
         })?;
@@ -108,11 +125,11 @@ fn try_cut(
     store: &Store,
     shards: &mut [Shard],
     found: &[Found],
-    number: u64,
+    (number, at_ms): (u64, UnixMs),
 ) -> Result<Option<Cut>, TransferError> {
     let (mut ends, mut all) = (Vec::new(), SlotSet::default());
     for (at, (shard, found)) in shards.iter_mut().zip(found).enumerate() {
-        let Some(opid) = found.cuts.get(&number).copied() else { continue };
+        let Some((opid, _)) = found.cuts.get(&number).copied() else { continue };
         let slots = match shard.slots_at(store, opid) {
             Err(TransferError::OutOfReach(_)) => return Ok(None),
             slots => slots?,
@@ -125,5 +142,5 @@ fn try_cut(
             ends.push((at, opid, slots));
         }
     }
-    Ok(Some(Cut { number, ends }).filter(|cut| !cut.ends.is_empty()))
+    Ok(Some(Cut { number, at_ms, ends }).filter(|cut| !cut.ends.is_empty()))
 }

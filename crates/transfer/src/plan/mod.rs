@@ -357,11 +357,11 @@ impl<'s> Search<'s> {
         let written = parts.iter().map(|(_, end, _)| end.written_ms).max().unwrap_or_default();
         let at = asked.min(written.plus_ms(cuts::LATE_MS));
         let cut = cuts::newest(self.store, &mut self.shards, at, self.is_partial)?;
-        if let Some(Cut { number, ends }) = cut {
+        if let Some(Cut { number, at_ms, ends }) = cut {
+            self.notes.cuts.insert(Some(number));
             let part = |(at, opid, slots): (usize, u64, SlotSet)| {
                 let position = self.shards[at].line.history().position(opid);
-                let (at_ms, written_ms) = (UnixMs(number), UnixMs(number));
-                (at, End { position, at_ms, written_ms }, slots)
+                (at, End { position, at_ms, written_ms: at_ms }, slots)
             };
             let parts = ends.into_iter().map(part).collect();
             return self.answer_as_of(parts, asked);

@@ -47,8 +47,12 @@ fn wait_for_backup(node: &Node, archiver: &mut Archiver) {
 }
 
 fn order(node: &Node, archiver: &mut Archiver) {
-    let order =
-        BackupOrder { id: ID.to_owned(), since_ms: UnixMs(node.clock), cut: BackupCut::Without };
+    let order = BackupOrder {
+        id: ID.to_owned(),
+        since_ms: UnixMs(node.clock),
+        verify_order: 1,
+        cut: BackupCut::Without,
+    };
     archiver.obey(node.archive(Some(order)).order);
 }
 
@@ -111,7 +115,8 @@ fn a_clock_that_was_set_holds_up_no_backup() {
     node.settle(&mut archiver);
     // The system's clock is a day ahead of the shard's from now on. The order comes before the node has written that down.
     let since_ms = UnixMs(node.clock + DAY_MS);
-    let order = BackupOrder { id: ID.to_owned(), since_ms, cut: BackupCut::Without };
+    let order =
+        BackupOrder { id: ID.to_owned(), since_ms, verify_order: 1, cut: BackupCut::Without };
     archiver.obey(node.archive(Some(order)).order);
     archiver.look(since_ms);
     binlog::keep_lead(&node.log_dir(), -DAY_MS.cast_signed()).unwrap();
@@ -148,6 +153,67 @@ fn each_damage_is_found_and_named() {
     assert_eq!(check(&store).outcome, CheckOutcome::Verified);
 }
 
+#[test]
+fn a_new_backup_does_not_inherit_a_damaged_file() {
+    for is_image in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut node, store, _) = backed_up(dir.path());
+        let files = files(&store);
+        let file = &files[usize::from(!is_image)];
+        let mut bytes = fs::read(file).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        fs::write(file, bytes).unwrap();
+        assert_eq!(check(&store).outcome, CheckOutcome::Damaged);
+        let mut archiver = node.archiver(&store);
+        node.settle(&mut archiver);
+        // As the message advises: delete the backup, and make another one.
+        let backups = file.parent().unwrap().with_file_name("backup");
+        fs::remove_dir_all(backups).unwrap();
+        archiver.list_again();
+        node.settle(&mut archiver);
+        order(&node, &mut archiver);
+        node.digest();
+        wait_for_backup(&node, &mut archiver);
+        assert_eq!(check(&store).outcome, CheckOutcome::Verified, "{}", file.display());
+    }
+}
+
+/// To a host whose clock is ahead the order seems old, and so old digests seem new enough.
+#[test]
+fn digests_of_an_earlier_order_make_no_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), 0, 3);
+    let mut archiver = node.archiver(&dir.path().join("backups"));
+    node.write(20);
+    node.digest();
+    node.write(20);
+    let (id, cut) = (ID.to_owned(), BackupCut::Without);
+    let order = BackupOrder { id, since_ms: UnixMs(0), verify_order: 2, cut };
+    archiver.obey(node.archive(Some(order)).order);
+    let moment = node.digest_for(2);
+    wait_for_backup(&node, &mut archiver);
+    assert_eq!(archiver.state().backups[0].position, moment.position);
+}
+
+/// The archiver is new, as after a failover: it has not seen the other shards go.
+#[test]
+fn the_last_shard_of_a_scaling_waits_for_digests_of_all_slots() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), 0, 3);
+    let mut archiver = node.archiver(&dir.path().join("backups"));
+    node.say(&Effect::Owns { version: 1, slots: b"0-8191" });
+    node.write(20);
+    order(&node, &mut archiver);
+    node.digest();
+    node.say(&Effect::Owns { version: 2, slots: b"0-16383" });
+    until("new digests are asked for", || {
+        archiver.look(UnixMs(node.clock));
+        assert!(archiver.state().backups.is_empty(), "a backup with half of the slots");
+        archiver.state().cut_offer.is_some_and(|offer| offer.needs_digests)
+    });
+}
+
 fn load(file: &Path) -> Data {
     let mut data = Data::new(16, Graveyard::immediate(), Rng::new(1));
     let mut loader = FileLoader::open(file).unwrap();
@@ -165,6 +231,7 @@ fn an_export_has_the_slots_of_its_shard_alone() {
     let dir = tempfile::tempdir().unwrap();
     let (store, file) = (dir.path().join("backups"), dir.path().join("dump.rdb"));
     let mut node = Node::begin(dir.path(), 0, 12);
+    node.instance.shards = [0, 1].map(ShardId).into();
     let mut archiver = node.archiver(&store);
     node.write(100);
     // The others were copied here, and are still with the other shard.

@@ -15,7 +15,12 @@ use crate::node::{CLUSTER, Node, job, rebuild, seed};
 
 /// Has it look until there is a backup or an error; whether it is a backup.
 fn work(node: &Node, store: Arc<Store>) -> bool {
-    let order = BackupOrder { id: "b".to_owned(), since_ms: UnixMs(0), cut: BackupCut::Without };
+    let order = BackupOrder {
+        id: "b".to_owned(),
+        since_ms: UnixMs(0),
+        verify_order: 1,
+        cut: BackupCut::Without,
+    };
     let archive = node.archive(Some(order));
     let mut archiver = Archiver::new(CLUSTER, archive, store, Uploads::default());
     let mut state = archiver.state();

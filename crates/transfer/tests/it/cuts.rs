@@ -102,6 +102,29 @@ fn shards_end_at_the_newest_cut_that_has_all_slots() {
 }
 
 #[test]
+fn a_time_means_the_same_cut_after_the_clock_was_set() {
+    for lead_ms in [-120_000, 120_000] {
+        let dir = tempfile::tempdir().unwrap();
+        let store = dir.path().join("backups");
+        let mut nodes = [Node::begin(dir.path(), 0, 10), Node::begin(dir.path(), 1, 11)];
+        let slots = ["0-8191", "8192-16383"];
+        own(&mut nodes, 1, slots);
+        let cuts = [cut(&mut nodes, slots), cut(&mut nodes, slots)];
+        for node in &mut nodes {
+            node.instance.edition = Edition::Cluster;
+            node.instance.shards = [0, 1].map(ShardId).into();
+            binlog::keep_lead(&node.log_dir(), lead_ms).unwrap();
+            node.settle(&mut node.archiver(&store));
+        }
+        let time = |cut: &Cut| UnixMs(cut.number.saturating_add_signed(-lead_ms));
+        for (target, cut) in [(Target::At(time(&cuts[0])), &cuts[0]), (Target::Newest, &cuts[1])] {
+            let plan = plan("", &store, target).unwrap();
+            assert_eq!((plan.at_ms, plan.shards[1].end), (time(cut), cut.ends[1].position));
+        }
+    }
+}
+
+#[test]
 fn an_op_says_everything_if_there_was_one_shard_then() {
     let dir = tempfile::tempdir().unwrap();
     let store = dir.path().join("backups");

@@ -239,10 +239,15 @@ impl Node {
 
     /// Writes down its digests, as a master does for a backup.
     pub(crate) fn digest(&mut self) -> Moment {
+        self.digest_for(1)
+    }
+
+    /// The same, as the answer to an order.
+    pub(crate) fn digest_for(&mut self, order: u64) -> Moment {
         self.clock += 1;
         let of = self.position().opid;
         let moment = self.moments[&of];
-        self.say(&Effect::DigestBegin { at: of, order: 1 });
+        self.say(&Effect::DigestBegin { at: of, order });
         let digests = SlotDigests::of_store(&self.data).encode();
         self.write(3);
         self.say(&Effect::DigestEnd { at: of, digests: &digests });

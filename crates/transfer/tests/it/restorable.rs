@@ -40,7 +40,7 @@ fn verify(store: &Path) -> Check {
 }
 
 fn order(node: &Node, archiver: &mut Archiver, cut: BackupCut) {
-    let order = BackupOrder { id: ID.to_owned(), since_ms: UnixMs(0), cut };
+    let order = BackupOrder { id: ID.to_owned(), since_ms: UnixMs(0), verify_order: 1, cut };
     archiver.obey(node.archive(Some(order)).order);
 }
 
