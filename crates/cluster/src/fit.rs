@@ -83,6 +83,26 @@ pub fn check(
     findings
 }
 
+/// Names the shards of a restored instance that are at their `maxmemory`. A store does not know the memory that its data will take.
+pub fn overfull_after_restore(state: &State, observed: &Observed, name: &str) -> Vec<String> {
+    let Some(instance) = state.instances.get(name) else { return Vec::new() };
+    let room = Room::of(state, instance);
+    let overfull = |shard: &Shard| {
+        let usage = usage_of(observed, shard)?;
+        let outcome = match room.is_full_cache(&usage) {
+            true => {
+                "restored keys that did not fit are evicted. Raise maxmemory, and restore again"
+            }
+            false if usage.used_bytes() > room.bytes => "writes are refused. Raise maxmemory",
+            false => return None,
+        };
+        let (used, limit) = (size(usage.used_bytes() as f64), size(room.bytes as f64));
+        Some(format!("{} holds {used}, and its maxmemory is {limit}: {outcome}", shard.id))
+    };
+    let shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
+    counted(shards.filter_map(overfull).collect(), "shards")
+}
+
 /// How many slots each shard is to have in the end.
 fn parts(state: &State, instance: &Instance) -> BTreeMap<ShardId, usize> {
     let scaling = state.scalings.get(&instance.name);

@@ -129,7 +129,8 @@ fn erased_text(name: &str, Erased { files, bytes, left, stores, .. }: &Erased) -
     let stores = stores.collect::<Vec<&str>>().join(", ");
     let size = size(*bytes as f64);
     let mut text = format!(
-        "the deleted instance {name} is erased: {files} files, {size}\nsearched stores: {stores}; --store names another"
+        "the deleted instance {name} is erased: {files} files, {size}\nsearched stores: {stores}\n\
+         a store or a key that was used earlier is not searched: name it with --store and --encrypt-key-file"
     );
     for timeline in left {
         text.push_str(&format!(

@@ -16,7 +16,9 @@ pub fn erasure(desired: &State, name: &str) -> Result<(Erasure, BTreeSet<String>
     // 0.2.0 did not note the ID when it restored an instance in place.
     let is_id_noted = desired.backups_of(name).id.is_some();
     for gone in desired.recycle_bin.values() {
-        let is_past = gone.is_replaced && id.is_some() && (!is_id_noted || gone.id() == id);
+        // The instance may have come back under another name.
+        let is_alive = desired.instances.values().any(|it| desired.id_of(it) == gone.id());
+        let is_past = gone.is_replaced && (is_alive || id.is_some() && !is_id_noted);
         match gone.instance.name == name && !is_past {
             true => erasure.deleted.extend(gone.timeline()),
             false => erasure.kept.extend(gone.timeline()),

@@ -23,10 +23,10 @@ use cluster::observed::Observed;
 use cluster::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, inheritance};
 use cluster::state::{
-    BackupChange, Command, InstanceAccess, KeysRestored, RecoveryChange, State as Desired,
+    BackupChange, Backups, Command, InstanceAccess, KeysRestored, RecoveryChange, State as Desired,
     Undeletion,
 };
-use cluster::{backups, ports};
+use cluster::{backups, fit, ports};
 use serde::Deserialize;
 
 use super::backups::JobAnswer;
@@ -206,6 +206,7 @@ async fn carry_out(job: &Job, source: Source) -> Result<serde_json::Value, ApiEr
         let wanted =
             Wanted { origin: name, store, cluster, new, endpoint, replaces, shift_ms, access };
         served = Some(create(job, joined, &wanted).await?);
+        warnings.extend(overfull(&job.app, &instance)?);
     }
     if let Some(wanted) = shards_now.filter(|wanted| usize::from(*wanted) != shards) {
         warnings.push(scale_back(&job.app, &instance, (shards, wanted), request.dry_run).await);
@@ -219,9 +220,9 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
     let RestoreRequest { target, cluster, timeline, shard_ops, .. } = request;
     let (instance, shard_ops) = (name.clone(), shard_ops.clone());
     let mut origin = Origin { cluster: *cluster, instance, timeline: *timeline, shard_ops };
-    let (present, since) = job.app.controller.with(|state, _, _| {
+    let (present, Backups { since, policy, .. }) = job.app.controller.with(|state, _, _| {
         let present = state.instances.get(name).and_then(|it| state.timeline_of(it));
-        (present, state.backups_of(name).since)
+        (present, state.backups_of(name))
     })?;
     let is_own = cluster.is_none() && request.store.is_none();
     if is_own && timeline.is_none_or(|timeline| Some(timeline) == present) {
@@ -236,7 +237,16 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
             origin.timeline = present;
         }
     }
-    let (joined, mut warnings) = plan(job, store, &origin, target).await?;
+    let lacks_log = is_own && policy.window_seconds == 0 && !matches!(target, Target::Backup(_));
+    let explain = |error: ApiError| {
+        match lacks_log {
+        true => error.hint(format!(
+            "the recovery window of {name} is off, so only backups can be restored: see `pollux backup list {name}`"
+        )),
+        false => error,
+    }
+    };
+    let (joined, mut warnings) = plan(job, store, &origin, target).await.map_err(explain)?;
     let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
     let others = others.collect::<Vec<String>>().join(", ");
     if others.is_empty() {
@@ -257,6 +267,11 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
         ));
     }
     Ok((joined, warnings))
+}
+
+/// Warnings about shards that `maxmemory` leaves no room for their restored data.
+fn overfull(app: &App, name: &str) -> Result<Vec<String>, ApiError> {
+    app.controller.with(|state, observed, _| fit::overfull_after_restore(state, observed, name))
 }
 
 /// The number of shards that an instance has, or is being scaled to.
@@ -568,7 +583,12 @@ pub(super) async fn undo(
         check_newest(&app, &name)?;
     }
     let former = app.controller.with(|state, _, _| {
-        let former = state.newest_deleted(&name, |gone| gone.is_replaced);
+        let id = state.instances.get(&name).and_then(|instance| state.id_of(instance));
+        // 0.2.0 noted no ID: there the present timeline begins when the former one ends.
+        let since = state.backups_of(&name).since;
+        let former = state.newest_deleted(&name, |gone| {
+            gone.is_replaced && (gone.id() == id || gone.at == since)
+        });
         former.map(|(number, gone)| (number, gone.at, gone.shards.len()))
     })?;
     let Some((number, at_ms, shards)) = former else {
@@ -594,15 +614,8 @@ pub(super) async fn undo(
         drop(choosing);
         match until_served(&job, &new, Some(&name)).await? {
             Outcome::Serves(endpoint) => {
-                let endpoint = Some(endpoint);
-                Ok(Restored {
-                    instance: name,
-                    endpoint,
-                    at_ms,
-                    shards,
-                    bytes: 0,
-                    warnings: Vec::new(),
-                })
+                let (endpoint, warnings) = (Some(endpoint), overfull(&job.app, &name)?);
+                Ok(Restored { instance: name, endpoint, at_ms, shards, bytes: 0, warnings })
             }
             // This is the only copy: it stays, and goes on when it can.
             Outcome::Troubled(why) | Outcome::Damaged(Damage { why, .. }) => {

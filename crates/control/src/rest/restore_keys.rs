@@ -1,6 +1,8 @@
 //! A restore of keys into the running instance: first whether they fit, then the writes.
 
-use base::clock;
+use std::collections::BTreeMap;
+
+use base::{ShardId, SlotSet, clock};
 use cluster::api::{ApiError, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use cluster::recovery::{self, Joined};
 use cluster::restore::misfit;
@@ -75,7 +77,20 @@ async fn run(
         let task = TransferTask::Keys { store, plan, keys, nodes };
         outcomes.push(job.ask::<KeysOutcome>(&host, task, percentages).await?);
     }
+    // A master hides the keys of slots that it has given away, so these keys were not compared.
+    if slots(&job.app, name)? != nodes.into_iter().map(|it| (it.shard, it.slots)).collect() {
+        let text = format!("slots of {name} have moved meanwhile, and their keys may be left out");
+        return Err(ApiError::new(ErrorCode::Conflict, text)
+            .hint("run the same command again when the scaling is over"));
+    }
     Ok(recovery::sum(outcomes))
+}
+
+fn slots(app: &App, name: &str) -> Result<BTreeMap<ShardId, SlotSet>, ApiError> {
+    app.controller.with(|state, _, _| {
+        let shards = state.shards.values().filter(|shard| shard.instance == name);
+        shards.map(|shard| (shard.id, shard.slots.clone())).collect()
+    })
 }
 
 fn masters(app: &App, name: &str) -> Result<Vec<TargetNode>, ApiError> {

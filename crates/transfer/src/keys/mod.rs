@@ -154,7 +154,8 @@ impl Work<'_> {
         let found = now::look(&mut self.link, &keys)?;
         for (entry, found) in entries.iter().zip(found) {
             let deadline = entry.expiry().map(|at| past.times().to_system(at));
-            if deadline.is_some_and(|at| at <= self.now) {
+            let is_due = |at: UnixMs| past.times().to_system(at) <= self.now;
+            if entry.expiry().is_some_and(is_due) || has_only_due_fields(entry, is_due) {
                 continue;
             }
             let (print, payload) = now::wanted(entry, past.times());
@@ -219,6 +220,12 @@ impl Work<'_> {
             }
         }
     }
+}
+
+/// Whether the key is a hash that would vanish as soon as it is written.
+fn has_only_due_fields(entry: &Entry, is_due: impl Fn(UnixMs) -> bool) -> bool {
+    let Value::Hash(hash) = entry.value() else { return false };
+    hash.iter_deadlines().filter(|(at, _)| is_due(*at)).count() == hash.len()
 }
 
 fn changes(outcome: &KeysOutcome) -> u64 {

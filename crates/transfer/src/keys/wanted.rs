@@ -41,7 +41,8 @@ impl Wanted {
     }
 
     pub(super) fn matches(&self, key: &[u8]) -> bool {
-        glob::matches(&self.pattern, key, false)
+        // As in KEYS and SCAN, `*` alone also matches the empty name.
+        self.pattern == b"*" || glob::matches(&self.pattern, key, false)
     }
 
     /// Whether its value matters, in any database: they may be swapped.

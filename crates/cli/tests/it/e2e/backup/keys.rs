@@ -1,9 +1,11 @@
 //! Some keys of a running instance become what they were.
 
 use serde_json::json;
+use testkit::client::Response;
 use testkit::differential::contents;
 use testkit::oracle::{Oracle, judge};
 use testkit::site::Site;
+use testkit::wait::until;
 
 use super::{Own, moment, ok, told};
 
@@ -40,4 +42,21 @@ pub(super) fn some_keys_come_back_and_others_stay(site: &Site) {
     writer.wait_for(50);
     let accounts = writer.stop();
     assert!(judge(&mut client, &accounts).is_clean() && accounts[0].disconnected == 0);
+}
+
+pub(super) fn a_restore_of_keys_deletes_nothing_by_mistake(site: &Site) {
+    let odd = Own::create(site, "odd", "single");
+    let mut client = odd.client();
+    assert_eq!(client.call(&[b"SET", b"", b"has no name"]).unwrap(), ok());
+    client.say("HSET hash short-lived 1");
+    client.say("HPEXPIRE hash 2000 FIELDS 1 short-lived");
+    let then = moment();
+    until("the field to expire", || client.say("HGET hash short-lived") == Response::Null);
+    client.say("HSET hash new 1");
+    let before = contents(&mut client).unwrap();
+    // On a slow machine the field may have expired before that moment: the hash is new then.
+    told(site, &["restore", "odd", "--at", &then, "--keys", "hash", "--keep-new"]);
+    assert_eq!(contents(&mut client).unwrap(), before);
+    let found = told(site, &["restore", "odd", "--at", &moment(), "--keys", "*"]);
+    assert_eq!((&found["removed"], contents(&mut client).unwrap()), (&json!(0), before));
 }

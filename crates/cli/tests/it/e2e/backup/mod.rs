@@ -30,12 +30,13 @@ use s3::S3;
 
 type Check = fn(&Site);
 
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     first::the_first_backup_comes_by_itself,
     export::redis_and_other_instances_load_what_is_exported,
     undo::the_command_in_the_event_undoes_a_flushall,
     moments::a_second_and_an_op_come_back_while_clients_write,
     keys::some_keys_come_back_and_others_stay,
+    keys::a_restore_of_keys_deletes_nothing_by_mistake,
     deleted::a_deleted_instance_comes_back,
     lost::the_command_in_the_status_restores_a_lost_shard,
     damage::what_is_damaged_is_named_and_not_restored,
@@ -63,6 +64,8 @@ fn what_was_lost_comes_back() {
         running.into_iter().chain(far).map(ScopedJoinHandle::join).filter(Result::is_err).count()
     });
     assert_eq!(failed, 0, "see the panics above\n{}", site.everything_printed());
+    // An erasure is refused while any instance is being restored.
+    undo::the_past_stays_with_its_instance(site);
     worker::a_backup_is_made_although_the_worker_dies(site);
 }
 

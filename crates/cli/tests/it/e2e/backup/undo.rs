@@ -5,7 +5,7 @@ use testkit::differential::contents;
 use testkit::site::Site;
 use testkit::wait::eventually;
 
-use super::{Own, connect, fill, ok, run, told, wait};
+use super::{Own, connect, fill, ok, refused, run, told, wait};
 
 pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
     let orders = Own::create(site, "orders", "standard");
@@ -43,4 +43,20 @@ pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
     run(site, &["restore", "orders", "--undo"]);
     assert_eq!(now(), emptied);
     assert_eq!(connect(site, &orders.address).say("SET after 1"), ok());
+}
+
+/// What a restore in place has replaced belongs to its instance, whatever has the name later.
+pub(super) fn the_past_stays_with_its_instance(site: &Site) {
+    let first = Own::create(site, "twin", "single");
+    fill(&mut first.client());
+    run(site, &["restore", "twin", "--in-place"]);
+    run(site, &["instance", "delete", "twin", "--yes"]);
+    run(site, &["instance", "undelete", "twin", "--as", "renamed-twin"]);
+    refused(site, &["instance", "erase", "twin", "--yes"]);
+    let deleted = told(site, &["instance", "list", "--deleted"]);
+    assert!(list(&deleted).iter().any(|instance| instance["name"] == "twin"), "{deleted}");
+
+    Own::create(site, "twin", "single");
+    let why = refused(site, &["restore", "twin", "--undo"]);
+    assert!(why.contains("nothing of twin was replaced"), "{why}");
 }
