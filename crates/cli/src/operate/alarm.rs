@@ -282,7 +282,9 @@ fn silence_text(silence: &Silence) -> String {
     };
     let what = if rule.is_empty() { "any alarm".to_owned() } else { format!("alarm {rule}") };
     let (instance, by) = (of("of", instance), of("by", by));
-    let why = if why.is_empty() { String::new() } else { format!(": {why}") };
+    // A reason must not forge further lines of the list.
+    let why =
+        if why.is_empty() { String::new() } else { format!(": {}", why.replace('\n', "\\n")) };
     format!("silence {id}: nobody is told of {what}{instance} until {}{by}{why}", Moment(*until_ms))
 }
 
