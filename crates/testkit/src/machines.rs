@@ -80,6 +80,16 @@ impl Terminal {
         command.args(args).arg("--dir").arg(&self.dir).stdin(Stdio::null());
         self.door.on(|| command.output()).expect("nsenter is part of util-linux")
     }
+
+    /// Kills a node of this host and removes its files, as if its disk had died.
+    pub fn destroy_node(&self, node: &str) {
+        let dir = self.dir.join("nodes").join(node);
+        // The agent starts a killed node again, which then has the old files open. So the node is stopped until they are gone.
+        pids_in(&dir).into_iter().for_each(|pid| signal(pid, Signal::STOP));
+        let removed = self.disk.command().args(["rm", "-rf"]).arg(&dir).status();
+        removed.expect("nsenter is part of util-linux");
+        pids_in(&dir).into_iter().for_each(|pid| signal(pid, Signal::KILL));
+    }
 }
 
 /// What whoever owns the host starts, and starts again when it ends.

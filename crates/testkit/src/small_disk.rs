@@ -21,6 +21,7 @@ use crate::needs::needs;
 pub struct SmallDisk {
     holder: Child,
     path: PathBuf,
+    bytes: u64,
 }
 
 impl SmallDisk {
@@ -40,7 +41,7 @@ impl SmallDisk {
         let stdout = holder.stdout.take().expect("it is piped");
         BufReader::new(stdout).read_line(&mut line).expect("a pipe can be read");
         if line == "ready\n" {
-            return Some(SmallDisk { holder, path: path.to_owned() });
+            return Some(SmallDisk { holder, path: path.to_owned(), bytes });
         }
         let mut why = String::new();
         let mut stderr = holder.stderr.take().expect("it is piped");
@@ -63,6 +64,23 @@ impl SmallDisk {
     pub fn inside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
         root.join(self.path.strip_prefix("/").expect("it is absolute"))
+    }
+
+    /// Makes the disk little larger than its files, because it takes a minute to fill gigabytes. [`SmallDisk::grow`] takes that back.
+    pub fn shrink(&self) {
+        let free = RealDisk.free_bytes(&self.inside()).expect("it has a size");
+        // Refused if the files have grown by more meanwhile: the disk is then filled the slow way.
+        self.resize(self.bytes.min(self.bytes - free + (64 << 20)));
+    }
+
+    pub fn grow(&self) {
+        assert!(self.resize(self.bytes), "a tmpfs can grow");
+    }
+
+    fn resize(&self, bytes: u64) -> bool {
+        let mut mount = self.command();
+        mount.args(["mount", "-o", &format!("remount,size={bytes}")]).arg(&self.path);
+        mount.output().expect("nsenter is part of util-linux").status.success()
     }
 
     /// Takes all but `free` bytes, until the file that is returned is removed.

@@ -224,8 +224,10 @@ fn starve(scene: &mut Scene<'_>) -> Struck {
 
 fn full_disk(scene: &mut Scene<'_>) -> Struck {
     let host = scene.victim();
+    scene.machines.disk(host).shrink();
     let ballast = scene.machines.disk(host).fill(0);
     scene.last();
+    scene.machines.disk(host).grow();
     std::fs::remove_file(ballast).expect("it is ours");
     scene.on(host)
 }

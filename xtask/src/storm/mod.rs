@@ -49,7 +49,8 @@ the end. A failed run leaves the disks of the hosts in a directory, and names it
 It needs root, iproute2 and cc, on x86-64. Nothing outside of its own namespaces is touched.
 
   --minutes N        for how long operations begin (5)
-  --seed N           of operations and faults (1). With an odd seed backups are in a shared directory, else on each host
+  --seed N           of operations and faults (1). With an odd seed backups are in a shared directory, else on each host.
+                     Seeds 2, 3, 6, 7 and so on encrypt them
   --operations LIST  only these, separated by commas
   --faults LIST      only these, or `none`
   --busy N           threads that take CPU time away (one for each core)
@@ -203,10 +204,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
 /// Runs the storm, and returns its counts and the number of faults. A failure is left in `storm`.
 fn play(storm: &Storm, machines: &mut Machines, options: &Options) -> (Counts, u64) {
     let mut seeds = Random::new(options.seed);
-    let store = match options.seed % 2 {
-        0 => "own".to_owned(),
-        _ => format!("shared:{}", machines.network.dir().join("store").display()),
-    };
+    let store = store_flags(options.seed, machines.network.dir());
     let terminals = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
     let mut operator = Operator::new(storm, terminals, store, seeds.next_u64());
     if let Err(error) = create(&mut operator) {
@@ -243,6 +241,20 @@ fn play(storm: &Storm, machines: &mut Machines, options: &Options) -> (Counts, u
     (operator.counts, faults)
 }
 
+/// The flags that name the store of a seed. Writes the key of an encrypted store.
+fn store_flags(seed: u64, dir: &Path) -> String {
+    let mut flags = match seed % 2 {
+        0 => "--store own".to_owned(),
+        _ => format!("--store shared:{}", dir.join("store").display()),
+    };
+    if seed % 4 >= 2 {
+        let file = dir.join("store.key");
+        std::fs::write(&file, format!("{seed:064x}")).expect("a directory of our own");
+        flags += &format!(" --encrypt-key-file {}", file.display());
+    }
+    flags
+}
+
 /// Creates the instance, and writes its resting keys.
 fn create(operator: &mut Operator<'_>) -> Result<()> {
     // Small logs make checkpoints frequent. The operator's own mistakes need no event.
@@ -250,7 +262,7 @@ fn create(operator: &mut Operator<'_>) -> Result<()> {
         "instance create {INSTANCE} --port {PORT} --edition cluster --shards 2 --proxies 2 --replicas 1 --durability sync \
          --set protected-mode=no --set auto-aof-rewrite-min-size=1mb --set mass-removal-percent=0"
     ))?;
-    operator.command(&format!("backup policy {INSTANCE} --store {}", operator.store))?;
+    operator.command(&format!("backup policy {INSTANCE} {}", operator.store))?;
     for rule in ALARMS_OF_THE_PAST {
         operator.command(&format!("alarm silence --rule {rule} --for 7d"))?;
     }

@@ -11,7 +11,7 @@ use testkit::machines::NAMES;
 
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, locked};
+use super::{INSTANCE, PORT, instance, locked};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -32,6 +32,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
     Operation { name: "in-place", what: "a restore in place", weight: 1, run: in_place },
     Operation { name: "keys", what: "a restore of keys", weight: 1, run: keys },
+    Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
+    Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
+    Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
 ];
 
 const SHARDS_MAX: usize = 6;
@@ -39,6 +42,7 @@ const SHARDS_MAX: usize = 6;
 const RESTORED_PORTS: [u16; 4] = [6500, 6600, 6700, 6800];
 /// The key that a restore into the running instance has to remove. It is in no ledger.
 const MISTAKE: &str = "mistake";
+const CLONE: &str = "clone";
 
 /// Runs operations until `time` has passed, and compares the data after each of them.
 pub(super) fn run(operator: &mut Operator<'_>, from: &[&Operation], time: Duration) -> Result<()> {
@@ -136,7 +140,7 @@ fn restore(operator: &mut Operator<'_>) -> Result<()> {
 
 /// Restores every complete backup that the store lists.
 pub(super) fn restore_all(operator: &mut Operator<'_>) -> Result<()> {
-    let line = format!("backup list {INSTANCE} --store {}", operator.store);
+    let line = format!("backup list {INSTANCE} {}", operator.store);
     let listed = operator.insist(|operator| operator.json(&line))?;
     let complete = list(&listed).iter().filter(|backup| backup["is_complete"] == true);
     let mut ids: Vec<&str> = complete.filter_map(|backup| backup["id"].as_str()).collect();
@@ -212,6 +216,67 @@ fn undo_mistake(operator: &mut Operator<'_>, how: &str) -> Result<()> {
         })?;
     }
     operator.command(&format!("restore {INSTANCE} --backup {id} {how}"))?;
+    operator.counts.restores += 1;
+    operator.look().map(drop)
+}
+
+fn clone(operator: &mut Operator<'_>) -> Result<()> {
+    let port = RESTORED_PORTS[operator.counts.restores as usize % RESTORED_PORTS.len()];
+    let line = format!("instance clone {INSTANCE} {CLONE} --port {port}");
+    operator.storm.log(format_args!("pollux {line}"));
+    let from = operator.storm.now();
+    operator.insist(|operator| {
+        delete_others(operator)?;
+        operator.run(&line)
+    })?;
+    let window = Window { from, until: operator.storm.now() };
+    let (contents, _) = operator.read(port)?;
+    let wrong = locked(&operator.storm.ledger).judge_cut(&contents, window);
+    operator.accept("the clone", &wrong)?;
+    operator.counts.restores += 1;
+    operator.insist(delete_others)?;
+    operator.command(&format!("instance erase {CLONE} --yes"))
+}
+
+fn undelete(operator: &mut Operator<'_>) -> Result<()> {
+    // A command that has failed may still have had its effect.
+    for (verb, is_wanted) in [("delete --yes", false), ("undelete", true)] {
+        let line = format!("instance {verb} {INSTANCE}");
+        operator.storm.log(format_args!("pollux {line}"));
+        operator.insist(|operator| {
+            let status = operator.json("status")?;
+            let found = instance(&status);
+            match (found.is_object() && found["deleting"] != true) == is_wanted {
+                true => Ok(()),
+                false => operator.run(&line).map(drop),
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Destroys a shard right after a backup. The shard comes back from its archive, or begins empty and gets its keys from the backup.
+fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
+    let storm = operator.storm;
+    let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
+    let backup = backup(operator)?;
+    let status = operator.look()?;
+    let shard = operator.random.pick(list(&status["shards"]));
+    operator.destroy(shard)?;
+    let begins_empty = operator.random.chance(50);
+    let line = match shard["id"].as_str().context("a shard has an id")? {
+        _ if begins_empty => format!("instance failover {INSTANCE} --accept-data-loss"),
+        id => format!("restore {INSTANCE} --shard {id}"),
+    };
+    storm.log(format_args!("pollux {line}"));
+    // The command is needless if a node has survived, or if an earlier attempt has had its effect.
+    operator.insist(|operator| match operator.run(&line) {
+        Ok(_) => operator.read_once(PORT),
+        Err(refused) => operator.read_once(PORT).map_err(|_| refused),
+    })?;
+    if begins_empty {
+        operator.command(&format!("restore {INSTANCE} --backup {backup} --keys *"))?;
+    }
     operator.counts.restores += 1;
     operator.look().map(drop)
 }

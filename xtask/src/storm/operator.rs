@@ -12,7 +12,7 @@ use base::SlotSet;
 use serde_json::Value;
 use testkit::client::Client;
 use testkit::cluster::list;
-use testkit::machines::Terminal;
+use testkit::machines::{NAMES, Terminal};
 use testkit::random::Random;
 
 use super::ledger::{Contents, Window};
@@ -24,7 +24,7 @@ const COMMAND_TIME: Duration = Duration::from_secs(90);
 const PATIENCE: Duration = Duration::from_secs(180);
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
 const REPLY_TIME: Duration = Duration::from_secs(15);
-/// Wrong keys that are printed.
+/// Wrong keys, and lines of a failed command, that are printed.
 const SHOWN_MAX: usize = 10;
 
 /// What a storm has done.
@@ -43,7 +43,7 @@ pub(super) struct Operator<'s> {
     pub(super) storm: &'s Storm,
     pub(super) random: Random,
     pub(super) counts: Counts,
-    /// The store of the backups, as `--store` takes it.
+    /// The flags that name the store of the backups.
     pub(super) store: String,
     /// When each backup was made that the operator has asked for.
     pub(super) backups: BTreeMap<String, Window>,
@@ -70,6 +70,8 @@ impl<'s> Operator<'s> {
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let errors = String::from_utf8_lossy(&output.stderr);
         let said = if errors.is_empty() { printed.as_str() } else { errors.trim() };
+        // Lines of progress come first.
+        let said = said.rmatch_indices('\n').nth(SHOWN_MAX).map_or(said, |(at, _)| &said[at..]);
         ensure!(output.status.success(), "`pollux {line}` ended with {}: {said}", output.status);
         Ok(printed)
     }
@@ -130,18 +132,30 @@ impl<'s> Operator<'s> {
 
     /// Reads all data of the instance at a port, and says when that was.
     pub(super) fn read(&mut self, port: u16) -> Result<(Contents, Window)> {
-        self.insist(|operator| {
-            let (storm, mut errors) = (operator.storm, Vec::new());
-            for address in &storm.hosts {
-                let from = storm.now();
-                let client = Client::connect_within(&format!("{address}:{port}"), REPLY_TIME);
-                match client.and_then(|mut client| values::contents(&mut client)) {
-                    Ok(contents) => return Ok((contents, Window { from, until: storm.now() })),
-                    Err(error) => errors.push(format!("{address}: {error}")),
-                }
+        self.insist(|operator| operator.read_once(port))
+    }
+
+    pub(super) fn read_once(&self, port: u16) -> Result<(Contents, Window)> {
+        let (storm, mut errors) = (self.storm, Vec::new());
+        for address in &storm.hosts {
+            let from = storm.now();
+            let client = Client::connect_within(&format!("{address}:{port}"), REPLY_TIME);
+            match client.and_then(|mut client| values::contents(&mut client)) {
+                Ok(contents) => return Ok((contents, Window { from, until: storm.now() })),
+                Err(error) => errors.push(format!("{address}: {error}")),
             }
-            bail!("the data at port {port} cannot be read: {}", errors.join("; "))
-        })
+        }
+        bail!("the data at port {port} cannot be read: {}", errors.join("; "))
+    }
+
+    /// Destroys all nodes of a shard, given by its status.
+    pub(super) fn destroy(&self, shard: &Value) -> Result<()> {
+        self.storm.log(format_args!("all nodes of {} lose their files", shard["id"]));
+        for node in list(&shard["nodes"]) {
+            let host = NAMES.iter().position(|name| node["host"] == *name).context("no host")?;
+            self.terminals[host].destroy_node(node["id"].as_str().context("no node")?);
+        }
+        Ok(())
     }
 
     /// Compares the running instance with the ledger.
