@@ -43,6 +43,7 @@ const RESTORED_PORTS: [u16; 4] = [6500, 6600, 6700, 6800];
 /// The key that a restore into the running instance has to remove. It is in no ledger.
 const MISTAKE: &str = "mistake";
 const CLONE: &str = "clone";
+const CUT_LATE: Duration = Duration::from_secs(3);
 
 /// Runs operations until `time` has passed, and compares the data after each of them.
 pub(super) fn run(operator: &mut Operator<'_>, from: &[&Operation], time: Duration) -> Result<()> {
@@ -225,17 +226,26 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
     let line = format!("instance clone {INSTANCE} {CLONE} --port {port}");
     operator.storm.log(format_args!("pollux {line}"));
     let from = operator.storm.now();
-    operator.insist(|operator| {
+    let made = operator.insist(|operator| {
         delete_others(operator)?;
-        operator.run(&line)
+        operator.json(&line)
     })?;
+    // A fault may keep the shards from a common moment for longer than a clone waits. The clone must say so, beyond a few seconds.
+    let from = match list(&made["warnings"]) {
+        [] => from.saturating_sub(CUT_LATE),
+        _ => Duration::ZERO,
+    };
     let window = Window { from, until: operator.storm.now() };
     let (contents, _) = operator.read(port)?;
     let wrong = locked(&operator.storm.ledger).judge_cut(&contents, window);
     operator.accept("the clone", &wrong)?;
     operator.counts.restores += 1;
     operator.insist(delete_others)?;
-    operator.command(&format!("instance erase {CLONE} --yes"))
+    // The archive of the clone may not have begun, or an earlier attempt may have had its effect.
+    operator.insist(|operator| match operator.run(&format!("instance erase {CLONE} --yes")) {
+        Err(error) if !error.to_string().contains("nothing of a deleted instance") => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    })
 }
 
 fn undelete(operator: &mut Operator<'_>) -> Result<()> {
