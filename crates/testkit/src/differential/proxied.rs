@@ -53,6 +53,9 @@ impl ThroughProxy {
     pub fn start(binary: &str) -> ThroughProxy {
         let site = running(binary, &["--shards", "3", "--replicas", "0", "--proxies", "1"]);
         let endpoint = Instance::ready(&site, "default").endpoint;
+        // The scripts try wrong passwords, for which a proxy rightly closes connections.
+        let lifted = site.pollux(&["access", "limit", "default", "--failures", "0"]);
+        assert!(lifted.status.success(), "{}", String::from_utf8_lossy(&lifted.stderr));
         let pids = pids(&site);
         ThroughProxy { site, endpoint, pids }
     }
