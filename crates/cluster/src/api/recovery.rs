@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use base::{ClusterId, ShardId};
+use base::{ClusterId, ShardId, UnixMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +53,8 @@ pub struct PlanNotes {
     pub other_clusters: BTreeSet<ClusterId>,
     /// Holes in the log for which shards were left out, as messages.
     pub holes: Vec<String>,
+    /// The time of the last write that was asked for, if the newest cut before the target is older.
+    pub written_after_cut: Option<UnixMs>,
 }
 
 /// What a restore of keys does to the memory of a shard that has `maxmemory`.

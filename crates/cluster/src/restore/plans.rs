@@ -62,6 +62,7 @@ pub fn notes(plans: &BTreeMap<String, RecoveryPlan>) -> PlanNotes {
     let mut all = PlanNotes::default();
     for notes in plans.values().map(|plan| &plan.notes) {
         all.cuts.extend(&notes.cuts);
+        all.written_after_cut = all.written_after_cut.max(notes.written_after_cut);
         all.other_clusters.extend(&notes.other_clusters);
         all.holes.extend(notes.holes.iter().cloned());
     }

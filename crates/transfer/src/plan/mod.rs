@@ -359,6 +359,7 @@ impl<'s> Search<'s> {
         let cut = cuts::newest(self.store, &mut self.shards, at, self.is_partial)?;
         if let Some(Cut { number, at_ms, ends }) = cut {
             self.notes.cuts.insert(Some(number));
+            self.notes.written_after_cut = (written > at_ms).then_some(written);
             let part = |(at, opid, slots): (usize, u64, SlotSet)| {
                 let position = self.shards[at].line.history().position(opid);
                 (at, End { position, at_ms, written_ms: at_ms }, slots)
