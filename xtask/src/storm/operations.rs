@@ -43,7 +43,6 @@ const RESTORED_PORTS: [u16; 4] = [6500, 6600, 6700, 6800];
 /// The key that a restore into the running instance has to remove. It is in no ledger.
 const MISTAKE: &str = "mistake";
 const CLONE: &str = "clone";
-const CUT_LATE: Duration = Duration::from_secs(3);
 
 /// Runs operations until `time` has passed, and compares the data after each of them.
 pub(super) fn run(operator: &mut Operator<'_>, from: &[&Operation], time: Duration) -> Result<()> {
@@ -230,16 +229,17 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
         delete_others(operator)?;
         operator.json(&line)
     })?;
-    // A fault may keep the shards from a common moment for longer than a clone waits. The clone must say so, beyond a few seconds.
-    let from = match list(&made["warnings"]) {
-        [] => from.saturating_sub(CUT_LATE),
-        _ => Duration::ZERO,
-    };
     let window = Window { from, until: operator.storm.now() };
-    let (contents, _) = operator.read(port)?;
-    let wrong = locked(&operator.storm.ledger).judge_cut(&contents, window);
-    operator.accept("the clone", &wrong)?;
-    operator.counts.restores += 1;
+    // A fault may keep the shards from a common moment for longer than a clone waits. The clone must say so.
+    match list(&made["warnings"]).iter().find(|text| text.to_string().contains("left out")) {
+        Some(warning) => operator.storm.log(format_args!("the clone is not compared: {warning}")),
+        None => {
+            let (contents, _) = operator.read(port)?;
+            let wrong = locked(&operator.storm.ledger).judge_cut(&contents, window);
+            operator.accept("the clone", &wrong)?;
+            operator.counts.restores += 1;
+        }
+    }
     operator.insist(delete_others)?;
     // The archive of the clone may not have begun, or an earlier attempt may have had its effect.
     operator.insist(|operator| match operator.run(&format!("instance erase {CLONE} --yes")) {

@@ -16,8 +16,8 @@ use axum::extract::{Path, Query, State};
 use base::calendar::DateTime;
 use base::{ClusterId, ShardId, Tick, UnixMs};
 use cluster::api::{
-    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysRequest, Origin, RecoveryPlan,
-    RestoreRequest, Restored, ScaleRequest, Target, check_bind, is_instance_name, is_shared,
+    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysRequest, Origin, RestoreRequest,
+    Restored, ScaleRequest, Target, check_bind, is_instance_name, is_shared,
 };
 use cluster::observed::Observed;
 use cluster::recovery::{self, Damage, Joined, Wish, stand_in};
@@ -35,7 +35,7 @@ use super::deleted::until_stopped;
 use super::instances::{no_instance, silent_hosts, taken_ports};
 use super::jobs::{self, Job};
 use super::restore_keys::restore_keys;
-use super::restore_plan::{PLANNED, plan};
+use super::restore_plan::{PLANNED, plan_up_to_writes};
 use super::{App, free, parse, scale};
 
 /// Held from the choice of a free port until the instance has it: else the next one would choose the same.
@@ -48,11 +48,6 @@ const ARCHIVED_MAX: Duration = Duration::from_secs(60);
 const REPLACED_MAX: Duration = Duration::from_secs(10);
 /// Where a master is missing for longer than this, nothing new is written, and what the store has is the newest there is.
 const UNLED_MAX: Duration = Duration::from_secs(10);
-/// Shards draw a cut this often. A restore of the newest state waits for a cut for the second time at most.
-const CUT_EVERY: Duration = Duration::from_secs(1);
-const CUT_MAX: Duration = Duration::from_secs(20);
-/// A cut that is older than the last write by more than this, ms, gets a warning.
-const CUT_LATE_MS: u64 = 3_000;
 /// A restore is given up when a host has been in trouble for this long.
 const TROUBLE_MAX: Duration = Duration::from_secs(120);
 /// Hosts take less to remove nodes that have no data.
@@ -251,19 +246,10 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
         false => error,
     }
     };
-    let begun = Instant::now();
-    let (joined, mut warnings) = loop {
-        let (joined, warnings) = plan(job, store, &origin, target).await.map_err(explain)?;
-        // Busy masters may draw no cut for a while.
-        let is_behind = joined.plan.notes.written_after_cut.is_some() && joined.plan.at_ms < now;
-        let may_come = is_own && *target == Target::Newest && origin.timeline == present;
-        if !is_behind || !may_come || present.is_none() || begun.elapsed() >= CUT_MAX {
-            break (joined, warnings);
-        }
-        job.tell(0, "waits for a moment that all shards have in common")?;
-        tokio::time::sleep(CUT_EVERY).await;
-    };
-    warnings.extend(left_out(&joined.plan, now));
+    let is_live = is_own && present.is_some() && origin.timeline == present;
+    let waits = is_live && *target == Target::Newest;
+    let planned = plan_up_to_writes(job, store, (&origin, target), waits).await;
+    let (joined, mut warnings) = planned.map_err(explain)?;
     let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
     let others = others.collect::<Vec<String>>().join(", ");
     if others.is_empty() {
@@ -284,15 +270,6 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
         ));
     }
     Ok((joined, warnings))
-}
-
-/// A warning if the plan lacks more of the writes before `asked` than the time between two cuts explains.
-fn left_out(plan: &RecoveryPlan, asked: UnixMs) -> Option<String> {
-    let written = plan.notes.written_after_cut?.min(asked);
-    (written > plan.at_ms.plus_ms(CUT_LATE_MS)).then(|| {
-        let (from, to) = (DateTime::of(plan.at_ms), DateTime::of(written));
-        format!("writes between {from} and {to} are left out: the shards have no moment in common in that time")
-    })
 }
 
 /// Warnings about shards that `maxmemory` leaves no room for their restored data.

@@ -1,6 +1,7 @@
 //! Asks workers where a restore ends, and puts their answers together.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use base::calendar::DateTime;
 use cluster::api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask, is_shared};
@@ -13,6 +14,12 @@ use super::jobs::Job;
 
 /// Hosts agree on a time in as many rounds as there are different ones, which are few.
 const ROUNDS_MAX: usize = 8;
+/// Shards draw a cut this often.
+const CUT_EVERY: Duration = Duration::from_secs(1);
+/// A restore of the newest state waits no longer for a cut.
+const CUT_MAX: Duration = Duration::from_secs(20);
+/// A restore to a time warns if its cut is older than the last write by more than this, ms.
+const CUT_LATE_MS: u64 = 3_000;
 /// The percentage of a restore at which its plan is made.
 pub(super) const PLANNED: u8 = 10;
 
@@ -23,8 +30,34 @@ struct Answers {
     failures: BTreeMap<String, ApiError>,
 }
 
-/// Finds where the recovery ends, and warnings for the user. Hosts with stores of their own may have a part of the shards each.
-pub(super) async fn plan(
+/// Finds where the recovery ends, and warnings for the user. Several shards end at a cut, and busy masters may draw none for a while.
+/// `waits`: for a cut after the writes that the store has now. Times of the store are compared, as the clock of this server may be wrong.
+pub(super) async fn plan_up_to_writes(
+    job: &Job,
+    store: &str,
+    (origin, target): (&Origin, &Target),
+    waits: bool,
+) -> Result<(Joined, Vec<String>), ApiError> {
+    let begun = Instant::now();
+    let (mut joined, mut warnings) = plan(job, store, origin, target).await?;
+    let written = joined.plan.notes.written_after_cut.unwrap_or_default();
+    while waits && joined.plan.at_ms < written && begun.elapsed() < CUT_MAX {
+        job.tell(0, "waits for a moment that all shards have in common")?;
+        tokio::time::sleep(CUT_EVERY).await;
+        (joined, warnings) = plan(job, store, origin, target).await?;
+    }
+    let at = joined.plan.at_ms;
+    if at.plus_ms(if waits { 0 } else { CUT_LATE_MS }) < written {
+        let (from, to) = (DateTime::of(at), DateTime::of(written));
+        warnings.push(format!(
+            "writes between {from} and {to} are left out: the shards have no moment in common in that time"
+        ));
+    }
+    Ok((joined, warnings))
+}
+
+/// One attempt. Hosts with stores of their own may have a part of the shards each.
+async fn plan(
     job: &Job,
     store: &str,
     origin: &Origin,
@@ -99,6 +132,8 @@ async fn agree(
     origin: &Origin,
     mut answers: Answers,
 ) -> Result<Joined, ApiError> {
+    // Hosts that are asked again for an older time no longer tell of their newer writes.
+    let written = restore::notes(&answers.plans).written_after_cut;
     let plans = &mut answers.plans;
     for _ in 0..ROUNDS_MAX {
         restore::align_cuts(plans);
@@ -117,11 +152,13 @@ async fn agree(
             plans.extend(plan.map(|plan| (host, plan)));
         }
     }
-    answers.join().ok_or_else(|| {
+    let mut joined = answers.join().ok_or_else(|| {
         answers.refusal(
             "the hosts do not have all slots as of one time: a host that has some of them may be silent",
         )
-    })
+    })?;
+    joined.plan.notes.written_after_cut = written;
+    Ok(joined)
 }
 
 impl Answers {
