@@ -5,7 +5,7 @@ use testkit::differential::contents;
 use testkit::site::Site;
 use testkit::wait::eventually;
 
-use super::{Own, connect, fill, ok, refused, run, told, wait};
+use super::{Own, connect, fill, moment, ok, refused, run, told, wait};
 
 pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
     let orders = Own::create(site, "orders", "standard");
@@ -49,7 +49,7 @@ pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
 pub(super) fn the_past_stays_with_its_instance(site: &Site) {
     let first = Own::create(site, "twin", "single");
     fill(&mut first.client());
-    run(site, &["restore", "twin", "--in-place"]);
+    run(site, &["restore", "twin", "--at", &moment(), "--in-place"]);
     run(site, &["instance", "delete", "twin", "--yes"]);
     run(site, &["instance", "undelete", "twin", "--as", "renamed-twin"]);
     refused(site, &["instance", "erase", "twin", "--yes"]);
