@@ -64,7 +64,8 @@ fn is_due(scrub: &mut Scrub, node: &Node, now: Tick) -> bool {
         return false;
     };
     let begun_at = *scrub.begun_at.get_or_insert(now);
-    if now < scrub.not_before || scrub.own.is_some() {
+    // Digests that it took as a replica wait for a master that is no more. Only its own digests are still to be told.
+    if now < scrub.not_before || scrub.own.as_ref().is_some_and(|(round, _)| round.is_ours) {
         return false;
     }
     if scrub.wanted > scrub.answered {

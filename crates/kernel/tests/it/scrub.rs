@@ -152,11 +152,14 @@ fn a_new_master_answers_an_order_below_those_in_its_log() {
     let (one, two) = (Node::start_with(dir.path(), 1, &[]), Node::start_with(dir.path(), 2, &[]));
     let (mut first, mut second) = (one.agent(), two.agent());
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
-    second.make_replica(1, &one);
     call(&mut client, "SET key value");
+    for order in [3, 4] {
+        first.order(&format!("SCRUB 1 {order}"));
+        first.until(|state| state.scrub.order == order);
+    }
+    // The replica reads both rounds at once, so it cannot finish the first.
+    second.make_replica(1, &one);
     second.until_at(first.state().opid);
-    first.order("SCRUB 1 4");
-    second.until(|state| state.scrub.order == 4);
     second.make_master(2, free_endpoint(), LONG_MS);
     assert_eq!(second.state().scrub.order, 0);
     second.order("SCRUB 2 1");
