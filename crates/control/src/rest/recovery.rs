@@ -238,14 +238,10 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
         }
     }
     let lacks_log = is_own && policy.window_seconds == 0 && !matches!(target, Target::Backup(_));
-    let explain = |error: ApiError| {
-        match lacks_log {
-        true => error.hint(format!(
-            "the recovery window of {name} is off, so only backups can be restored: see `pollux backup list {name}`"
-        )),
-        false => error,
-    }
-    };
+    let hint = format!(
+        "the recovery window of {name} is off, so only backups can be restored: see `pollux backup list {name}`"
+    );
+    let explain = |error: ApiError| if lacks_log { error.hint(hint) } else { error };
     let is_live = is_own && present.is_some() && origin.timeline == present;
     let waits = is_live && *target == Target::Newest;
     let planned = plan_up_to_writes(job, store, (&origin, target), waits).await;
