@@ -84,7 +84,7 @@ impl Terminal {
     /// Kills a node of this host and removes its files, as if its disk had died.
     pub fn destroy_node(&self, node: &str) {
         let dir = self.dir.join("nodes").join(node);
-        // The agent starts a killed node again, which then has the old files open. So the node is stopped until they are gone.
+        // Stop, remove, then kill. If the node were killed first, the agent would restart it before the files are gone.
         pids_in(&dir).into_iter().for_each(|pid| signal(pid, Signal::STOP));
         let removed = self.disk.command().args(["rm", "-rf"]).arg(&dir).status();
         removed.expect("nsenter is part of util-linux");

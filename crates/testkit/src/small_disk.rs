@@ -66,7 +66,7 @@ impl SmallDisk {
         root.join(self.path.strip_prefix("/").expect("it is absolute"))
     }
 
-    /// Makes the disk little larger than its files, because it takes a minute to fill gigabytes. [`SmallDisk::grow`] takes that back.
+    /// Shrinks the disk to its files plus 64 MiB, because filling gigabytes takes a minute. [`SmallDisk::grow`] restores the size.
     pub fn shrink(&self) {
         let free = RealDisk.free_bytes(&self.inside()).expect("it has a size");
         // Refused if the files have grown by more meanwhile: the disk is then filled the slow way.

@@ -142,7 +142,7 @@ pub(crate) struct CheckNote {
     /// Keys that the restored data had; 0: not known.
     #[serde(default)]
     pub keys: u64,
-    /// As the manifest names them.
+    /// The files that failed the test, by their names in the manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged_files: Vec<String>,
 }

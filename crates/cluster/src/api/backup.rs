@@ -128,7 +128,7 @@ pub struct BackupOrder {
     pub id: String,
     /// It is good for an op whose digests were ordered since then.
     pub since_ms: UnixMs,
-    /// Only digests that answer this order to the shard, or a later order, count. Unlike a time it depends on no clock.
+    /// The backup needs digests with this order number or a higher number. A wrong clock cannot affect this check.
     #[serde(default)]
     pub verify_order: u64,
     #[serde(default)]

@@ -53,7 +53,7 @@ pub struct PlanNotes {
     pub other_clusters: BTreeSet<ClusterId>,
     /// Holes in the log for which shards were left out, as messages.
     pub holes: Vec<String>,
-    /// The time of the last write that was asked for, if the newest cut before the target is older.
+    /// The time of the last write up to the target, if that write came after the cut and so is not in the plan.
     pub written_after_cut: Option<UnixMs>,
 }
 

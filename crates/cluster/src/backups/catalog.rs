@@ -97,7 +97,7 @@ pub fn find(desired: &State, observed: &Observed, id: &str) -> Option<Found> {
     all.into_iter().find(|found| found.backup.id == id)
 }
 
-/// Marks a backup as complete in the list of each host, if the stores of all hosts together have all of its parts.
+/// The parts of a backup may be spread over the stores of several hosts. Marks the backup as complete if no part is missing.
 pub fn complete_across_hosts(lists: &mut [(String, Vec<Backup>)]) {
     let key = |backup: &Backup| (backup.cluster, backup.timeline, backup.id.clone());
     let mut all: BTreeMap<_, (BTreeSet<ShardId>, usize)> = BTreeMap::new();
@@ -127,7 +127,7 @@ fn put_together(parts: Parts<'_>, instance: &Instance) -> Option<Found> {
     let first = *by_shard.values().next()?;
     let worst = by_shard.values().min_by_key(|part| worth(part))?;
     let shards: Vec<ShardId> = by_shard.keys().copied().collect();
-    // A shard that came between the first part and the last part was not in the cut.
+    // A shard that was added while the parts were written is not in the cut, and has no part.
     let newest = by_shard.values().filter_map(|part| part.newest_shard).min();
     let was_there = |shard: &&ShardId| newest.is_none_or(|newest| **shard <= newest);
     let has_all =

@@ -21,7 +21,7 @@ const RETRY_MS: u64 = 5_000;
 const ATTEMPTS_MAX: u32 = 16;
 /// How long an ordered backup keeps shards without slots from being removed, ms.
 const HOLD_MS: u64 = 300_000;
-/// The same while no cut is chosen. Shards without slots take part in no further cut, so only their removal lets the backup end.
+/// The shorter hold while no cut is chosen, ms. Shards without slots take part in no further cut, so only their removal lets the backup end.
 const HOLD_WITHOUT_CUT_MS: u64 = 5_000;
 
 /// Adds to the order of a node where its part of an ordered backup ends.

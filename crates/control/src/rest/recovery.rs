@@ -268,7 +268,7 @@ async fn find(job: &Job, source: &Source, now: UnixMs) -> Result<(Joined, Vec<St
     Ok((joined, warnings))
 }
 
-/// Warnings about shards that `maxmemory` leaves no room for their restored data.
+/// Warnings about shards whose restored data does not fit into `maxmemory`.
 fn overfull(app: &App, name: &str) -> Result<Vec<String>, ApiError> {
     app.controller.with(|state, observed, _| fit::overfull_after_restore(state, observed, name))
 }

@@ -16,9 +16,9 @@ use super::jobs::Job;
 const ROUNDS_MAX: usize = 8;
 /// Shards draw a cut this often.
 const CUT_EVERY: Duration = Duration::from_secs(1);
-/// A restore of the newest state waits no longer for a cut.
+/// The longest time that a restore of the newest state waits for a cut.
 const CUT_MAX: Duration = Duration::from_secs(20);
-/// A restore to a time warns if its cut is older than the last write by more than this, ms.
+/// A restore to a time warns if it leaves out writes of more than this many ms.
 const CUT_LATE_MS: u64 = 3_000;
 /// The percentage of a restore at which its plan is made.
 pub(super) const PLANNED: u8 = 10;
@@ -31,7 +31,7 @@ struct Answers {
 }
 
 /// Finds where the recovery ends, and warnings for the user. Several shards end at a cut, and busy masters may draw none for a while.
-/// `waits`: for a cut after the writes that the store has now. Times of the store are compared, as the clock of this server may be wrong.
+/// With `waits`, plans again until a cut covers the last stored write. Uses only times from the store: this server's clock may be wrong.
 pub(super) async fn plan_up_to_writes(
     job: &Job,
     store: &str,
@@ -132,7 +132,7 @@ async fn agree(
     origin: &Origin,
     mut answers: Answers,
 ) -> Result<Joined, ApiError> {
-    // Hosts that are asked again for an older time no longer tell of their newer writes.
+    // Taken from the first answers: a plan for an older time does not mention newer writes.
     let written = restore::notes(&answers.plans).written_after_cut;
     let plans = &mut answers.plans;
     for _ in 0..ROUNDS_MAX {

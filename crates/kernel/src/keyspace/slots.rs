@@ -20,7 +20,7 @@ use super::Keyspace;
 
 /// A flush deletes so many keys one by one, at most, to leave others alone: some ten milliseconds.
 const SINGLE_DELETES_MAX: usize = 50_000;
-/// INFO looks at so many keys with a deadline, at most, to tell seen keys from unseen keys.
+/// While slots move, INFO counts deadlines exactly up to this number. Above it, the count is an estimate.
 const COUNTED_MAX: usize = 1_000;
 
 /// Slots that are being copied to here, as commands on whole databases have to know them.

@@ -64,7 +64,7 @@ fn is_due(scrub: &mut Scrub, node: &Node, now: Tick) -> bool {
         return false;
     };
     let begun_at = *scrub.begun_at.get_or_insert(now);
-    // Digests that it took as a replica wait for a master that is no more. Only its own digests are still to be told.
+    // Only digests that this node took as master block a new round. Those from its time as a replica will never be compared.
     if now < scrub.not_before || scrub.own.as_ref().is_some_and(|(round, _)| round.is_ours) {
         return false;
     }

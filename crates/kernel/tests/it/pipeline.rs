@@ -119,7 +119,7 @@ fn broken_pipelines_are_answered_alike_however_they_are_cut() {
     }
 }
 
-/// The first replies reach a closed socket, so its system resets the connection.
+/// When the first replies reach the closed socket, the client's operating system resets the connection.
 #[test]
 fn all_requests_run_of_a_client_that_closes_without_reading() {
     let dir = tempfile::tempdir().unwrap();

@@ -102,7 +102,7 @@ impl Archiver {
         self.distrust_damaged();
     }
 
-    /// Has files written again that a test has found damaged, so that the next backup does not inherit the damage.
+    /// Marks damaged files to be written again, so that the next backup does not inherit the damage.
     fn distrust_damaged(&mut self) {
         for name in std::mem::take(&mut self.damaged) {
             if let FileName::Log(log) = name {

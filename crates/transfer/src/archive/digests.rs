@@ -30,7 +30,7 @@ pub(super) struct Digests {
     pub(super) stand_at: u64,
 }
 
-/// Looks for the first digests that were begun since a time, and that answer an order.
+/// Looks for the first digests that began at `since` or later, and whose order number is at least `order`.
 #[derive(Debug)]
 pub(super) struct Search {
     since: UnixMs,

@@ -80,7 +80,7 @@ pub(super) fn newest(
     Ok(None)
 }
 
-/// The time of each cut. Where shards disagree, the shard counts whose host's clock was set least.
+/// The time of each cut. If shards disagree, the time comes from the shard that is closest to its host's clock.
 fn times(shards: &[Shard], found: &[Found]) -> BTreeMap<u64, UnixMs> {
     let mut all: Vec<(&Shard, &Found)> = shards.iter().zip(found).collect();
     all.sort_by_key(|(shard, _)| Reverse(shard.line.lead_ms().unsigned_abs()));
