@@ -372,6 +372,15 @@ mod tests {
         }
     }
 
+    /// `spawn` returns during `execve`, and Linux shows an empty command line until the program is loaded
+    /// (`get_mm_cmdline` in fs/proc/base.c).
+    fn start_fully(spec: &Spec) -> Process {
+        let process = Process::start(spec).unwrap();
+        let has_arguments = || command_line(process.pid()).is_some_and(|line| line.len() > 1);
+        testkit::wait::until("the program is loaded", has_arguments);
+        process
+    }
+
     #[tokio::test]
     async fn the_end_of_a_child_is_seen_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();
@@ -415,7 +424,7 @@ mod tests {
     async fn a_process_is_found_again_only_by_pid_and_command_line() {
         let dir = tempfile::tempdir().unwrap();
         let ours = spec(dir.path(), "sleep", &["602"]);
-        let process = Process::start(&ours).unwrap();
+        let process = start_fully(&ours);
 
         let found = Process::find(&ours, None).unwrap().expect("it runs");
         assert_eq!(found.id(), process.id());
@@ -444,7 +453,7 @@ mod tests {
     async fn a_recycled_pid_is_not_ours() {
         let dir = tempfile::tempdir().unwrap();
         let ours = spec(dir.path(), "sleep", &["604"]);
-        let process = Process::start(&ours).unwrap();
+        let process = start_fully(&ours);
         let ProcessId { pid, started } = process.id();
         let record = ProcessId { pid, started: started + 1 };
         fs::write(&ours.record, serde_json::to_vec(&record).unwrap()).unwrap();
