@@ -140,6 +140,12 @@ pub(crate) fn text(cx: &NodeTurn<'_>, names: &[&[u8]]) -> String {
             Section::Pollux => pollux(&mut out, cx),
         }
     }
+    // The proxy waits for such a node, whichever sections were asked for.
+    let is_master = cx.node.replication.as_ref().is_none_or(|it| it.is_master());
+    if cx.turn.session.is_proxied && (cx.node.is_loading || !is_master) {
+        out.section(Section::Persistence.title());
+        out.field("loading", 1);
+    }
     out.text
 }
 

@@ -67,6 +67,12 @@ pub(super) fn write(
     Ok(())
 }
 
+/// Whether a page comes from a node that loads its data or is not master yet.
+pub(super) fn is_loading(reply: &[u8]) -> bool {
+    let text = Raw(reply).text().unwrap_or_default();
+    text.split(|byte| *byte == b'\n').any(|line| line == b"loading:1\r")
+}
+
 impl<'a> Pages<'a> {
     fn add(&mut self, text: &'a str) {
         let mut section = 0;

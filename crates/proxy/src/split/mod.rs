@@ -181,6 +181,11 @@ impl Course {
         !matches!(self.step, Step::Pass | Step::Scan | Step::Confirm(_))
     }
 
+    /// Whether a shard has answered INFO before it had all of its data.
+    pub(crate) fn is_premature(&self, reply: &[u8]) -> bool {
+        matches!(self.step, Step::Info(_)) && info::is_loading(reply)
+    }
+
     /// Whether the client waits for no other shard when one of them has answered this.
     pub(crate) fn is_enough(&self, reply: &[u8]) -> bool {
         matches!(self.step, Step::Streams(_)) && !is_nothing(reply)

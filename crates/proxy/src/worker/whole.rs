@@ -3,6 +3,7 @@
 //! ```text
 //!   to each known shard:  DBSIZE, POLLUX MAP <version>  -->  a node with newer routes names its shards
 //!   one of them was not asked:  wait for these routes, then ask it too; without them, an error after 10 s
+//!   a node answers INFO while it loads:  ask all shards again; after 10 s, answer with `loading:1`
 //! ```
 
 use std::mem;
@@ -32,6 +33,8 @@ pub(crate) struct Whole {
     replies: Vec<Vec<u8>>,
     /// The newest routes that a node has named: their version and shards.
     newest: (u64, Vec<ShardId>),
+    /// INFO waits for loading shards until this time, on the clock of the worker.
+    loaded_by_ms: u64,
 }
 
 impl Whole {
@@ -62,11 +65,24 @@ impl Worker {
         }
         let asked = self.map.shards().iter().map(|route| route.shard).collect();
         let (part, replies, newest) = (parts[0].clone(), Vec::new(), (0, Vec::new()));
-        Plan::Whole(Box::new(Whole { course, part, asked, replies, newest }))
+        let loaded_by_ms = self.now_ms + PATIENCE_MS;
+        Plan::Whole(Box::new(Whole { course, part, asked, replies, newest, loaded_by_ms }))
     }
 
-    /// The parts for shards that were left out; none if all have answered. `None`: the routes lack such a shard.
+    /// The parts for shards that were left out; none if all have answered. `None`: the command must wait, because the routes
+    /// lack a shard or a shard is loading.
     pub(super) fn left_out(&self, whole: &mut Whole) -> Option<Vec<Part>> {
+        let is_premature = whole.replies.iter().any(|reply| whole.course.is_premature(reply));
+        if is_premature && self.now_ms < whole.loaded_by_ms {
+            whole.replies.clear();
+            whole.asked.clear();
+            return None;
+        }
+        if whole.asked.is_empty() {
+            whole.asked.extend(self.map.shards().iter().map(|route| route.shard));
+            let all = 0..whole.asked.len();
+            return Some(all.map(|shard| Part { shard, ..whole.part.clone() }).collect());
+        }
         let (version, shards) = &whole.newest;
         let missing = shards.iter().filter(|shard| !whole.asked.contains(shard));
         let places: Vec<Option<usize>> = missing.map(|shard| self.map.place_of(*shard)).collect();
@@ -78,7 +94,7 @@ impl Worker {
         Some(places.map(|shard| Part { shard, ..whole.part.clone() }).collect())
     }
 
-    /// Keeps an answer until the routes have the shard that it needs.
+    /// Keeps an answer until the next routes or the next beat.
     pub(super) fn await_routes(&mut self, answer: Answer) {
         if self.now_ms - answer.manner.asked_ms > PATIENCE_MS {
             self.profiles.release(answer.profile);

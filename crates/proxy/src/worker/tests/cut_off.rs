@@ -38,6 +38,30 @@ fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
     assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
 }
 
+fn page(text: &'static str) -> impl Fn(&str) -> Option<String> {
+    move |_| Some(format!("${}\r\n{text}\r\n", text.len()))
+}
+
+#[test]
+fn info_waits_for_a_loading_shard_but_not_for_ever() {
+    const LOADED: &str = "# Keyspace\r\ndb0:keys=5\r\n";
+    const LOADING: &str = "# Keyspace\r\ndb0:keys=1\r\n\r\n# Persistence\r\nloading:1\r\n";
+    let mut bench = Bench::new(&[]);
+    let mut client = bench.connect();
+    for ends in [true, false] {
+        (0..3).for_each(|shard| bench.answers(shard, page([LOADED, LOADING, LOADED][shard])));
+        client.send(&["INFO keyspace"]);
+        bench.until("INFO waits", |bench| !bench.worker.unrouted.is_empty());
+        if ends {
+            bench.answers(1, page(LOADED));
+        }
+        bench.skip(if ends { 200 } else { 10_000 });
+        let reply = bench.read(&mut client, |text| text.ends_with("\r\n\r\n"));
+        assert!(reply.contains(if ends { "keys=15" } else { "keys=11" }), "{reply}");
+        assert_eq!(reply.contains("loading:1"), !ends, "{reply}");
+    }
+}
+
 #[test]
 fn without_these_routes_it_fails() {
     let mut bench = Bench::new(&[]);
