@@ -2,10 +2,10 @@
 //!
 //! Invariant: a target panics only where the program is wrong. What a bound of ours refuses, it passes over.
 
+use api::{CreateInstance, FailoverRequest, HostReport, NodeState};
 use base::extended::Extended;
 use base::{Position, glob, number};
 use catalog::{Flag, Group};
-use cluster::api::{CreateInstance, FailoverRequest, HostReport, NodeState};
 use kernel::config::{Config, file};
 use replication::handshake::{Hello, ReceivedAnswer, SyncRequest};
 use store::{Graveyard, Rng, Store};

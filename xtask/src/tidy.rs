@@ -41,18 +41,22 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("proxy", &["base", "net", "wire", "catalog", "acl", "trust"]),
-    ("cluster", &["base", "trust"]),
+    ("api", &["base", "trust"]),
+    ("cluster", &["base", "api", "trust"]),
     ("metrics", &["base", "wire"]),
     ("console", &[]),
-    ("control", &["base", "wire", "catalog", "acl", "cluster", "trust", "metrics", "console"]),
-    ("agent", &["base", "cluster", "wire", "trust"]),
-    ("transfer", &["base", "wire", "store", "image", "binlog", "cluster", "trust"]),
+    (
+        "control",
+        &["base", "wire", "catalog", "acl", "api", "cluster", "trust", "metrics", "console"],
+    ),
+    ("agent", &["base", "api", "wire", "trust"]),
+    ("transfer", &["base", "wire", "store", "image", "binlog", "api", "trust"]),
     // The binary starts every role, so it alone sees both planes.
     (
         "cli",
         &[
-            "base", "wire", "acl", "store", "binlog", "cluster", "kernel", "proxy", "control",
-            "agent", "trust", "transfer",
+            "base", "wire", "acl", "store", "binlog", "api", "cluster", "kernel", "proxy",
+            "control", "agent", "trust", "transfer",
         ],
     ),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use cluster::api::{AccessRules, HostOrders, NodeRole, NodeState};
+use api::{AccessRules, HostOrders, NodeRole, NodeState};
 
 use crate::link::{Link, LinkError};
 use crate::obey::in_words;

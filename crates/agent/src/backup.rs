@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::client::Client;
+use api::client::Client;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

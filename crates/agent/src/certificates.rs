@@ -17,10 +17,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::client::{Client, ClientError};
+use api::{CertificateRequest, NodeReport, ProcessState, ProxyReport, TrustOrder};
 use base::Tick;
 use base::clock::{tick, unix_ms};
-use cluster::api::{CertificateRequest, NodeReport, ProcessState, ProxyReport, TrustOrder};
-use cluster::client::{Client, ClientError};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use trust::{CertificateStatus, Credentials, Identity, IdentityError, Issued, Name, NewKey};

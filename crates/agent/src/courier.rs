@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::client::Client;
+use api::{AccessRules, LeaseGrant, LogNeed, NodeOrder, NodeState, ProcessId};
 use base::routes::Routes;
-use cluster::api::{AccessRules, LeaseGrant, LogNeed, NodeOrder, NodeState, ProcessId};
-use cluster::client::Client;
 use tokio::sync::watch;
 use trust::Credentials;
 

@@ -12,8 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::{DrillOrder, ProcessId, Victim};
 use base::UnixMs;
-use cluster::api::{DrillOrder, ProcessId, Victim};
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "drill.json";

@@ -18,14 +18,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::clock::{tick, unix_ms};
-use base::routes::Routes;
-use base::{ClusterId, NodeId, ProxyId, Tick};
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     Agent, ErrorCode, HostOrders, HostReport, LeaseGrant, NodeOrder, NodeReport, Place,
     ProcessState, Role,
 };
-use cluster::client::{Client, ClientError};
+use base::clock::{tick, unix_ms};
+use base::routes::Routes;
+use base::{ClusterId, NodeId, ProxyId, Tick};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use trust::{IdentityError, Name};

@@ -28,7 +28,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cluster::api::ProcessId;
+use api::ProcessId;
 use rustix::io::Errno;
 use tokio::sync::watch;
 

@@ -23,12 +23,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::clock::awake;
-use base::{Awake, ClusterId, NodeId};
-use cluster::api::{
+use api::client::Client;
+use api::{
     NodeOrder, NodePhase, NodeReport, NodeRole, NodeState, ProcessId, ProcessState, Role, Seed,
 };
-use cluster::client::Client;
+use base::clock::awake;
+use base::{Awake, ClusterId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Interval, sleep};
 
@@ -521,8 +521,8 @@ fn last_address(file: &Path, ip: IpAddr) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
+    use api::LinkState;
     use base::{Epoch, Incarnation, ShardId};
-    use cluster::api::LinkState;
     use serde_json::json;
 
     use super::*;

@@ -16,9 +16,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use api::{LastExit, ProcessId, ProcessState};
 use base::Awake;
 use base::clock::awake;
-use cluster::api::{LastExit, ProcessId, ProcessState};
 
 use crate::decide::{
     Action, Credit, Duty, KillReason, Patience, Seen, Silence, Wanted, credit, decide,

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, SocketAddr};
 
+use api::NodeReport;
 use base::Tick;
-use cluster::api::NodeReport;
 
 /// Between two looks, ms.
 const LOOK_EVERY_MS: u64 = 250;

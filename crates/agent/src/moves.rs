@@ -1,6 +1,6 @@
 //! Moves of slots, as far as agents have to do with them: whether a node was told of its part, and what in its answers is news.
 
-use cluster::api::{MoveOrder, MoveTask, NodeOrder, NodeRole, NodeState};
+use api::{MoveOrder, MoveTask, NodeOrder, NodeRole, NodeState};
 
 /// Whether the node knows its part in each move. `said`: what this agent has told the process last.
 ///

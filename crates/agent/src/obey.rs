@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
-use base::routes::Routes;
-use base::{Epoch, InSyncSet, NodeId};
-use cluster::api::{
+use api::{
     LeaseGrant, MoveOrder, NodeOrder, NodeRole, NodeState, ProcessId, Role, Source, SourceState,
 };
+use base::routes::Routes;
+use base::{Epoch, InSyncSet, NodeId};
 
 use crate::moves;
 
@@ -280,9 +280,10 @@ fn renewal(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use base::routes::ShardRoute;
     use base::{ClusterId, Incarnation, ShardId, SlotSet};
+
+    use super::*;
 
     const PROCESS: ProcessId = ProcessId { pid: 10, started: 1 };
     const OTHER: ProcessId = ProcessId { pid: 10, started: 2 };

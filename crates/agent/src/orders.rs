@@ -5,9 +5,9 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use api::{HostOrders, MoveOrder, MoveTask, NodeOrder, ProxyOrder, Role};
 use base::routes::Routes;
 use base::{ClusterId, NodeId, ProxyId};
-use cluster::api::{HostOrders, MoveOrder, MoveTask, NodeOrder, ProxyOrder, Role};
 
 use crate::host::RunError;
 

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::{NodeOrder, NodePhase, NodeReport, ProcessId, ProxyOrder, ProxyReport};
 use base::number::parse_memory;
-use cluster::api::{NodeOrder, NodePhase, NodeReport, ProcessId, ProxyOrder, ProxyReport};
 use tokio::sync::watch;
 
 use crate::isolation::{self, Groups};

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster::api::{ChangeInstance, NodeOrder, NodeState, Role, Wish};
-use cluster::client::{Client, ClientError};
+use api::client::{Client, ClientError};
+use api::{ChangeInstance, NodeOrder, NodeState, Role, Wish};
 use serde::Serialize;
 use tokio::task::JoinHandle;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::api::{TopKeys, TopKeysAnswer};
+use api::{TopKeys, TopKeysAnswer};
 
 use crate::conversation::within_patience;
 use crate::courier::Peer;

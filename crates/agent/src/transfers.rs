@@ -17,11 +17,11 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::ShardId;
-use cluster::api::{
+use api::{
     HostOrders, JobOrder, JobResult, JobState, JobWork, LogNeed, NodeAccess, NodeArchive,
     NodeOrder, Seed, SeedProgress, TransferReport, WorkerOrders,
 };
+use base::ShardId;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
@@ -352,8 +352,8 @@ async fn lay_out(
 
 #[cfg(test)]
 mod tests {
+    use api::client::Client;
     use base::ClusterId;
-    use cluster::client::Client;
     use serde_json::json;
     use tokio::sync::Notify;
 

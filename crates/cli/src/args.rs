@@ -18,16 +18,12 @@ mod value;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
-use cluster::api::Token;
-
-use crate::dns::Zone;
-use crate::log::Place;
-use crate::shape::ShapeArgs;
 pub(crate) use access::Access;
 pub(crate) use alarm::{Alarm, Notify};
+use api::Token;
 pub(crate) use audit::{Audit, Events};
 pub(crate) use backup::Backup;
+use clap::{Args, Parser, Subcommand};
 pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use instance::{
@@ -40,6 +36,10 @@ pub(crate) use top::Top;
 pub(crate) use user::Person;
 use value::{address, name, on_or_off, one_or_three, own_address, port, seconds, size, timeout};
 pub(crate) use value::{keyword, number};
+
+use crate::dns::Zone;
+use crate::log::Place;
+use crate::shape::ShapeArgs;
 
 #[derive(Debug, Parser)]
 #[command(
@@ -649,8 +649,9 @@ fn config_server(text: &str) -> Result<u64, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use clap::CommandFactory;
+
+    use super::*;
 
     #[test]
     fn the_command_line_is_consistent_and_every_command_has_an_example() {

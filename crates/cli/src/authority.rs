@@ -12,8 +12,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use api::client::Client;
 use base::clock;
-use cluster::client::Client;
 use rustix::process::getuid;
 use trust::{Authority, Credentials};
 

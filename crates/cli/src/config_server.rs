@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use agent::directory::create_private;
 use anyhow::{Context as _, Result, bail};
-use cluster::api::{AddServer, JoinAnswer, JoinRequest};
-use cluster::client::Client;
+use api::client::Client;
+use api::{AddServer, JoinAnswer, JoinRequest};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use trust::{Credentials, Identity};

@@ -15,9 +15,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use api::client::{Client, ClientError};
+use api::{JoinAnswer, JoinRequest, JoiningHost, Place, Token};
 use base::ClusterId;
-use cluster::api::{JoinAnswer, JoinRequest, JoiningHost, Place, Token};
-use cluster::client::{Client, ClientError};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -322,7 +322,7 @@ pub(crate) fn host_name() -> Result<String> {
         c @ ('a'..='z' | '0'..='9' | '.' | '-') => c,
         _ => '-',
     };
-    let name: String = name.trim().chars().map(letter).take(cluster::api::NAME_BYTES_MAX).collect();
+    let name: String = name.trim().chars().map(letter).take(api::NAME_BYTES_MAX).collect();
     if name.is_empty() || name.starts_with("localhost") {
         bail!(Trouble::usage(
             "this machine has no name of its own",

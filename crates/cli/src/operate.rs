@@ -38,12 +38,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use cluster::api::{
+use api::client::{Client, ClientError, LEADER_WAIT};
+use api::{
     CreateInstance, Edition, Event, FailoverRequest, HOST_BIND, HealthWord, InstanceStatus,
     NodeStatus, ProxyWord, Restoring, ShardStatus, StateWord, Status,
 };
-use cluster::client::{Client, ClientError, LEADER_WAIT};
-use cluster::health::{Finding, findings, keep_instances};
+use cluster::status::health::{Finding, findings, keep_instances};
 use comfy_table::CellAlignment;
 
 use crate::args;
@@ -83,10 +83,6 @@ pub(crate) async fn status(args: &args::Status) -> Result<()> {
 pub(crate) use access::access;
 pub(crate) use alarm::{alarm, notify};
 pub(crate) use audit::{audit, events};
-pub(crate) use top::top;
-pub(crate) use trust::trust;
-pub(crate) use user::user;
-
 pub(crate) use backup::backup;
 pub(crate) use config::config;
 pub(crate) use drill::drill;
@@ -96,6 +92,9 @@ pub(crate) use origin::Cutover;
 pub(crate) use recover::restore;
 pub(crate) use settings::warn_if_closed;
 pub(crate) use spec::spec;
+pub(crate) use top::top;
+pub(crate) use trust::trust;
+pub(crate) use user::user;
 
 pub(crate) async fn instance(command: args::Instance) -> Result<()> {
     match command {

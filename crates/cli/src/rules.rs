@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use acl::changed_rules;
-use cluster::settings::Rules;
+use cluster::instances::settings::Rules;
 use kernel::config::{instance, is_secret, similar_name};
 
 /// Tells which of the parameters an instance keeps without doing anything by them; `None`: none of them.
@@ -53,7 +53,7 @@ impl Rules for NodeRules {
 #[cfg(test)]
 mod tests {
     use cluster::backups::SECRET_PARAMS;
-    use cluster::settings::first_params;
+    use cluster::instances::settings::first_params;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! What an instance is made of: its edition, and how many shards, proxies and replicas it has.
 
+use api::Edition;
 use clap::Args;
-use cluster::api::Edition;
 use serde::{Deserialize, Serialize};
 
 use crate::args::number;

@@ -8,9 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{Examples, JobResult, JobState, JobStatus, TransferJob, TransferTask};
 use base::{Tick, UnixMs};
-
-use crate::api::{Examples, JobResult, JobState, JobStatus, TransferJob, TransferTask};
 
 /// The outcome of a request can be looked at for so long, ms.
 const KEPT_MS: u64 = 3_600_000;

@@ -11,24 +11,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use base::{ClusterId, Epoch, Incarnation, NodeId, ProxyId, ShardId, Tick, UnixMs};
-use trust::CertificateStatus;
-
-use crate::api::{
+use api::{
     Agent, HostReport, LastExit, NodePhase, NodeReport, NodeRole, NodeState, Place, ProcessId,
     ProcessState, ProxyReport, ProxyState, ReportNumber, SeedProgress, Vips,
 };
+use base::{ClusterId, Epoch, Incarnation, NodeId, ProxyId, ShardId, Tick, UnixMs};
+use trust::CertificateStatus;
+
 use crate::backups::SeenBackups;
-use crate::ends::Ends;
+use crate::config_recovery::recall::Recall;
+use crate::hosts::exits::Ends;
+use crate::instances::top_keys::Questions;
 use crate::jobs::Jobs;
-use crate::lease::Leases;
-use crate::recall::Recall;
+use crate::mastership::lease::Leases;
+use crate::mastership::vip;
+use crate::placement::resources::Resources;
+use crate::resharding::routes::SlotMaps;
 use crate::resharding::{SeenMoves, Stalls};
-use crate::resources::Resources;
-use crate::routes::SlotMaps;
 use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
-use crate::top_keys::Questions;
-use crate::vip;
 
 /// A host counts as heard of while its last report is not older; agents report ten times a second.
 pub const FRESH_MS: u64 = 1500;
@@ -94,7 +94,7 @@ pub struct Observed {
     pub resources: Resources,
     /// What hosts remember where the state is an older copy.
     pub(crate) recall: Recall,
-    /// When processes on silent hosts last answered, by address: see [`silent`](crate::silent).
+    /// When processes on silent hosts last answered, by address: see [`silent`](crate::hosts::silent).
     pub answers: BTreeMap<String, Tick>,
 }
 

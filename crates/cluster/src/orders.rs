@@ -1,18 +1,16 @@
 //! Turns the desired state into the orders for one host. Pure: orders depend on nothing but the state, so that
-//! equal revisions mean equal orders. The slot maps that belong to them are made in [`routes`](crate::routes).
+//! equal revisions mean equal orders. The slot maps that belong to them are made in [`routes`](crate::resharding::routes).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder};
 use base::{Epoch, Incarnation, NodeId, ShardId};
 
-use crate::api::{
-    HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder,
-};
 use crate::backups;
+use crate::mastership::switchover::fence_timeout_ms;
 use crate::resharding;
 use crate::state::{Conversion, Instance, Mastership, Node, Proxy, Shard, State, SwitchoverPhase};
-use crate::switchover::fence_timeout_ms;
 
 /// The orders for all nodes of a host, by node.
 pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {

@@ -3,31 +3,31 @@
 //!
 //! Every command carries the epoch for which it was made, so a plan that comes too late changes nothing.
 
+use api::{Cause, MoveRecord, NodeRole, NodeState};
 use base::{NodeId, Tick};
 
-use crate::api::{Cause, MoveRecord, NodeRole, NodeState};
 use crate::backups;
-use crate::conversion;
-use crate::cutover;
-use crate::disk;
-use crate::drill;
-use crate::failover::{self, Rule, Verdict, choose, timing};
-use crate::lease;
-use crate::lost;
+use crate::certificates::rotation;
+use crate::config_recovery::recall;
+use crate::config_recovery::settle;
+use crate::drills;
+use crate::edition;
+use crate::import::cutover;
+use crate::mastership::disk;
+use crate::mastership::failover::{self, Rule, Verdict, choose, timing};
+use crate::mastership::lease;
+use crate::mastership::preference;
+use crate::mastership::switchover;
+use crate::mastership::vip;
 use crate::observed::{Observed, SeenNode};
-use crate::preference;
-use crate::proxies;
-use crate::recall;
-use crate::recovery;
-use crate::recycle_bin;
-use crate::refill;
-use crate::relocation;
+use crate::placement::proxies;
+use crate::placement::refill;
+use crate::placement::relocation;
 use crate::resharding;
-use crate::rotation;
-use crate::settle;
+use crate::restore::lost;
+use crate::restore::recovery;
+use crate::restore::recycle_bin;
 use crate::state::{Command, Mastership, Mismatch, Node, NotedSync, Shard, State, SwitchoverPhase};
-use crate::switchover;
-use crate::vip;
 
 /// The last phase in the record of a promotion. It is added when the new master serves.
 const SERVES: &str = "promote and bind the endpoint";
@@ -62,10 +62,10 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     plan.extend(lost::step(desired, observed, now));
     plan.extend(relocation::forget(desired, observed));
     plan.extend(proxies::step(desired, observed, now));
-    plan.extend(conversion::step(desired, observed, now));
+    plan.extend(edition::step(desired, observed, now));
     plan.extend(recall::step(desired, observed, now));
     plan.extend(settle::adopt(desired, observed));
-    plan.extend(drill::end(desired, observed, now));
+    plan.extend(drills::end(desired, observed, now));
     plan.extend(cutover::step(desired, observed, now));
     plan.extend(backups::step(desired, observed, now));
     plan.extend(recovery::step(desired, observed, now));

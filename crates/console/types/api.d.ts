@@ -1,4 +1,4 @@
-// The REST contract as the console uses it: the same names and fields as in crates/cluster/src/api.
+// The REST contract as the console uses it: the same names and fields as in crates/api/src.
 // tests/console/contract.mjs compares it with the document that a config server serves.
 declare namespace Api {
   // ---- what goes wrong

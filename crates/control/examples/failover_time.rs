@@ -15,9 +15,9 @@ mod world;
 
 use std::time::{Duration, Instant};
 
+use api::client::Client;
+use api::{EventKind, NodeReport, Role, ShardStatus};
 use base::NodeId;
-use cluster::api::{EventKind, NodeReport, Role, ShardStatus};
-use cluster::client::Client;
 use control::Server;
 use world::{Host, free_ports, instance, leader, options};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::{UnixMs, clock};
-use cluster::drill;
+use cluster::drills;
 use cluster::state::State;
 use tokio::sync::watch;
 
@@ -45,7 +45,7 @@ impl Absences {
         let drill = state.drill.as_ref().filter(|drill| drill.id > self.newest)?;
         self.newest = drill.id;
         let left = drill.at.plus_ms(drill.ms).0.saturating_sub(now.0).min(drill.ms);
-        let is_there = drill::addresses(state, &drill.hosts).contains(&own);
+        let is_there = drills::addresses(state, &drill.hosts).contains(&own);
         (is_there && left > 0).then(|| Duration::from_millis(left))
     }
 }
@@ -54,8 +54,8 @@ impl Absences {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use api::{DrillKind, Place, ProcessId};
     use base::{NodeId, ShardId};
-    use cluster::api::{DrillKind, Place, ProcessId};
     use cluster::state::{Drill, Host};
 
     use super::*;

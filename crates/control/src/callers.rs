@@ -12,7 +12,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use cluster::api::CLUSTER_HEADER;
+use api::CLUSTER_HEADER;
 use futures_util::future::select_all;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};

@@ -16,11 +16,11 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use api::{ApiError, ErrorCode, HostReport, LeaseGrant};
 use base::{ClusterId, Tick, clock};
-use cluster::api::{ApiError, ErrorCode, HostReport, LeaseGrant};
-use cluster::lease;
+use cluster::config_recovery::outdated;
+use cluster::mastership::lease;
 use cluster::observed::{Moving, Observed, ReportRefused};
-use cluster::outdated;
 use cluster::reconcile::decide;
 use cluster::state::{Applied, Command, State};
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{CLUSTER_HEADER, SECRET_HEADER};
 use base::ClusterId;
-use cluster::api::{CLUSTER_HEADER, SECRET_HEADER};
 use reqwest::{Method, RequestBuilder, redirect};
 use trust::Credentials;
 

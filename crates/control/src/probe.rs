@@ -1,4 +1,4 @@
-//! Asks processes on silent hosts whether they still serve: see [`cluster::silent`].
+//! Asks processes on silent hosts whether they still serve: see [`cluster::hosts::silent`].
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::access::Refusal;
 use base::clock;
-use cluster::silent::addresses;
+use cluster::hosts::silent::addresses;
 use futures_util::{StreamExt as _, stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, ToSocketAddrs};

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::{ClusterStatus, MemberStatus};
 use base::{Awake, clock};
-use cluster::api::{ClusterStatus, MemberStatus};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};

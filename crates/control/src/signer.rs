@@ -16,9 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{Trust, TrustStage};
 use base::{UnixMs, clock};
-use cluster::rotation::AUTHORITY_LATE_MS;
-use cluster::state::{Command, State, Trust, TrustStage};
+use cluster::certificates::rotation::AUTHORITY_LATE_MS;
+use cluster::state::{Command, State};
 use reqwest::{Method, RequestBuilder};
 use trust::{
     Authority, CLOCK_LATE, CertificateStatus, Credentials, Identity, IdentityError, IssueError,

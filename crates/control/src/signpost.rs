@@ -12,9 +12,9 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use api::{ApiError, ErrorCode};
 use axum::Router;
 use axum::response::IntoResponse as _;
-use cluster::api::{ApiError, ErrorCode};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 

@@ -72,7 +72,7 @@ struct Waiting {
     reply: Option<TimeoutReply>,
 }
 
-/// A change for the config servers; the agent reads it as `cluster::api::Wish`.
+/// A change for the config servers; the agent reads it as `api::Wish`.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Wish {
     pub(crate) number: u64,

@@ -27,8 +27,11 @@ use std::time::Duration;
 
 use base::routes::NodeRoute;
 use base::{Awake, ShardId, SlotSet, Tick};
+use give::{Fence, Give, Given};
+use release::Release;
 use replication::slots::SlotsRequest;
 use serde::{Deserialize, Serialize};
+use take::{Order, Take};
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
@@ -37,9 +40,6 @@ use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::pacer::{Others, Pacer, SLICE};
 use crate::replicate::Replication;
-use give::{Fence, Give, Given};
-use release::Release;
-use take::{Order, Take};
 
 /// How long records of clients of the giving shard are applied between two turns.
 const FOLLOW_SLICE: Duration = Duration::from_millis(1);
@@ -48,7 +48,7 @@ const LOOK: Duration = Duration::from_millis(50);
 
 const NO_ROOM: &str = "maxmemory leaves no room for these slots";
 
-/// The part of this shard in a move. The agent writes it as `cluster::api::MoveOrder`.
+/// The part of this shard in a move. The agent writes it as `api::MoveOrder`.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 struct MoveOrder {
     id: u64,
@@ -73,7 +73,7 @@ impl MoveOrder {
     }
 }
 
-/// How far a master is with its part; the agent reads it as `cluster::api::MoveState`.
+/// How far a master is with its part; the agent reads it as `api::MoveState`.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct MoveReport {
     id: u64,
@@ -390,7 +390,7 @@ mod tests {
                 {{"id": 3, "slots": "", "do": "drop"}}]"#
         );
         let orders: Vec<MoveOrder> = serde_json::from_str(&text).unwrap();
-        let theirs: Vec<cluster::api::MoveOrder> = serde_json::from_str(&text).unwrap();
+        let theirs: Vec<api::MoveOrder> = serde_json::from_str(&text).unwrap();
         assert_eq!(orders[0].task, Task::Give { fenced: true });
         let Task::Take { from, shard } = &orders[1].task else { panic!("{:?}", orders[1]) };
         assert_eq!((from.address.port(), *shard), (1, ShardId(1)));

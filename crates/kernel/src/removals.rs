@@ -20,7 +20,7 @@ use crate::node::Node;
 const KEPT: usize = 8;
 const KEPT_MS: u64 = 3_600_000;
 
-/// Of the same form as `cluster::api::Removal`.
+/// Of the same form as `api::Removal`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Removal {
     /// The last op before it.

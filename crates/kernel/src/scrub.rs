@@ -48,7 +48,7 @@ const SLOTS_NAMED_MAX: usize = 64;
 /// After a round was given up, none is begun for so long, ms.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// What is known of the newest round, and of all; part of `POLLUX STATE` (`cluster::api::ScrubState`).
+/// What is known of the newest round, and of all; part of `POLLUX STATE` (`api::ScrubState`).
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct ScrubReport {
     /// The newest order that a round of this node has answered, well or not; 0: none.

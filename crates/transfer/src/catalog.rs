@@ -16,10 +16,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::Point;
 use base::calendar::DateTime;
 use base::{Epoch, Position, UnixMs};
 use binlog::History;
-use cluster::api::Point;
 
 use crate::manifest::{CheckNote, ImageNote, Manifest, Signature};
 use crate::names::{FileName, LogName};

@@ -11,8 +11,8 @@
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use api::{Check, CheckOutcome};
 use base::{Position, Slot, SlotSet, UnixMs};
-use cluster::api::{Check, CheckOutcome};
 use store::Store as Data;
 use store::digest::SlotDigests;
 use wire::effect::Effect;

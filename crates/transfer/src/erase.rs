@@ -1,7 +1,7 @@
 //! Removes the archives of deleted instances from a store, with their backups.
 
+use api::{Description, Erased, Erasure};
 use base::ClusterId;
-use cluster::api::{Description, Erased, Erasure};
 
 use crate::error::TransferError;
 use crate::instances;

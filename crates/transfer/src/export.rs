@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use api::Exported;
 use base::SlotSet;
 use binlog::RealDisk;
-use cluster::api::Exported;
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use store::{Graveyard, Store as Data};
 use wire::effect::Effect;

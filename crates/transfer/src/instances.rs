@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use api::{Backup, Check, CheckOutcome, Description};
 use base::{ClusterId, ShardId, UnixMs};
-use cluster::api::{Backup, Check, CheckOutcome, Description};
 
 use crate::error::TransferError;
 use crate::listing::Listing;

@@ -9,9 +9,9 @@ use std::io::{self, BufRead, Write};
 use std::path::Path;
 use std::thread;
 
+use api::{Exported, JobOrder, JobResult, JobState, JobWork, TransferTask, is_shared};
 use base::{ShardId, clock};
 use binlog::Owner;
-use cluster::api::{Exported, JobOrder, JobResult, JobState, JobWork, TransferTask, is_shared};
 use serde::Serialize;
 use serde_json::Value;
 

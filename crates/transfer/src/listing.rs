@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{Backup, Check, CheckOutcome};
 use base::{Position, UnixMs};
-use cluster::api::{Backup, Check, CheckOutcome};
 use serde::de::DeserializeOwned;
 
 use crate::catalog::{Catalog, Image, OutOfReach, Route};

@@ -2,8 +2,8 @@
 //!
 //! A manifest names everything that its backup needs, so that nothing else has to be found. It copies nothing.
 
+use api::{Check, Description};
 use base::{ClusterId, Position, ShardId, SlotSet, UnixMs};
-use cluster::api::{Check, Description};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Leg;

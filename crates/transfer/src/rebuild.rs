@@ -15,12 +15,12 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use api::Seed;
 use base::OpId;
 use binlog::{
     Appender, Directory, History, MANIFEST, OpenError, Options, Owner, RawBatch, SyncPolicy,
     keep_lead,
 };
-use cluster::api::Seed;
 use wire::effect::{Effect, shifted};
 use wire::record;
 

@@ -17,8 +17,8 @@
 
 use std::collections::BTreeSet;
 
+use api::CheckOutcome;
 use base::UnixMs;
-use cluster::api::CheckOutcome;
 
 use crate::catalog::{Catalog, Image, Line};
 use crate::names::{FileName, LogName};
@@ -188,8 +188,8 @@ impl Kept {
 
 #[cfg(test)]
 mod tests {
+    use api::{Check, Description, Edition};
     use base::{ClusterId, Durability, Epoch, OpId, Position, ShardId};
-    use cluster::api::{Check, Description, Edition};
     use proptest::prelude::*;
 
     use super::*;

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use api::Description;
 use base::UnixMs;
-use cluster::api::Description;
 
 use crate::error::TransferError;
 use crate::listing::Listing;

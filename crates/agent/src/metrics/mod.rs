@@ -17,8 +17,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::{MetricsReport, MetricsSample, ProcessId};
 use base::clock::{awake, unix_ms};
-use cluster::api::{MetricsReport, MetricsSample, ProcessId};
+use machine::Machine;
+use process::Watch;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -27,8 +29,6 @@ use crate::keeper::Host;
 use crate::link::{Link, LinkError};
 use crate::running::Running;
 use crate::task::{OwnTask, every};
-use machine::Machine;
-use process::Watch;
 
 /// Between two reports.
 const EVERY: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use api::ProcessId;
 use base::Awake;
-use cluster::api::ProcessId;
 
 use crate::process::{parse_memory, parse_started, parse_ticks};
 

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::{AccessRules, ProxyOrder, ProxyReport, ProxyState};
 use base::clock::awake;
 use base::routes::Routes;
 use base::{Awake, ProxyId};
-use cluster::api::{AccessRules, ProxyOrder, ProxyReport, ProxyState};
 use tokio::sync::watch;
 use tokio::time::sleep;
 

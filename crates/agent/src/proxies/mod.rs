@@ -16,9 +16,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
 use base::ProxyId;
 use base::routes::Routes;
-use cluster::api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
+use keeper::{Instruction, Known};
 
 use crate::access::Rules;
 use crate::directory::create_private;
@@ -26,7 +27,6 @@ use crate::drill::Loss;
 use crate::keeper::{Handle, Host};
 use crate::life::REMOVED;
 use crate::task::tell;
-use keeper::{Instruction, Known};
 
 #[derive(Debug)]
 pub(crate) struct Proxies {

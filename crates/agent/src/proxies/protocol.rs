@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use api::{AccessRules, ProxyOrder, ProxyState};
 use base::routes::Routes;
-use cluster::api::{AccessRules, ProxyOrder, ProxyState};
 use tokio::sync::watch;
 
 use crate::conversation::{LOOK, News, Protocol, within_patience};

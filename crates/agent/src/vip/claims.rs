@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use api::Vips;
 use base::Tick;
-use cluster::api::Vips;
 
 use super::interface::{Ear, Interface, Surroundings};
 use super::netlink;

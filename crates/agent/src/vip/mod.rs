@@ -25,14 +25,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use api::{NodeOrder, NodeReport, Role, Vips};
 use base::clock::tick;
 use base::{Endpoint, NodeId, Tick};
-use cluster::api::{NodeOrder, NodeReport, Role, Vips};
+use claims::Claims;
 use tokio::sync::watch;
 
 use crate::keeper::Host;
 use crate::task::tell;
-use claims::Claims;
 
 /// Between two looks while there are such addresses, and while there are none.
 const LOOK: Duration = Duration::from_millis(20);

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::Command;
 use std::time::Instant;
 
-use cluster::api::{NodeState, ProcessId, ProcessState};
+use api::{NodeState, ProcessId, ProcessState};
 use testkit::wait::eventually;
 
 use super::claims::{ASK_MS, GIVEN_UP_MS, LIFETIME_S, RENEW_MS};

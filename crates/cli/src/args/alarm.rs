@@ -1,8 +1,8 @@
 //! `pollux alarm` and `pollux notify`
 
+use api::{Severity, WebhookFormat};
 use base::duration::parse_seconds;
 use clap::{Args, Subcommand, ValueEnum};
-use cluster::api::{Severity, WebhookFormat};
 
 use super::{At, seconds};
 

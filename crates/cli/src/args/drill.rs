@@ -1,7 +1,7 @@
 //! `pollux drill`
 
 use clap::{Args, Subcommand};
-use cluster::drill::{SECONDS_MAX, SECONDS_MIN};
+use cluster::drills::{SECONDS_MAX, SECONDS_MIN};
 
 use super::{At, seconds};
 

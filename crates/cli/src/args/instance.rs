@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use api::{Edition, HOST_BIND, check_bind};
 use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
-use cluster::api::{Edition, HOST_BIND, check_bind};
 
 use super::{At, address, keyword, name, number, on_or_off, port, timeout};
 use crate::moment::Moment;

@@ -1,8 +1,8 @@
 //! `pollux user`: people, and tokens of programs.
 
+use api::PersonRole;
 use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
-use cluster::api::PersonRole;
 
 use super::{At, on_or_off};
 

@@ -7,9 +7,9 @@ use std::ops::{Bound, RangeBounds};
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use api::{INVITE_SECONDS_MAX, is_name};
 use base::duration::parse_seconds;
 use clap::Command;
-use cluster::api::{INVITE_SECONDS_MAX, is_name};
 
 /// Passes negative numbers to the parsers of options, which say what is wanted. Otherwise clap takes the `-1` of `--port -1` for an
 /// option that does not exist. Options for texts and paths are left out: their parsers would accept it.

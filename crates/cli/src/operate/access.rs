@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use api::client::Client;
+use api::{Access, AccessLimits, ChangeAccess, ChangeGroup};
 use base::Network;
 use base::text_file::{self, lines};
-use cluster::api::{Access, AccessLimits, ChangeAccess, ChangeGroup};
-use cluster::client::Client;
 use comfy_table::CellAlignment;
 
 use super::{connect, unreachable};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use base::text::lasted;
-use base::{UnixMs, clock};
-use cluster::api::{
+use api::{
     AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Silence,
 };
+use base::text::lasted;
+use base::{UnixMs, clock};
 
 use super::{connect, or_dash, unreachable};
 use crate::args;
@@ -337,7 +337,7 @@ fn contacts_text(contacts: &[Contact]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cluster::api::Severity;
+    use api::Severity;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! `pollux events` and `pollux audit`: what happened, and who did it. The newest comes last.
 
 use anyhow::Result;
-use cluster::api::AuditEntry;
-use cluster::client::audit::Search;
+use api::AuditEntry;
+use api::client::audit::Search;
 use cluster::state::EVENTS_COUNT_MAX;
 
 use super::{connect, event_text, unreachable};

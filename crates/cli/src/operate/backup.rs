@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use base::text::size;
-use cluster::api::{
+use api::StoreName;
+use api::client::Client;
+use api::{
     Backup, BackupFile, BackupPolicy, ChangeBackupPolicy, Check, CheckOutcome, ExportBackup,
     FindBackups, NEVER, RecoveryStatus,
 };
-use cluster::backups::StoreName;
-use cluster::client::Client;
+use base::text::size;
 use serde::Serialize;
 
 use super::{absolute, connect, jobs, or_dash, unreachable};

@@ -1,8 +1,8 @@
 //! `pollux config list` and its relatives: the group of config servers.
 
 use anyhow::Result;
-use cluster::api::ClusterStatus;
-use cluster::majority;
+use api::ClusterStatus;
+use api::majority;
 
 use super::{connect, restore, unreachable};
 use crate::args;

@@ -6,9 +6,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-use cluster::api::{ClusterStatus, Health, HealthWord};
-use cluster::client::{Client, ClientError};
-use cluster::health::report;
+use api::client::{Client, ClientError};
+use api::{ClusterStatus, Health, HealthWord};
+use cluster::status::health::report;
 use control::probe::serves;
 
 use super::{DIAGNOSIS_WAIT, connect, unreachable};

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use base::NodeId;
-use cluster::api::{
+use api::{
     ChangeHost, CreateInvite, HostStatus, HostWord, InviteStatus, Invited, Settings, Status,
 };
+use base::NodeId;
 
 use super::{connect, unreachable};
 use crate::args;
@@ -259,9 +259,10 @@ fn invitation(invited: &Invited) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use api::Token;
     use base::UnixMs;
-    use cluster::api::Token;
+
+    use super::*;
 
     #[test]
     fn data_of_deleted_instances_is_left_to_a_person() {

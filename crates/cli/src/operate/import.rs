@@ -13,12 +13,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::{
+use api::client::Client;
+use api::{
     CreateInstance, CutoverOutcome, CutoverRequest, Ending, ImportRequest, InstanceStatus,
     InstanceSummary, Source, SourceState,
 };
-use cluster::client::Client;
-use cluster::cutover::remedy_of_stop;
+use cluster::import::cutover::remedy_of_stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::loader::FileServer;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use cluster::api::{JobResult, JobStatus};
-use cluster::client::{Client, ClientError};
+use api::client::{Client, ClientError};
+use api::{JobResult, JobStatus};
 use serde::de::DeserializeOwned;
 
 use super::unreachable;

@@ -18,7 +18,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use cluster::api::{CreateInstance, Ending, Source};
+use api::{CreateInstance, Ending, Source};
 use kernel::alone::import::{manifests, parts, whole_of};
 use kernel::config::Config;
 use wire::resp::response::Response;

@@ -1,10 +1,10 @@
 //! `pollux restore NAME --shard SHARD`: a lost shard comes back from its archive.
 
 use anyhow::Result;
+use api::client::Client;
+use api::{RestoreShard, ShardRestored};
 use base::ShardId;
 use base::text::size;
-use cluster::api::{RestoreShard, ShardRestored};
-use cluster::client::Client;
 
 use super::jobs;
 use crate::args::Recover;

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use api::{Ending, Source};
 use clap::Args;
-use cluster::api::{Ending, Source};
 
 use crate::args::{At, number};
 

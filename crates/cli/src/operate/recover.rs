@@ -6,13 +6,13 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail};
-use base::text::size;
-use base::{Durability, UnixMs};
-use cluster::api::{
+use api::client::Client;
+use api::{
     CreateInstance, Destination, HOST_BIND, KeysOutcome, KeysRequest, RestoreRequest, Restored,
     Status, Target,
 };
-use cluster::client::Client;
+use base::text::size;
+use base::{Durability, UnixMs};
 
 use super::backup::store_name;
 use super::{connect, import, jobs, unreachable, warn_if_closed};

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use api::client::{Client, ClientError};
+use api::{DeletedInstance, EraseRequest, Erased, Undelete};
 use base::text::size;
-use cluster::api::{DeletedInstance, EraseRequest, Erased, Undelete};
-use cluster::client::{Client, ClientError};
 
 use super::backup::store_name;
 use super::set::tell_when_served;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use agent::directory::create_private;
 use anyhow::{Context as _, Result, bail};
-use cluster::api::JoinAnswer;
-use cluster::client::{Client, ClientError};
+use api::JoinAnswer;
+use api::client::{Client, ClientError};
 use control::backup::Backup;
 use trust::{Credentials, Identity};
 

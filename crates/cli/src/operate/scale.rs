@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::{EventKind, InstanceStatus, ProxyWord, ScaleRequest, StateWord, size_text};
-use cluster::client::Client;
-use cluster::client::audit::Search;
+use api::client::Client;
+use api::client::audit::Search;
+use api::{EventKind, InstanceStatus, ProxyWord, ScaleRequest, StateWord, size_text};
 
 use super::{connect, slots, state_text, unreachable, watch};
 use crate::args;

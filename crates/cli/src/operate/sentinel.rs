@@ -4,7 +4,7 @@ use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use cluster::api::Source;
+use api::Source;
 use wire::resp::response::Response;
 
 use super::ask::ask;

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use api::client::Client;
+use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use base::Durability;
-use cluster::api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
-use cluster::client::Client;
 use kernel::config::instance::is_without_effect;
 
 use super::{access, connect, is_served, settings, unreachable, watch};

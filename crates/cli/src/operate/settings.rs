@@ -6,12 +6,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use api::client::Client;
+use api::{ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text};
 use cluster::access::has_password;
-use cluster::api::{
-    ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text,
-};
-use cluster::client::Client;
-use cluster::ports;
+use cluster::placement::ports;
 use kernel::config::instance::is_without_effect;
 
 use super::{access, connect, unreachable};

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{InstanceStatus, NodeStatus, ProxyStatus, ShardStatus, StateWord};
 use base::SlotSet;
-use cluster::api::{InstanceStatus, NodeStatus, ProxyStatus, ShardStatus, StateWord};
 use comfy_table::CellAlignment::Right;
 use comfy_table::Table;
 

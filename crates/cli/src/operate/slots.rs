@@ -1,6 +1,6 @@
 //! Slots that change their shard, in words.
 
-use cluster::api::ScalingStatus;
+use api::ScalingStatus;
 
 /// More moves are counted, not listed.
 const MOVES_LISTED_MAX: usize = 8;

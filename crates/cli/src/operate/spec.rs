@@ -1,8 +1,8 @@
 //! `pollux spec`: sizes and limits of instances, under names.
 
 use anyhow::Result;
+use api::{ChangeSpec, Spec};
 use base::text::size;
-use cluster::api::{ChangeSpec, Spec};
 use comfy_table::CellAlignment::Right;
 
 use super::{connect, unreachable};

@@ -6,15 +6,15 @@ mod screen;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use api::client::{Client, ClientError};
 use base::clock;
-use cluster::client::{Client, ClientError};
+use load::Loads;
+use screen::Screen;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, time_of_day};
-use load::Loads;
-use screen::Screen;
 
 const REFRESH: Duration = Duration::from_secs(1);
 /// Lines of a page that nobody cuts.

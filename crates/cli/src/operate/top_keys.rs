@@ -1,9 +1,9 @@
 //! `pollux instance hotkeys` and `pollux instance bigkeys`.
 
 use anyhow::Result;
+use api::{BigKey, BigKeys, HotKey, HotKeys};
 use base::text::size;
 use base::{NodeId, ShardId};
-use cluster::api::{BigKey, BigKeys, HotKey, HotKeys};
 use comfy_table::Table;
 
 use super::sharded::align_right;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use api::TrustStage;
+use api::client::Client;
+use api::{ErrorCode, TrustStatus};
 use base::{UnixMs, clock};
-use cluster::api::{ErrorCode, TrustStatus};
-use cluster::client::Client;
-use cluster::state::TrustStage;
 use tokio::time::{Instant, sleep};
 
 use super::{connect, unreachable};

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use cluster::api::{
+use api::client::Client;
+use api::{
     ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenSession, Person, Settings,
 };
-use cluster::client::Client;
 
 use super::{connect, unreachable};
 use crate::args::{self, user as options};

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
+use api::client::Client;
+use api::{NodeStatus, ShardStatus};
 use base::{NodeId, ShardId};
-use cluster::api::{NodeStatus, ShardStatus};
-use cluster::client::Client;
 use serde::Serialize;
 
 use super::{connect, table, trimmed, unreachable};
@@ -130,7 +130,7 @@ async fn outcome(
 
 /// Whether the node's answer is still to come: a replica that does not follow has none.
 fn is_awaited(shard: &ShardStatus, node: &NodeStatus, order: u64) -> bool {
-    use cluster::api::StateWord::{Fenced, InSync, Lagging};
+    use api::StateWord::{Fenced, InSync, Lagging};
     let is_master = shard.master == Some(node.id);
     node.scrub.order < order
         && (is_master || matches!(node.state, InSync | Lagging | Fenced) && node.pid.is_some())

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::InstanceStatus;
-use cluster::client::{Client, ClientError};
+use api::InstanceStatus;
+use api::client::{Client, ClientError};
 
 use crate::out::{Trouble, say};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent::directory::{DirectoryLock, LockError};
 use anyhow::{Context as _, Result, bail};
-use cluster::api::Edition;
+use api::Edition;
 
 use super::{INSTANCE, first};
 use crate::args;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use api::{CreateInstance, HOST_BIND, Place};
 use base::Durability;
-use cluster::api::{CreateInstance, HOST_BIND, Place};
-use cluster::ports;
-use cluster::settings::first_params;
+use cluster::instances::settings::first_params;
+use cluster::placement::ports;
 use cluster::state::{Host, State};
 
 use super::INSTANCE;

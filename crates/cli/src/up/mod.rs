@@ -22,9 +22,11 @@ use std::time::Duration;
 
 use agent::process::Spec;
 use anyhow::{Context as _, Result, bail};
+use api::client::{Client, ClientError};
+use api::{CreateLink, ErrorCode, PersonRole, Status};
 use base::clock;
-use cluster::api::{CreateLink, ErrorCode, PersonRole, Status};
-use cluster::client::{Client, ClientError};
+use child::{Child, News, What};
+use progress::{Console, Progress, Ready, Returns};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -37,8 +39,6 @@ use crate::membership::Membership;
 use crate::operate;
 use crate::out::{Trouble, say, time_of_day};
 use crate::rules::without_effect;
-use child::{Child, News, What};
-use progress::{Console, Progress, Ready, Returns};
 
 /// The first instance.
 pub(crate) const INSTANCE: &str = "default";

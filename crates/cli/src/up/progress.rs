@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use api::{Edition, InstanceStatus, NodeStatus, ProxyWord, StateWord, Status};
 use base::NodeId;
-use cluster::api::{Edition, InstanceStatus, NodeStatus, ProxyWord, StateWord, Status};
 
 use super::INSTANCE;
 use crate::layout;

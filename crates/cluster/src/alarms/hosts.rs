@@ -1,12 +1,16 @@
 //! Signs of hosts, their disks and clocks, of certificates, and of the config servers.
 
+use api::majority;
+use api::{DiskRoom, HostStatus, HostWord, NodeState};
+
 use super::Facts;
 use super::load::percent;
 use super::scene::{Scene, TOLD_MS};
 use super::sign::{Sign, number};
-use crate::api::{DiskRoom, HostStatus, HostWord, NodeState};
-use crate::rotation::Ending;
-use crate::{clocks, majority, rotation, service};
+use crate::certificates::rotation;
+use crate::certificates::rotation::Ending;
+use crate::hosts::clocks;
+use crate::status::service;
 
 /// A disk works again when it has not failed for this long, ms.
 const FAILED_MS: u64 = 60_000;

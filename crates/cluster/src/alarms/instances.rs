@@ -1,17 +1,20 @@
 //! Signs of instances: who serves them, and who has their data.
 
+use api::{
+    Edition, Event, EventKind, InstanceStatus, NodePhase, NodeRole, NodeStatus, ProxyStatus,
+    ShardStatus, StateWord,
+};
 use base::{NodeId, ShardId};
 
 use super::Facts;
 use super::scene::{Scene, TOLD_MS, of_node, of_shard};
 use super::sign::Sign;
-use crate::api::{
-    Edition, Event, EventKind, InstanceStatus, NodePhase, NodeRole, NodeStatus, ProxyStatus,
-    ShardStatus, StateWord,
-};
 use crate::backups::{self, Topic};
-use crate::ends::Ends;
-use crate::{cutover, failover, proxies, service};
+use crate::hosts::exits::Ends;
+use crate::import::cutover;
+use crate::mastership::failover;
+use crate::placement::proxies;
+use crate::status::service;
 
 /// The alarm of a failover also tells of the end of the old master's process, if they are at most this far apart, ms.
 const MOVED_MS: u64 = 60_000;

@@ -1,12 +1,12 @@
 //! Signs of load: what clients do, and what is left of memory, connections and time. They rest on the figures that processes count.
 
+use api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 use base::text::size;
 
 use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
 use super::{Facts, REFUSALS_TOTAL};
 use crate::access;
-use crate::api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.
 const MANY_PER_SECOND: f64 = 20.0;

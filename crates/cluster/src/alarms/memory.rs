@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{InstanceStatus, NodePhase, NodeStatus, ShardStatus, StateWord};
 use base::Tick;
 
 use super::Facts;
-use crate::api::{InstanceStatus, NodePhase, NodeStatus, ShardStatus, StateWord};
 use crate::observed::Observed;
 use crate::state::{Node, State};
 

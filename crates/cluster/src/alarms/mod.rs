@@ -13,6 +13,7 @@
 //! - What is raised is in the state, so the next leader goes on and tells nobody twice.
 //! - An alarm that comes back again and again takes longer each time until it counts as over.
 
+pub(crate) mod contacts;
 mod figures;
 mod hosts;
 mod instances;
@@ -24,20 +25,21 @@ mod rules;
 mod scene;
 mod settings;
 mod sign;
+pub(crate) mod state;
 mod view;
 mod watch;
 
+use api::{ClusterStatus, LatestMetrics, Status};
 use base::{Tick, UnixMs};
-
-use crate::api::{ClusterStatus, LatestMetrics, Status};
-use crate::observed::Observed;
-use crate::state::State;
 pub use news::{News, news, subject, text};
 pub use rules::{RULES, Rule, find};
 pub use settings::{Setting, changed, setting};
 pub use sign::{Bound, number};
 pub use view::{raised, shown, view};
 pub use watch::Watch;
+
+use crate::observed::Observed;
+use crate::state::State;
 
 /// A figure of [`Facts::latest`] that only alarms have: `memory_refusals` since the start of the node.
 pub const REFUSALS_TOTAL: &str = "memory_refusals_total";

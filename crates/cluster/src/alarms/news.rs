@@ -1,11 +1,11 @@
 //! What a recipient has not heard yet, and how it is told.
 
+use api::Alarm;
 use base::UnixMs;
 use base::calendar::DateTime;
 use base::text::shortened;
 
 use super::view::shown;
-use crate::api::Alarm;
 use crate::state::{AlarmState, RaisedAlarm, Recipient};
 
 /// Recipients that could not be reached do not hear of alarms that have been over for this long, ms.
@@ -156,8 +156,9 @@ fn group_text(label: &str, alarms: &[&Alarm], bytes_max: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use api::Severity;
+
     use super::*;
-    use crate::api::Severity;
     use crate::state::{Address, Hidden, NewAlarm};
 
     fn alarm(number: u64, since: u64, until: Option<u64>) -> RaisedAlarm {

@@ -3,11 +3,12 @@
 //! In texts NAME stands for the instance and HOST for the host. Names never change: people name them in silences, and dashboards
 //! go by them.
 
+use api::Severity::{self, Critical, Info, Warning};
+
 use super::planned::Excuse;
 use super::scene::Scene;
 use super::sign::{Bound, Sign};
 use super::{hosts, instances, load};
-use crate::api::Severity::{self, Critical, Info, Warning};
 
 /// When an alarm is raised, what it means, and what to do.
 #[derive(Clone, Copy, Debug)]

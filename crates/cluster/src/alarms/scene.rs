@@ -1,10 +1,10 @@
 //! What the rules look at: instances with their parts as far as they are heard of, and what happened lately.
 
+use api::{Event, EventKind, InstanceStatus, NodeStatus, ProxyStatus, ShardStatus};
 use base::ShardId;
 
 use super::Facts;
 use super::sign::{Bound, Sign};
-use crate::api::{Event, EventKind, InstanceStatus, NodeStatus, ProxyStatus, ShardStatus};
 use crate::observed::FRESH_MS;
 
 /// How long an event is told after it happened, ms.

@@ -1,8 +1,9 @@
 //! Rules as people want them: what is preset, and what they have changed.
 
+use api::{AlarmRule, ChangeAlarm, Severity};
+
 use super::rules::Rule;
 use super::sign::Bound;
-use crate::api::{AlarmRule, ChangeAlarm, Severity};
 use crate::state::{AlarmState, RuleChange};
 
 /// Longest time that something must be so, seconds.

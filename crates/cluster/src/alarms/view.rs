@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
+use api::{Alarm, Alarms, Silence};
 use base::UnixMs;
 
 use super::rules::{self, RULES};
 use super::settings::setting;
-use crate::api::{Alarm, Alarms, Silence};
 use crate::state::{AlarmState, RaisedAlarm};
 
 /// The alarms that hold, the worst first.

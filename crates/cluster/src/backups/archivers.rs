@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
 use base::{NodeId, ShardId};
 
 use super::secrets::without_secrets;
-use crate::api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
 use crate::observed::Observed;
 use crate::state::{Backups, Instance, Node, Shard, State};
 
@@ -84,11 +84,11 @@ fn archiver(desired: &State, shard: &Shard, host: Option<&str>) -> Option<NodeId
 
 #[cfg(test)]
 mod tests {
+    use api::{BackupPolicy, Place, ProcessId};
     use base::{Epoch, SlotSet, Tick};
     use serde_json::json;
 
     use super::*;
-    use crate::api::{BackupPolicy, Place, ProcessId};
     use crate::state::{Host, Mastership};
 
     /// Three nodes: the master on a, replicas on a and b.

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{ArchiveState, Backup, Check, CheckOutcome, EarlierPart, is_shared};
 use base::ShardId;
 
-use crate::api::{ArchiveState, Backup, Check, CheckOutcome, EarlierPart, is_shared};
 use crate::observed::Observed;
 use crate::state::{Instance, State};
 

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use api::{ArchiveState, CheckOutcome, Point, RecoveryStatus, is_shared};
 use base::calendar::DateTime;
 use base::{ShardId, Tick, UnixMs};
 
 use super::catalog::{Found, find_all};
 use super::due::trouble;
 use super::schedule::Schedule;
-use crate::api::{ArchiveState, CheckOutcome, Point, RecoveryStatus, is_shared};
-use crate::health;
 use crate::observed::Observed;
 use crate::state::{BackupChange, Instance, Node, State};
+use crate::status::health;
 
 const MINUTE_MS: u64 = 60_000;
 /// An archive that lags more than this needs a person.
@@ -266,11 +266,11 @@ fn is_late(schedule: Schedule, time: UnixMs, newest: UnixMs) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use api::{BackupPolicy, Place};
     use base::{Epoch, Position};
     use serde_json::json;
 
     use super::*;
-    use crate::api::{BackupPolicy, Place};
     use crate::state::{Backups, Host};
 
     #[test]

@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Backup, BackupCut, CutOffer, NodeOrder};
 use base::{ShardId, Slot};
 
-use crate::api::{Backup, BackupCut, CutOffer, NodeOrder};
 use crate::observed::Observed;
 use crate::state::{BackupChange, Instance, State};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use api::StoreName;
+use api::{ArchiveState, Backup, CheckOutcome, is_shared};
 use base::ShardId;
 
-use super::StoreName;
-use crate::api::{ArchiveState, Backup, CheckOutcome, is_shared};
 use crate::observed::Observed;
 use crate::state::State;
 

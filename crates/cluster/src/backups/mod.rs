@@ -18,12 +18,11 @@ mod removals;
 mod schedule;
 mod secrets;
 mod seen;
-mod store_name;
-
-use base::Tick;
+pub(crate) mod state;
 
 pub use archivers::needs;
 pub(crate) use archivers::order;
+use base::Tick;
 pub use catalog::{Found, Place, complete_across_hosts, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};
 pub(crate) use cut::holds_shards;
@@ -34,7 +33,6 @@ pub use policy::{changed, check_store};
 pub use schedule::Schedule;
 pub use secrets::SECRET_PARAMS;
 pub use seen::{SeenBackups, has_all_until, has_op};
-pub use store_name::StoreName;
 
 use crate::observed::Observed;
 use crate::state::{BackupChange, Command, State};

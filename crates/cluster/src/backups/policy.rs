@@ -1,7 +1,9 @@
 //! What people ask of the backups of an instance, checked before it is ordered.
 
-use crate::api::{BackupPolicy, ChangeBackupPolicy, NEVER, SHARED};
-use crate::backups::{Schedule, StoreName};
+use api::StoreName;
+use api::{BackupPolicy, ChangeBackupPolicy, NEVER, SHARED};
+
+use crate::backups::Schedule;
 
 const HOUR: u64 = 3_600;
 /// Ten years.

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use api::Removal;
 use base::{ShardId, Tick};
 
-use crate::api::Removal;
 use crate::observed::Observed;
 use crate::state::{BackupChange, Command, Instance, RecoveryChange, State};
 

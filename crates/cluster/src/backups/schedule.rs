@@ -10,10 +10,9 @@
 
 use std::str::FromStr;
 
+use api::NEVER;
 use base::UnixMs;
 use base::calendar::{DateTime, weekday};
-
-use crate::api::NEVER;
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;

@@ -1,8 +1,7 @@
 //! Keeps the secrets of an instance out of its store, which others may be able to read.
 
+use api::Description;
 use sha2::{Digest as _, Sha256};
-
-use crate::api::Description;
 
 /// The parameters whose values are secret, sorted.
 pub const SECRET_PARAMS: [&str; 5] =

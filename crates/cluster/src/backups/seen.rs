@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{ArchiveState, LogNeed, TransferReport, is_shared};
 use base::{NodeId, Position, ShardId, Tick, UnixMs};
 
-use crate::api::{ArchiveState, LogNeed, TransferReport, is_shared};
 use crate::observed::Observed;
 use crate::state::{Instance, Shard, State};
 

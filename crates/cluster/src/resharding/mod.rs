@@ -16,26 +16,29 @@
 //!
 //! What nodes say and do: docs/design/slot-moves.md.
 
+pub(crate) mod balance;
 mod orders;
 mod progress;
+pub mod routes;
+pub mod scaling;
 mod seen;
 mod stall;
+pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{MoveState, NodeState};
 use base::{NodeId, ShardId, Tick};
-
-use crate::api::{MoveState, NodeState};
-use crate::balance::{self, Transfer};
-use crate::observed::Observed;
-use crate::routes;
-use crate::state::{
-    Command, Instance, Leftover, Move, MovePhase, Scaling, Shard, SlotChange, State,
-};
 pub(crate) use orders::orders;
 pub(crate) use progress::status;
 pub(crate) use seen::SeenMoves;
 pub(crate) use stall::{Stalls, concerns};
+
+use crate::observed::Observed;
+use crate::resharding::balance::Transfer;
+use crate::state::{
+    Command, Instance, Leftover, Move, MovePhase, Scaling, Shard, SlotChange, State,
+};
 
 /// How long commands on slots may be held, ms. After that they go on, and it is tried again.
 const FENCE_MS_MAX: u64 = 1_000;

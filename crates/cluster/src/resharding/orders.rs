@@ -1,7 +1,8 @@
 //! What the nodes of a shard are told of its moves.
 
-use crate::api::{MoveOrder, MoveTask};
-use crate::routes::route;
+use api::{MoveOrder, MoveTask};
+
+use crate::resharding::routes::route;
 use crate::state::{Move, MovePhase, Shard, State};
 
 /// The orders, and whether clients wait until one of them is done. A move whose shards have other masters by now is over.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api::{MoveState, MoveStatus, ScalingStatus};
 use base::Tick;
 
 use super::seen::SeenMove;
 use super::{FENCED, stall, told, why_not};
-use crate::api::{MoveState, MoveStatus, ScalingStatus};
-use crate::balance::{self, Transfer};
 use crate::observed::Observed;
+use crate::resharding::balance::{self, Transfer};
 use crate::state::{Instance, Move, MovePhase, Scaling, State};
 
 /// More reasons to wait are not told.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use api::{MoveState, NodeRole, NodeState};
 use base::{Epoch, ShardId, Tick};
 
 use super::{DONE, FENCED, FOLLOWING, progress, told};
-use crate::api::{MoveState, NodeRole, NodeState};
 use crate::observed::{Observed, SeenNode};
 use crate::state::{Conversion, Mastership, Move, MovePhase, Shard, State};
 

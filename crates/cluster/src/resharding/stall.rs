@@ -10,16 +10,17 @@
 
 use std::collections::BTreeMap;
 
+use api::DiskRoom;
 use base::Tick;
 use base::text::{lasted, size};
 
 use super::progress::{done, taken, waits};
 use super::{FENCE_MS_MAX, moves_of};
-use crate::api::DiskRoom;
-use crate::fit::{Room, usage_of};
+use crate::instances::fit::{Room, usage_of};
 use crate::observed::Observed;
+use crate::placement::relocation;
 use crate::state::{Command, Instance, Move, MovePhase, Scaling, ShardChange, State};
-use crate::{relocation, service};
+use crate::status::service;
 
 /// Clients of a full shard are refused, so a move waits for room no longer than this, ms.
 const FULL_MS_MAX: u64 = 3_000;

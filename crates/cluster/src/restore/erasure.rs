@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::Erasure;
+use api::Erasure;
+
 use crate::state::{Instance, State};
 
 /// What workers remove to erase `name`, and from which stores. The error says why that is not possible now.

@@ -3,7 +3,7 @@
 use base::{ProxyId, Tick};
 
 use crate::observed::Observed;
-use crate::relocation::open_hosts;
+use crate::placement::relocation::open_hosts;
 use crate::state::{Command, Instance, State};
 
 /// The hosts on which the proxies of `new` must be: one entry for each proxy of the instance that it replaces, on hosts that take new

@@ -1,6 +1,7 @@
 //! What a new instance gets of the instance whose data it gets, besides users and parameters: backup policy and allow-list.
 
-use crate::api::{AccessRules, BackupPolicy, Description};
+use api::{AccessRules, BackupPolicy, Description};
+
 use crate::state::{InstanceAccess, State};
 
 /// See the module.

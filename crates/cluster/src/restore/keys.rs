@@ -1,8 +1,7 @@
 //! Whether restored keys fit into the running instance.
 
+use api::ShardMemory;
 use base::text::size;
-
-use crate::api::ShardMemory;
 
 /// Adds what another host has found. Each host restores other slots into the same shards.
 pub fn add_memory(sum: &mut Vec<ShardMemory>, more: Vec<ShardMemory>) {

@@ -1,10 +1,14 @@
-//! Decisions around a restore, besides the data itself (`crate::recovery`). Pure.
+//! Decisions around a restore, besides the data itself (`crate::restore::recovery`). Pure.
 
 mod erasure;
 mod in_place;
 mod inheritance;
 mod keys;
+pub mod lost;
 mod plans;
+pub mod recovery;
+pub mod recycle_bin;
+pub(crate) mod state;
 
 pub use erasure::erasure;
 pub(crate) use in_place::{has_same_proxies, proxy_homes, rehome_proxy};

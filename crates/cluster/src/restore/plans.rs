@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Origin, PlanNotes, RecoveryPlan, Target};
 use base::{ShardId, Slot, SlotSet};
-
-use crate::api::{Origin, PlanNotes, RecoveryPlan, Target};
 
 /// Drops the plans of other timelines than the wanted one. A host with a store of its own may know only some timelines of a name, and a
 /// worker of 0.2.0 ignores the timeline and the ops in `origin`. The error is for the user.

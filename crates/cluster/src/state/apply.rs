@@ -1,13 +1,13 @@
 //! Applies commands to the state: deterministic, so that every config server computes the same state from the
 //! same log.
 
+use api::{Cause, Event, EventKind, MoveRecord, PhaseTiming, ProcessId, ReportNumber};
 use base::{Durability, Epoch, NodeId, ShardId, UnixMs};
 
 use super::{
     Applied, Command, DELETED_NODES_COUNT_MAX, EVENTS_COUNT_MAX, Mastership, Mismatch, Node,
     NotedSync, OperationChange, Proposal, Rejected, Shard, State, Switchover, SwitchoverPhase,
 };
-use crate::api::{Cause, Event, EventKind, MoveRecord, PhaseTiming, ProcessId, ReportNumber};
 
 impl State {
     /// Applies one entry of the log. A rejected command changes nothing.
@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Hosts that still have nodes of it remove them.
-    pub(super) fn remove_shard(&mut self, id: ShardId) {
+    pub(crate) fn remove_shard(&mut self, id: ShardId) {
         self.shards.remove(&id);
         self.seeds.remove(&id);
         let nodes = self.nodes.values().filter(|node| node.shard == id);
@@ -192,7 +192,7 @@ impl State {
         self.nodes.retain(|_, node| node.shard != id);
     }
 
-    pub(super) fn trim_deleted_nodes(&mut self) {
+    pub(crate) fn trim_deleted_nodes(&mut self) {
         while self.deleted_nodes.len() > DELETED_NODES_COUNT_MAX {
             self.deleted_nodes.pop_first();
         }
@@ -456,7 +456,7 @@ impl State {
     }
 
     /// Orders a comparison of the replicas with their master, or notes that the order `done` was carried out.
-    pub(super) fn verify(
+    pub(crate) fn verify(
         &mut self,
         shard: ShardId,
         done: Option<u64>,
@@ -605,7 +605,7 @@ impl State {
     }
 
     /// The shard, if it is still in the epoch that the command was made for.
-    pub(super) fn shard_in(&mut self, id: ShardId, epoch: Epoch) -> Result<&mut Shard, Rejected> {
+    pub(crate) fn shard_in(&mut self, id: ShardId, epoch: Epoch) -> Result<&mut Shard, Rejected> {
         let shard = self.shards.get_mut(&id).ok_or_else(|| Rejected::NotFound(id.to_string()))?;
         if shard.epoch != epoch {
             return Err(Rejected::StaleEpoch { current: shard.epoch, found: epoch });
@@ -613,11 +613,11 @@ impl State {
         Ok(shard)
     }
 
-    pub(super) fn node_mut(&mut self, id: NodeId) -> Result<&mut Node, Rejected> {
+    pub(crate) fn node_mut(&mut self, id: NodeId) -> Result<&mut Node, Rejected> {
         self.nodes.get_mut(&id).ok_or_else(|| Rejected::NotFound(id.to_string()))
     }
 
-    pub(super) fn leave_event(
+    pub(crate) fn leave_event(
         &mut self,
         at: UnixMs,
         kind: EventKind,
@@ -646,7 +646,7 @@ impl State {
     }
 
     /// An event about a whole instance. It names the shard where there is only one.
-    pub(super) fn leave_instance_event(
+    pub(crate) fn leave_instance_event(
         &mut self,
         at: UnixMs,
         kind: EventKind,

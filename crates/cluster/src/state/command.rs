@@ -4,16 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use api::TrustStage;
+use api::{
+    Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId, ReportNumber, Source,
+};
 use base::{Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
 use trust::Authority;
 
 use super::{
     BackupChange, Drill, EndpointOwner, Invite, Mismatch, NotedSync, OperationChange, SlotChange,
-    SpecChange, State, TrustStage,
-};
-use crate::api::{
-    Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId, ReportNumber, Source,
+    SpecChange, State,
 };
 
 /// A command with the wall-clock time at which the leader proposed it, which becomes the time of its events:
@@ -363,7 +364,7 @@ pub enum Command {
     EndSource {
         name: String,
     },
-    /// Parameters and users of an instance are others from now on: see [`settings::change`](crate::settings::change).
+    /// Parameters and users of an instance are others from now on: see [`settings::change`](crate::instances::settings::change).
     ChangeSettings {
         name: String,
         /// That of the settings which the change was made for.
@@ -389,7 +390,7 @@ pub enum Command {
     LoseSource {
         name: String,
     },
-    /// A person gives up nodes that hosts have and the state does not know, with their data: see [`unknown`](crate::unknown).
+    /// A person gives up nodes that hosts have and the state does not know, with their data: see [`unknown`](crate::config_recovery::unknown).
     GiveUpNodes {
         /// What they are called, for the event.
         name: String,

@@ -28,71 +28,50 @@
 //! - An `unsettled` shard has no master that is known here, and is left alone until it is settled.
 //! - `revision` grows with each change, so that orders made from a newer state are known to be newer. Entries of the audit log are none.
 
+mod administration;
 mod apply;
-mod backups;
 mod command;
-mod conversion;
-mod creation;
-mod drills;
-mod endpoints;
-mod hosts;
-mod invites;
-mod machines;
-mod nodes;
-mod operation;
-mod proxies;
-mod recall;
-mod recovery;
-mod recycle_bin;
-mod replacement;
-mod restore;
-mod settings;
-mod slots;
-mod sources;
-mod specs;
-mod trust;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
+use api::{Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec, Trust};
 use base::{Durability, Epoch, InSyncSet, Incarnation, NodeId, ProxyId, ShardId, Slot, SlotSet};
+pub use command::{Applied, Command, Proposal, Rejected};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec};
-pub use backups::{BackupChange, Backups, OrderedBackup};
-pub use command::{Applied, Command, Proposal, Rejected};
-pub use conversion::Conversion;
-pub use drills::Drill;
-pub use hosts::Host;
-pub use invites::{INVITES_COUNT_MAX, Invite, InviteUse};
-pub use machines::{Machine, Speaker};
-pub(crate) use operation::shortened;
-pub use operation::{
+pub use crate::backups::state::{BackupChange, Backups, OrderedBackup};
+pub use crate::config_recovery::state::after_loss::REVISIONS_MAX;
+pub use crate::config_recovery::state::recall::EndpointOwner;
+pub use crate::drills::state::Drill;
+pub use crate::edition::state::Conversion;
+pub use crate::hosts::invites::{INVITES_COUNT_MAX, Invite, InviteUse};
+pub use crate::hosts::machines::{Machine, Speaker};
+pub use crate::hosts::state::Host;
+pub use crate::import::state::SourceCopy;
+pub use crate::instances::state::settings::{CHANGES_COUNT_MAX, Settings};
+pub use crate::instances::state::specs::{Limits, SpecChange};
+pub use crate::placement::state::proxies::Proxy;
+pub use crate::resharding::state::{Leftover, Move, MovePhase, Scaling, SlotChange};
+pub use crate::restore::state::recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};
+pub use crate::restore::state::recycle_bin::{Deleted, Keep, Undeletion};
+pub use crate::restore::state::replacement::{Replacement, ShardChange};
+pub(crate) use crate::state::administration::shortened;
+pub use crate::state::administration::{
     AUDIT_COUNT_MAX, AccessChange, AccessState, Address, AlarmChange, AlarmState, AuditState,
     Hidden, InstanceAccess, ListChange, Mail, MailSecurity, Networks, NewAlarm, OVER_COUNT_MAX,
     OperationChange, PeopleChange, PeopleState, PersonChange, PersonState, Proof, Provider,
     RAISED_COUNT_MAX, RECIPIENTS_COUNT_MAX, RaisedAlarm, Recipient, RuleChange, RulesChange,
     SILENCES_COUNT_MAX, Session, SignInLink, TokenState,
 };
-pub use operation::{ContactChange, WebhookOptions};
-pub use proxies::Proxy;
-pub use recall::EndpointOwner;
-pub use recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};
-pub use recycle_bin::{Deleted, Keep, Undeletion};
-pub use replacement::{Replacement, ShardChange};
-pub use restore::REVISIONS_MAX;
-pub use settings::{CHANGES_COUNT_MAX, Settings};
-pub use slots::{Leftover, Move, MovePhase, Scaling, SlotChange};
-pub use sources::SourceCopy;
-pub use specs::{Limits, SpecChange};
-pub use trust::{Trust, TrustStage};
+pub use crate::state::administration::{ContactChange, WebhookOptions};
 
 /// Events that are kept; older ones are dropped.
 pub const EVENTS_COUNT_MAX: usize = 512;
 /// Hosts that may join.
 pub const HOSTS_COUNT_MAX: usize = 1024;
 /// Nodes of deleted instances that are remembered. Data of older ones stays where it is.
-const DELETED_NODES_COUNT_MAX: usize = 4096;
+pub(crate) const DELETED_NODES_COUNT_MAX: usize = 4096;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct State {

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use api::{AccessRules, ChangeAccess, ChangeGroup};
 use base::{ShardId, Tick};
 use cluster::access::{AccessNews, change, for_agent, group_change, group_list, shown};
-use cluster::api::{AccessRules, ChangeAccess, ChangeGroup};
 use cluster::observed::Observed;
 use cluster::state::{
     AccessChange, BackupChange, Command, Keep, OperationChange, State, Undeletion,
@@ -249,7 +249,8 @@ fn health_tells_of_a_list_that_lets_nobody_in() {
         endpoint.clone_into(&mut state.instances.get_mut(&name).expect("found above").endpoint);
         edit(&mut state, &name, list).expect("a good list");
         let status = cluster::status::status(&state, &Observed::new(Tick(0)), Tick(0));
-        let told = cluster::health::report(&status, Some(&name)).expect("it is there").problems;
+        let told =
+            cluster::status::health::report(&status, Some(&name)).expect("it is there").problems;
         assert_eq!(told.concat().contains("nobody can connect"), expect, "{endpoint} {list}");
     }
 }

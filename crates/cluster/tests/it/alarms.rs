@@ -15,17 +15,17 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
-use cluster::alarms::{Facts, Gap, RULES, Watch};
-use cluster::api::{
+use api::{
     Candidate, Cause, ClusterStatus, DrillKind, Event, EventKind, HealthWord, LastExit,
     LatestMetrics, MemberStatus, MoveRecord, ProcessId,
 };
-use cluster::health::report;
+use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
+use cluster::alarms::{Facts, Gap, RULES, Watch};
 use cluster::observed::Observed;
 use cluster::state::{
     AlarmChange, Backups, Command, Drill, Mismatch, OperationChange, Proposal, RuleChange, State,
 };
+use cluster::status::health::report;
 use cluster::status::status;
 
 use crate::world::World;
@@ -541,7 +541,7 @@ fn processes_that_answer_on_a_silent_host_are_not_given_up() {
             |observed: &Observed| report(&status(desired, observed, *now), None).expect("all");
         let before = told(observed);
         assert!(before.state == HealthWord::Down && before.problems.concat().contains("--lost"));
-        let addresses = cluster::silent::addresses(desired, observed, *now);
+        let addresses = cluster::hosts::silent::addresses(desired, observed, *now);
         observed.answers = addresses.into_iter().map(|address| (address, *now)).collect();
         let after = told(observed);
         assert_eq!(after.state, HealthWord::Look, "{after:?}");

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
 use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
-use cluster::api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
 use cluster::orders::orders;
-use cluster::recycle_bin;
+use cluster::restore::recycle_bin;
 use cluster::state::{
     Applied, BackupChange, Command, Keep, Mastership, RecoveryChange, Rejected, Restoration,
     SeededShard, SlotChange, State, Undeletion,

@@ -1,10 +1,10 @@
 //! The JSON of the contract, as others write and read it.
 
-use base::{ClusterId, Durability, Incarnation, NodeId, ShardId};
-use cluster::api::{
+use api::{
     ApiError, CreateInstance, Edition, ErrorCode, NodePhase, NodeRole, NodeState, ProcessState,
     Role, Severity, StateWord, ValidationError,
 };
+use base::{ClusterId, Durability, Incarnation, NodeId, ShardId};
 
 #[test]
 fn a_node_state_needs_only_its_identity() {

@@ -1,7 +1,7 @@
 //! How a cutover ends whose request is gone, and how one ends whose source is.
 
+use api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use base::{NodeId, UnixMs};
-use cluster::api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use cluster::reconcile::decide;
 use cluster::state::{Command, SourceCopy};
 use cluster::status::status;

@@ -1,7 +1,7 @@
 //! Which drills may be: what would be an outage is refused, with the reason.
 
-use cluster::api::{DrillKind, Victim};
-use cluster::drill::{Wish, order, plan};
+use api::{DrillKind, Victim};
+use cluster::drills::{Wish, order, plan};
 use cluster::state::{Command, Proposal};
 
 use crate::world::World;

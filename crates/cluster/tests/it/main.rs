@@ -24,12 +24,12 @@ mod world;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use api::NodeRole;
 use base::{Epoch, NodeId, ShardId};
-use cluster::api::NodeRole;
+use cluster::mastership::switchover::knows_successors;
 use cluster::reconcile::decide;
 use cluster::state::Mastership;
 use cluster::status::status;
-use cluster::switchover::knows_successors;
 use world::{World, print};
 
 /// What people are told.
@@ -68,7 +68,7 @@ fn check(name: &str, answer: impl Fn(&World) -> String) {
 
 #[test]
 fn each_master_that_was_too_slow_to_start_doubles_the_time_of_the_next() {
-    use cluster::api::{Cause, Event, EventKind, MoveRecord};
+    use api::{Cause, Event, EventKind, MoveRecord};
     use cluster::observed::Moving;
     for (failed, is_starting, silent_ms, is_replaced) in [
         (0, true, 3_500, true),

@@ -1,7 +1,7 @@
 //! Masters of an instance with several shards: failovers bring them together on a host, and planned switchovers bring them apart.
 
+use api::{Cause, HostReport, NodePhase, NodeRole, ProcessId, ProcessState, ReportNumber};
 use base::{NodeId, ShardId, Tick};
-use cluster::api::{Cause, HostReport, NodePhase, NodeRole, ProcessId, ProcessState, ReportNumber};
 use cluster::observed::Observed;
 use cluster::reconcile::decide;
 use cluster::state::{Command, Scaling, State};

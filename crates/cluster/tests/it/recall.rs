@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api::{Edition, HostReport, NodeRole, ProcessId, ProcessState, Role};
 use base::routes::Routes;
 use base::{Incarnation, NodeId, ProxyId, ShardId, SlotSet, Tick};
-use cluster::api::{Edition, HostReport, NodeRole, ProcessId, ProcessState, Role};
 use cluster::observed::Observed;
 use cluster::orders::proxy_orders;
 use cluster::reconcile::decide;
-use cluster::routes::routes;
+use cluster::resharding::routes::routes;
 use cluster::state::{Command, Conversion, State};
 use serde_json::json;
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use api::TrustStage;
+use api::{Agent, HostReport, Place};
 use base::{ClusterId, Tick, UnixMs};
-use cluster::api::{Agent, HostReport, Place};
+use cluster::certificates::rotation::{advance, waits_for, warnings};
 use cluster::observed::Observed;
-use cluster::rotation::{advance, waits_for, warnings};
-use cluster::state::{Command, Proposal, Rejected, State, TrustStage};
+use cluster::state::{Command, Proposal, Rejected, State};
 use trust::{Authority, CertificateStatus, Name};
 
 const CLUSTER: ClusterId = ClusterId(1);

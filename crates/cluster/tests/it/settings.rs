@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use api::{ChangeUser, Edition};
 use base::UnixMs;
-use cluster::api::{ChangeUser, Edition};
-use cluster::settings::{Rules, Wanted, change, first_params, shown};
+use cluster::instances::settings::{Rules, Wanted, change, first_params, shown};
 use cluster::state::{Command, Proposal, Rejected, State};
 
 use crate::state::{apply, create, world};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use api::{Cause, Edition, NodeOrder, Place, ProcessId, ReportNumber, Role};
 use base::routes::NodeRoute;
 use base::{Epoch, NodeId, ProxyId, ShardId};
-use cluster::api::{Cause, Edition, NodeOrder, Place, ProcessId, ReportNumber, Role};
 use cluster::orders::{orders, proxy_orders};
-use cluster::ports::tls_clash;
-use cluster::routes::{SlotMaps, routes};
+use cluster::placement::ports::tls_clash;
+use cluster::resharding::routes::{SlotMaps, routes};
 use cluster::state::{Command, Rejected, State};
 
 use crate::state::{apply, create, record};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use api::{Edition, EventKind, HostReport, MoveTask};
 use base::{Epoch, ShardId, SlotSet, Tick};
-use cluster::api::{Edition, EventKind, HostReport, MoveTask};
 use cluster::observed::Observed;
 use cluster::orders::proxy_orders;
 use cluster::reconcile::decide;
-use cluster::routes::routes;
+use cluster::resharding::routes::routes;
 use cluster::state::{Applied, Command, Conversion, MovePhase, Rejected, SlotChange, State};
 use cluster::status::status;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster::api::{Edition, Spec};
+use api::{Edition, Spec};
 use cluster::orders::{orders, proxy_orders};
 use cluster::state::{Command, Rejected, SlotChange, SpecChange, State};
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ShardId, UnixMs};
-use cluster::api::{
+use api::{
     Agent, Cause, Edition, Ending, EventKind, HostReport, MoveRecord, NodeReport, Place, ProcessId,
     ProcessState, ReportNumber, Role, Source,
 };
+use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ShardId, UnixMs};
 use cluster::orders::{orders, removals};
 use cluster::state::{
     Applied, Command, Invite, Mastership, Proposal, Rejected, State, SwitchoverPhase,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{BigKey, HotKey, TopKeysAnswer};
 use base::{NodeId, ShardId, Tick, UnixMs};
-use cluster::api::{BigKey, HotKey, TopKeysAnswer};
 use cluster::observed::Observed;
 use serde_json::json;
 

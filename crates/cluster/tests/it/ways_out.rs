@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use api::{ChangeSpec, HealthWord, HostReport, MetricsReport, Seed};
 use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
-use cluster::api::{ChangeSpec, HealthWord, HostReport, MetricsReport, Seed};
+use cluster::instances::fit;
 use cluster::observed::Observed;
+use cluster::placement::resources;
 use cluster::reconcile::decide;
+use cluster::restore::lost;
 use cluster::state::{Command, SeededShard, ShardChange, SlotChange, SpecChange, State};
+use cluster::status::health;
 use cluster::status::status;
-use cluster::{fit, health, lost, resources};
 use serde_json::{Value, json};
 
 use crate::sharded::{order, promote, world};

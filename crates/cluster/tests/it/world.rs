@@ -32,12 +32,12 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, Tick};
-use cluster::api::{
+use api::{
     Agent, Cause, DiskRoom, Edition, HostReport, LastExit, LinkState, Network, NodePhase,
     NodeReport, NodeRole, NodeState, Place, ProcessId, ProcessState, ProxyState, ReportNumber,
     Vips,
 };
+use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, Tick};
 use cluster::observed::{Observed, SeenHost, SeenProxy};
 use cluster::state::{
     Command, Host, Instance, Mastership, Node, Proxy, Shard, State, Switchover, SwitchoverPhase,
@@ -448,7 +448,7 @@ fn see(desired: &State, observed: &mut Observed, id: NodeId, line: &str, now: Ti
 
 /// One line a command, with what a reader of the plan wants to know.
 pub(crate) fn print(command: &Command) -> String {
-    let verdicts = |record: &cluster::api::MoveRecord| {
+    let verdicts = |record: &api::MoveRecord| {
         let lines = record.candidates.iter().map(|candidate| {
             let mark = if candidate.eligible { '+' } else { '-' };
             format!("\n  {mark} {}: {}", candidate.node, candidate.reason)

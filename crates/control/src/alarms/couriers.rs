@@ -9,9 +9,9 @@
 
 use std::collections::BTreeMap;
 
+use api::Alarm;
 use base::{Tick, UnixMs, clock};
 use cluster::alarms::{News, news};
-use cluster::api::Alarm;
 use cluster::state::{AlarmChange, Recipient, State};
 use tokio::task::JoinSet;
 

@@ -9,8 +9,8 @@
 //! | Telegram | `chat_id`, `text` | 4,096 characters | Bot API, `sendMessage` |
 //! | PagerDuty | one event for each alarm | 1,024 characters of summary | Events API v2, "Send an Alert Event" |
 
+use api::{Alarm, WebhookFormat};
 use base::text::shortened;
-use cluster::api::{Alarm, WebhookFormat};
 use reqwest::Url;
 use serde_json::{Value, json};
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use api::MailServer;
 use base::random;
-use cluster::api::MailServer;
 use cluster::state::{Hidden, Mail, MailSecurity};
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, MIME_VERSION_1_0};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api::Alarm;
 use base::ClusterId;
 use cluster::alarms::{News, subject, text};
-use cluster::api::Alarm;
 use cluster::state::{Address, AlarmState, Mail, Recipient, WebhookOptions};
 
 use super::{mail, webhook};

@@ -20,19 +20,19 @@ mod webhook;
 
 use std::time::Duration;
 
+use api::ApiError;
 use base::{Tick, clock};
 use cluster::alarms::{Facts, Gap, Watch};
-use cluster::api::ApiError;
 use cluster::state::{AlarmChange, Command};
 use cluster::status::status;
-use tokio::time::MissedTickBehavior;
-
-use crate::rest::App;
 use couriers::Couriers;
 pub(crate) use mail::{check as check_mail, is_address};
 pub(crate) use message::{Destination, Message};
 use outage::Outage;
+use tokio::time::MissedTickBehavior;
 pub(crate) use webhook::{check as check_webhook, format_of, shown as shown_webhook};
+
+use crate::rest::App;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::ClusterStatus;
+use api::majority::outlook;
 use base::{Awake, clock};
 use cluster::alarms::{Gap, News, find, setting, shown};
-use cluster::api::ClusterStatus;
-use cluster::majority::outlook;
 use cluster::state::{NewAlarm, RaisedAlarm, State};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -119,8 +119,8 @@ fn tell(app: &App, state: &State, servers: &ClusterStatus, away: &mut JoinSet<()
 
 #[cfg(test)]
 mod tests {
+    use api::MemberStatus;
     use base::ClusterId;
-    use cluster::api::MemberStatus;
 
     use super::*;
 

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use api::WebhookFormat;
 use base::text::shortened;
 use cluster::alarms::News;
-use cluster::api::WebhookFormat;
 use cluster::state::{Hidden, WebhookOptions};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use reqwest::{Response, StatusCode, Url};

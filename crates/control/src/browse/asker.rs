@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{ApiError, Edition, ErrorCode};
 use base::{NodeId, ShardId, Slot, UnixMs};
-use cluster::api::{ApiError, Edition, ErrorCode};
 use cluster::state::State;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};

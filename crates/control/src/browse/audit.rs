@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use api::{ApiError, AuditEntry, CommandAnswer, Reply};
 use base::UnixMs;
 use base::text::shortened;
-use cluster::api::{ApiError, AuditEntry, CommandAnswer, Reply};
-use cluster::settings::{HIDDEN, Rules};
+use cluster::instances::settings::{HIDDEN, Rules};
 
 use super::command::Typed;
 use crate::records;
@@ -100,7 +100,7 @@ fn readable(typed: &Typed, rules: &dyn Rules) -> Vec<String> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use cluster::api::{Bytes, CommandRequest};
+    use api::{Bytes, CommandRequest};
 
     use super::*;
 

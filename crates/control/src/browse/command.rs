@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::time::{Duration, Instant};
 
+use api::{
+    ApiError, CommandAnswer, CommandHelp, CommandRequest, Edition, ErrorCode, PersonRole, Reply,
+};
 use base::number::{parse_cursor, parse_i64};
 use base::text::size;
 use base::{ShardId, Slot};
 use catalog::routing::{ACROSS_SHARDS, Routing, routing};
 use catalog::{Args, COMMANDS, Category, CommandSpec, Flag, Syntax, block_at, wait_ms};
-use cluster::api::{
-    ApiError, CommandAnswer, CommandHelp, CommandRequest, Edition, ErrorCode, PersonRole, Reply,
-};
 use wire::resp::request::Span;
 use wire::resp::response::Response;
 
@@ -352,7 +352,7 @@ async fn check_size(asker: &Asker, typed: &Typed) -> Result<(), ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use cluster::api::Bytes;
+    use api::Bytes;
 
     use super::*;
 

@@ -10,10 +10,10 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, Bytes, ErrorCode, KeyInfo, KeyPage};
 use base::number::parse_cursor;
 use base::{NodeId, Slot};
 use catalog::routing::ACROSS_SHARDS;
-use cluster::api::{ApiError, Bytes, ErrorCode, KeyInfo, KeyPage};
 use wire::resp::response::Response;
 
 use super::asker::{Asker, Terms};

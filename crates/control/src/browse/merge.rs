@@ -1,7 +1,7 @@
 //! One reply from those of all shards.
 
+use api::Reply;
 use catalog::CommandSpec;
-use cluster::api::Reply;
 use wire::resp::response::Response;
 
 use super::reply::{number, shown};

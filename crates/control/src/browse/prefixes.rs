@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use api::{ApiError, Bytes, ErrorCode, FindPrefixes, Prefix, Prefixes};
 use base::Slot;
-use cluster::api::{ApiError, Bytes, ErrorCode, FindPrefixes, Prefix, Prefixes};
 use wire::resp::response::Response;
 
 use super::asker::{Asker, Terms};

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use cluster::api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode};
 
 /// Names with their values, decoded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,8 +1,8 @@
 //! Removing keys by pattern, a few at a time, with the command that brings them back.
 
+use api::{ApiError, Bytes, DeleteKeys, ErrorCode, KeysDeleted};
 use base::UnixMs;
 use base::calendar::DateTime;
-use cluster::api::{ApiError, Bytes, DeleteKeys, ErrorCode, KeysDeleted};
 use wire::resp::response::Response;
 
 use super::asker::{Asker, Terms};

@@ -1,8 +1,8 @@
 //! Replies of nodes in the form in which people get them.
 
+use api::{Bytes, Reply};
 use base::number::format_double;
-use cluster::api::{Bytes, Reply};
-use cluster::settings::HIDDEN;
+use cluster::instances::settings::HIDDEN;
 use wire::resp::response::Response;
 
 /// A reply as JSON has it.

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
 use base::NodeId;
-use cluster::api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
 use wire::resp::response::Response;
 
 use super::asker::{Asker, Terms};

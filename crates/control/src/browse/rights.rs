@@ -8,8 +8,8 @@
 //!
 //! Commands that would bind the connection, or do what the config servers decide, are for nobody: the refusal says what to use instead.
 
+use api::PersonRole;
 use catalog::{Category, CommandSpec, Flag};
-use cluster::api::PersonRole;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Right {

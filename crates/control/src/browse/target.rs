@@ -1,7 +1,7 @@
 //! Which node answers a question about data. Pure.
 
+use api::{ApiError, ErrorCode, NodePhase};
 use base::{Incarnation, NodeId, ShardId, Slot, Tick};
-use cluster::api::{ApiError, ErrorCode, NodePhase};
 use cluster::observed::Observed;
 use cluster::state::{Instance, Shard, State};
 

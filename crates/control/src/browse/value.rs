@@ -7,11 +7,11 @@
 //! | hash, set | HSCAN, SSCAN | that of the scan |
 //! | stream | XRANGE | the last ID |
 
-use base::Slot;
-use cluster::api::{
+use api::{
     ApiError, Bytes, CutItem, ErrorCode, HashItem, Items, ListItem, ScoredItem, StreamItem,
     ValuePage,
 };
+use base::Slot;
 use wire::resp::response::Response;
 
 use super::asker::{Asker, Heard, Terms};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use api::{ApiError, ErrorCode, MetricsAnswer, Series};
 use base::UnixMs;
-use cluster::api::{ApiError, ErrorCode, MetricsAnswer, Series};
 use metrics::{Figures, Query, Recorder, step};
 
 use super::figure::{self, Figure};

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
+use api::MetricName;
 use base::metric::{Kind, METRICS, Metric, Unit, bucket_end_us};
-use cluster::api::MetricName;
 
 use super::row;
 

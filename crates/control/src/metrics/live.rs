@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{LatestMetrics, MetricsReport, RecoveryStatus};
 use base::UnixMs;
-use cluster::api::{LatestMetrics, MetricsReport, RecoveryStatus};
 use cluster::state::State;
 use metrics::UNKNOWN;
 
@@ -187,8 +187,8 @@ fn known(number: u64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
+    use api::MetricsSample;
     use base::ClusterId;
-    use cluster::api::MetricsSample;
     use serde_json::json;
 
     use super::*;

@@ -23,25 +23,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use api::{
+    ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample,
+};
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use base::{NodeId, ProxyId, clock};
+pub(crate) use chart::{Chart, Wish};
 use cluster::alarms::REFUSALS_TOTAL;
-use cluster::api::{
-    ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample,
-};
 use cluster::state::State;
 use cluster::status::status;
+pub(crate) use exposition::CONTENT_TYPE;
 use futures_util::future::join_all;
+use live::Live;
 use metrics::Recorder;
 use reqwest::Method;
-use tokio::sync::mpsc;
-
-pub(crate) use chart::{Chart, Wish};
-pub(crate) use exposition::CONTENT_TYPE;
-use live::Live;
 use row::Subject;
+use tokio::sync::mpsc;
 use whole::Rows;
 
 use crate::consensus::ServerId;

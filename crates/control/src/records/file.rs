@@ -17,8 +17,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use api::{AuditEntry, Event};
 use base::UnixMs;
-use cluster::api::{AuditEntry, Event};
 use cluster::state::State;
 use redb::{
     Database, Durability, Error, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition,

@@ -12,9 +12,9 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use api::AuditEntry;
 use base::text::shortened;
 use base::{UnixMs, clock};
-use cluster::api::AuditEntry;
 use cluster::state::{Command, OperationChange};
 use reqwest::{Method, Response};
 use tokio::sync::{Mutex, mpsc};

@@ -10,8 +10,8 @@
 
 use std::collections::BTreeMap;
 
+use api::AuditEntry;
 use base::{Tick, UnixMs};
-use cluster::api::AuditEntry;
 
 use super::file::{AGE_MS_MAX, BYTES_MAX, length};
 

@@ -2,13 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use api::{Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use cluster::access;
-use cluster::api::{
-    Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode,
-};
 use cluster::state::{AccessChange, Command, ListChange};
 
 use super::actor::Actor;

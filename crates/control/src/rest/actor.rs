@@ -9,12 +9,12 @@
 
 use std::net::IpAddr;
 
-use axum::http::{HeaderMap, HeaderValue, header};
-use base::{clock, hex};
-use cluster::api::{
+use api::{
     ApiError, BY_HEADER, CLUSTER_HEADER, CSRF_HEADER, ErrorCode, PersonRole, SECRET_HEADER,
     SESSION_COOKIE,
 };
+use axum::http::{HeaderMap, HeaderValue, header};
+use base::{clock, hex};
 use sha2::{Digest as _, Sha256};
 
 use super::table::Rule;

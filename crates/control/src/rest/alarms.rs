@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use api::{
+    AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
+    NewSilence, Silence,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base::{UnixMs, clock};
 use cluster::alarms::{Rule as AlarmPreset, changed, find, setting, shown, view};
-use cluster::api::{
-    AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
-    NewSilence, Silence,
-};
 use cluster::state::{
     Address, AlarmChange, AlarmState, Command, ContactChange, Hidden, Mail, MailSecurity, NewAlarm,
     RaisedAlarm, Recipient, WebhookOptions,
@@ -349,7 +349,7 @@ async fn remove_silence(
 
 #[cfg(test)]
 mod tests {
-    use cluster::api::Severity;
+    use api::Severity;
 
     use super::*;
 

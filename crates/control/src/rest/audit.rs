@@ -3,14 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
+use api::{ApiError, AuditEntry, CLUSTER_HEADER, ErrorCode, Event, PersonRole, RECORDS_COUNT_MAX};
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use cluster::api::{
-    ApiError, AuditEntry, CLUSTER_HEADER, ErrorCode, Event, PersonRole, RECORDS_COUNT_MAX,
-};
 use cluster::state;
 use futures_util::stream;
 use serde::Deserialize;

@@ -1,11 +1,11 @@
 //! `POST /v1/backup`: all that the config servers know, as the text of a file. A `POST` although it changes nothing, because it takes the
 //! secret: it holds others.
 
+use api::{ApiError, ErrorCode};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
 use base::clock;
-use cluster::api::{ApiError, ErrorCode};
 
 use super::{App, Failure, parse};
 use crate::backup::Backup;

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use api::{
+    ApiError, Backup, BackupFile, BackupPolicy, ChangeBackupPolicy, Check, CheckOutcome, ErrorCode,
+    ExportBackup, Exported, FindBackups, JobStatus, TransferTask, is_shared,
+};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use base::ShardId;
-use cluster::api::{
-    ApiError, Backup, BackupFile, BackupPolicy, ChangeBackupPolicy, Check, CheckOutcome, ErrorCode,
-    ExportBackup, Exported, FindBackups, JobStatus, TransferTask, is_shared,
-};
 use cluster::backups::{self, Found, Place};
 use cluster::state::BackupChange;
 

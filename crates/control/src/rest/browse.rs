@@ -1,12 +1,12 @@
 //! Keys and values of instances, for people.
 
-use axum::body::Bytes;
-use axum::extract::{Path, RawQuery, State};
-use axum::{Extension, Json};
-use cluster::api::{
+use api::{
     ApiError, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, DeleteKeys,
     ErrorCode, FindPrefixes, JobStatus, KeyPage, PersonRole, SlowCommand, ValuePage,
 };
+use axum::body::Bytes;
+use axum::extract::{Path, RawQuery, State};
+use axum::{Extension, Json};
 
 use super::actor::Actor;
 use super::backups::JobAnswer;

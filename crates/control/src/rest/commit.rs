@@ -1,6 +1,6 @@
 //! How a request changes the state: with a command that a majority of the config servers confirms.
 
-use cluster::api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode};
 use cluster::state::{Applied, Command};
 
 use super::{App, not_proposed};

@@ -7,10 +7,10 @@
 //!
 //! What the pages show comes from `/v1/...`, with the rights of the person who has signed in.
 
+use api::{ApiError, ErrorCode};
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use cluster::api::{ApiError, ErrorCode};
 use console::File;
 
 use super::Failure;

@@ -1,9 +1,9 @@
 //! `PATCH /v1/instances/{name}` with an `edition`: the instance gets proxies, or does without them again.
 
-use cluster::api::{
+use api::{
     ApiError, ChangeInstance, Edition, ErrorCode, PROXIES, PROXIES_DEFAULT, ValidationError,
 };
-use cluster::ports;
+use cluster::placement::ports;
 use cluster::state::{Command, Node};
 
 use super::commit::commit;

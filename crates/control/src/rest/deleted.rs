@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, DeletedInstance, ErrorCode, InstanceSummary, Undelete};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use base::ShardId;
-use cluster::api::{ApiError, DeletedInstance, ErrorCode, InstanceSummary, Undelete};
 use cluster::observed::Observed;
-use cluster::recycle_bin::{self, is_stopped};
+use cluster::restore::recycle_bin::{self, is_stopped};
 use cluster::state::{BackupChange, Keep, State as Desired, Undeletion};
 
 use super::commit::{check_understood, commit};
@@ -116,7 +116,7 @@ pub(super) async fn undelete(
         ))
     })?;
     let new = request.name.unwrap_or(name);
-    if !cluster::api::is_instance_name(&new) {
+    if !api::is_instance_name(&new) {
         let text = format!(
             "name {new:?}: 1 to 48 lowercase letters, digits and hyphens, starting with a letter"
         );

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use api::{ApiError, DrillPlan, DrillRequest, ErrorCode};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::api::{ApiError, DrillPlan, DrillRequest, ErrorCode};
-use cluster::drill::{self, Refused, SECONDS_DEFAULT, Wish};
+use cluster::drills::{self, Refused, SECONDS_DEFAULT, Wish};
 use cluster::state::{Command, State as Desired};
 
 use super::commit::commit;
@@ -26,7 +26,7 @@ pub(super) async fn drill(
     let seconds = request.seconds.unwrap_or(SECONDS_DEFAULT);
     let wish = Wish { instance: &name, kind: request.kind, seconds };
     let (drill, mut plan) = app.controller.with(|state, observed, now| {
-        let drill = drill::plan(state, observed, wish, &voters, now)
+        let drill = drills::plan(state, observed, wish, &voters, now)
             .map_err(|refused| refusal(&refused))?;
         let plan = describe(state, &drill, &voters, &name);
         Ok::<_, ApiError>((drill, plan))
@@ -54,7 +54,7 @@ fn describe(
         hosts: drill.hosts.clone(),
         seconds: drill.ms / 1000,
         others: others.into_iter().filter(|other| *other != name).cloned().collect(),
-        config_servers: drill::servers_on(state, &drill.hosts, voters),
+        config_servers: drills::servers_on(state, &drill.hosts, voters),
     }
 }
 

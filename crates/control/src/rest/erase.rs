@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
+use cluster::backups;
+use cluster::restore;
 use cluster::state::BackupChange;
-use cluster::{backups, restore};
 
 use super::backups::{JobAnswer, workers};
 use super::commit::commit;

@@ -7,20 +7,18 @@
 
 use std::time::Duration;
 
+use api::{ApiError, Cause, ErrorCode, Event, EventKind, FailoverOutcome, FailoverRequest};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use base::{NodeId, ShardId, Tick};
-use cluster::api::{
-    ApiError, Cause, ErrorCode, Event, EventKind, FailoverOutcome, FailoverRequest,
-};
-use cluster::failover::{Rule, Verdict, choose, record};
-use cluster::observed::Observed;
-use cluster::state::{Command, Mastership, Shard, State as Desired};
-use cluster::switchover::{
+use cluster::mastership::failover::{Rule, Verdict, choose, record};
+use cluster::mastership::switchover::{
     TIMEOUT_DEFAULT_MS, TIMEOUT_MAX_MS, is_complete, knows_successors, leave_host as leave,
 };
+use cluster::observed::Observed;
+use cluster::state::{Command, Mastership, Shard, State as Desired};
 use futures_util::future::join_all;
 
 use super::commit::commit;

@@ -1,12 +1,12 @@
-//! Checks a change of an instance before it is committed: see [`cluster::fit`].
+//! Checks a change of an instance before it is committed: see [`cluster::instances::fit`].
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, ErrorCode};
 use base::clock;
-use cluster::api::{ApiError, ErrorCode};
-use cluster::fit::{self, Findings};
-use cluster::resources;
+use cluster::instances::fit::{self, Findings};
+use cluster::placement::resources;
 use cluster::state::{Command, Rejected};
 
 use super::{App, not_proposed};

@@ -12,12 +12,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, CSRF_HEADER, ErrorCode, SESSION_COOKIE};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use base::clock;
-use cluster::api::{ApiError, CSRF_HEADER, ErrorCode, SESSION_COOKIE};
 use cluster::state::State;
 use tokio::time::{sleep, timeout};
 

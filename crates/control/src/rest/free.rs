@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster::api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode};
+use cluster::config_recovery::unknown;
+use cluster::placement::ports;
+use cluster::placement::relocation;
 use cluster::state::Command;
-use cluster::{ports, relocation, unknown};
 
 use super::{App, not_proposed};
 use crate::consensus::ProposeError;

@@ -5,13 +5,13 @@
 //!                                        '-> this server does not lead: the leader does the rest
 //! ```
 
+use api::{ApiError, ErrorCode};
 use axum::body::{Body, Bytes};
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use cluster::api::{ApiError, ErrorCode};
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 

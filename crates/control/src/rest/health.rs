@@ -12,13 +12,13 @@
 
 use std::time::Duration;
 
+use api::majority;
+use api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use cluster::api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status};
-use cluster::health::{Report, keep_instances, report};
-use cluster::majority;
+use cluster::status::health::{Report, keep_instances, report};
 use reqwest::Method;
 
 use super::actor::Actor;

@@ -3,19 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{
+    ApiError, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport, HostStatus,
+    MACHINE_HEADER, Settings, is_name,
+};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use base::clock;
-use cluster::api::{
-    ApiError, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport, HostStatus,
-    MACHINE_HEADER, Settings, is_name,
-};
-use cluster::drill;
+use cluster::access;
+use cluster::backups;
+use cluster::config_recovery::outdated;
+use cluster::drills;
+use cluster::hosts::clocks;
 use cluster::orders::{orders, proxy_orders, removals, trust_order};
 use cluster::state::{Command, PeopleChange, Speaker, State as DesiredState};
-use cluster::{access, backups, clocks, outdated, status};
+use cluster::status;
 use serde::Deserialize;
 use tokio::sync::watch;
 use trust::{Issued, Role};
@@ -85,7 +89,7 @@ pub(super) async fn sync(
             config_servers: app.config_servers(),
             trust: app.signer.as_ref().and_then(|_| trust_order(state)),
             leases,
-            drill: drill::order(state, observed, &host, now),
+            drill: drills::order(state, observed, &host, now),
             top_keys: observed.top_keys.wanted(state, &host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),

@@ -4,10 +4,10 @@
 //! server's TLS certificate may vouch for the issuer in the place of the token's signature (point 6). The other checks of that
 //! section are made here.
 
+use api::is_person_name;
 use base::UnixMs;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster::api::is_person_name;
 use serde_json::{Map, Value};
 
 /// How far the clock of the provider may be off, s.

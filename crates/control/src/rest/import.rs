@@ -7,22 +7,22 @@
 //!     with source_lost LoseSource, when the source has not answered for a while
 //! ```
 //!
-//! When this server dies in the midst, the next leader ends what was begun ([`cutover`](cluster::cutover)).
+//! When this server dies in the midst, the next leader ends what was begun ([`cutover`](cluster::import::cutover)).
 //!
 //! Invariant: at no time do both take writes, unless a source that was said to be lost comes back.
 
 use std::time::{Duration, Instant};
 
+use api::{
+    ApiError, CutoverOutcome, CutoverRequest, Edition, Ending, ErrorCode, ImportRequest,
+    InstanceSummary, SourceState,
+};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use base::clock;
-use cluster::api::{
-    ApiError, CutoverOutcome, CutoverRequest, Edition, Ending, ErrorCode, ImportRequest,
-    InstanceSummary, SourceState,
-};
-use cluster::cutover::{LOST_MS, remedy_of_stop};
+use cluster::import::cutover::{LOST_MS, remedy_of_stop};
 use cluster::state::Command;
 use cluster::status::status;
 
@@ -227,7 +227,7 @@ async fn until_lost(app: &App, name: &str) -> Result<SourceState, ApiError> {
 /// How far the instance is with its source, and whether it has the last write.
 fn look(app: &App, name: &str) -> Result<(Option<SourceState>, bool), ApiError> {
     let (status, is_complete) = app.controller.with(|state, observed, now| {
-        let is_complete = cluster::cutover::is_complete(state, observed, name, now);
+        let is_complete = cluster::import::cutover::is_complete(state, observed, name, now);
         (status(state, observed, now), is_complete)
     })?;
     let found = status.instances.into_iter().find(|instance| instance.name == name);

@@ -3,20 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 
+use api::{
+    ApiError, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus, InstanceSummary,
+    Source, ValidationError, VerifyOrdered, check_bind, is_name,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::endpoint::VIP;
 use base::{Durability, ShardId};
-use cluster::api::{
-    ApiError, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus, InstanceSummary,
-    Source, ValidationError, VerifyOrdered, check_bind, is_name,
-};
-use cluster::settings;
+use cluster::config_recovery::unknown;
+use cluster::instances::settings;
+use cluster::mastership::vip;
+use cluster::placement::ports;
 use cluster::state::{Command, Limits, SpecChange};
 use cluster::status::status;
-use cluster::{ports, unknown, vip};
 use serde::Deserialize;
 
 use super::actor::Actor;

@@ -9,18 +9,18 @@
 
 use std::time::{Duration, Instant};
 
+use api::{ApiError, ErrorCode, JobResult, JobStatus, TransferReport, TransferTask};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Extension, Json};
-use cluster::api::{ApiError, ErrorCode, JobResult, JobStatus, TransferReport, TransferTask};
+use base::clock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::actor::Actor;
 use super::hosts::{check_machine, machine_of};
 use super::{App, Failure, parse};
-use base::clock;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A worker says within this that it has begun. The agent may have to start it first.

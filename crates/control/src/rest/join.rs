@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use api::{
+    ApiError, CreateInvite, ErrorCode, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited,
+    JoinAnswer, JoinRequest, JoiningHost, Token, is_name,
+};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use base::{Tick, UnixMs, clock, hex};
-use cluster::api::{
-    ApiError, CreateInvite, ErrorCode, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited,
-    JoinAnswer, JoinRequest, JoiningHost, Token, is_name,
-};
 use cluster::orders::trust_order;
 use cluster::state::{Command, HOSTS_COUNT_MAX, Invite};
 use sha2::{Digest as _, Sha256};

@@ -1,17 +1,17 @@
-//! A shard whose data is on no node any more is replaced, while the other shards serve: see [`cluster::lost`].
+//! A shard whose data is on no node any more is replaced, while the other shards serve: see [`cluster::restore::lost`].
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use axum::body::Bytes;
-use axum::extract::{Path, State};
-use base::ShardId;
-use cluster::api::{
+use api::{
     ApiError, ArchivedShard, ErrorCode, Event, NodePhase, RestoreShard, Seed, ShardRestored,
     TransferTask, is_shared,
 };
-use cluster::lost;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use base::ShardId;
 use cluster::observed::Observed;
+use cluster::restore::lost;
 use cluster::state::{SeededShard, Shard, State as Desired};
 use futures_util::future::join_all;
 

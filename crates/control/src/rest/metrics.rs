@@ -1,12 +1,12 @@
 //! Figures over time. Each config server answers by itself, as each hears all reports.
 
+use api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use base::clock;
-use cluster::api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport};
 use serde::Deserialize;
 
 use super::table::Rule::{Anyone, Process};

@@ -65,6 +65,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::trust::{Name, Role};
+use api::{ApiError, ErrorCode, LEADER_HEADER};
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{HeaderValue, Method, StatusCode, header};
@@ -72,10 +73,12 @@ use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use base::ClusterId;
-use cluster::api::{ApiError, ErrorCode, LEADER_HEADER};
-use cluster::settings::Rules;
+use cluster::instances::settings::Rules;
 pub(crate) use listener::{Caller, Listener};
 use serde::de::DeserializeOwned;
+use session::SignIns;
+pub(crate) use table::Routes;
+pub use table::Rule;
 use tokio::sync::watch;
 
 use crate::browse::Browser;
@@ -85,9 +88,6 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::records::Records;
 use crate::signer::Signer;
-use session::SignIns;
-pub(crate) use table::Routes;
-pub use table::Rule;
 
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;

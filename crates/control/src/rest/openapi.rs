@@ -2,18 +2,18 @@
 //!
 //! ```text
 //!   routes.rs: methods, paths, who may ----------------+
-//!   cluster::api: types with their doc comments -------+--> one document of OpenAPI 3.1, made once
+//!   api: types with their doc comments -------+--> one document of OpenAPI 3.1, made once
 //! ```
 //!
 //! Requests of processes are left out. So is what stands outside of `/v1/`: the console, and figures for Prometheus.
 
 use std::sync::OnceLock;
 
+use api::{ApiError, CSRF_HEADER, SECRET_HEADER, SESSION_COOKIE};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
-use cluster::api::{ApiError, CSRF_HEADER, SECRET_HEADER, SESSION_COOKIE};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 

@@ -12,6 +12,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, ErrorCode, OpenId};
 use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::header::{CONTENT_SECURITY_POLICY, LOCATION, SET_COOKIE};
@@ -21,7 +22,6 @@ use axum::{Extension, Json};
 use base::clock;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster::api::{ApiError, ErrorCode, OpenId};
 use cluster::state::{Hidden, PeopleChange, Proof, Provider};
 use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;

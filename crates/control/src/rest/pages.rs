@@ -1,11 +1,13 @@
 //! What can be looked at.
 
+use api::majority;
+use api::{ApiError, ClusterStatus, Status};
 use axum::Json;
 use axum::extract::State;
 use base::clock;
-use cluster::api::{ApiError, ClusterStatus, Status};
+use cluster::alarms;
+use cluster::certificates::rotation;
 use cluster::status::status as status_of;
-use cluster::{alarms, majority, rotation};
 
 use super::{App, Failure};
 

@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api::{ApiError, ErrorCode};
 use argon2::{Argon2, PasswordHasher as _, PasswordVerifier as _};
 use base::random;
-use cluster::api::{ApiError, ErrorCode};
 use cluster::state::Hidden;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;

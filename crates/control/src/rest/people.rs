@@ -1,14 +1,14 @@
 //! People with their roles, and links with which they sign in once.
 
+use api::{
+    ApiError, ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenId,
+    OpenSession, Person, SessionStatus, SignIn, SignInWays, TokenCreated, is_person_name,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::clock;
-use cluster::api::{
-    ApiError, ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenId,
-    OpenSession, Person, SessionStatus, SignIn, SignInWays, TokenCreated, is_person_name,
-};
 use cluster::state::{PeopleChange, PersonChange, SignInLink};
 
 use super::actor::{Actor, forbidden, hash_of};

@@ -1,10 +1,10 @@
 //! What config servers say to each other.
 
+use api::{ApiError, ErrorCode};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::HeaderMap;
-use cluster::api::{ApiError, ErrorCode};
 use trust::Name;
 
 use super::{App, Caller, Failure};

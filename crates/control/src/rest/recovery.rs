@@ -11,22 +11,24 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use api::{
+    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysRequest, Origin, RestoreRequest,
+    Restored, ScaleRequest, Target, check_bind, is_instance_name, is_shared,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use base::calendar::DateTime;
 use base::{ClusterId, ShardId, Tick, UnixMs};
-use cluster::api::{
-    ApiError, CheckOutcome, Destination, ErrorCode, HOST_BIND, KeysRequest, Origin, RestoreRequest,
-    Restored, ScaleRequest, Target, check_bind, is_instance_name, is_shared,
-};
+use cluster::backups;
+use cluster::instances::fit;
 use cluster::observed::Observed;
-use cluster::recovery::{self, Damage, Joined, Wish, stand_in};
+use cluster::placement::ports;
+use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, inheritance};
 use cluster::state::{
     BackupChange, Backups, Command, InstanceAccess, KeysRestored, RecoveryChange, State as Desired,
     Undeletion,
 };
-use cluster::{backups, fit, ports};
 use serde::Deserialize;
 
 use super::backups::JobAnswer;
@@ -90,7 +92,7 @@ pub(super) async fn restore(
             if endpoint.is_none()
                 && let Some(port) = *port
             {
-                *endpoint = Some(cluster::api::endpoint(&home(&app, &name)?.0, port));
+                *endpoint = Some(api::endpoint(&home(&app, &name)?.0, port));
             }
             check_new(&app, new, endpoint.as_deref())?;
         }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use api::{ApiError, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use base::{ShardId, SlotSet, clock};
-use cluster::api::{ApiError, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
-use cluster::recovery::{self, Joined};
 use cluster::restore::misfit;
+use cluster::restore::recovery::{self, Joined};
 use cluster::state::{Command, KeysRestored, RecoveryChange, Shard};
 
 use super::App;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask, is_shared};
 use base::calendar::DateTime;
-use cluster::api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask, is_shared};
-use cluster::recovery::{self, Joined};
 use cluster::restore;
+use cluster::restore::recovery::{self, Joined};
 use futures_util::future::join_all;
 
 use super::backups::{worker, workers};

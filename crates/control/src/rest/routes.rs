@@ -1,7 +1,7 @@
 //! Which requests are answered, by whom, and who may make them. Reading is open to everybody who reaches the address, except keys and
 //! values, unless the cluster is set otherwise.
 
-use cluster::api::{
+use api::{
     AddServer, Backup, BackupPolicy, BigKeys, ChangeBackupPolicy, ChangeHost, ChangeInstance,
     ChangeSpec, ClusterStatus, CreateInstance, CreateInvite, CutoverOutcome, CutoverRequest,
     DeletedInstance, DrillPlan, DrillRequest, Event, ExportBackup, FailoverOutcome,
@@ -57,7 +57,7 @@ fn of_cluster(table: Table) -> Table {
     table
         .add(Route::get("/v1/health", Anyone, "Are clients served, and should a person look?").gives::<Health>().local(), health::all)
         .add(Route::get("/v1/health/{name}", Anyone, "Are clients of this instance served, and should a person look?").gives::<Health>().local(), health::one)
-        .add(Route::get("/v1/live", Anyone, "Does the process of this config server work? Always 200").gives::<cluster::api::Live>().local(), health::live)
+        .add(Route::get("/v1/live", Anyone, "Does the process of this config server work? Always 200").gives::<api::Live>().local(), health::live)
         .add(Route::get("/v1/cluster", Anyone, "The config servers").gives::<ClusterStatus>().local(), pages::cluster)
         .add(Route::get("/v1/status", Anyone, "The state of everything").gives::<Status>(), pages::status)
         .add(Route::get("/v1/events", Anyone, "What happened in the last 90 days, oldest first").query(&["after", "before", "from_ms", "to_ms", "instance", "limit"]).gives::<Vec<Event>>().local(), audit::events)
@@ -92,12 +92,12 @@ fn of_backups(table: Table) -> Table {
         .add(Route::post("/v1/backups/{id}/export", Data(PersonRole::Operator), "Make an RDB file of a backup").takes::<ExportBackup>().gives::<JobStatus>(), backups::export)
         .add(Route::post("/v1/instances/{name}/restore", OPERATOR, "Bring data back").takes::<RestoreRequest>().gives::<JobStatus>(), recovery::restore)
         .add(Route::delete("/v1/instances/{name}/restore", OPERATOR, "Bring back what was there before the last restore in place").query(&["force"]).gives::<JobStatus>(), recovery::undo)
-        .add(Route::post("/v1/instances/{name}/restore-shard", OPERATOR, "Restore a shard that has lost all of its nodes from its archive").takes::<cluster::api::RestoreShard>().gives::<JobStatus>(), super::lost::restore)
+        .add(Route::post("/v1/instances/{name}/restore-shard", OPERATOR, "Restore a shard that has lost all of its nodes from its archive").takes::<api::RestoreShard>().gives::<JobStatus>(), super::lost::restore)
         .add(Route::get("/v1/jobs/{id}", VIEWER, "How far a job is, and its result, with keys for those who may see data").gives::<JobStatus>(), jobs::show)
         .add(Route::get("/v1/deleted", Anyone, "Deleted instances that can come back").gives::<Vec<DeletedInstance>>(), deleted::list)
         .add(Route::post("/v1/deleted/{name}", OPERATOR, "Bring a deleted instance back").takes::<Undelete>().gives::<InstanceSummary>(), deleted::undelete)
         .add(Route::delete("/v1/deleted/{name}", ADMINISTRATOR, "Remove the data of deleted instances of that name for good; one that runs stays"), deleted::remove)
-        .add(Route::post("/v1/deleted/{name}/erase", ADMINISTRATOR, "Remove deleted instances of that name for good, with their archives and backups").takes::<cluster::api::EraseRequest>().gives::<JobStatus>(), super::erase::erase)
+        .add(Route::post("/v1/deleted/{name}/erase", ADMINISTRATOR, "Remove deleted instances of that name for good, with their archives and backups").takes::<api::EraseRequest>().gives::<JobStatus>(), super::erase::erase)
 }
 
 /// What agents and config servers ask for.

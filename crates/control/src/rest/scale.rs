@@ -1,10 +1,10 @@
 //! `POST /v1/instances/{name}/scale`: another size for an instance, while clients work.
 
+use api::{ApiError, ErrorCode, ScalePlan, ScaleRequest};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::api::{ApiError, ErrorCode, ScalePlan, ScaleRequest};
-use cluster::scaling::{self, Plan, moves};
+use cluster::resharding::scaling::{self, Plan, moves};
 use cluster::state::{Command, Shard, ShardChange, SlotChange};
 
 use super::instances::{hash_seed, no_instance, taken_ports};

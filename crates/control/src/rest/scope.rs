@@ -5,14 +5,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use api::{
+    ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
+    JobStatus, PersonRole, RestoreRequest, Undelete,
+};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Query;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use cluster::api::{
-    ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
-    JobStatus, PersonRole, RestoreRequest, Undelete,
-};
 use serde_json::Value;
 
 use super::actor::{Actor, forbidden};
@@ -219,7 +219,7 @@ fn reaches_others(actor: &Actor, template: &str, body: &Bytes, store: impl Fn() 
         // Files on hosts, or data of other clusters.
         "/v1/instances/{name}/backup-policy" => changes_store(body, store),
         "/v1/deleted/{name}/erase" => {
-            parse(body).is_ok_and(|request: cluster::api::EraseRequest| request.store.is_some())
+            parse(body).is_ok_and(|request: api::EraseRequest| request.store.is_some())
         }
         "/v1/deleted/{name}" => parse(body)
             .is_ok_and(|request: Undelete| request.name.is_some_and(|name| !actor.sees(&name))),

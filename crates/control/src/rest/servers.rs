@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use api::{AddServer, ApiError, ClusterStatus, ErrorCode, ServerAdded};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use cluster::api::{AddServer, ApiError, ClusterStatus, ErrorCode, ServerAdded};
 use cluster::state::Command;
 
 use super::commit::commit;

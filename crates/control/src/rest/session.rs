@@ -9,16 +9,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use api::{
+    ApiError, ErrorCode, OpenSession, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
+    is_person_name,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::header::SET_COOKIE;
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use axum::{Extension, Json};
 use base::{clock, random};
-use cluster::api::{
-    ApiError, ErrorCode, OpenSession, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
-    is_person_name,
-};
 use cluster::state::{Hidden, PeopleChange, Proof};
 
 use super::actor::{Actor, forbidden, hash_of, session_cookie};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings};
 use axum::Json;
 use axum::extract::{Path, State};
-use cluster::api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings};
-use cluster::settings::{self, Wanted};
+use cluster::instances::settings::{self, Wanted};
+use cluster::mastership::vip;
 use cluster::state::{Command, Node, Proxy, Rejected};
-use cluster::vip;
 
 use super::commit::{UPGRADE_HINT, check_understood};
 use super::instances::no_instance;

@@ -1,11 +1,11 @@
 //! `/v1/specs`: the table of specifications; and instances that get one.
 
+use api::{
+    ApiError, ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode, ScaleRequest, Spec,
+};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::api::{
-    ApiError, ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode, ScaleRequest, Spec,
-};
 use cluster::state::{Command, Limits, SpecChange};
 
 use super::commit::commit;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::api::{ApiError, Backup, ErrorCode, TransferTask};
-use cluster::backups::{self, StoreName};
+use api::StoreName;
+use api::{ApiError, Backup, ErrorCode, TransferTask};
+use cluster::backups::{self};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use api::PersonRole;
 use axum::Router;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, on};
-use cluster::api::PersonRole;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::App;

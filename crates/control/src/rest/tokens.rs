@@ -1,11 +1,11 @@
 //! Tokens with which programs use the API. The cluster keeps only a hash of their secret part.
 
+use api::{ApiError, ApiToken, CreateToken, ErrorCode, TokenCreated};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::clock;
-use cluster::api::{ApiError, ApiToken, CreateToken, ErrorCode, TokenCreated};
 use cluster::state::{PeopleChange, TokenState};
 
 use super::actor::{Actor, TOKEN_ID_BYTES, hash_of};

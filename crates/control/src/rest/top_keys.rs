@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use api::{ApiError, BigKeys, ErrorCode, HotKeys, TopKeysAnswer};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use base::clock;
-use cluster::api::{ApiError, BigKeys, ErrorCode, HotKeys, TopKeysAnswer};
 use cluster::observed::Observed;
 use cluster::state::State as Desired;
 use serde::Deserialize;

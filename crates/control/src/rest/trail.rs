@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api::{ApiError, AuditEntry};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use base::UnixMs;
-use cluster::api::{ApiError, AuditEntry};
-use cluster::settings::{HIDDEN, Rules};
+use cluster::instances::settings::{HIDDEN, Rules};
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
@@ -280,7 +280,7 @@ mod tests {
     }
 
     fn redaction() -> Redaction<'static> {
-        let route = Route::patch("", Rule::Anyone, "").takes::<cluster::api::ChangeInstance>();
+        let route = Route::patch("", Rule::Anyone, "").takes::<api::ChangeInstance>();
         Redaction::new(&route, &OneParameter)
     }
 

@@ -1,10 +1,10 @@
 //! The authorities of the cluster, for people: what they are, and how they are replaced.
 
+use api::{ApiError, ErrorCode, TrustStatus};
 use axum::Json;
 use axum::extract::State;
 use base::{UnixMs, clock};
-use cluster::api::{ApiError, ErrorCode, TrustStatus};
-use cluster::rotation;
+use cluster::certificates::rotation;
 use cluster::state::Command;
 use trust::{Authority, CertificateStatus};
 

@@ -331,8 +331,8 @@ fn of_kind(kind: RecordType, addresses: impl IntoIterator<Item = IpAddr>) -> Vec
 
 #[cfg(test)]
 mod tests {
+    use api::{Cause, MoveRecord, Place, ProcessId, ReportNumber};
     use base::{NodeId, ShardId, UnixMs};
-    use cluster::api::{Cause, MoveRecord, Place, ProcessId, ReportNumber};
     use cluster::state::{Command, Proposal};
 
     use super::*;
@@ -373,7 +373,7 @@ mod tests {
         }
         apply(Command::CreateInstance {
             name: "cache".into(),
-            edition: cluster::api::Edition::Standard,
+            edition: api::Edition::Standard,
             replicas: 1,
             endpoint: "host:7000".into(),
             params: BTreeMap::new(),
@@ -403,7 +403,7 @@ mod tests {
         let mut state = state();
         let instance = Command::CreateInstance {
             name: "shop".into(),
-            edition: cluster::api::Edition::Cluster,
+            edition: api::Edition::Cluster,
             replicas: 0,
             endpoint: "host:7001".into(),
             params: BTreeMap::new(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode};
 use reqwest::Method;
 use wire::resp::reply::ErrorReply;
 

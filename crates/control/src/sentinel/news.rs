@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{Event, EventKind};
 use base::NodeId;
-use cluster::api::{Event, EventKind};
 use cluster::state::State;
 
 use super::picture::{Address, Master, Replica, endpoint, masters};

@@ -4,8 +4,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use api::{Edition, EventKind};
 use base::NodeId;
-use cluster::api::{Edition, EventKind};
 use cluster::state::{Instance, Mastership, Shard, State};
 
 /// An address for clients, in the form in which Sentinel tells it.

@@ -1,7 +1,7 @@
 //! Who may connect, over REST, with a simulated host.
 
-use cluster::api::{Access, AccessLimits, ChangeAccess, ChangeGroup, ErrorCode, HostReport};
-use cluster::client::{Client, ClientError};
+use api::client::{Client, ClientError};
+use api::{Access, AccessLimits, ChangeAccess, ChangeGroup, ErrorCode, HostReport};
 
 use crate::world::{Host, Single, instance, single};
 

@@ -1,13 +1,13 @@
 //! Alarms over REST, and their messages to a webhook and a mail server of this test, both on loopback.
 
-use axum::Json;
-use axum::http::{HeaderMap, StatusCode};
-use base::UnixMs;
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     AddContact, Alarm, ChangeAlarm, Contact, DiskRoom, DiskState, ErrorCode, MailServer,
     NewSilence, Severity, WebhookFormat,
 };
-use cluster::client::{Client, ClientError};
+use axum::Json;
+use axum::http::{HeaderMap, StatusCode};
+use base::UnixMs;
 use serde_json::Value;
 use testkit::webhook::Webhook;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use cluster::api::{ApiError, ClusterStatus, ErrorCode, MemberStatus};
-use cluster::client::{Client, ClientError, LEADER_WAIT};
+use api::client::{Client, ClientError, LEADER_WAIT};
+use api::{ApiError, ClusterStatus, ErrorCode, MemberStatus};
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

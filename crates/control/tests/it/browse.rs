@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use api::client::Client;
+use api::{CLUSTER_HEADER, JobResult, SECRET_HEADER};
 use base::NodeId;
-use cluster::api::{CLUSTER_HEADER, JobResult, SECRET_HEADER};
-use cluster::client::Client;
 use control::{Options, Server};
 use serde_json::{Value, json};
 use tempfile::TempDir;

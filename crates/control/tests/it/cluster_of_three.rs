@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use api::Settings;
+use api::client::{Client, LEADER_WAIT};
 use base::{Epoch, NodeId};
-use cluster::api::Settings;
-use cluster::client::{Client, LEADER_WAIT};
 use control::{Members, Server};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -30,8 +30,7 @@ impl Three {
         three.start_servers().await;
         three.host.exchange(&three.client).await.expect("join");
         three.client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
-        let is_whole =
-            |shard: &cluster::api::ShardStatus| shard.nodes.iter().all(|node| node.in_sync);
+        let is_whole = |shard: &api::ShardStatus| shard.nodes.iter().all(|node| node.in_sync);
         three.host.until(&three.client, "both are in sync", is_whole).await;
         three
     }
@@ -87,7 +86,7 @@ async fn a_leader_that_is_removed_stops_answering_for_the_cluster() {
         (group.leader != Some(id)).then_some(())
     })
     .await;
-    let is_led = |shard: &cluster::api::ShardStatus| shard.master == Some(NodeId(1));
+    let is_led = |shard: &api::ShardStatus| shard.master == Some(NodeId(1));
     three.host.until(&three.client, "the next leader to know the master", is_led).await;
     three.stop_all().await;
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster::api::{AddServer, CreateInvite, ErrorCode, JoinRequest, JoiningHost, Place, Settings};
-use cluster::client::Client;
+use api::client::Client;
+use api::{AddServer, CreateInvite, ErrorCode, JoinRequest, JoiningHost, Place, Settings};
 use control::{Server, StartError, backup};
 use trust::Name;
 

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use api::{LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, SECRET_HEADER};
 use base::UnixMs;
-use cluster::api::{
-    LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, SECRET_HEADER,
-};
 use control::Server;
 use trust::Name;
 

@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Mutex};
 
+use api::client::Client;
+use api::{
+    ApiError, ChangePerson, CreateLink, CreateToken, ErrorCode, PersonRole, SessionStatus, Settings,
+};
 use axum::extract::State;
 use axum::{Json, Router, routing};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster::api::{
-    ApiError, ChangePerson, CreateLink, CreateToken, ErrorCode, PersonRole, SessionStatus, Settings,
-};
-use cluster::client::Client;
 use control::{Rule, Server, rights};
 use reqwest::{Method, RequestBuilder, Response, Url, redirect};
 use serde_json::{Value, json};

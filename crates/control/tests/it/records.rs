@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use api::client::Client;
+use api::client::audit::Search;
+use api::{AuditEntry, ChangeInstance, Event};
 use base::UnixMs;
-use cluster::api::{AuditEntry, ChangeInstance, Event};
-use cluster::client::Client;
-use cluster::client::audit::Search;
 use cluster::state::{AUDIT_COUNT_MAX, EVENTS_COUNT_MAX};
 use control::Server;
 use serde_json::Value;

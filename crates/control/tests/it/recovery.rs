@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterId, Epoch, Position, ShardId, SlotSet};
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     ArchiveState, Backup, BackupFile, ChangeAccess, ChangeBackupPolicy, Check, CheckOutcome,
     Description, Destination, Edition, EraseRequest, Erased, ErrorCode, ExportBackup, Exported,
     FindBackups, InstanceStatus, JobResult, JobState, JobStatus, KeysOutcome, KeysRequest, LogNeed,
     PlanNotes, Point, RecoveryPlan, RestoreRequest, Restored, Role, ShardMemory, ShardPlan, Target,
     TransferJob, TransferReport, TransferTask, Undelete,
 };
-use cluster::client::{Client, ClientError};
+use base::{ClusterId, Epoch, Position, ShardId, SlotSet};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -283,7 +283,7 @@ async fn a_deleted_instance_comes_back_until_it_is_removed_for_good() {
     assert_eq!(code(client.undelete("old", &Undelete::default()).await), Some(ErrorCode::NotFound));
     eventually("the data to be removed", async || {
         site.turn(client).await;
-        let is_removed = site.host.nodes[&node].process == cluster::api::ProcessState::Removed;
+        let is_removed = site.host.nodes[&node].process == api::ProcessState::Removed;
         is_removed.then_some(())
     })
     .await;
@@ -415,7 +415,7 @@ async fn a_store_is_tested_when_it_is_chosen() {
 async fn draining_a_host_names_the_backups_that_only_it_has() {
     let (world, mut site) = running().await;
     let client = &world.client;
-    let drain = cluster::api::ChangeHost { draining: Some(true) };
+    let drain = api::ChangeHost { draining: Some(true) };
     let host = site.during(client, client.change_host("h", &drain)).await.expect("it drains");
     let warning = host.backups_warning.expect("a warning");
     // No archive reports this one: only the list of the store has it.

@@ -1,10 +1,10 @@
 //! Requests of people, good and bad, against one server.
 
-use base::NodeId;
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     ApiError, ChangeInstance, ChangeUser, ErrorCode, Health, HealthWord, NodeReport, ProcessState,
 };
-use cluster::client::{Client, ClientError};
+use base::NodeId;
 use control::{Server, StartError};
 use trust::Name;
 
@@ -190,7 +190,7 @@ async fn a_report_from_before_the_promotion_proves_no_death() {
     host.exchange(&world.client).await.expect("orders");
     let mut late = host.report();
     late.nodes.iter_mut().for_each(|node| {
-        (node.process, node.state) = (cluster::api::ProcessState::Absent, None);
+        (node.process, node.state) = (api::ProcessState::Absent, None);
     });
     host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     // A new leader has heard nothing yet, so only the state can tell it that this report is too old.

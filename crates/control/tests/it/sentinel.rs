@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use api::client::Client as Rest;
 use base::NodeId;
-use cluster::client::Client as Rest;
 use control::{Options, SentinelOptions, Server};
 use tempfile::TempDir;
 use testkit::client::{Client, Response};
@@ -50,7 +50,7 @@ impl Site {
     /// Until both nodes are in sync and every server knows it.
     async fn settle(&mut self) {
         // A node that has just come back is a member still, and not yet known to serve.
-        let is_whole = |shard: &cluster::api::ShardStatus| {
+        let is_whole = |shard: &api::ShardStatus| {
             let mut nodes = shard.nodes.iter();
             nodes.all(|node| node.in_sync && (node.role == "master" || node.readable.is_some()))
         };

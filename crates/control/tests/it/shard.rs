@@ -1,11 +1,11 @@
 //! One shard through its life, with a simulated host: failover, refusal, switchover, abort.
 
-use base::{Epoch, NodeId};
-use cluster::api::{
+use api::client::Client;
+use api::{
     Cause, ChangeInstance, ErrorCode, EventKind, FailoverRequest, FullSync, Role, ShardStatus,
     StateWord,
 };
-use cluster::client::Client;
+use base::{Epoch, NodeId};
 
 use crate::world::{Host, Single, instance, single};
 
@@ -27,7 +27,7 @@ async fn standard(replicas: u8) -> (Single, Host) {
     (world, host)
 }
 
-async fn newest(client: &Client, kind: EventKind) -> cluster::api::Event {
+async fn newest(client: &Client, kind: EventKind) -> api::Event {
     let events = client.events(0).await.expect("events");
     events.into_iter().rev().find(|event| event.kind == kind).expect("such an event")
 }
@@ -39,7 +39,7 @@ async fn a_dead_master_is_followed_in_the_answer_to_the_report_of_its_death() {
     host.exchange(&world.client).await.expect("sync");
     let order = host.order(NodeId(2));
     assert_eq!(order.epoch, Epoch(2), "decided and committed before the answer");
-    assert!(matches!(order.role, cluster::api::Role::Master { .. }));
+    assert!(matches!(order.role, api::Role::Master { .. }));
     assert!(
         host.orders.leases.iter().any(|lease| lease.node == NodeId(2) && lease.epoch == Epoch(2)),
         "and its lease came with the order"
@@ -100,7 +100,7 @@ async fn a_replica_that_fetches_everything_leaves_an_event() {
 async fn nobody_is_promoted_who_was_never_in_sync() {
     let (world, mut host) = standard(1).await;
     let replica = host.nodes.get_mut(&NodeId(2)).and_then(|n| n.state.as_mut()).expect("runs");
-    replica.phase = cluster::api::NodePhase::Syncing;
+    replica.phase = api::NodePhase::Syncing;
     host.cut = true;
     // As long as it is syncing, the simulated replica must not be made ready by its order.
     let removed = async {
@@ -137,7 +137,7 @@ async fn nobody_is_promoted_who_was_never_in_sync() {
     let error = world.client.failover("cache", &forced).await.expect_err("still syncing");
     assert!(error.to_string().contains("has not completed its sync"), "{error}");
     let replica = host.nodes.get_mut(&NodeId(2)).and_then(|n| n.state.as_mut()).expect("runs");
-    replica.phase = cluster::api::NodePhase::Ready;
+    replica.phase = api::NodePhase::Ready;
     let report = host.report();
     world.client.sync(&report).await.expect("sync");
     let asked = world.client.failover("cache", &forced);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     ChangeInstance, CreateInstance, Edition, Ending, ErrorCode, EventKind, FailoverRequest,
     ImportRequest, InstanceStatus, ProxyWord, ScaleRequest, Source, TopKeysAnswer,
 };
-use cluster::client::{Client, ClientError};
 use serde_json::json;
 use trust::Name;
 
@@ -324,7 +324,7 @@ async fn data_is_taken_over_by_one_shard_only() {
 async fn a_change_into_which_the_data_does_not_fit_is_refused_or_announced() {
     let (world, mut host) = running().await;
     let client = &world.client;
-    let usage = cluster::api::Usage { data_bytes: 40 << 20, keys: 1000, ..Default::default() };
+    let usage = api::Usage { data_bytes: 40 << 20, keys: 1000, ..Default::default() };
     let states = host.nodes.values_mut().filter_map(|node| node.state.as_mut());
     states.for_each(|state| state.usage = Some(usage));
     host.exchange(client).await.expect("sync");
@@ -360,7 +360,7 @@ async fn a_shard_without_any_data_begins_empty_when_the_loss_is_accepted() {
     let (world, mut host) = running().await;
     let client = &world.client;
     let before = client.instance(NAME).await.expect("status").shards;
-    let kept = cluster::api::RestoreShard { shard: before[0].id, dry_run: false };
+    let kept = api::RestoreShard { shard: before[0].id, dry_run: false };
     assert_eq!(refusal(client.restore_shard(NAME, &kept).await).0, Some(ErrorCode::Conflict));
     for node in &before[1].nodes {
         host.kill(node.id);

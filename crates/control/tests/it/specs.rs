@@ -1,7 +1,7 @@
 //! Specifications over REST, and an instance that has one, with a simulated host.
 
-use cluster::api::{ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode};
-use cluster::client::ClientError;
+use api::client::ClientError;
+use api::{ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode};
 
 use crate::world::{Host, instance, single};
 

@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use api::client::{Client, ClientError};
+use api::{CertificateRequest, ErrorCode};
 use base::{ClusterId, NodeId};
-use cluster::api::{CertificateRequest, ErrorCode};
-use cluster::client::{Client, ClientError};
 use control::{Options, Server};
 use tokio::net::TcpStream;
 use trust::{Authority, Name, NewKey};

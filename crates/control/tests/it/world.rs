@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use base::{ClusterId, NodeId, UnixMs};
-use cluster::api::{
+use api::client::{Client, ClientError};
+use api::{
     Agent, ChangeInstance, CreateInstance, Edition, HostOrders, HostReport, InstanceStatus,
     LeaseGrant, LinkState, MoveOrder, MoveState, MoveTask, NodePhase, NodeReport, NodeRole,
     NodeState, Place, ProcessId, ProcessState, ProxyOrder, ProxyReport, ProxyState, Role,
     ShardStatus,
 };
-use cluster::client::{Client, ClientError};
+use base::{ClusterId, NodeId, UnixMs};
 use control::{Members, Options, SentinelOptions, Server};
 use tempfile::TempDir;
 pub(crate) use testkit::wait::eventually_async as eventually;
@@ -55,7 +55,7 @@ pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {
 #[derive(Debug)]
 struct AnyParameter;
 
-impl cluster::settings::Rules for AnyParameter {
+impl cluster::instances::settings::Rules for AnyParameter {
     fn name(&self, name: &str) -> Option<&'static str> {
         let all = ["maxmemory", "requirepass", "port", "tls-port"];
         all.into_iter().find(|known| known.eq_ignore_ascii_case(name))
@@ -348,7 +348,7 @@ impl Host {
         report.state = Some(state);
     }
 
-    pub(crate) fn order(&self, node: NodeId) -> &cluster::api::NodeOrder {
+    pub(crate) fn order(&self, node: NodeId) -> &api::NodeOrder {
         self.orders.nodes.iter().find(|order| order.node == node).expect("ordered")
     }
 
@@ -429,7 +429,7 @@ fn moved(order: &MoveOrder) -> MoveState {
     }
 }
 
-fn obey_one(report: &mut NodeReport, order: &cluster::api::NodeOrder, nonce: u64) {
+fn obey_one(report: &mut NodeReport, order: &api::NodeOrder, nonce: u64) {
     if order.role == Role::Removed {
         (report.process, report.state) = (ProcessState::Removed, None);
         return;

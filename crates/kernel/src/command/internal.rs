@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   HELLO 1 <cluster> <shard> <from> <incarnation> <epoch> <secret>      first; identity goes both ways
-//!   STATE                                            bulk: JSON of cluster::api::NodeState
-//!   TOPKEYS                                          bulk: JSON of cluster::api::TopKeys
+//!   STATE                                            bulk: JSON of api::NodeState
+//!   TOPKEYS                                          bulk: JSON of api::TopKeys
 //!   METRICS                                          bulk: JSON object with figures by name: see base::metric
 //!   CLIENT                                           by an agent or a config server: the connection becomes that of a client who may do
 //!                                                    everything

@@ -72,7 +72,7 @@ pub(crate) struct Adoption {
     differing_keys: Option<i64>,
 }
 
-/// The same for `POLLUX STATE`; see `cluster::api::SourceState`.
+/// The same for `POLLUX STATE`; see `api::SourceState`.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
     host: String,

@@ -27,10 +27,10 @@ const BATCH_KEYS_MAX: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 /// The scan ends when so many keys are suspect.
 const SUSPECTS_MAX: usize = 10_000;
-/// The scan ends after this time; `cluster::api::COMPARING_MS_MAX`.
+/// The scan ends after this time; `api::COMPARING_MS_MAX`.
 const SCAN_MAX: Duration = Duration::from_secs(600);
 
-/// What is known of the values; `cluster::api::ValueCheck`.
+/// What is known of the values; `api::ValueCheck`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub(super) struct ValueCheck {
     pub(super) is_scanning: bool,

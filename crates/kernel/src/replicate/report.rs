@@ -1,6 +1,6 @@
 //! What the node says about itself: `POLLUX STATE`, and the facts of INFO and ROLE.
 //!
-//! The agent reads the same JSON as `cluster::api::NodeState`, and its documentation holds here. The
+//! The agent reads the same JSON as `api::NodeState`, and its documentation holds here. The
 //! data plane does not depend on the control plane, so the form is written down on both sides; the
 //! tests of this crate read it through the other one.
 

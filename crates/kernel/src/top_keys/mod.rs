@@ -19,14 +19,14 @@ mod sampler;
 use std::time::Duration;
 
 use base::UnixMs;
+use big::{BigKey, BigKeys};
 use catalog::{Args, CommandSpec, Group, KeyFlag};
+use hot::{HotKey, HotKeys, Used};
+use sampler::Sampler;
 use serde::Serialize;
 
 use crate::keyspace::Keyspace;
 use crate::node::Node;
-use big::{BigKey, BigKeys};
-use hot::{HotKey, HotKeys, Used};
-use sampler::Sampler;
 
 /// Least time between two looks at the lists, ms.
 const BEAT_MS: u64 = 20;
@@ -56,7 +56,7 @@ pub(crate) struct TopKeys {
     beat_at: UnixMs,
 }
 
-/// The answer to `POLLUX TOPKEYS` (`cluster::api::TopKeys`).
+/// The answer to `POLLUX TOPKEYS` (`api::TopKeys`).
 #[derive(Debug, Serialize)]
 pub(crate) struct TopKeysReport {
     hot: Hot,

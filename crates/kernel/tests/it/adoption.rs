@@ -1,6 +1,6 @@
 //! An instance that takes over the data of a real redis-server, and its place.
 
-use cluster::api::{NodePhase, NodeState, SourceState, SourceStop};
+use api::{NodePhase, NodeState, SourceState, SourceStop};
 use testkit::client::{Client, Response};
 use testkit::differential::{Duel, RedisServer};
 use testkit::wait::until;

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use cluster::api::NodeState;
+use api::NodeState;
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::{Response, encode_command};

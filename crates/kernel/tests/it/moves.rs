@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::thread::{self, JoinHandle};
 
+use api::{MoveOrder, MoveState, MoveTask};
 use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Incarnation, NodeId, ShardId, SlotSet};
-use cluster::api::{MoveOrder, MoveState, MoveTask};
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;

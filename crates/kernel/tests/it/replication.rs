@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use api::{NodePhase, NodeRole};
 use base::{Epoch, OpId, UnixMs};
-use cluster::api::{NodePhase, NodeRole};
 use kernel::member::MemberError;
 use replication::handshake::Peer;
 use testkit::certificates::Authority;
@@ -544,7 +544,7 @@ fn no_master_has_half_a_group() {
     let one = Node::start_plain(dir.path(), 1, &[]);
     let mut first = one.agent();
     first.order(&format!("ROLE REPLICA 1 node-9 {address}"));
-    let why = |state: &cluster::api::NodeState| {
+    let why = |state: &api::NodeState| {
         state.link.as_ref().and_then(|link| link.why_down.clone()).unwrap_or_default()
     };
     let state = first.until(|state| why(state).contains("op 3 does not fit"));
@@ -580,7 +580,7 @@ fn a_master_that_sends_rubbish_is_left() {
     let one = Node::start_plain(dir.path(), 1, &[]);
     let mut first = one.agent();
     first.order(&format!("ROLE REPLICA 1 node-9 {address}"));
-    let why = |state: &cluster::api::NodeState| {
+    let why = |state: &api::NodeState| {
         state.link.as_ref().and_then(|link| link.why_down.clone()).unwrap_or_default()
     };
     first.until(|state| why(state).starts_with("broken frame"));

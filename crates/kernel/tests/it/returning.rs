@@ -1,6 +1,6 @@
 //! A master that comes back when another one is the master: what only it had is set aside, the rest it has already.
 
-use cluster::api::NodeState;
+use api::NodeState;
 use testkit::client::Client;
 use wire::resp::response::Response;
 

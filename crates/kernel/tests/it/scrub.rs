@@ -1,6 +1,6 @@
 //! A replica that does not hold what its master holds is found, and only such a one.
 
-use cluster::api::NodeState;
+use api::NodeState;
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;

@@ -3,8 +3,8 @@
 use std::net::TcpStream;
 use std::sync::Arc;
 
+use api::NodeRole;
 use base::{ClusterId, NodeId};
-use cluster::api::NodeRole;
 use replication::handshake::Peer;
 use testkit::client::Client;
 use testkit::tunnel;

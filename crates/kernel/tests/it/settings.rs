@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use cluster::api::{ChangeUser, NodeState};
+use api::{ChangeUser, NodeState};
 use testkit::certificates::Authority;
 use testkit::client::Client;
 use wire::resp::response::Response;

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use api::NodeState;
 use base::{ClusterId, Epoch, Incarnation, NodeId, ProxyId, ShardId, UnixMs};
 use binlog::Owner;
-use cluster::api::NodeState;
 use kernel::config::Config;
 use kernel::config::file::Directive;
 use kernel::member::{Member, MemberError, NodeConf};

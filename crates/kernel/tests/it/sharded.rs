@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::sync::LazyLock;
 
+use api::NodePhase;
 use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Incarnation, NodeId, Position, ProxyId, ShardId, Slot};
-use cluster::api::NodePhase;
 use replication::handshake::Peer;
 use testkit::client::Client;
 use testkit::wait::until;

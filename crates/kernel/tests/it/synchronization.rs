@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use api::{NodeState, SyncState};
 use base::{Epoch, Position, UnixMs};
-use cluster::api::{NodeState, SyncState};
 use testkit::client::Client;
+use testkit::strait::{Fate, Strait};
+use testkit::wait::{DEADLINE, until, within};
 use wire::frame::Frame;
 use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, text};
-use testkit::strait::{Fate, Strait};
-use testkit::wait::{DEADLINE, until, within};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;

@@ -1,7 +1,7 @@
 //! The keys that clients use, as the cluster is told of them.
 
+use api::{HotKey, TopKeys};
 use base::Slot;
-use cluster::api::{HotKey, TopKeys};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 

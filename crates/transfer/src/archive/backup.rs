@@ -9,9 +9,9 @@ use std::io;
 use std::task::Poll;
 use std::time::Instant;
 
+use api::{BackupCut, BackupOrder, CutOffer};
 use base::{Position, SlotSet, UnixMs};
 use binlog::Survey;
-use cluster::api::{BackupCut, BackupOrder, CutOffer};
 
 use super::digests::{Digests, Search};
 use super::{Archiver, ms_since};

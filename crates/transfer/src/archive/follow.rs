@@ -6,9 +6,9 @@
 //!                 ^ in both: from here on the log is archived again, as epoch 4
 //! ```
 
+use api::LogNeed;
 use base::{Epoch, OpId, Position, SlotSet};
 use binlog::{OpenError, Survey};
-use cluster::api::LogNeed;
 
 use super::backup::Pending;
 use super::{Archiver, merge};

@@ -30,9 +30,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use api::{ArchiveOrder, ArchiveState, LogNeed, NodeArchive, Point};
+use backup::Pending;
 use base::{ClusterId, NodeId, Position, ShardId, UnixMs};
 use binlog::{Checkpoint, History, Survey};
-use cluster::api::{ArchiveOrder, ArchiveState, LogNeed, NodeArchive, Point};
+use follow::Behind;
 
 use crate::LOG_DIRECTORY;
 use crate::catalog::{Image, Line, Span};
@@ -43,8 +45,6 @@ use crate::manifest::{About, Signature};
 use crate::names::{FileName, InstanceFolder, LogName};
 use crate::store::{Store, StoreError};
 use crate::sum::Sum;
-use backup::Pending;
-use follow::Behind;
 
 const SIGN_EVERY_MS: u64 = 24 * 3_600_000;
 /// A new image is made when the log since the newest one exceeds both: these bytes, and this many times the image.

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Description, EarlierPart, is_shared};
 use base::{ShardId, UnixMs};
-use cluster::api::{Description, EarlierPart, is_shared};
 
 use super::{Archiver, BACKUPS_TOLD, is_due};
 use crate::error::TransferError;

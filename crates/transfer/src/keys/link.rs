@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{NodeAccess, TargetNode};
 use base::ClusterId;
-use cluster::api::{NodeAccess, TargetNode};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use trust::{Credentials, Name, Role};

@@ -14,9 +14,13 @@ mod wanted;
 
 use std::collections::BTreeSet;
 
+use api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, ShardMemory, TargetNode};
 use base::{ClusterId, Slot, UnixMs};
-use cluster::api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, ShardMemory, TargetNode};
+use link::Link;
+use now::LARGE_BYTES;
+use past::{Moment, Past};
 use store::{Db, Entry, Value};
+use wanted::Wanted;
 use wire::resp::response::Response;
 
 use crate::error::TransferError;
@@ -24,10 +28,6 @@ use crate::listing::Listing;
 use crate::names::InstanceFolder;
 use crate::progress::Progress;
 use crate::store::Store;
-use link::Link;
-use now::LARGE_BYTES;
-use past::{Moment, Past};
-use wanted::Wanted;
 
 /// Keys that are compared at a time.
 const KEYS_AT_ONCE: usize = 64;

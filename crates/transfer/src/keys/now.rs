@@ -1,7 +1,7 @@
 //! What keys of the running instance are like now.
 
+use api::ShardMemory;
 use base::{ShardId, Times, UnixMs};
-use cluster::api::ShardMemory;
 use image::{decode, encode};
 use store::{Entry, Thresholds, digest};
 use wire::rdb::dump;

@@ -1,7 +1,7 @@
 //! Finds the newest data of one shard, whatever the other shards of its instance have.
 
+use api::{ArchivedShard, ShardPlan};
 use base::{ClusterId, ShardId, UnixMs};
-use cluster::api::{ArchivedShard, ShardPlan};
 
 use super::shard::Shard;
 use crate::catalog::OutOfReach;

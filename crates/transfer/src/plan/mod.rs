@@ -12,9 +12,12 @@ mod shard;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use alone::newest_of_shard;
+use api::{Description, Origin, PlanNotes, RecoveryPlan, ShardPlan, Target};
 use base::calendar::DateTime;
 use base::{ClusterId, Epoch, Position, ShardId, SlotSet, UnixMs};
-use cluster::api::{Description, Origin, PlanNotes, RecoveryPlan, ShardPlan, Target};
+use cuts::Cut;
+use shard::{End, Shard};
 
 use crate::catalog::OutOfReach;
 use crate::error::TransferError;
@@ -24,9 +27,6 @@ use crate::manifest::Manifest;
 use crate::names::InstanceFolder;
 use crate::settings;
 use crate::store::Store;
-pub(crate) use alone::newest_of_shard;
-use cuts::Cut;
-use shard::{End, Shard};
 
 /// A restore of several shards ends up to this long before the time asked for, ms.
 const CUT_EVERY_MS: u64 = 1_000;

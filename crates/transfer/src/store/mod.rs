@@ -29,9 +29,8 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use api::StoreName;
 use base::UnixMs;
-use cluster::backups::StoreName;
-
 use bucket::Bucket;
 use cipher::{Decryptor, Encryptor, Key};
 use clients::{Clients, Retries};

@@ -6,7 +6,7 @@ use std::process::{Child as Process, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use cluster::api::{JobOrder, JobResult, JobState};
+use api::{JobOrder, JobResult, JobState};
 
 /// It is killed when this is dropped.
 #[derive(Debug)]

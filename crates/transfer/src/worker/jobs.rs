@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use api::{JobOrder, JobResult, JobState, JobWork, NodeAccess, TransferJob};
 use base::ClusterId;
-use cluster::api::{JobOrder, JobResult, JobState, JobWork, NodeAccess, TransferJob};
 
 use super::Options;
 use super::child::Child;

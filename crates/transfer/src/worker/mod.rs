@@ -25,13 +25,13 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use api::{ArchiveState, Backup, CutOffer, EarlierPart, TransferReport, WorkerOrders};
 use base::{ClusterId, NodeId};
-use cluster::api::{ArchiveState, Backup, CutOffer, EarlierPart, TransferReport, WorkerOrders};
-
-use crate::archive::Uploads;
 use jobs::Jobs;
 use post::Post;
 use sweeper::Sweeper;
+
+use crate::archive::Uploads;
 
 /// How often processes are looked after, while there are any.
 const TICK: Duration = Duration::from_millis(500);

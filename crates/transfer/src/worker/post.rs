@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use api::{ArchiveOrder, ArchiveState, JobWork, LogNeed, NodeArchive};
 use base::{ClusterId, clock};
-use cluster::api::{ArchiveOrder, ArchiveState, JobWork, LogNeed, NodeArchive};
 
 use super::{Event, news};
 use crate::archive::{Archiver, Uploads, ms_since};

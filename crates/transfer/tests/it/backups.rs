@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::{ShardId, SlotSet, UnixMs};
-use cluster::api::{
+use api::{
     Backup, BackupCut, BackupOrder, Check, CheckOutcome, Exported, JobWork, Origin, RecoveryPlan,
     Target, TransferTask,
 };
+use base::{ShardId, SlotSet, UnixMs};
 use image::FileLoader;
 use store::{Graveyard, Rng, Store as Data, digest};
 use testkit::wait::until;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
+use api::{BackupCut, BackupOrder, JobWork};
 use base::{Incarnation, NodeId, ShardId, UnixMs};
-use cluster::api::{BackupCut, BackupOrder, JobWork};
 use store::digest;
 use testkit::site::files_in;
 use testkit::wait::until;

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use api::{Edition, JobWork, Origin, RecoveryPlan, Target, TransferTask};
 use base::{Position, ShardId, SlotSet, UnixMs};
-use cluster::api::{Edition, JobWork, Origin, RecoveryPlan, Target, TransferTask};
 use store::digest;
 use wire::effect::Effect;
 
@@ -167,7 +167,7 @@ fn one_shard_alone_ends_with_its_last_op_and_not_at_a_cut() {
         let task = TransferTask::FindShard { store: String::new(), shard: ShardId(shard) };
         job(&store, JobWork::Task(task))
     };
-    let found: cluster::api::ArchivedShard = serde_json::from_value(find(0).unwrap()).unwrap();
+    let found: api::ArchivedShard = serde_json::from_value(find(0).unwrap()).unwrap();
     assert!(found.plan.end > cuts[2].ends[0].position, "{found:?}");
     assert_eq!(found.plan.slots.to_string(), "0-4095");
     let (position, _) = rebuild(&store, seed(0, found.plan.end), &dir.path().join("new")).unwrap();

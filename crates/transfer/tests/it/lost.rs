@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use api::{ArchiveState, BackupPolicy};
 use base::UnixMs;
-use cluster::api::{ArchiveState, BackupPolicy};
 use store::digest;
 use testkit::site::files_in;
 use testkit::wait::until;

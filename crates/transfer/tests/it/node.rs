@@ -5,14 +5,14 @@ use std::io::Cursor;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api::{
+    ArchiveOrder, ArchiveState, BackupOrder, BackupPolicy, Description, Edition, JobOrder,
+    JobResult, JobState, JobWork, NodeAccess, NodeArchive, Seed,
+};
 use base::{
     ClusterId, Durability, Epoch, Incarnation, NodeId, OpId, Position, ShardId, SlotSet, UnixMs,
 };
 use binlog::{Appender, Directory, Options, Owner, RealDisk, Retention};
-use cluster::api::{
-    ArchiveOrder, ArchiveState, BackupOrder, BackupPolicy, Description, Edition, JobOrder,
-    JobResult, JobState, JobWork, NodeAccess, NodeArchive, Seed,
-};
 use image::{FileLoader, FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use store::digest::{self, SlotDigests};
 use store::{Graveyard, Rng, Store as Data};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::thread;
 
+use api::{FormerName, JobWork, Origin, RecoveryPlan, Seed, Target, TransferTask};
 use base::{Position, ShardId, SlotSet, UnixMs};
-use cluster::api::{FormerName, JobWork, Origin, RecoveryPlan, Seed, Target, TransferTask};
 use store::digest;
 use wire::effect::{Effect, Expiry};
 

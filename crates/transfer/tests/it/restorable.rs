@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::{Position, ShardId, UnixMs};
-use cluster::api::{
+use api::{
     Backup, BackupCut, BackupOrder, Check, CheckOutcome, Edition, Erased, Erasure, JobWork, Origin,
     RecoveryPlan, Target, TransferTask,
 };
+use base::{Position, ShardId, UnixMs};
 use store::digest;
 use testkit::site::files_in;
 use testkit::wait::until;

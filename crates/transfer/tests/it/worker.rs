@@ -3,9 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::thread;
 
-use cluster::api::{
-    JobResult, NodeAccess, TransferJob, TransferReport, TransferTask, WorkerOrders,
-};
+use api::{JobResult, NodeAccess, TransferJob, TransferReport, TransferTask, WorkerOrders};
 use testkit::wait::until;
 use transfer::Options;
 

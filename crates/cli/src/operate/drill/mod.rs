@@ -13,15 +13,15 @@ use std::io::{self, BufRead as _, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use cluster::api::{DrillKind, DrillPlan, DrillRequest, Event, EventKind};
-use cluster::client::Client;
+use api::client::Client;
+use api::{DrillKind, DrillPlan, DrillRequest, Event, EventKind};
+use prober::{Access, Prober, login_remedy};
+use report::Report;
 
 use super::{connect, unreachable};
 use crate::args;
 use crate::args::drill::Target;
 use crate::out::{Trouble, say, say_json, time_of_day};
-use prober::{Access, Prober, login_remedy};
-use report::Report;
 
 /// Writes that must succeed before anything is broken.
 const WRITES_BEFORE: usize = 20;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use api::{DrillKind, DrillPlan, Event, EventKind, PhaseTiming};
 use base::{Epoch, NodeId};
-use cluster::api::{DrillKind, DrillPlan, Event, EventKind, PhaseTiming};
 use serde::Serialize;
 
 use super::prober::Writes;
@@ -133,8 +133,8 @@ impl std::fmt::Display for Report {
 
 #[cfg(test)]
 mod tests {
+    use api::ProcessId;
     use base::ShardId;
-    use cluster::api::ProcessId;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
+use api::{InstanceStatus, LatestMetrics, NodeStatus, ProxyStatus, Status};
 use base::text::size;
-use cluster::api::{InstanceStatus, LatestMetrics, NodeStatus, ProxyStatus, Status};
 use serde::Serialize;
 
 use crate::operate::top_keys::rate_text;

@@ -5,9 +5,9 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use api::client::Client;
+use api::{Agent, HostReport, Place};
 use base::ClusterId;
-use cluster::api::{Agent, HostReport, Place};
-use cluster::client::Client;
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::wait::eventually;
 use tokio::runtime::Runtime;

@@ -9,13 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Edition, HostOrders, HostReport, NodeRole, Place};
 use base::{Durability, Epoch, NodeId, ShardId, Tick, UnixMs};
-use cluster::api::{Edition, HostOrders, HostReport, NodeRole, Place};
-use cluster::lease;
+use cluster::mastership::lease;
 use cluster::observed::Observed;
 use cluster::orders::{orders, removals};
 use cluster::reconcile::decide;
-use cluster::routes::routes;
+use cluster::resharding::routes::routes;
 use cluster::state::{Applied, Command, MovePhase, Proposal, Rejected, SlotChange, State};
 
 use super::host::Host;

@@ -1,9 +1,9 @@
 //! An agent as its contract describes it: looks at its node, reports, and makes it as ordered.
 
-use base::NodeId;
-use cluster::api::{
+use api::{
     Agent, HostOrders, HostReport, NodeOrder, NodeReport, Place, ProcessId, ProcessState, Role,
 };
+use base::NodeId;
 
 use super::Chance;
 use super::node::{Disk, NOBODY};

@@ -1,6 +1,6 @@
 //! The links between nodes: logs, acknowledgements and promises.
 
-use cluster::api::NodeRole;
+use api::NodeRole;
 
 use super::Chance;
 use super::host::Host;

@@ -5,13 +5,13 @@ mod moving;
 
 use std::collections::BTreeMap;
 
+use api::{LinkState, NodePhase, NodeRole, NodeState, ProcessId, ReplicaState, SyncState};
 use base::{Epoch, InSyncSet, Incarnation, NodeId, ShardId, Tick};
-use cluster::api::{LinkState, NodePhase, NodeRole, NodeState, ProcessId, ReplicaState, SyncState};
 use mastership::{Guard, Lease, PeerPromises, Promises};
-
-use crate::world::CLUSTER;
 use moving::Moving;
 pub(super) use moving::{SLOTS, Write, keys, slot};
+
+use crate::world::CLUSTER;
 
 /// One write: the epoch under which it was taken, and a number that no other write has.
 pub(super) type Op = (Epoch, u64);

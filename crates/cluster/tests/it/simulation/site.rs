@@ -4,9 +4,9 @@ mod acts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{Cause, Edition, HostOrders, HostReport, NodeRole, Place, ProcessId};
 use base::{Durability, Epoch, NodeId, ShardId, Tick, UnixMs};
-use cluster::api::{Cause, Edition, HostOrders, HostReport, NodeRole, Place, ProcessId};
-use cluster::lease;
+use cluster::mastership::lease;
 use cluster::observed::{FRESH_MS, Observed};
 use cluster::orders::orders;
 use cluster::reconcile::decide;

@@ -1,4 +1,4 @@
-use cluster::api::EventKind;
+use api::EventKind;
 use cluster::state::AuditState;
 use tempfile::TempDir;
 

@@ -17,7 +17,7 @@ const FILE_ERRORS_TOLD: u64 = 100;
 /// What a master sends that changes no data.
 const WITHOUT_DATA: [&str; 4] = ["ping", "publish", "replconf", "spublish"];
 
-/// Why a node follows no more; `cluster::api::SourceStop`.
+/// Why a node follows no more; `api::SourceStop`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum StopReason {

@@ -1,6 +1,6 @@
 //! What somebody did, and what happened then, can be read months later: here a minute later, after a restart.
 
-use cluster::api::{AuditEntry, Event};
+use api::{AuditEntry, Event};
 use serde::de::DeserializeOwned;
 use testkit::site::Site;
 use testkit::wait::eventually;

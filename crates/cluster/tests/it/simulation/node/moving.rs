@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::{MoveOrder, MoveState, MoveTask, NodeRole, ProcessId};
 use base::routes::Routes;
 use base::{Epoch, NodeId, Slot, SlotSet};
-use cluster::api::{MoveOrder, MoveState, MoveTask, NodeRole, ProcessId};
 
 use super::{Disk, Op};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::{Epoch, NodeId};
-use cluster::recycle_bin;
+use cluster::restore::recycle_bin;
 use cluster::state::{BackupChange, Command, Instance, Keep, Shard, Undeletion};
 
 use super::{SHARD, Site};

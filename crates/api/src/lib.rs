@@ -1,0 +1,131 @@
+//! The REST contract: every JSON body that config servers, agents, nodes and the command line exchange.
+//!
+//! ```text
+//!   node --NodeState--> agent --HostReport--> config server --HostOrders--> agent --POLLUX ...--> node
+//!                                             config server --Status, Event, ApiError--> people
+//! ```
+//!
+//! Rules of the contract
+//! - Ids are text (`"node-1"`, `"shard-0"`), epochs, OpIDs, counts and milliseconds are numbers.
+//! - A reader ignores fields that it does not know, and a missing field has its documented default, so that
+//!   two neighbouring versions understand each other.
+//! - What crosses a host carries cluster id and epoch, and a mismatch is refused.
+
+mod access;
+mod alarm;
+mod audit;
+mod backup;
+mod browse;
+#[cfg(feature = "client")]
+pub mod client;
+mod drill;
+mod error;
+mod event;
+mod health;
+mod host;
+mod instance;
+mod join;
+mod lost;
+pub mod majority;
+mod metrics;
+mod moves;
+mod node;
+mod people;
+mod proxy;
+mod recovery;
+mod scaling;
+mod settings;
+mod source;
+mod spec;
+mod status;
+mod store_name;
+mod summons;
+mod top_keys;
+mod trust;
+mod vip;
+mod worker;
+
+pub use access::{
+    Access, AccessGroup, AccessGroups, AccessLimits, AccessRules, CHANGED_NETWORKS_COUNT_MAX,
+    ChangeAccess, ChangeGroup, NETWORKS_COUNT_MAX,
+};
+pub use alarm::{
+    AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Severity,
+    Silence, WebhookFormat,
+};
+pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
+pub use backup::{
+    ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy, ChangeBackupPolicy,
+    Check, CheckOutcome, DeletedInstance, Description, Destination, Examples, ExportBackup,
+    Exported, FindBackups, FormerName, JobResult, JobState, JobStatus, KeysOutcome, KeysRequest,
+    LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, Removal, RestoreRequest, Restored,
+    Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob, TransferReport,
+    TransferTask, Undelete, is_shared,
+};
+pub use browse::{
+    Bytes, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, CutItem,
+    DeleteKeys, FindPrefixes, HashItem, Items, KeyInfo, KeyPage, KeysDeleted, ListItem, Prefix,
+    Prefixes, Reply, ScoredItem, SlowCommand, StreamItem, ValuePage,
+};
+pub use drill::{DrillKind, DrillOrder, DrillPlan, DrillRequest, Victim};
+pub use error::{ApiError, ErrorCode};
+pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
+pub use health::{Health, HealthWord, InstanceHealth, Live};
+pub use host::{
+    Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
+    NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,
+};
+pub use instance::shards_text;
+pub use instance::{
+    ChangeInstance, CreateInstance, Edition, FailoverOutcome, FailoverRequest, HOST_BIND,
+    InstanceSummary, PROXIES, PROXIES_DEFAULT, SHARDS, ValidationError, VerifyOrdered, check_bind,
+    endpoint, is_instance_name, size_text,
+};
+pub use join::{
+    AddServer, CreateInvite, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited, JoinAnswer,
+    JoinRequest, JoiningHost, MACHINE_HEADER, NAME_BYTES_MAX, NoToken, Place, ServerAdded, Token,
+    is_name,
+};
+pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
+pub use metrics::{LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series};
+pub use moves::{MoveOrder, MoveState, MoveTask};
+pub use node::{
+    DISK_WELL_AGAIN_MS, DiskRoom, DiskState, FullSync, LinkState, NodePhase, NodeRole, NodeState,
+    ReplicaState, ScrubState, SyncState,
+};
+pub use people::{
+    ApiToken, BY_HEADER, CSRF_HEADER, ChangePerson, CreateLink, CreateToken, Link, OpenId,
+    OpenSession, Person, PersonRole, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
+    TokenCreated, is_person_name,
+};
+pub use proxy::{
+    ProxyOrder, ProxyReport, ProxyState, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest,
+};
+pub use recovery::{
+    BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
+};
+pub use scaling::{MoveStatus, ScalingStatus, Usage};
+pub use settings::{ChangeUser, InstanceSettings, SettingsChange, Wish};
+pub use source::{
+    COMPARING_MS_MAX, CutoverOutcome, CutoverRequest, Ending, ImportRequest, Source, SourceState,
+    SourceStop, ValueCheck,
+};
+pub use spec::{ChangeSpec, Spec};
+pub use status::{
+    ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus, NodeStatus, ShardStatus,
+    StateWord, Status,
+};
+pub use store_name::StoreName;
+pub use summons::Summons;
+pub use top_keys::{BigKey, BigKeys, HotKey, HotKeys, TopKeys, TopKeysAnswer};
+pub use vip::{Network, Vips};
+pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
+
+pub use self::trust::{AuthorityStatus, Trust, TrustStage, TrustStatus};
+
+/// Header that carries the cluster secret on every internal request.
+pub const SECRET_HEADER: &str = "x-pollux-secret";
+/// Header that carries the cluster id on every internal request; a foreign one is refused first.
+pub const CLUSTER_HEADER: &str = "x-pollux-cluster";
+/// Header of a 421 answer: `host:port` of the config server that leads, when known.
+pub const LEADER_HEADER: &str = "x-pollux-leader";

@@ -1,0 +1,378 @@
+//! Backups of instances: what people want of them, which one is being made, and what people were told. What is in a store, hosts report.
+//!
+//! ```text
+//!   Order (and digests of the live data) --> the store has all of it --> End
+//!     ^----- Retry, with new digests ----- it failed            --> End, given up
+//! ```
+//!
+//! Invariants
+//! - An instance that is not named here has the policy that every new one has.
+//! - One backup of an instance is made at a time.
+
+use std::collections::BTreeMap;
+
+use api::{BackupPolicy, Description, EventKind, FormerName, Removal};
+use base::calendar::DateTime;
+use base::text::size;
+use base::{NodeId, Position, ShardId, UnixMs};
+use serde::{Deserialize, Serialize};
+
+use crate::restore::state::recovery::{KeysRestored, Restoration};
+use crate::restore::state::recycle_bin::{Keep, Undeletion};
+use crate::state::{Instance, Rejected, State};
+
+/// What is kept of an instance in its store, and what was said of it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backups {
+    pub policy: BackupPolicy,
+    /// When the instance got its name; 0: it is older than this note.
+    pub since: UnixMs,
+    /// Names that it had before: what it was then is looked for by these.
+    pub former: Vec<FormerName>,
+    /// The folder of the instance in a store, if the shard that it is named after is gone.
+    pub timeline: Option<ShardId>,
+    /// The ID of the instance, if it is not its timeline: a restore in place keeps the ID, and begins a new timeline.
+    pub id: Option<ShardId>,
+    /// Timelines that restores in place have replaced, the oldest first.
+    pub earlier: Vec<ShardId>,
+    /// The newest restore of keys into the running instance.
+    pub keys_restored: Option<KeysRestored>,
+    /// The backup that is being made.
+    pub ordered: Option<OrderedBackup>,
+    /// The newest time of the schedule for which one was ordered.
+    pub last_due: UnixMs,
+    /// People know that the newest verified backup is too old.
+    pub is_late: bool,
+    /// The newest removal of many keys that people know of, by shard: the last op before it.
+    pub removals: BTreeMap<ShardId, Position>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct OrderedBackup {
+    pub id: String,
+    /// When digests were ordered for it the last time.
+    pub since: UnixMs,
+    /// How often that was.
+    pub attempts: u32,
+}
+
+/// Raft names these by their number: later versions add theirs to [`Command`](crate::state::Command).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum BackupChange {
+    SetPolicy {
+        instance: String,
+        policy: BackupPolicy,
+        by: String,
+    },
+    /// A backup is to be made. `due`: for this time of the schedule; `None`: somebody asks for it.
+    Order {
+        instance: String,
+        id: String,
+        due: Option<UnixMs>,
+    },
+    /// It is tried again, with digests of now.
+    Retry {
+        instance: String,
+        id: String,
+        why: String,
+    },
+    /// The store has it, or it is given up; in words.
+    End {
+        instance: String,
+        id: String,
+        is_made: bool,
+        what: String,
+    },
+    /// The newest verified backup is too old (`why`), or is not any more.
+    NoteLate {
+        instance: String,
+        why: Option<String>,
+    },
+    /// One command removed many keys, of these shards.
+    NoteRemovals {
+        instance: String,
+        removals: BTreeMap<ShardId, Removal>,
+    },
+    /// A new instance that begins with data of a store.
+    Restore(Box<Restoration>),
+    /// The instance takes name and endpoint of the one whose place it is to take, which goes to the recycle bin.
+    Exchange {
+        name: String,
+    },
+    /// The instance goes to the recycle bin.
+    Discard {
+        name: String,
+        keep: Keep,
+    },
+    /// It comes back from there.
+    Undelete(Box<Undeletion>),
+    /// Its data is removed for good.
+    Purge {
+        number: u64,
+    },
+    /// Its host is drained, and others have the data of this node of an instance in the recycle bin.
+    DropCopy {
+        number: u64,
+        node: NodeId,
+    },
+}
+
+impl State {
+    /// Those of an instance; what every new one has if nothing else was said.
+    pub fn backups_of(&self, instance: &str) -> Backups {
+        self.backups.get(instance).cloned().unwrap_or_default()
+    }
+
+    /// Whether anything was ever written to it.
+    pub fn has_data(&self, instance: &Instance) -> bool {
+        let mut nodes = self.nodes.values();
+        nodes.any(|node| node.had_data && instance.shards.contains(&node.shard))
+    }
+
+    /// The folder of the instance in a store. It stays the same when its first shard goes.
+    pub fn timeline_of(&self, instance: &Instance) -> Option<ShardId> {
+        let noted = self.backups.get(&instance.name).and_then(|backups| backups.timeline);
+        noted.or_else(|| instance.shards.first().copied())
+    }
+
+    /// What is needed to create the instance again.
+    pub fn description_of(&self, instance: &Instance) -> Option<Description> {
+        let shards = || instance.shards.iter().filter_map(|id| self.shards.get(id));
+        let nodes = shards().map(crate::state::Shard::nodes_wanted).max()?;
+        let backups = self.backups.get(&instance.name);
+        Some(Description {
+            name: instance.name.clone(),
+            timeline: self.timeline_of(instance)?,
+            since_ms: backups.map(|it| it.since).unwrap_or_default(),
+            former: backups.map(|it| it.former.clone()).unwrap_or_default(),
+            edition: instance.edition,
+            durability: instance.durability,
+            replicas: u8::try_from(nodes.saturating_sub(1)).unwrap_or(u8::MAX),
+            proxies: instance.proxies,
+            spec: self.limits.get(&instance.name).map(|limits| limits.spec.name.clone()),
+            params: instance.params.clone(),
+            users: instance.settings.users.clone(),
+            hash_seed: shards().next()?.hash_seed,
+            shards: shards().map(|shard| shard.id).collect(),
+            id: self.id_of(instance),
+            earlier: backups.map(|it| it.earlier.clone()).unwrap_or_default(),
+            policy: Some(backups.map(|it| it.policy.clone()).unwrap_or_default()),
+            access: self.described_access(self.access.instances.get(&instance.name)),
+        })
+    }
+
+    pub(crate) fn change_backups(
+        &mut self,
+        at: UnixMs,
+        change: &BackupChange,
+    ) -> Result<Option<u64>, Rejected> {
+        match change {
+            BackupChange::SetPolicy { instance, policy, by } => {
+                self.set_policy(at, instance, policy, by)
+            }
+            BackupChange::Order { instance, id, due } => self.order_backup(at, instance, id, *due),
+            BackupChange::Retry { instance, id, why } => self.retry_backup(at, (instance, id), why),
+            BackupChange::End { instance, id, is_made, what } => {
+                self.end_backup(at, (instance, id), (*is_made, what))
+            }
+            BackupChange::NoteLate { instance, why } => {
+                self.note_late(at, instance, why.as_deref())
+            }
+            BackupChange::NoteRemovals { instance, removals } => {
+                self.note_removals(at, instance, removals, false)
+            }
+            BackupChange::Restore(restoration) => self.restore_instance(at, restoration, None),
+            BackupChange::Exchange { name } => self.exchange(at, name),
+            BackupChange::Discard { name, keep } => self.discard(at, name, keep),
+            BackupChange::Undelete(undeletion) => self.undelete(at, undeletion),
+            BackupChange::Purge { number } => self.purge_deleted(at, *number),
+            BackupChange::DropCopy { number, node } => self.drop_copy(*number, *node),
+        }
+    }
+
+    pub(crate) fn living(&self, name: &str) -> Result<&Instance, Rejected> {
+        let instance = self.instances.get(name).filter(|instance| !instance.deleting);
+        instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))
+    }
+
+    fn backups_mut(&mut self, instance: &str) -> &mut Backups {
+        self.backups.entry(instance.to_owned()).or_default()
+    }
+
+    fn set_policy(
+        &mut self,
+        at: UnixMs,
+        instance: &str,
+        policy: &BackupPolicy,
+        by: &str,
+    ) -> Result<Option<u64>, Rejected> {
+        self.living(instance)?;
+        if self.backups_of(instance).policy == *policy {
+            return Err(Rejected::Conflict(format!(
+                "the backup policy of {instance} is so already"
+            )));
+        }
+        let backups = self.backups_mut(instance);
+        backups.is_late &= policy.is_on();
+        backups.policy = policy.clone();
+        let message = format!("backup policy of {instance}: {}; by {by}", policy_text(policy));
+        Ok(Some(self.leave_instance_event(at, EventKind::Preferred, instance, message)))
+    }
+
+    /// Digests are ordered with it, so that they are of no earlier time.
+    fn order_backup(
+        &mut self,
+        at: UnixMs,
+        instance: &str,
+        id: &str,
+        due: Option<UnixMs>,
+    ) -> Result<Option<u64>, Rejected> {
+        self.living(instance)?;
+        let known = self.backups_of(instance);
+        if let Some(other) = &known.ordered {
+            return Err(Rejected::Conflict(format!("backup {} is being made", other.id)));
+        }
+        // A time that is still to come was that of a clock which was ahead.
+        let last = known.last_due;
+        let is_known = |due: UnixMs| due == last || due < last && last <= at;
+        if due.is_some_and(is_known) {
+            return Err(Rejected::Conflict(format!("backup {id} was ordered already")));
+        }
+        let backups = self.backups_mut(instance);
+        backups.ordered = Some(OrderedBackup { id: id.to_owned(), since: at, attempts: 1 });
+        backups.last_due = due.unwrap_or(known.last_due);
+        self.order_digests(instance)?;
+        Ok(None)
+    }
+
+    fn order_digests(&mut self, instance: &str) -> Result<(), Rejected> {
+        for shard in self.living(instance)?.shards.clone() {
+            self.verify(shard, None)?;
+        }
+        Ok(())
+    }
+
+    /// The backup of this ID, if it is being made.
+    fn ordered_mut(&mut self, instance: &str, id: &str) -> Result<&mut OrderedBackup, Rejected> {
+        self.living(instance)?;
+        let ordered = self.backups.get_mut(instance).and_then(|backups| backups.ordered.as_mut());
+        let ordered = ordered.filter(|ordered| ordered.id == id);
+        ordered.ok_or_else(|| Rejected::Conflict(format!("backup {id} is not being made")))
+    }
+
+    fn retry_backup(
+        &mut self,
+        at: UnixMs,
+        (instance, id): (&str, &str),
+        why: &str,
+    ) -> Result<Option<u64>, Rejected> {
+        let ordered = self.ordered_mut(instance, id)?;
+        (ordered.since, ordered.attempts) = (at, ordered.attempts + 1);
+        let is_first = ordered.attempts == 2;
+        self.order_digests(instance)?;
+        if !is_first {
+            return Ok(None);
+        }
+        let message = format!("backup {id} is not made yet, and is tried again: {why}");
+        Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
+    }
+
+    fn end_backup(
+        &mut self,
+        at: UnixMs,
+        (instance, id): (&str, &str),
+        (is_made, what): (bool, &str),
+    ) -> Result<Option<u64>, Rejected> {
+        self.ordered_mut(instance, id)?;
+        self.backups_mut(instance).ordered = None;
+        let (kind, message) = match is_made {
+            true => (EventKind::BackupMade, format!("backup {id} is made: {what}")),
+            false => (EventKind::BackupTrouble, format!("backup {id} is given up: {what}")),
+        };
+        Ok(Some(self.leave_instance_event(at, kind, instance, message)))
+    }
+
+    fn note_late(
+        &mut self,
+        at: UnixMs,
+        instance: &str,
+        why: Option<&str>,
+    ) -> Result<Option<u64>, Rejected> {
+        self.living(instance)?;
+        if self.backups_of(instance).is_late == why.is_some() {
+            return Err(Rejected::Conflict(format!("people know that of {instance}")));
+        }
+        self.backups_mut(instance).is_late = why.is_some();
+        let message = match why {
+            Some(why) => format!("{instance}: {why}"),
+            None => format!("{instance} has a new verified backup again"),
+        };
+        Ok(Some(self.leave_instance_event(at, EventKind::BackupTrouble, instance, message)))
+    }
+
+    /// One event for all shards that the command went to. It names the command that undoes it. `is_exact`: with the timeline and the op of
+    /// each shard; otherwise in the words of 0.2.0, whose log must give the same events when it is applied again.
+    pub(crate) fn note_removals(
+        &mut self,
+        at: UnixMs,
+        instance: &str,
+        removals: &BTreeMap<ShardId, Removal>,
+        is_exact: bool,
+    ) -> Result<Option<u64>, Rejected> {
+        let living = self.living(instance)?;
+        let (shards, timeline) = (living.shards.len(), self.timeline_of(living));
+        let known = self.backups_of(instance).removals;
+        let is_new = |(shard, removal): (&ShardId, &Removal)| {
+            known.get(shard).is_none_or(|known| *known < removal.before)
+        };
+        let Some(first) = removals.values().min_by_key(|removal| removal.at_ms) else {
+            return Err(Rejected::Conflict("no keys were removed".to_owned()));
+        };
+        if !removals.iter().all(is_new) {
+            return Err(Rejected::Conflict(format!("people know that of {instance}")));
+        }
+        let noted = removals.iter().map(|(shard, removal)| (*shard, removal.before));
+        self.backups_mut(instance).removals.extend(noted);
+        let keys: u64 = removals.values().map(|removal| removal.keys).sum();
+        let before: u64 = removals.values().map(|removal| removal.keys_before).sum();
+        let Removal { command, user, client, at_ms, .. } = first;
+        // Shards that have removed nothing go back to the time.
+        let time = DateTime::of(UnixMs(at_ms.0.saturating_sub(1)));
+        let place = match shards {
+            1 => format!("--op {}", first.before),
+            _ if is_exact => {
+                let ops = removals.iter().map(|(shard, it)| format!("{shard}:{}", it.before));
+                format!("--at {time} --shard-ops {}", ops.collect::<Vec<String>>().join(","))
+            }
+            _ => format!("--at {time}"),
+        };
+        let timeline = timeline.filter(|_| is_exact);
+        let timeline = timeline.map(|it| format!(" --timeline {it}")).unwrap_or_default();
+        let message = format!(
+            "{command} by user {user} from {client} removed {keys} of {before} keys of {instance}. To undo it: \
+             `pollux restore {instance} {place}{timeline} --in-place`"
+        );
+        Ok(Some(self.leave_instance_event(at, EventKind::KeysRemoved, instance, message)))
+    }
+}
+
+/// A policy in one line.
+fn policy_text(policy: &BackupPolicy) -> String {
+    let BackupPolicy { store, schedule, keep_seconds, window_seconds, space_max } = policy;
+    let store = if store.is_empty() { "the directory of each host" } else { store };
+    let long = |seconds: u64| match seconds / 3_600 {
+        24 => "1 day".to_owned(),
+        hours if hours % 24 == 0 => format!("{} days", hours / 24),
+        hours => format!("{hours} h"),
+    };
+    let window = match window_seconds {
+        0 => "no recovery to a point in time".to_owned(),
+        seconds => format!("recovery to any second of {}", long(*seconds)),
+    };
+    let space = match space_max {
+        0 => String::new(),
+        bytes => format!(", at most {}", size(*bytes as f64)),
+    };
+    format!("store {store}, schedule {schedule}, kept for {}, {window}{space}", long(*keep_seconds))
+}

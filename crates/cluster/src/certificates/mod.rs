@@ -1,0 +1,4 @@
+//! The certificate authority of the cluster, and its rotation.
+
+pub mod rotation;
+pub(crate) mod state;

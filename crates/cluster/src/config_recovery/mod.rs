@@ -1,0 +1,7 @@
+//! Recovery of the config servers from a backup or from an older copy of their disks.
+
+pub mod outdated;
+pub(crate) mod recall;
+pub(crate) mod settle;
+pub(crate) mod state;
+pub mod unknown;

@@ -1,0 +1,4 @@
+//! Commands that bring an old state up to date.
+
+pub(crate) mod after_loss;
+pub(crate) mod recall;

@@ -1,0 +1,9 @@
+//! Drills: a real failure at a chosen time.
+
+mod plan;
+pub(crate) mod state;
+
+pub(crate) use plan::end;
+pub use plan::{
+    Refused, SECONDS_DEFAULT, SECONDS_MAX, SECONDS_MIN, Wish, addresses, order, plan, servers_on,
+};

@@ -1,0 +1,100 @@
+//! The drill that is under way: events that happen meanwhile carry its number.
+
+use api::{DrillKind, EventKind, ProcessId};
+use base::{NodeId, ShardId, UnixMs};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{Command, Rejected, Shard, State};
+
+/// A failure that a person has ordered.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Drill {
+    /// The event of its start.
+    pub id: u64,
+    /// When that was committed.
+    pub at: UnixMs,
+    pub kind: DrillKind,
+    pub shard: ShardId,
+    /// Who was master, and is taken away.
+    pub node: NodeId,
+    pub process: ProcessId,
+    /// Hosts that are gone; none when it is about a process.
+    pub hosts: Vec<String>,
+    /// For so long.
+    pub ms: u64,
+}
+
+impl Drill {
+    /// The shards that lose something.
+    pub fn shards<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Shard> {
+        state.shards.values().filter(move |shard| self.concerns(state, shard.id))
+    }
+
+    fn concerns(&self, state: &State, shard: ShardId) -> bool {
+        let is_there =
+            |id: &NodeId| state.nodes.get(id).is_some_and(|node| self.hosts.contains(&node.host));
+        shard == self.shard
+            || state.shards.get(&shard).is_some_and(|shard| shard.nodes.iter().any(is_there))
+    }
+}
+
+impl State {
+    /// The drill that is under way, if it concerns the shard.
+    pub(crate) fn drill_of(&self, shard: Option<ShardId>) -> Option<u64> {
+        let drill = self.drill.as_ref()?;
+        drill.concerns(self, shard?).then_some(drill.id)
+    }
+
+    pub(crate) fn change_drill(
+        &mut self,
+        at: UnixMs,
+        command: &Command,
+    ) -> Result<Option<u64>, Rejected> {
+        match command {
+            Command::StartDrill { drill } => {
+                if let Some(other) = &self.drill {
+                    return Err(Rejected::Conflict(format!("drill #{} is not over yet", other.id)));
+                }
+                let shard = self.shards.get(&drill.shard);
+                let shard = shard.ok_or_else(|| Rejected::NotFound(drill.shard.to_string()))?;
+                if shard.mastership.holder() != Some((drill.node, drill.process)) {
+                    return Err(Rejected::Conflict(format!(
+                        "{} is not master any more",
+                        drill.node
+                    )));
+                }
+                let (node, instance) = (drill.node, &shard.instance);
+                let message = match drill.hosts.join(", ") {
+                    hosts if hosts.is_empty() => {
+                        format!(
+                            "drill: {}, master of {instance} ({node}), is killed",
+                            drill.process
+                        )
+                    }
+                    hosts => format!(
+                        "drill: {hosts} (with {node}, master of {instance}) will be gone for {} s",
+                        drill.ms / 1000
+                    ),
+                };
+                // The event of the start is the first to carry the number.
+                let id = self.events_made + 1;
+                self.drill = Some(Drill { id, at, ..drill.clone() });
+                Ok(Some(self.leave_event(at, EventKind::DrillStarted, Some(drill.shard), message)))
+            }
+            Command::EndDrill { id, is_back } => {
+                let drill = self.drill.as_ref().filter(|drill| drill.id == *id);
+                let Some(shard) = drill.map(|drill| drill.shard) else {
+                    return Err(Rejected::NotFound(format!("drill #{id}")));
+                };
+                let (kind, message) = match is_back {
+                    true => (EventKind::DrillEnded, "everything is in its place again"),
+                    false => (EventKind::DrillOverdue, "not everything has come back in time"),
+                };
+                let event = self.leave_event(at, kind, Some(shard), message.to_owned());
+                self.drill = None;
+                Ok(Some(event))
+            }
+            other => unreachable!("{other:?} is about no drill"),
+        }
+    }
+}

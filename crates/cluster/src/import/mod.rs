@@ -1,0 +1,4 @@
+//! An instance that takes over the data of a running server.
+
+pub mod cutover;
+pub(crate) mod state;

@@ -1,0 +1,6 @@
+//! Instances: their creation, settings and specifications.
+
+pub mod fit;
+pub mod settings;
+pub(crate) mod state;
+pub mod top_keys;

@@ -1,0 +1,306 @@
+//! Plans a change of the settings of an instance: is it possible, and what becomes of parameters and users? Pure.
+//!
+//! What a parameter or a rule may be is known to the data plane; it is told here as [`Rules`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{ChangeUser, Edition, InstanceSettings};
+
+use crate::state::{Command, Instance};
+
+/// Longest name or value, bytes.
+const TEXT_BYTES_MAX: usize = 16 << 10;
+/// Longest description of a change, and of who asked for it, characters: both are kept in its history and in an event.
+const SHOWN_CHARS_MAX: usize = 1024;
+/// Names and rules of all users of one instance, bytes: about 100,000 users with a password and a few rules each.
+const USERS_BYTES_MAX: usize = 16 << 20;
+/// The user that every connection starts as.
+const DEFAULT_USER: &str = "default";
+/// Stands for a secret, or for what may be one.
+pub const HIDDEN: &str = "(hidden)";
+
+/// What a node knows of parameters and users. Errors are for the person who asked.
+pub trait Rules: std::fmt::Debug + Sync {
+    /// The name that a parameter has in the table of nodes; `None`: they know none of this name.
+    fn name(&self, name: &str) -> Option<&'static str>;
+
+    /// The parameter that an unknown name most likely means.
+    fn similar_name(&self, _name: &str) -> Option<&'static str> {
+        None
+    }
+
+    /// Whether the value must not be shown.
+    fn is_secret(&self, name: &str) -> bool;
+
+    /// The value as it is to be kept. `current`: what the instance has, if it has the parameter.
+    fn value(&self, name: &str, value: &str, current: Option<&str>) -> Result<String, String>;
+
+    /// Whether the parameter can change while the nodes run.
+    fn check_change(&self, name: &str) -> Result<(), String>;
+
+    /// The rules of a user after these were added to `current`; `None`: there is no such user yet. `params` are those of the
+    /// instance.
+    fn user(
+        &self,
+        params: &BTreeMap<String, String>,
+        name: &str,
+        current: Option<&str>,
+        rules: &[String],
+    ) -> Result<String, String>;
+}
+
+/// What is wanted of an instance.
+#[derive(Clone, Debug, Default)]
+pub struct Wanted<'a> {
+    pub set: BTreeMap<String, String>,
+    pub unset: BTreeSet<String>,
+    pub users: Vec<ChangeUser>,
+    /// Who asks, for the history.
+    pub by: &'a str,
+}
+
+impl Wanted<'_> {
+    pub fn is_empty(&self) -> bool {
+        self.set.is_empty() && self.unset.is_empty() && self.users.is_empty()
+    }
+}
+
+/// The parameters of a new instance, with the names of the table; an error for the person who asked.
+pub fn first_params(
+    params: &BTreeMap<String, String>,
+    rules: &dyn Rules,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut kept = BTreeMap::new();
+    for (name, value) in params {
+        check_length(name, value)?;
+        let known = known_name(name, rules)?;
+        let value = rules.value(known, value, None).map_err(|why| format!("{known}: {why}"))?;
+        if kept.insert(known.to_owned(), value).is_some() {
+            return Err(format!("{known} is given twice"));
+        }
+    }
+    Ok(kept)
+}
+
+/// The command that makes the instance what is wanted; `None`: it is so already.
+pub fn change(
+    instance: &Instance,
+    wanted: &Wanted<'_>,
+    rules: &dyn Rules,
+) -> Result<Option<Command>, String> {
+    let mut plan = Plan {
+        rules,
+        name: &instance.name,
+        has_proxies: instance.edition == Edition::Cluster,
+        params: instance.params.clone(),
+        users: instance.settings.users.clone(),
+        what: Vec::new(),
+        is_renewal: false,
+    };
+    for name in &wanted.unset {
+        plan.unset(name)?;
+    }
+    for (name, value) in &wanted.set {
+        if wanted.unset.contains(name) {
+            return Err(format!("{name} is to be set and unset"));
+        }
+        plan.set(name, value)?;
+    }
+    for user in &wanted.users {
+        plan.user(user)?;
+    }
+    let params = difference(&instance.params, &plan.params);
+    let users = difference(&instance.settings.users, &plan.users);
+    let bytes = |users: &BTreeMap<String, String>| -> usize {
+        users.iter().map(|(name, rules)| name.len() + rules.len()).sum()
+    };
+    if bytes(&plan.users) > USERS_BYTES_MAX {
+        let limit = USERS_BYTES_MAX >> 20;
+        return Err(format!(
+            "names and rules of all users of an instance may take {limit} MiB; remove some first"
+        ));
+    }
+    if params.is_empty() && users.is_empty() && !plan.is_renewal {
+        return Ok(None);
+    }
+    Ok(Some(Command::ChangeSettings {
+        name: instance.name.clone(),
+        version: instance.settings.version,
+        params,
+        users,
+        what: shortened(&plan.what.join(", ")),
+        by: shortened(if wanted.by.is_empty() { "REST" } else { wanted.by }),
+    }))
+}
+
+/// What everybody may see. The specification is for the caller to add.
+pub fn shown(instance: &Instance, rules: &dyn Rules) -> InstanceSettings {
+    let params = instance.params.iter().map(|(name, value)| {
+        let is_plain = rules.name(name).is_some_and(|known| !rules.is_secret(known));
+        (name.clone(), if is_plain { value.clone() } else { HIDDEN.to_owned() })
+    });
+    let users = instance.settings.users.iter().map(|(name, rules)| {
+        let words = rules.split(' ').map(|word| if word.starts_with('#') { "#..." } else { word });
+        (name.clone(), words.collect::<Vec<_>>().join(" "))
+    });
+    InstanceSettings {
+        version: instance.settings.version,
+        params: params.collect(),
+        users: users.collect(),
+        changes: instance.settings.changes.iter().cloned().collect(),
+        spec: None,
+    }
+}
+
+struct Plan<'a> {
+    rules: &'a dyn Rules,
+    /// That of the instance.
+    name: &'a str,
+    has_proxies: bool,
+    params: BTreeMap<String, String>,
+    users: BTreeMap<String, String>,
+    what: Vec<String>,
+    /// Files that a parameter names are to be read again.
+    is_renewal: bool,
+}
+
+impl Plan<'_> {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        check_length(name, value)?;
+        let known = known_name(name, self.rules)?;
+        let failed = |why| format!("{known}: {why}");
+        let before = self.take(known);
+        let value = self.rules.value(known, value, before.as_deref()).map_err(failed)?;
+        if before.as_ref() != Some(&value) {
+            self.check_change(known, Some(&value)).map_err(failed)?;
+        }
+        if before.as_ref() == Some(&value) && known.starts_with("tls-") {
+            self.is_renewal = true;
+            self.what.push(format!("{known} is read again"));
+        } else if before.as_ref() != Some(&value) {
+            let shown = |value: &str| match self.rules.is_secret(known) {
+                true => HIDDEN.to_owned(),
+                false if value.is_empty() => "\"\"".to_owned(),
+                false => value.to_owned(),
+            };
+            let before = before.map_or("the default".to_owned(), |before| shown(&before));
+            self.what.push(format!("{known} {} (was {before})", shown(&value)));
+        }
+        self.follow_password(known, &value)?;
+        self.params.insert(known.to_owned(), value);
+        Ok(())
+    }
+
+    fn unset(&mut self, name: &str) -> Result<(), String> {
+        let known = match self.rules.name(name) {
+            Some(known) => {
+                self.check_change(known, None).map_err(|why| format!("{known}: {why}"))?;
+                known
+            }
+            // What an older version took although no node knows it can be taken out.
+            None if self.params.contains_key(name) => name,
+            None => return Err(unknown(name, self.rules)),
+        };
+        if self.take(known).is_some() {
+            self.follow_password(known, "")?;
+            self.what.push(format!("{known} has its default"));
+        }
+        Ok(())
+    }
+
+    /// Whether the parameter can get this value, or its default, while the instance serves clients.
+    fn check_change(&self, known: &str, value: Option<&str>) -> Result<(), String> {
+        match (known, value) {
+            ("port", None) => Ok(()),
+            // Proxies open and close their ports at any time.
+            ("tls-port", _) | ("port", Some("0")) if self.has_proxies => Ok(()),
+            ("port", Some("0")) => Err(format!(
+                "only proxies can serve clients with TLS alone. Use: pollux instance set {} --edition cluster",
+                self.name
+            )),
+            _ => self.rules.check_change(known),
+        }
+    }
+
+    /// The value so far. Older versions kept names as they were written.
+    fn take(&mut self, known: &str) -> Option<String> {
+        let is_it = |name: &&String| *name == known || self.rules.name(name) == Some(known);
+        let names: Vec<String> = self.params.keys().filter(is_it).cloned().collect();
+        names.into_iter().filter_map(|name| self.params.remove(&name)).next_back()
+    }
+
+    /// `requirepass` is the password of the default user, also where that one has rules.
+    fn follow_password(&mut self, name: &str, password: &str) -> Result<(), String> {
+        if name != "requirepass" || !self.users.contains_key(DEFAULT_USER) {
+            return Ok(());
+        }
+        let rules = match password {
+            "" => vec!["nopass".to_owned()],
+            password => vec!["resetpass".to_owned(), format!(">{password}")],
+        };
+        self.add_rules(DEFAULT_USER, &rules)
+    }
+
+    fn add_rules(&mut self, name: &str, rules: &[String]) -> Result<(), String> {
+        let current = self.users.get(name).map(String::as_str);
+        let rules = self.rules.user(&self.params, name, current, rules)?;
+        check_length(name, "")?;
+        self.users.insert(name.to_owned(), rules);
+        Ok(())
+    }
+
+    fn user(&mut self, user: &ChangeUser) -> Result<(), String> {
+        let name = &user.name;
+        if self.params.contains_key("aclfile") {
+            let text = "its users are in an aclfile; take that out first: --unset aclfile";
+            return Err(text.to_owned());
+        }
+        match &user.rules {
+            Some(rules) => {
+                let is_new = !self.users.contains_key(name) && name != DEFAULT_USER;
+                self.add_rules(name, rules)?;
+                self.what.push(format!("user {name} {}", if is_new { "added" } else { "changed" }));
+            }
+            None if name == DEFAULT_USER => {
+                return Err("the default user cannot be removed; `off` closes it".to_owned());
+            }
+            None => {
+                self.users.remove(name).ok_or_else(|| format!("there is no user {name:?}"))?;
+                self.what.push(format!("user {name} removed"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn known_name(name: &str, rules: &dyn Rules) -> Result<&'static str, String> {
+    rules.name(name).ok_or_else(|| unknown(name, rules))
+}
+
+fn unknown(name: &str, rules: &dyn Rules) -> String {
+    let suggestion = rules.similar_name(name).map(|similar| format!("; did you mean {similar}?"));
+    format!("there is no parameter {name:?}{}", suggestion.unwrap_or_default())
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+fn check_length(name: &str, value: &str) -> Result<(), String> {
+    if name.len() > TEXT_BYTES_MAX || value.len() > TEXT_BYTES_MAX {
+        return Err(format!("at most {TEXT_BYTES_MAX} bytes each"));
+    }
+    Ok(())
+}
+
+fn difference(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> BTreeMap<String, Option<String>> {
+    let gone = old.keys().filter(|name| !new.contains_key(*name)).map(|name| (name.clone(), None));
+    let changed = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
+    gone.chain(changed.map(|(name, value)| (name.clone(), Some(value.clone())))).collect()
+}

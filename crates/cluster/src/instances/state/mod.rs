@@ -1,0 +1,5 @@
+//! Commands that create an instance or change its settings.
+
+pub(crate) mod creation;
+pub(crate) mod settings;
+pub(crate) mod specs;

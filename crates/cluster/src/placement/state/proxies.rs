@@ -1,0 +1,101 @@
+//! Proxies of the cluster edition: how many an instance has, and on which hosts.
+//!
+//! Invariants
+//! - A proxy stays on one host. Where another host is to take its place, there is a new proxy.
+//! - It has no data. Its agent ends it as soon as the state does not know it any more.
+
+use api::{Edition, EventKind};
+use base::{ProxyId, UnixMs};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{Command, Rejected, State};
+
+/// A process that serves clients of an instance, and knows in which shard each key is.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Proxy {
+    pub id: ProxyId,
+    pub instance: String,
+    pub host: String,
+    /// Clients found it there when it was last looked at: others are named to them only where none does.
+    #[serde(default)]
+    pub serves: bool,
+}
+
+impl State {
+    pub(crate) fn insert_proxy(&mut self, instance: &str, host: String) -> ProxyId {
+        self.proxies_made += 1;
+        let id = ProxyId(self.proxies_made);
+        let proxy = Proxy { id, instance: instance.to_owned(), host, serves: false };
+        self.proxies.insert(id, proxy);
+        id
+    }
+
+    pub(crate) fn change_proxies(
+        &mut self,
+        at: UnixMs,
+        command: &Command,
+    ) -> Result<Option<u64>, Rejected> {
+        match command {
+            Command::SetProxies { name, proxies } => self.set_proxies(at, name, *proxies),
+            Command::AddProxy { proxy, instance, host, reason } => {
+                self.add_proxy(at, *proxy, (instance, host), reason)
+            }
+            Command::RemoveProxy { proxy, reason } => {
+                let gone = self.proxies.remove(proxy);
+                let gone = gone.ok_or_else(|| Rejected::NotFound(proxy.to_string()))?;
+                let (name, host) = (&gone.instance, &gone.host);
+                let message = format!("{name} gives up {proxy} on host {host}: {reason}");
+                Ok(Some(self.leave_instance_event(at, EventKind::NodeRetired, name, message)))
+            }
+            Command::NoteProxy { proxy, serves } => {
+                let known = self.proxies.get_mut(proxy);
+                let known = known.ok_or_else(|| Rejected::NotFound(proxy.to_string()))?;
+                if known.serves == *serves {
+                    return Err(Rejected::Conflict(format!("{proxy} is so already")));
+                }
+                known.serves = *serves;
+                Ok(None)
+            }
+            other => unreachable!("{other:?} is about no proxy"),
+        }
+    }
+
+    fn set_proxies(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        proxies: u16,
+    ) -> Result<Option<u64>, Rejected> {
+        let is_its = |instance: &&mut crate::state::Instance| {
+            instance.edition == Edition::Cluster && !instance.deleting
+        };
+        let instance = self.instances.get_mut(name).filter(is_its);
+        let instance =
+            instance.ok_or_else(|| Rejected::NotFound(format!("instance {name} with proxies")))?;
+        let before = std::mem::replace(&mut instance.proxies, proxies);
+        self.renew_limits(name);
+        let message = format!("{name} is to have {proxies} proxies (was {before})");
+        Ok(Some(self.leave_instance_event(at, EventKind::Preferred, name, message)))
+    }
+
+    fn add_proxy(
+        &mut self,
+        at: UnixMs,
+        proxy: ProxyId,
+        (name, host): (&str, &str),
+        reason: &str,
+    ) -> Result<Option<u64>, Rejected> {
+        if proxy.0 != self.proxies_made + 1 {
+            return Err(Rejected::Conflict(format!("{proxy} is not the next proxy")));
+        }
+        if self.instances.get(name).is_none_or(|instance| instance.deleting) {
+            return Err(Rejected::NotFound(format!("instance {name}")));
+        }
+        if !self.hosts.contains_key(host) || self.is_draining(host) {
+            return Err(Rejected::Conflict(format!("host {host} takes no proxy")));
+        }
+        let proxy = self.insert_proxy(name, host.to_owned());
+        let message = format!("{name} gets {proxy} on host {host}: {reason}");
+        Ok(Some(self.leave_instance_event(at, EventKind::NodeAdded, name, message)))
+    }
+}

@@ -1,0 +1,7 @@
+//! The status of the cluster, as users see it.
+
+pub mod health;
+pub(crate) mod service;
+mod summary;
+
+pub use summary::{hosts, loss_ms_max, status};

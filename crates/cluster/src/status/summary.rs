@@ -1,0 +1,280 @@
+//! Lays what is desired and what was seen side by side, for people.
+
+use std::collections::BTreeSet;
+
+use api::{
+    HostStatus, HostWord, InstanceStatus, NodePhase, NodeRole, NodeStatus, Restoring, ShardStatus,
+    SourceState, StateWord, Status,
+};
+use base::{Durability, NodeId, ProxyId, Tick};
+
+use crate::backups;
+use crate::config_recovery::recall;
+use crate::config_recovery::unknown;
+use crate::hosts::clocks;
+use crate::hosts::silent;
+use crate::import::cutover;
+use crate::mastership::vip;
+use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
+use crate::placement::ports;
+use crate::placement::proxies;
+use crate::placement::relocation;
+use crate::resharding;
+use crate::restore::recycle_bin;
+use crate::state::{Host, Instance, Node, Shard, State, SwitchoverPhase, Timing};
+use crate::status::health;
+use crate::status::service;
+
+pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
+    let instances = desired.instances.values();
+    let instances: Vec<InstanceStatus> =
+        instances.map(|instance| instance_status(desired, observed, instance, now)).collect();
+    let warnings = instances
+        .iter()
+        .flat_map(|one| one.warnings.iter().map(|text| health::of_instance(&one.name, text)))
+        .chain(service::silent_hosts(desired, observed, now))
+        .chain(unknown::concerns(desired, observed))
+        .chain(recycle_bin::concerns(desired, observed))
+        .chain(clocks::warnings(observed, now))
+        .collect();
+    Status {
+        instances,
+        hosts: hosts(desired, observed, now),
+        sentinels: desired.sentinels.values().map(ToString::to_string).collect(),
+        warnings,
+        alarms: Vec::new(),
+        revision: desired.revision,
+    }
+}
+
+fn instance_status(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    now: Tick,
+) -> InstanceStatus {
+    let shards = || instance.shards.iter().filter_map(|id| desired.shards.get(id));
+    let endpoints = desired.endpoints(instance);
+    let proxies = proxies::status(desired, observed, instance, now);
+    let source = source(desired, observed, instance, now);
+    let recovery = backups::status(desired, observed, instance, now);
+    let replaces = desired.replacing.get(&instance.name).cloned();
+    let is_restoring = replaces.is_some() || desired.is_restoring(instance);
+    InstanceStatus {
+        name: instance.name.clone(),
+        edition: instance.edition,
+        endpoint: endpoints.first().cloned().unwrap_or_default(),
+        endpoints,
+        durability: instance.durability,
+        prefer_zone: instance.prefer_zone.clone(),
+        shards: shards().map(|shard| shard_status(desired, observed, shard, now)).collect(),
+        deleting: instance.deleting,
+        warnings: shards()
+            .filter(|shard| !shard.slots.is_empty())
+            .flat_map(|shard| {
+                let (count, id) = (instance.shards.len(), shard.id);
+                let concerns = service::concerns(desired, observed, shard, now).into_iter();
+                concerns.map(move |text| health::of_shard(count, id, &text))
+            })
+            .chain(resharding::concerns(desired, observed, instance, now))
+            .chain(proxies::concerns(observed, &proxies))
+            .chain(crate::access::lockout(desired, instance))
+            .chain(recall::concern(desired, observed, &instance.name))
+            .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))
+            .chain(recovery.iter().flat_map(|recovery| recovery.warnings.clone()))
+            .collect(),
+        proxies,
+        source,
+        scaling: resharding::status(desired, observed, instance, now),
+        effects: Vec::new(),
+        becomes: desired.becomes(instance),
+        recovery,
+        restoring: is_restoring.then_some(Restoring { replaces }),
+    }
+}
+
+/// How far the instance is with the data that it takes over, as its master says.
+fn source(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    now: Tick,
+) -> Option<SourceState> {
+    let source = desired.sources.get(&instance.name)?;
+    let shard = instance.shards.first().and_then(|id| desired.shards.get(id));
+    let master = shard.and_then(|shard| observed.live_master(desired, shard, now));
+    let told = master.and_then(|master| master.source.clone());
+    Some(told.unwrap_or_else(|| SourceState::waiting(source)))
+}
+
+/// All hosts, by name.
+pub fn hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<HostStatus> {
+    let masters: BTreeSet<NodeId> = desired.shards.values().filter_map(Shard::master).collect();
+    let host = |(name, host): (&String, &Host)| {
+        let seen = observed.hosts.get(name);
+        let (retired, nodes): (Vec<&Node>, Vec<&Node>) =
+            desired.nodes_of(name).partition(|node| node.retired);
+        let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<Vec<NodeId>>();
+        let is_silent = observed.host_silent_ms(name, now) >= desired.timing.host_silent_ms;
+        let proxies: Vec<ProxyId> = desired.proxies_on(name).map(|proxy| proxy.id).collect();
+        let deleted = desired.deleted_on(name).map(|(_, gone)| gone.instance.name.clone());
+        let state = match (host.draining, is_silent) {
+            _ if desired.is_drained(name) => HostWord::Drained,
+            (_, true) => HostWord::Silent,
+            (true, false) => HostWord::Draining,
+            (false, false) => HostWord::Alive,
+        };
+        HostStatus {
+            name: name.clone(),
+            place: host.place.clone(),
+            silent_ms: seen.map(|seen| now.ms_since(seen.at)),
+            agent_pid: seen.map(|seen| seen.agent.pid),
+            version: seen.map(|seen| seen.agent.version.clone()).unwrap_or_default(),
+            state,
+            masters: ids(&nodes).into_iter().filter(|id| masters.contains(id)).collect(),
+            nodes: ids(&nodes),
+            retired: ids(&retired),
+            proxies,
+            deleted: deleted.collect(),
+            isolation: seen.and_then(|seen| seen.isolation.clone()),
+            backups_warning: None,
+        }
+    };
+    desired.hosts.iter().map(host).collect()
+}
+
+/// What an unplanned failover may cost at most: the time by which a member may lag until it leaves the set, and the rest of
+/// a lease, during which a master that nobody hears goes on.
+pub fn loss_ms_max(durability: Durability, timing: &Timing) -> u64 {
+    match durability {
+        Durability::Async => timing.lag_ms_max + timing.drop_ms + timing.lease_ms,
+        Durability::Sync | Durability::Strict => 0,
+    }
+}
+
+fn shard_status(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> ShardStatus {
+    let switchover = shard.switchover.map(|switchover| match switchover.phase {
+        SwitchoverPhase::CatchUp => format!("{} catches up", switchover.target),
+        SwitchoverPhase::Fence { .. } => format!("writes are held for {}", switchover.target),
+    });
+    let durability = desired.durability_of(shard);
+    let others = || shard.in_sync.iter().filter(|id| shard.master() != Some(**id));
+    // The one that has most would take over.
+    let at_risk = match durability {
+        Durability::Async => {
+            others().map(|id| observed.lag(desired, shard, *id, now)).min_by_key(|lag| lag.ops)
+        }
+        Durability::Sync | Durability::Strict => None,
+    };
+    ShardStatus {
+        id: shard.id,
+        epoch: shard.epoch,
+        slots: shard.slots.clone(),
+        master: shard.master(),
+        nodes: shard
+            .nodes
+            .iter()
+            .map(|id| node_status(desired, observed, shard, *id, now))
+            .collect(),
+        durable: observed
+            .live_master(desired, shard, now)
+            .is_some_and(|master| master.set_held >= shard.set_version),
+        loss_ms_max: if shard.nodes.len() > 1 {
+            loss_ms_max(durability, &desired.timing)
+        } else {
+            0
+        },
+        at_risk_ops: at_risk.map_or(0, |lag| lag.ops),
+        at_risk_ms: at_risk.map_or(0, |lag| lag.ms),
+        placement: relocation::concern(desired, observed, shard, now),
+        switchover,
+        problem: service::problem(desired, observed, shard, now),
+    }
+}
+
+fn node_status(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    id: NodeId,
+    now: Tick,
+) -> NodeStatus {
+    let seen = observed.nodes.get(&id);
+    let state = seen.and_then(|seen| seen.state.as_ref());
+    let is_master = shard.master() == Some(id);
+    let lag = if is_master { Lag::default() } else { observed.lag(desired, shard, id, now) };
+    let node = desired.nodes.get(&id);
+    let client = node.and_then(|node| desired.own_port(node));
+    NodeStatus {
+        id,
+        role: if is_master { "master" } else { "replica" }.to_owned(),
+        pid: seen.and_then(|seen| seen.process.running()).map(|process| process.pid),
+        address: node.and_then(|node| node.address.clone()),
+        readable: match client {
+            Some(client) => Some(client.to_string()),
+            None => state.and_then(|state| state.readable.clone()),
+        },
+        opid: state.map_or(0, |state| state.opid),
+        lag_ops: lag.ops,
+        lag_ms: lag.ms,
+        in_sync: shard.in_sync.contains(&id),
+        state: word(desired, observed, shard, id, now),
+        host: node.map(|node| node.host.clone()).unwrap_or_default(),
+        priority: node.map_or(0, |node| node.priority),
+        epoch: state.map(|state| state.epoch).unwrap_or_default(),
+        phase_percent: state.map_or(0, |state| state.phase_percent),
+        phase_seconds_left: state.and_then(|state| state.phase_seconds_left),
+        checkpoint_percent: state.and_then(|state| state.checkpoint_percent),
+        sync: state.and_then(|state| state.sync.clone()),
+        full_syncs: state.map(|state| state.full_syncs.clone()).unwrap_or_default(),
+        discarded_ops: state.map_or(0, |state| state.discarded_ops),
+        last_discarded_ops: state.map_or(0, |state| state.last_discarded_ops),
+        endpoint_bound: state.is_some_and(|state| vip::is_open(desired, observed, state)),
+        error: seen.and_then(|seen| seen.trouble(now)).cloned(),
+        warnings: vip::concern(desired, observed, id)
+            .into_iter()
+            .chain(ports::concern(desired, observed, id))
+            .chain(state.and_then(|state| clocks::concern(observed, state, now)))
+            .chain(state.into_iter().flat_map(|state| state.warnings()))
+            .collect(),
+        scrub: state.map(|state| state.scrub.clone()).unwrap_or_default(),
+        mismatch: node.and_then(|node| node.mismatch.as_ref()).map(|found| found.to_string()),
+    }
+}
+
+fn word(desired: &State, observed: &Observed, shard: &Shard, id: NodeId, now: Tick) -> StateWord {
+    let Some(seen) = observed.nodes.get(&id) else { return StateWord::Starting };
+    let node = desired.nodes.get(&id);
+    let host = node.map(|node| node.host.as_str()).unwrap_or_default();
+    let answers = || node.is_some_and(|node| silent::node_answers(desired, observed, node, now));
+    if observed.host_silent_ms(host, now) > FRESH_MS && !answers() {
+        return StateWord::Down;
+    }
+    if seen.process.running().is_none() {
+        return if desired.is_new(shard) { StateWord::Starting } else { StateWord::Down };
+    }
+    let Some(state) = &seen.state else { return StateWord::Starting };
+    if is_hung(desired, seen) {
+        return StateWord::Down;
+    }
+    if state.fenced {
+        return StateWord::Fenced;
+    }
+    match (state.role, state.phase) {
+        (NodeRole::None, NodePhase::Waiting) => StateWord::Starting,
+        (_, NodePhase::Waiting | NodePhase::Loading) => StateWord::Loading,
+        (_, NodePhase::Syncing) => StateWord::Syncing,
+        (NodeRole::Master, NodePhase::Ready) => StateWord::InSync,
+        (NodeRole::None | NodeRole::Replica, NodePhase::Ready) => {
+            match observed.why_behind(desired, shard, id, now) {
+                None if shard.in_sync.contains(&id) => StateWord::InSync,
+                None | Some(_) => StateWord::Lagging,
+            }
+        }
+    }
+}
+
+/// Silent for longer than a node may be when it must act.
+fn is_hung(desired: &State, seen: &SeenNode) -> bool {
+    seen.silent_ms >= desired.timing.lease_ms
+}

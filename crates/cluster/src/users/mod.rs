@@ -1,0 +1,4 @@
+//! Users of the console and the API, their tokens, and the audit log.
+
+pub(crate) mod audit;
+pub(crate) mod state;
