@@ -10,10 +10,11 @@ use cluster::access;
 use cluster::state::{AccessChange, Command, ListChange};
 
 use super::actor::Actor;
+use super::app::App;
 use super::commit::{UPGRADE_HINT, check_understood, commit};
+use super::failure::{Failure, parse};
 use super::instances::{check_agents, no_instance};
 use super::table::{ADMINISTRATOR, OPERATOR, Route, Table, VIEWER};
-use super::{App, Failure, parse};
 
 /// Longest body: 100,000 networks, as text.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;

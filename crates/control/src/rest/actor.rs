@@ -17,8 +17,10 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use base::{clock, hex};
 use sha2::{Digest as _, Sha256};
 
+use super::app::App;
+use super::forward;
+use super::listener::Caller;
 use super::table::Rule;
-use super::{App, Caller, forward, is_same_secret};
 
 /// Longest name that a caller with the secret can give itself.
 const BY_BYTES_MAX: usize = 128;
@@ -375,6 +377,12 @@ impl Actor {
     pub(super) fn is_secure(&self) -> bool {
         self.site.starts_with("https://")
     }
+}
+
+/// Takes the same time wherever two secrets of one length differ.
+pub(crate) fn is_same_secret(theirs: &[u8], ours: &[u8]) -> bool {
+    let differences = theirs.iter().zip(ours).fold(0, |all, (a, b)| all | (a ^ b));
+    theirs.len() == ours.len() && std::hint::black_box(differences) == 0
 }
 
 #[cfg(test)]

@@ -18,10 +18,11 @@ use cluster::state::{
 use futures_util::future::join_all;
 
 use super::actor::{Actor, forbidden, hash_of};
+use super::app::App;
 use super::commit::commit;
+use super::failure::{Failure, parse};
 use super::table::Rule::Anyone;
 use super::table::{ADMINISTRATOR, OPERATOR, Route, Table};
-use super::{App, Failure, parse};
 use crate::alarms::{
     Destination, Message, check_mail, check_webhook, format_of, is_address,
     shown_webhook as shown_url,

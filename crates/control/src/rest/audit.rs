@@ -14,9 +14,10 @@ use futures_util::stream;
 use serde::Deserialize;
 
 use super::actor::Actor;
+use super::app::App;
+use super::failure::Failure;
 use super::table::Rule::Process;
 use super::table::{OPERATOR, Route, Table};
-use super::{App, Failure};
 use crate::records::{Kind, Record, Wanted, relay};
 
 /// What one answer has unless its `limit` says something else.

@@ -7,7 +7,8 @@ use axum::body::Bytes;
 use axum::extract::State;
 use base::clock;
 
-use super::{App, Failure, parse};
+use super::app::App;
+use super::failure::{Failure, parse};
 use crate::backup::Backup;
 use crate::signpost::Successors;
 

@@ -15,10 +15,12 @@ use base::ShardId;
 use cluster::backups::{self, Found, Place};
 use cluster::state::BackupChange;
 
+use super::app::App;
 use super::commit::{check_understood, commit};
+use super::failure::{Failure, parse};
 use super::instances::no_instance;
 use super::jobs::{self, Job};
-use super::{App, Failure, parse, stores};
+use super::stores;
 
 pub(super) type JobAnswer = Result<(StatusCode, Json<JobStatus>), Failure>;
 

@@ -9,11 +9,12 @@ use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
 
 use super::actor::Actor;
+use super::app::App;
 use super::backups::JobAnswer;
+use super::failure::{Failure, parse};
 use super::jobs;
 use super::table::Rule::Data;
 use super::table::{OPERATOR, Route, Rule, Table, VIEWER};
-use super::{App, Failure, parse};
 use crate::browse::{self, Asker, By, Kind, Part, Query, Search, Typed};
 
 /// Elements of a page, unless the request says how many; and clients.

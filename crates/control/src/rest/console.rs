@@ -13,7 +13,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use console::File;
 
-use super::Failure;
+use super::failure::Failure;
 use super::table::Rule::Anyone;
 use super::table::{Route, Table};
 

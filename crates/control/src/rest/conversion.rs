@@ -6,9 +6,10 @@ use api::{
 use cluster::placement::ports;
 use cluster::state::{Command, Node};
 
+use super::app::App;
 use super::commit::commit;
+use super::free;
 use super::instances::{check_agents, no_instance, silent_hosts};
-use super::{App, free};
 
 /// Orders it. The status of the instance shows when it is done.
 pub(super) async fn start(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {

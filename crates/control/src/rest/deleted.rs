@@ -12,9 +12,11 @@ use cluster::observed::Observed;
 use cluster::restore::recycle_bin::{self, is_stopped};
 use cluster::state::{BackupChange, Keep, State as Desired, Undeletion};
 
+use super::app::App;
 use super::commit::{check_understood, commit};
+use super::failure::{Failure, parse};
+use super::free;
 use super::instances::{no_instance, summary, taken_ports};
-use super::{App, Failure, free, parse};
 
 /// How long deleted instances can come back: 7 days.
 const KEPT_MS: u64 = 7 * 86_400_000;

@@ -9,8 +9,9 @@ use axum::extract::{Path, State};
 use cluster::drills::{self, Refused, SECONDS_DEFAULT, Wish};
 use cluster::state::{Command, State as Desired};
 
+use super::app::App;
 use super::commit::commit;
-use super::{App, Failure, parse};
+use super::failure::{Failure, parse};
 
 pub(super) async fn drill(
     State(app): State<App>,

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::backups;
-use cluster::restore;
 use cluster::state::BackupChange;
+use cluster::{backups, restore};
 
+use super::app::App;
 use super::backups::{JobAnswer, workers};
 use super::commit::commit;
+use super::failure::parse;
 use super::jobs::{self, Job};
-use super::{App, parse};
 
 pub(super) async fn erase(
     State(app): State<App>,

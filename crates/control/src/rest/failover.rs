@@ -21,10 +21,12 @@ use cluster::observed::Observed;
 use cluster::state::{Command, Mastership, Shard, State as Desired};
 use futures_util::future::join_all;
 
-use super::commit::commit;
+use super::app::App;
+use super::commit::{after_commit, commit};
+use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
 use super::instances::no_instance;
-use super::{App, Failure, after_commit, lost, parse};
+use super::lost;
 
 /// What a switchover may take beyond the time for catching up: fence, election of a config leader, commit.
 const GRACE: Duration = Duration::from_secs(5);

@@ -9,7 +9,8 @@ use cluster::instances::fit::{self, Findings};
 use cluster::placement::resources;
 use cluster::state::{Command, Rejected};
 
-use super::{App, not_proposed};
+use super::app::App;
+use super::commit::not_proposed;
 use crate::consensus::ProposeError;
 
 /// How long a check waits for figures that are newer than the request, and how often it looks.

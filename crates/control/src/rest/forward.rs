@@ -21,8 +21,8 @@ use base::clock;
 use cluster::state::State;
 use tokio::time::{sleep, timeout};
 
-use super::App;
 use super::actor::{Claim, Shown, hash_of};
+use super::app::App;
 use super::table::Route;
 
 /// For whom a config server asks: `session HASH`, `token ID HASH` or `nobody`. It counts only beside the secret, as do the others.

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode};
 use cluster::config_recovery::unknown;
-use cluster::placement::ports;
-use cluster::placement::relocation;
+use cluster::placement::{ports, relocation};
 use cluster::state::Command;
 
-use super::{App, not_proposed};
+use super::app::App;
+use super::commit::not_proposed;
 use crate::consensus::ProposeError;
 
 /// How long a program that listens at a wanted port may take to end, and how often that is looked at. Agents say it within half a second.

@@ -5,8 +5,10 @@
 //!                                        '-> this server does not lead: the leader does the rest
 //! ```
 
+use std::time::Duration;
+
 use api::{ApiError, ErrorCode};
-use axum::body::{Body, Bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
@@ -14,19 +16,26 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
+use trust::{Name, Role};
 
 use super::actor::{Actor, Claim};
+use super::app::App;
+use super::failure::Failure;
+use super::listener::Caller;
 use super::scope::Share;
 use super::table::{Route, Rule, VIEWER};
 use super::trail::Draft;
-use super::{
-    App, BODY_TIMEOUT, Caller, Failure, REQUEST_BYTES_MAX, access, check_name, forward,
-    in_our_form, scope, session,
-};
+use super::{access, forward, scope, session};
 use crate::consensus::BODY_BYTES_MAX;
 
 /// Open to everybody also where reading takes a sign-in: whether clients are served, and whom to ask.
 const ALWAYS_OPEN: [&str; 4] = ["/v1/health", "/v1/health/{name}", "/v1/live", "/v1/cluster"];
+/// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
+const REQUEST_BYTES_MAX: usize = 4 << 20;
+/// Within this the whole body of an unknown caller must have arrived. Other callers may pause for so long between its parts.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest text of axum's own refusals.
+const REFUSAL_BYTES_MAX: usize = 4096;
 /// Longest body of a caller who is not known: a password, or the request of a host that joins. 256 of them may come at once.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 
@@ -226,6 +235,41 @@ async fn read_body(body: Body, bytes_max: usize, is_known: bool) -> Result<Bytes
             deadline = Instant::now() + BODY_TIMEOUT;
         }
     }
+}
+
+/// Refusals of the framework itself (a path that is not UTF-8, a query that does not parse) are plain text: gives
+/// them the form of all others.
+async fn in_our_form(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
+    let is_ours = kind.is_some_and(|kind| {
+        kind.starts_with(b"application/json") || kind.starts_with(b"text/html")
+    });
+    if !response.status().is_client_error() || is_ours {
+        return response;
+    }
+    let text = to_bytes(response.into_body(), REFUSAL_BYTES_MAX).await.unwrap_or_default();
+    let text = String::from_utf8_lossy(&text).into_owned();
+    Failure::from(ApiError::new(ErrorCode::Invalid, text)).into_response()
+}
+
+/// What is for processes of one role is answered to them only. An agent that has no certificate yet may ask for one.
+fn check_name(name: Option<&Name>, path: &str) -> Result<(), ApiError> {
+    let host = path.strip_prefix("/v1/hosts/").and_then(|rest| rest.split_once('/'));
+    let is_allowed = match (host, name) {
+        (Some((_, "certificates")), None) => true,
+        (Some((host, _)), Some(name)) => name.role == Role::Agent && name.id == host,
+        (None, Some(name)) if path.starts_with("/v1/raft/") => name.role == Role::Config,
+        (Some(_), None) => false,
+        (None, _) => !path.starts_with("/v1/raft/"),
+    };
+    let refusal = || {
+        let shown = name.map_or("no certificate".to_owned(), |name| format!("the one of {name}"));
+        let text = format!(
+            "{path} is for processes of the cluster with their certificate, and this call shows {shown}"
+        );
+        ApiError::new(ErrorCode::Unauthorized, text)
+    };
+    is_allowed.then_some(()).ok_or_else(refusal)
 }
 
 #[cfg(test)]

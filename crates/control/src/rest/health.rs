@@ -12,8 +12,7 @@
 
 use std::time::Duration;
 
-use api::majority;
-use api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status};
+use api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status, majority};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -22,8 +21,10 @@ use cluster::status::health::{Report, keep_instances, report};
 use reqwest::Method;
 
 use super::actor::Actor;
+use super::app::App;
+use super::failure::Failure;
 use super::instances::no_instance;
-use super::{App, Failure, pages};
+use super::pages;
 
 /// A leader that does not answer a follower within this is not there.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,21 +12,20 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use base::clock;
-use cluster::access;
-use cluster::backups;
 use cluster::config_recovery::outdated;
-use cluster::drills;
 use cluster::hosts::clocks;
 use cluster::orders::{orders, proxy_orders, removals, trust_order};
 use cluster::state::{Command, PeopleChange, Speaker, State as DesiredState};
-use cluster::status;
+use cluster::{access, backups, drills, status};
 use serde::Deserialize;
 use tokio::sync::watch;
 use trust::{Issued, Role};
 
-use super::commit::commit;
+use super::app::App;
+use super::commit::{commit, not_proposed};
+use super::failure::{Failure, parse};
 use super::join::check_names;
-use super::{App, Failure, not_proposed, parse, stores};
+use super::stores;
 use crate::consensus::ProposeError;
 
 /// How long a report is parked while there is nothing new to answer.

@@ -26,9 +26,10 @@ use cluster::import::cutover::{LOST_MS, remedy_of_stop};
 use cluster::state::Command;
 use cluster::status::status;
 
-use super::commit::commit;
+use super::app::App;
+use super::commit::{after_commit, commit};
+use super::failure::{Failure, parse};
 use super::instances::{check_agents, create_from, no_instance};
-use super::{App, Failure, after_commit, parse};
 
 const TIMEOUT_DEFAULT_MS: u64 = 30_000;
 const TIMEOUT_MAX_MS: u64 = 3_600_000;

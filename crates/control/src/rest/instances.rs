@@ -22,10 +22,11 @@ use cluster::status::status;
 use serde::Deserialize;
 
 use super::actor::Actor;
-use super::commit::commit;
+use super::app::App;
+use super::commit::{after_commit, commit, not_proposed};
+use super::failure::{Failure, parse};
 use super::import::only_one_shard;
-use super::settings as changing;
-use super::{App, Failure, conversion, deleted, fit, free, not_proposed, parse, specs};
+use super::{conversion, deleted, fit, free, settings as changing, specs};
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
     let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
@@ -211,7 +212,7 @@ pub(super) async fn change(
     }
     specs::assign(&app, &name, &request).await?;
     conversion::start(&app, &name, &request).await?;
-    Ok(Json(InstanceStatus { effects, ..find(&app, &name).map_err(super::after_commit)? }))
+    Ok(Json(InstanceStatus { effects, ..find(&app, &name).map_err(after_commit)? }))
 }
 
 /// The endpoint that is asked for; `None`: the instance has it.

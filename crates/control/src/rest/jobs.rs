@@ -19,8 +19,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::actor::Actor;
+use super::app::App;
+use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
-use super::{App, Failure, parse};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// A worker says within this that it has begun. The agent may have to start it first.

@@ -19,9 +19,11 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 use trust::PIN_DIGITS;
 
-use super::commit::commit;
+use super::actor::is_same_secret;
+use super::app::App;
+use super::commit::{commit, not_proposed};
+use super::failure::{Failure, parse};
 use super::hosts::machine_of;
-use super::{App, Failure, is_same_secret, not_proposed, parse};
 
 /// A machine that has joined keeps its name for so long without a report, ms: it has to start its agent and get a certificate first.
 const FIRST_REPORT_MS: u64 = 60_000;

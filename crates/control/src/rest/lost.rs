@@ -15,11 +15,12 @@ use cluster::restore::lost;
 use cluster::state::{SeededShard, Shard, State as Desired};
 use futures_util::future::join_all;
 
+use super::app::App;
 use super::backups::{JobAnswer, workers};
 use super::commit::commit;
+use super::failure::parse;
 use super::instances::{no_instance, taken_ports};
 use super::jobs::{self, Job};
-use super::{App, parse};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// The job ends when the new node has complained for this long. The node goes on trying.

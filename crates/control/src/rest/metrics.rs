@@ -9,9 +9,10 @@ use axum::response::{IntoResponse, Response};
 use base::clock;
 use serde::Deserialize;
 
+use super::app::App;
+use super::failure::{Failure, parse};
 use super::table::Rule::{Anyone, Process};
 use super::table::{Route, Table};
-use super::{App, Failure, parse};
 use crate::metrics::{CONTENT_TYPE, Chart, Metrics, Wish, own_name};
 
 #[rustfmt::skip]

@@ -17,7 +17,7 @@ use axum::response::{IntoResponse as _, Response};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
-use super::App;
+use super::app::App;
 use super::table::Rule::{self, Anyone};
 use super::table::{Route, Table};
 

@@ -30,11 +30,13 @@ use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
-use super::actor::{Actor, cookie};
+use super::actor::{Actor, cookie, is_same_secret};
+use super::app::App;
 use super::commit::commit;
+use super::failure::{Failure, parse};
 use super::id_token::{Claims, Expected};
 use super::session::{attempt, begin};
-use super::{App, Failure, is_same_secret, parse, session, trail};
+use super::{session, trail};
 use crate::outside;
 
 const RETURN_PATH: &str = "/v1/session/openid/return";

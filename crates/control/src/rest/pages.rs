@@ -1,7 +1,6 @@
 //! What can be looked at.
 
-use api::majority;
-use api::{ApiError, ClusterStatus, Status};
+use api::{ApiError, ClusterStatus, Status, majority};
 use axum::Json;
 use axum::extract::State;
 use base::clock;
@@ -9,7 +8,8 @@ use cluster::alarms;
 use cluster::certificates::rotation;
 use cluster::status::status as status_of;
 
-use super::{App, Failure};
+use super::app::App;
+use super::failure::Failure;
 
 pub(super) async fn cluster(State(app): State<App>) -> Json<ClusterStatus> {
     let consensus = &app.controller.consensus;

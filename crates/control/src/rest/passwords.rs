@@ -11,6 +11,8 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::failure::too_often;
+
 const AT_ONCE: usize = 2;
 /// Longest wait for a place among them.
 const WAIT: Duration = Duration::from_secs(5);
@@ -69,7 +71,7 @@ impl Passwords {
     ) -> Result<T, ApiError> {
         let Ok(Ok(place)) = timeout(WAIT, Arc::clone(&self.room).acquire_owned()).await else {
             let text = "too many people sign in at this moment";
-            return Err(super::too_often(text, Duration::from_secs(1)));
+            return Err(too_often(text, Duration::from_secs(1)));
         };
         let done = spawn_blocking(move || {
             let done = work();

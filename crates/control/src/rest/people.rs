@@ -12,11 +12,13 @@ use base::clock;
 use cluster::state::{PeopleChange, PersonChange, SignInLink};
 
 use super::actor::{Actor, forbidden, hash_of};
+use super::app::App;
 use super::commit::commit;
+use super::failure::{Failure, parse};
 use super::session::{attempt, secret};
 use super::table::Rule::Newcomer;
 use super::table::{ADMINISTRATOR, Route, Table, VIEWER};
-use super::{App, Failure, openid, parse, session, tokens};
+use super::{openid, session, tokens};
 
 /// Instances that a person or a token can be limited to.
 const INSTANCES_COUNT_MAX: usize = 100;

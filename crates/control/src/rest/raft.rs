@@ -7,7 +7,9 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::http::HeaderMap;
 use trust::Name;
 
-use super::{App, Caller, Failure};
+use super::app::App;
+use super::failure::Failure;
+use super::listener::Caller;
 use crate::consensus::{Envelope, LEVEL, ServeError};
 use crate::roster::Member;
 

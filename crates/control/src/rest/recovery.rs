@@ -31,14 +31,16 @@ use cluster::state::{
 };
 use serde::Deserialize;
 
+use super::app::App;
 use super::backups::JobAnswer;
 use super::commit::{UPGRADE_HINT, check_understood, commit};
 use super::deleted::until_stopped;
+use super::failure::parse;
 use super::instances::{no_instance, silent_hosts, taken_ports};
 use super::jobs::{self, Job};
 use super::restore_keys::restore_keys;
 use super::restore_plan::{PLANNED, plan_up_to_writes};
-use super::{App, free, parse, scale};
+use super::{free, scale};
 
 /// Held from the choice of a free port until the instance has it: else the next one would choose the same.
 static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

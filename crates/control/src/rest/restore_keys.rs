@@ -8,7 +8,7 @@ use cluster::restore::misfit;
 use cluster::restore::recovery::{self, Joined};
 use cluster::state::{Command, KeysRestored, RecoveryChange, Shard};
 
-use super::App;
+use super::app::App;
 use super::commit::commit;
 use super::instances::no_instance;
 use super::jobs::Job;

@@ -7,8 +7,11 @@ use axum::extract::{Path, State};
 use cluster::resharding::scaling::{self, Plan, moves};
 use cluster::state::{Command, Shard, ShardChange, SlotChange};
 
+use super::app::App;
+use super::commit::not_proposed;
+use super::failure::{Failure, parse};
+use super::fit;
 use super::instances::{hash_seed, no_instance, taken_ports};
-use super::{App, Failure, fit, not_proposed, parse};
 use crate::consensus::ProposeError;
 
 pub(super) async fn scale(

@@ -16,8 +16,9 @@ use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
 use super::actor::{Actor, forbidden};
+use super::app::App;
+use super::failure::{Failure, parse};
 use super::table::Route;
-use super::{App, Failure, parse};
 use crate::browse::decoded_part;
 
 /// Largest answer that is cut down.

@@ -9,8 +9,10 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use cluster::state::Command;
 
+use super::app::App;
 use super::commit::commit;
-use super::{App, Failure, pages, parse};
+use super::failure::{Failure, parse};
+use super::pages;
 use crate::consensus::{SERVERS_COUNT_MAX, ServerId};
 
 /// Gives the server its number and sends it the log from then on; the vote follows.

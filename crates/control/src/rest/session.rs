@@ -22,10 +22,12 @@ use base::{clock, random};
 use cluster::state::{Hidden, PeopleChange, Proof};
 
 use super::actor::{Actor, forbidden, hash_of, session_cookie};
+use super::app::App;
 use super::attempts::{Attempts, Whose};
 use super::commit::commit;
+use super::failure::{Failure, parse, too_often};
 use super::passwords::Passwords;
-use super::{App, Failure, forward, openid, parse, scope, too_often, trail};
+use super::{forward, openid, scope, trail};
 
 /// A browser forgets the cookie when the session has ended at the latest.
 const COOKIE_SECONDS: u64 = 7 * 86_400;

@@ -10,10 +10,12 @@ use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::state::{Command, Node, Proxy, Rejected};
 
-use super::commit::{UPGRADE_HINT, check_understood};
+use super::app::App;
+use super::commit::{UPGRADE_HINT, check_understood, not_proposed};
+use super::failure::Failure;
 use super::instances::no_instance;
 use super::specs::{self, check_params};
-use super::{App, Failure, conversion, fit, free, not_proposed};
+use super::{conversion, fit, free};
 use crate::consensus::ProposeError;
 
 /// Others may change the same settings at the same time; each attempt means that one of them got through.

@@ -8,10 +8,12 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use cluster::state::{Command, Limits, SpecChange};
 
+use super::app::App;
 use super::commit::commit;
+use super::failure::{Failure, parse};
 use super::instances::{check_agents, no_instance};
+use super::scale;
 use super::settings::until_followed;
-use super::{App, Failure, parse, scale};
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<Spec>>, Failure> {
     Ok(Json(app.controller.with(|state, _, _| state.all_specs())?))

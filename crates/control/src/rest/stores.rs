@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::StoreName;
-use api::{ApiError, Backup, ErrorCode, TransferTask};
+use api::{ApiError, Backup, ErrorCode, StoreName, TransferTask};
 use cluster::backups::{self};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::{App, Failure, jobs};
+use super::app::App;
+use super::failure::Failure;
+use super::jobs;
 
 /// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
 const PROBE_WAIT: Duration = Duration::from_secs(8);

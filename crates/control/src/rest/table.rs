@@ -10,7 +10,7 @@ use axum::http::Method;
 use axum::routing::{MethodFilter, on};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::App;
+use super::app::App;
 
 /// Who may make a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,10 +9,11 @@ use base::clock;
 use cluster::state::{PeopleChange, TokenState};
 
 use super::actor::{Actor, TOKEN_ID_BYTES, hash_of};
+use super::app::App;
 use super::commit::commit;
+use super::failure::{Failure, parse};
 use super::people::check_instances;
 use super::session::secret;
-use super::{App, Failure, parse};
 
 const SECONDS_MIN: u64 = 60;
 /// Ten years.

@@ -12,9 +12,10 @@ use cluster::observed::Observed;
 use cluster::state::State as Desired;
 use serde::Deserialize;
 
+use super::app::App;
+use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
 use super::instances::no_instance;
-use super::{App, Failure, parse};
 
 /// How long nodes that live may take to answer. Their hosts hear of the question within 0.1 s.
 const ANSWER: Duration = Duration::from_secs(2);

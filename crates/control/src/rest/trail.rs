@@ -12,8 +12,8 @@ use cluster::instances::settings::{HIDDEN, Rules};
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::App;
 use super::actor::Actor;
+use super::app::App;
 use super::scope::instance_of;
 use super::table::{Route, Rule};
 use crate::records;

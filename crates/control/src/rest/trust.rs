@@ -8,8 +8,9 @@ use cluster::certificates::rotation;
 use cluster::state::Command;
 use trust::{Authority, CertificateStatus};
 
-use super::commit::commit;
-use super::{App, Failure, after_commit};
+use super::app::App;
+use super::commit::{after_commit, commit};
+use super::failure::Failure;
 
 pub(super) async fn status(State(app): State<App>) -> Result<Json<TrustStatus>, Failure> {
     Ok(Json(app.controller.with(|state, observed, now| rotation::status(state, observed, now))?))

@@ -1,0 +1,50 @@
+//! The state that all handlers share.
+
+use std::sync::Arc;
+
+use base::ClusterId;
+use cluster::instances::settings::Rules;
+use tokio::sync::watch;
+
+use super::join::Admissions;
+use super::session::SignIns;
+use super::table::Routes;
+use crate::browse::Browser;
+use crate::controller::Controller;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::records::Records;
+use crate::signer::Signer;
+
+/// What every handler needs.
+#[derive(Clone, Debug)]
+pub(crate) struct App {
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) cluster: ClusterId,
+    pub(crate) secret: Arc<str>,
+    /// What nodes know of parameters and users.
+    pub(crate) rules: &'static dyn Rules,
+    /// What the Sentinel ports ask for.
+    pub(crate) sentinel_password: Option<Arc<str>>,
+    /// `None`: links inside of the cluster are plain.
+    pub(crate) signer: Option<Arc<Signer>>,
+    pub(crate) peers: Peers,
+    /// Gets the addresses of others that were founded in the place of this one.
+    pub(crate) successors: watch::Sender<Vec<String>>,
+    pub(crate) routes: Routes,
+    /// Figures of the last 30 days.
+    pub(crate) metrics: Arc<Metrics>,
+    /// Events and audit entries of the last 90 days.
+    pub(crate) records: Arc<Records>,
+    pub(crate) sign_ins: Arc<SignIns>,
+    pub(crate) admissions: Arc<Admissions>,
+    /// Asks nodes for people.
+    pub(crate) browser: Arc<Browser>,
+}
+
+impl App {
+    /// `ip:port` of all config servers.
+    pub(crate) fn config_servers(&self) -> Vec<String> {
+        self.controller.consensus.servers().members.into_values().collect()
+    }
+}

@@ -1,0 +1,53 @@
+//! How errors become HTTP responses, and how request bodies are parsed.
+
+use std::time::Duration;
+
+use api::{ApiError, ErrorCode, LEADER_HEADER};
+use axum::Json;
+use axum::body::Bytes;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
+
+/// An error on its way to the client.
+#[derive(Debug)]
+pub(crate) struct Failure(ApiError);
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Failure {
+        Failure(error)
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        let status =
+            StatusCode::from_u16(self.0.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let leader = self.0.leader.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
+        let mut response = (status, Json(&self.0)).into_response();
+        if let Some(leader) = leader {
+            response.headers_mut().insert(LEADER_HEADER, leader);
+        }
+        let is_soon = self.0.is_retryable().then_some(1);
+        if let Some(seconds) = self.0.retry_after_seconds.or(is_soon) {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+        }
+        response
+    }
+}
+
+/// A request body that must be JSON of a known shape.
+pub(super) fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|error| {
+        let encoding = base::text_file::utf8(body).err();
+        let cause = encoding.map_or_else(|| error.to_string(), |encoding| encoding.to_string());
+        ApiError::new(ErrorCode::Invalid, format!("the body is not valid: {cause}"))
+    })
+}
+
+/// Refuses somebody who tries too often. `wait`: until the next attempt.
+pub(super) fn too_often(text: &str, wait: Duration) -> ApiError {
+    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+    let error = ApiError::new(ErrorCode::TooOften, format!("{text}: wait {seconds} s"));
+    ApiError { retry_after_seconds: Some(seconds), ..error }
+}
