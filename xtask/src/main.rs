@@ -43,6 +43,7 @@ usage: cargo xtask <task>
 
 tasks:
   tidy    check what rustfmt and clippy cannot: import direction, file lengths, module docs, words, links
+  circles print the largest circle of imports in each crate that has layers
   commands
           write the tables of docs/commands.md
   alarms  faults under a running cluster: the right alarm must come within 10 s, and none while nothing is wrong
@@ -127,6 +128,7 @@ fn main() -> ExitCode {
     let outcome = match task.as_deref() {
         Some(awake::TASK) => awake::run(),
         Some("tidy") => tidy::run(&root()),
+        Some("circles") => tidy::layers::print_circles(&root()),
         Some("commands") => commands::run(&root()),
         Some("alarms") => alarms::run(&root(), &args),
         Some("alarm-table") => alarms::page::run(&root()),

@@ -1,6 +1,8 @@
 //! Style that can be executed: what rustfmt and clippy do not check.
 
-mod layers;
+mod guards;
+pub(crate) mod layers;
+mod modules;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -111,14 +113,11 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     let mut faults = Vec::new();
     check_imports(root, &mut faults)?;
     layers::check(root, &mut faults)?;
-    let mut sources = Vec::new();
+    guards::check(root, &mut faults)?;
     for folder in ["crates", "tests", "xtask"] {
-        collect(&root.join(folder), "rs", &mut sources)?;
-    }
-    for path in &sources {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        let name = path.strip_prefix(root).unwrap_or(path).to_string_lossy().into_owned();
-        check_source(&name, &text, &mut faults);
+        for (file, text) in read_sources(&root.join(folder))? {
+            check_source(&format!("{folder}/{file}"), &text, &mut faults);
+        }
     }
     let mut documents = Vec::new();
     collect(&root.join("docs"), "md", &mut documents)?;
@@ -244,6 +243,17 @@ fn check_paths(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
             faults.push(format!("{name}: names {quoted}, which is not there"));
         }
     }
+}
+
+/// The name, from `folder`, and the text of each Rust file below `folder`.
+fn read_sources(folder: &Path) -> Result<Vec<(String, String)>> {
+    let mut paths = Vec::new();
+    collect(folder, "rs", &mut paths)?;
+    let read = |path: &PathBuf| {
+        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
+        Ok((path.strip_prefix(folder)?.to_string_lossy().into_owned(), text))
+    };
+    paths.iter().map(read).collect()
 }
 
 fn collect(folder: &Path, extension: &str, found: &mut Vec<PathBuf>) -> Result<()> {

@@ -1,323 +1,216 @@
-//! The layers of `crates/kernel`: a module imports from its own layer and from those below.
+//! Layers inside a crate: a module imports from its own layer and from lower layers only.
 //!
-//! The file `turn.rs` of a module (`scrub/turn.rs`) is what the executor does for it in a turn, and belongs to the layer
-//! `turn`. Tests import what they want.
+//! A large crate lists its layers in `layers.txt`, beside its `Cargo.toml`:
+//!
+//! ```text
+//! # No circle of imports may have more lines. `cargo xtask circles` prints the largest circle.
+//! circle: 5000
+//! # The layers, from the lowest to the highest. A submodule is in its parent's layer unless it is listed itself.
+//! data: keyspace scrub
+//! turn: turn scrub::turn
+//! # Upward imports that are tolerated.
+//! exceptions: keyspace->turn
+//! ```
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 
-const FOLDER: &str = "crates/kernel/src/";
+use super::modules::Modules;
 
-/// From the lowest to the highest. A module inside of another one is in its layer, unless it is listed itself.
-const LAYERS: &[(&str, &[&str])] = &[
-    // Knows settings, clocks, sockets and files, but no key and no client.
-    (
-        "settings",
-        &[
-            "barrier",
-            "boot",
-            "clock",
-            "config",
-            "defrag",
-            "disk",
-            "journal",
-            "latency",
-            "limits",
-            "listeners",
-            "oom",
-            "pacer",
-            "refusals",
-            "slowlog",
-            "stats",
-            "stop",
-            "stopper",
-        ],
-    ),
-    // The data, and how its changes are written down.
-    (
-        "keyspace",
-        &[
-            "cuts",
-            "keyspace",
-            "scrub",
-            "interop::backlog",
-            "interop::quote",
-            "interop::stream",
-            "interop::translate",
-        ],
-    ),
-    // What a node is besides its data: clients, their users, images, links to other nodes.
-    (
-        "node",
-        &[
-            "access",
-            "blocking",
-            "client",
-            "client_list",
-            "departure",
-            "eviction",
-            "handler",
-            "info",
-            "input",
-            "instance",
-            "interop",
-            "metrics",
-            "migrations",
-            "monitor",
-            "moves",
-            "node",
-            "persist",
-            "pubsub",
-            "removals",
-            "replicate",
-            "script",
-            "sharding",
-            "top_keys",
-            "tracking",
-            "users",
-        ],
-    ),
-    // The commands, and what decides whether and how they run.
-    (
-        "commands",
-        &["admit", "batch", "command", "eviction::room", "execute", "script::busy", "script::run"],
-    ),
-    ("turn", &["turn", "expiry", "housekeep"]),
-    // A process that is a node, alone or of an instance.
-    ("process", &["alone", "member"]),
-];
+/// The crates that have a `layers.txt`.
+const CRATES: &[&str] = &["kernel", "proxy", "cluster", "control", "cli"];
 
-/// Imports upwards that are still there, from one module to another.
-const EXCEPTIONS: &[(&str, &str)] =
-    &[("replicate", "admit"), ("replicate", "command"), ("replicate", "turn")];
+/// A layer that lists more modules says too little about what may import what.
+const LAYER_MODULES_MAX: usize = 24;
+
+/// The contents of a `layers.txt`.
+#[derive(Default)]
+struct Table<'t> {
+    circle_lines_max: usize,
+    /// The name and the modules of each layer, lowest layer first.
+    layers: Vec<(&'t str, Vec<&'t str>)>,
+    /// The importing module and the imported module, as the layers list them.
+    exceptions: BTreeSet<(&'t str, &'t str)>,
+}
 
 pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
-    let mut sources = Vec::new();
-    super::collect(&root.join(FOLDER), "rs", &mut sources)?;
-    let mut files = Vec::new();
-    for path in &sources {
-        let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-        let name = path.strip_prefix(root).unwrap_or(path).to_string_lossy().into_owned();
-        files.push((name, text));
+    for name in CRATES {
+        let file = format!("crates/{name}/layers.txt");
+        let text = fs::read_to_string(root.join(&file)).with_context(|| file.clone())?;
+        let table = Table::parse(&text).context(file)?;
+        let found = table.faults(&modules_of(root, name)?);
+        faults.extend(found.iter().map(|fault| format!("crates/{name}/{fault}")));
     }
-    let tests: Vec<Vec<&str>> =
-        files.iter().flat_map(|(name, text)| test_modules(&module_of(name), text)).collect();
-    let mut needed = BTreeSet::new();
-    for (name, text) in &files {
-        let module = module_of(name);
-        if !module.is_empty() && !tests.iter().any(|test| module.starts_with(test)) {
-            check_module(name, &module, text, &mut needed, faults);
-        }
-    }
-    for (from, to) in EXCEPTIONS {
-        if !needed.contains(&((*from).to_owned(), (*to).to_owned())) {
-            faults.push(format!(
-                "xtask/src/tidy/layers.rs: {from} imports {to} no more: remove the exception"
-            ));
+    Ok(())
+}
+
+/// Prints the largest circle of imports of each crate: its size, and the imports between its modules.
+#[expect(clippy::print_stdout, reason = "the task is asked for this report")]
+pub(crate) fn print_circles(root: &Path) -> Result<()> {
+    for name in CRATES {
+        let modules = modules_of(root, name)?;
+        let circle = modules.largest_circle();
+        println!("{name}: {} lines in {} modules", circle.lines, circle.members.len());
+        for member in &circle.members {
+            let imports = modules.0[*member].imports.keys().map(String::as_str);
+            let inside: Vec<_> = imports.filter(|to| circle.members.contains(to)).collect();
+            println!("    {member} -> {}", inside.join(" "));
         }
     }
     Ok(())
 }
 
-/// `crates/kernel/src/command/mod.rs` as `["command"]`; the root of the crate is empty.
-fn module_of(name: &str) -> Vec<&str> {
-    let name = name.trim_start_matches(FOLDER).trim_end_matches(".rs").trim_end_matches("/mod");
-    if name == "lib" { Vec::new() } else { name.split('/').collect() }
+fn modules_of(root: &Path, name: &str) -> Result<Modules> {
+    Ok(Modules::read(&super::read_sources(&root.join("crates").join(name).join("src"))?))
 }
 
-/// Modules in files of their own that are compiled for tests only.
-fn test_modules<'t>(module: &[&'t str], text: &'t str) -> Vec<Vec<&'t str>> {
-    let lines = text.lines().zip(text.lines().skip(1));
-    let names = lines.filter(|(line, _)| *line == "#[cfg(test)]").filter_map(|(_, next)| {
-        next.trim_start_matches("pub(crate) ").strip_prefix("mod ")?.strip_suffix(';')
-    });
-    names.map(|name| module.iter().copied().chain([name]).collect()).collect()
-}
-
-/// Notes each import upwards: as a fault, or in `needed` when it is an exception.
-fn check_module(
-    name: &str,
-    module: &[&str],
-    text: &str,
-    needed: &mut BTreeSet<(String, String)>,
-    faults: &mut Vec<String>,
-) {
-    let Some((from, own)) = layer_of(module) else {
-        faults.push(format!("{name}: in no layer of xtask/src/tidy/layers.rs"));
-        return;
-    };
-    let code = shipped_code(text);
-    for (line, path) in imports(module, &code) {
-        let Some((to, layer)) = layer_of(&path).filter(|(_, layer)| *layer > own) else { continue };
-        if EXCEPTIONS.contains(&(from.as_str(), to.as_str())) {
-            needed.insert((from.clone(), to));
-            continue;
-        }
-        let (own, layer) = (LAYERS[own].0, LAYERS[layer].0);
-        faults.push(format!(
-            "{name}:{line}: {from} (layer {own}) must not import {to} (layer {layer})"
-        ));
-    }
-}
-
-/// The listed module that `path` leads to or into, and the place of its layer.
-fn layer_of(path: &[&str]) -> Option<(String, usize)> {
-    let find = |name: &str| LAYERS.iter().position(|(_, modules)| modules.contains(&name));
-    if let Some(at) = path.iter().skip(1).position(|name| *name == "turn") {
-        return Some((path[..at + 2].join("::"), find("turn")?));
-    }
-    (1..=path.len()).rev().find_map(|length| {
-        let name = path[..length].join("::");
-        find(&name).map(|layer| (name, layer))
-    })
-}
-
-/// The text without comments and without items for tests; each line keeps its number.
-fn shipped_code(text: &str) -> String {
-    let mut code = String::with_capacity(text.len());
-    // How far the item for tests is indented that is being left out.
-    let mut test_item = None;
-    for line in text.lines() {
-        let words = line.split("//").next().unwrap_or_default().trim_end();
-        let indentation = words.len() - words.trim_start().len();
-        let words = words.trim_start();
-        if test_item.is_none() && words == "#[cfg(test)]" {
-            test_item = Some(indentation);
-        } else if test_item.is_none() {
-            code.push_str(words);
-        } else if test_item == Some(indentation) && !words.starts_with("#[") {
-            let is_end = words.starts_with('}') || words.ends_with([';', ',']);
-            test_item = test_item.filter(|_| !is_end);
-        }
-        code.push('\n');
-    }
-    code
-}
-
-/// Paths from the root of the crate that stand in the code, each with its line.
-fn imports<'t>(module: &[&'t str], code: &'t str) -> Vec<(usize, Vec<&'t str>)> {
-    let mut found = Vec::new();
-    let mut note = |at: usize, text: &'t str, mut path: Vec<&'t str>| {
-        let is_word = |before: char| before.is_alphanumeric() || before == '_';
-        if code[..at].ends_with(is_word) {
-            return;
-        }
-        let line = code[..at].matches('\n').count() + 1;
-        let mut paths = Vec::new();
-        read_paths(text, &mut path, &mut paths);
-        found.extend(paths.into_iter().map(|path| (line, path)));
-    };
-    for (at, prefix) in code.match_indices("crate::") {
-        note(at, &code[at + prefix.len()..], Vec::new());
-    }
-    for (at, prefix) in code.match_indices("super::") {
-        let text = code[at..].trim_start_matches(prefix);
-        let levels = (code.len() - at - text.len()) / prefix.len();
-        if let Some(rest) = module.len().checked_sub(levels)
-            && !code[..at].ends_with(prefix)
-        {
-            note(at, text, module[..rest].to_vec());
-        }
-    }
-    // What stands in a module of its own.
-    for (at, prefix) in code.match_indices("use ") {
-        let text = &code[at + prefix.len()..];
-        if !text.starts_with("crate::") && !text.starts_with("super::") {
-            note(at, text, module.to_vec());
-        }
-    }
-    found
-}
-
-/// Reads what may follow a `::`: a name, or several in braces, each with what follows it. Returns the rest of the text.
-fn read_paths<'t>(
-    text: &'t str,
-    path: &mut Vec<&'t str>,
-    found: &mut Vec<Vec<&'t str>>,
-) -> &'t str {
-    if let Some(mut rest) = text.strip_prefix('{') {
-        loop {
-            rest = rest.trim_start_matches([' ', '\n', ',']);
-            if rest.is_empty() || rest.starts_with('}') {
-                return rest.strip_prefix('}').unwrap_or(rest);
+impl<'t> Table<'t> {
+    fn parse(text: &'t str) -> Result<Self> {
+        let mut table = Self::default();
+        let mut heading = None;
+        let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default());
+        for word in lines.flat_map(str::split_whitespace) {
+            if let Some(name) = word.strip_suffix(':') {
+                heading = Some(name);
+                if !matches!(name, "circle" | "exceptions") {
+                    table.layers.push((name, Vec::new()));
+                }
+                continue;
             }
-            rest = read_paths(rest, path, found);
-            // `*`, or another name for it.
-            rest = &rest[rest.find([',', '}']).unwrap_or(rest.len())..];
+            match (heading, table.layers.last_mut()) {
+                (Some("circle"), _) => {
+                    table.circle_lines_max =
+                        word.parse().with_context(|| format!("circle: {word}"))?;
+                }
+                (Some("exceptions"), _) => {
+                    let pair = word.split_once("->");
+                    table.exceptions.insert(pair.with_context(|| format!("{word}: write a->b"))?);
+                }
+                (_, Some((_, modules))) => modules.push(word),
+                (_, None) => bail!("{word} is listed before the first layer"),
+            }
+        }
+        Ok(table)
+    }
+
+    /// Each fault begins with a file name, from the folder of the crate.
+    fn faults(&self, modules: &Modules) -> Vec<String> {
+        let mut faults = self.import_faults(modules);
+        let mut listed = BTreeSet::new();
+        for (layer, names) in &self.layers {
+            if names.len() > LAYER_MODULES_MAX {
+                faults.push(format!(
+                    "layers.txt: layer {layer} lists {} modules, at most {LAYER_MODULES_MAX}",
+                    names.len()
+                ));
+            }
+            for name in names {
+                if !listed.insert(name) {
+                    faults.push(format!("layers.txt: {name} is listed twice"));
+                } else if !modules.0.contains_key(*name) {
+                    faults.push(format!("layers.txt: there is no module {name}"));
+                }
+            }
+        }
+        let lines = modules.largest_circle().lines;
+        if lines > self.circle_lines_max {
+            faults.push(format!(
+                "layers.txt: a circle of imports has {lines} lines, at most {} (`cargo xtask circles` shows it)",
+                self.circle_lines_max
+            ));
+        }
+        faults
+    }
+
+    /// Modules without a layer, upward imports, and exceptions that no import needs.
+    fn import_faults(&self, modules: &Modules) -> Vec<String> {
+        let mut faults = Vec::new();
+        let mut unused = self.exceptions.clone();
+        for (name, module) in &modules.0 {
+            let Some((from, own)) = self.layer_of(name) else {
+                faults.push(format!("src/{}: in no layer of the crate's layers.txt", module.file));
+                continue;
+            };
+            for (import, line) in &module.imports {
+                match self.layer_of(import) {
+                    Some((to, layer)) if layer > own && self.exceptions.contains(&(from, to)) => {
+                        unused.remove(&(from, to));
+                    }
+                    Some((to, layer)) if layer > own => faults.push(format!(
+                        "src/{}:{line}: {from} (layer {}) must not import {to} (layer {})",
+                        module.file, self.layers[own].0, self.layers[layer].0
+                    )),
+                    _ => {}
+                }
+            }
+        }
+        for (from, to) in unused {
+            faults.push(format!("layers.txt: no import needs the exception {from}->{to}"));
+        }
+        faults
+    }
+
+    /// The listed module that is `module` or its nearest parent, and the index of its layer.
+    fn layer_of(&self, mut module: &str) -> Option<(&'t str, usize)> {
+        loop {
+            for (index, (_, names)) in self.layers.iter().enumerate() {
+                if let Some(name) = names.iter().find(|name| **name == module) {
+                    return Some((name, index));
+                }
+            }
+            module = module.rsplit_once("::")?.0;
         }
     }
-    let is_in_name = |c: char| c.is_alphanumeric() || c == '_';
-    let (name, rest) = text.split_at(text.find(|c| !is_in_name(c)).unwrap_or(text.len()));
-    path.push(name);
-    let rest = match rest.strip_prefix("::") {
-        Some(rest) => read_paths(rest, path, found),
-        None => {
-            found.push(path.clone());
-            rest
-        }
-    };
-    path.pop();
-    rest
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tidy::modules::example;
 
-    fn faults(name: &str, text: &str) -> Vec<String> {
-        let (mut needed, mut faults) = (BTreeSet::new(), Vec::new());
-        let name = format!("{FOLDER}{name}");
-        check_module(&name, &module_of(&name), text, &mut needed, &mut faults);
-        faults
+    fn faults(table: &str) -> Vec<String> {
+        let modules = example(&[
+            ("data.rs", ""),
+            ("data/log.rs", "\nuse crate::turn::Turn;\n"),
+            ("turn.rs", "use crate::data::log;\n"),
+        ]);
+        Table::parse(table).unwrap().faults(&modules)
     }
 
     #[test]
-    fn imports_upwards_are_found() {
-        for (name, text, expect) in [
-            ("keyspace.rs", "use crate::node::Node;\n", "src/keyspace.rs:1: keyspace"),
-            ("keyspace/log.rs", "\nuse crate::{clock, client::Session};\n", "log.rs:2: keyspace"),
-            (
-                "keyspace/log.rs",
-                "fn a() {\n    super::super::turn::b();\n}\n",
-                "log.rs:2: keyspace",
-            ),
-            ("client.rs", "use crate::{\n    clock,\n    batch::Batch,\n};\n", "import batch"),
-            ("script/cache.rs", "use super::{Kind, run};\n", "import script::run"),
-            ("script/mod.rs", "pub use run::Run;\n", "import script::run"),
-            ("scrub.rs", "use turn::Round;\n", "import scrub::turn"),
-            ("command/mod.rs", "use crate::alone::Alone;\n", "(layer process)"),
-            ("new.rs", "", "in no layer"),
+    fn a_true_table_has_no_faults() {
+        for table in [
+            "circle: 3 # lines\nlow: data\nhigh: turn\n    data::log",
+            "circle: 3 low: data high: turn exceptions: data->turn",
         ] {
-            let faults = faults(name, text);
-            assert!(faults.len() == 1 && faults[0].contains(expect), "{name}: {faults:?}");
+            assert_eq!(faults(table), Vec::<String>::new(), "{table}");
         }
     }
 
     #[test]
-    fn other_imports_are_free() {
-        for (name, text) in [
-            ("node.rs", "use crate::keyspace::Keyspace;\nuse crate::client::Session;\n"),
-            ("scrub/turn.rs", "use super::{Round, Scrub};\nuse crate::turn::Executor;\n"),
-            (
-                "keyspace.rs",
-                "// See crate::turn.\nuse store::Store;\nconst A: &str = crate::VERSION;\n",
-            ),
-            ("keyspace.rs", "#[cfg(test)]\nmod tests {\n    use crate::node::Node;\n}\n"),
-            ("clock.rs", "fn a() {\n    #[cfg(test)]\n    crate::turn::b();\n    c();\n}\n"),
+    fn each_rule_finds_its_fault() {
+        let crowded = format!("circle: 3 all: data turn {}", "x ".repeat(23));
+        for (table, expected) in [
+            ("circle: 3 low: data high: turn", "log.rs:2: data (layer low) must not import turn"),
+            ("circle: 3 all: data", "src/turn.rs: in no layer"),
+            ("circle: 2 all: data turn", "has 3 lines, at most 2"),
+            ("circle: 3 all: data turn gone", "no module gone"),
+            ("circle: 3 all: data turn top: turn", "turn is listed twice"),
+            ("circle: 3 all: data turn exceptions: data->turn", "needs the exception data->turn"),
+            (&crowded, "layer all lists 25 modules"),
         ] {
-            assert_eq!(faults(name, text), Vec::<String>::new(), "{name}");
+            let faults = faults(table);
+            assert!(faults.first().is_some_and(|f| f.contains(expected)), "{table}: {faults:?}");
         }
     }
 
     #[test]
-    fn code_behind_an_item_for_tests_counts() {
-        let text =
-            "#[cfg(test)]\n#[derive(Debug)]\nstruct A {\n    b: u8,\n}\nuse crate::node::Node;\n";
-        assert!(faults("keyspace.rs", text)[0].contains("keyspace.rs:6:"));
-        let tests = test_modules(&["persist"], "mod a;\n#[cfg(test)]\nmod faults;\n");
-        assert_eq!(tests, [["persist", "faults"]]);
+    fn a_malformed_table_is_an_error() {
+        for table in ["data", "circle: many", "low: data exceptions: data"] {
+            assert!(Table::parse(table).is_err(), "{table}");
+        }
     }
 }
