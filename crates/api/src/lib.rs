@@ -33,6 +33,7 @@ mod node;
 mod people;
 mod proxy;
 mod recovery;
+pub mod routes;
 mod scaling;
 mod settings;
 mod source;

@@ -37,7 +37,7 @@ mod summons;
 pub use callers::calling_cluster;
 pub use consensus::{GroupId, Members, OpenError, ServerId};
 pub use directory::{DirectoryError, join};
-pub use rest::{Rule, rights};
+pub use rest::rights;
 pub use sentinel::{DnsOptions, SentinelOptions};
 pub use server::{Options, Server, StartError, run};
 pub use signer::{AUTHORITIES_FILE, CERTIFICATES_FILE, SignerError, hold};

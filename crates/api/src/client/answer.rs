@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use reqwest::RequestBuilder;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::timeout;
 
 use super::foreign_answer;
@@ -61,6 +61,11 @@ pub(super) async fn receive<A: DeserializeOwned>(
         body.extend_from_slice(&part);
     }
     if status.is_success() {
+        // The caller ignores the body if its type is `()`. The body must still be JSON.
+        if size_of::<A>() == 0 {
+            serde_json::from_slice::<IgnoredAny>(&body)?;
+            body = b"null".to_vec();
+        }
         return Ok(Ok(serde_json::from_slice(&body)?));
     }
     Ok(Err(serde_json::from_slice(&body).unwrap_or_else(|_| foreign_answer(address, status))))

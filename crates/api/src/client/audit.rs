@@ -3,11 +3,10 @@
 use std::cmp::Reverse;
 
 use base::UnixMs;
-use base::percent::encode_value;
-use reqwest::Method;
 use serde::de::DeserializeOwned;
 
-use super::{Client, ClientError, PLAIN};
+use super::{Client, ClientError};
+use crate::routes::{self, Call};
 use crate::{AuditEntry, Event, RECORDS_COUNT_MAX};
 
 /// Which events or audit entries are wanted.
@@ -24,18 +23,18 @@ pub struct Search {
 impl Client {
     /// `GET /v1/audit`, as often as it takes. The newest entry comes last.
     pub async fn audit(&self, search: &Search) -> Result<Vec<AuditEntry>, ClientError> {
-        self.find("/v1/audit", search, |entry: &AuditEntry| entry.number).await
+        self.find(routes::AUDIT, search, |entry: &AuditEntry| entry.number).await
     }
 
     /// `GET /v1/events`, also of former months, as often as it takes. The newest event comes last.
     pub async fn find_events(&self, search: &Search) -> Result<Vec<Event>, ClientError> {
-        self.find("/v1/events", search, |event: &Event| event.id).await
+        self.find(routes::EVENTS, search, |event: &Event| event.id).await
     }
 
     /// Each answer has a part: the next one is about what comes before it.
     async fn find<T: DeserializeOwned>(
         &self,
-        path: &str,
+        call: Call<(), Vec<T>>,
         search: &Search,
         number: fn(&T) -> u64,
     ) -> Result<Vec<T>, ClientError> {
@@ -43,8 +42,16 @@ impl Client {
         let (mut found, mut before) = (Vec::new(), u64::MAX);
         while found.len() < limit {
             let count = RECORDS_COUNT_MAX.min(limit - found.len());
-            let path = format!("{path}?limit={count}{}", query(search, before));
-            let mut part: Vec<T> = self.call(Method::GET, &path, None::<&()>, &PLAIN).await?;
+            let query = [
+                ("limit", Some(count.to_string())),
+                ("before", (before < u64::MAX).then(|| before.to_string())),
+                ("from_ms", search.since.map(|at| at.0.to_string())),
+                ("who", search.who.clone()),
+                ("instance", search.instance.clone()),
+            ];
+            let query: Vec<(&str, &str)> =
+                query.iter().filter_map(|(name, value)| Some((*name, value.as_deref()?))).collect();
+            let mut part = self.call(call, &query, &()).await?;
             part.sort_by_key(|item| Reverse(number(item)));
             // An older config server gives all events that it has, whatever is asked for.
             part.retain(|item| number(item) < before);
@@ -58,39 +65,5 @@ impl Client {
         }
         found.reverse();
         Ok(found)
-    }
-}
-
-fn query(search: &Search, before: u64) -> String {
-    let mut text = String::new();
-    let numbers = [
-        ("before", Some(before).filter(|before| *before < u64::MAX)),
-        ("from_ms", search.since.map(|at| at.0)),
-    ];
-    let names = [("who", &search.who), ("instance", &search.instance)];
-    let numbers = numbers.into_iter().filter_map(|(name, it)| Some((name, it?.to_string())));
-    let names = names.into_iter().filter_map(|(name, it)| Some((name, encode_value(it.as_ref()?))));
-    for (name, value) in numbers.chain(names) {
-        text.extend(["&", name, "=", value.as_str()]);
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_search_is_said_in_a_url() {
-        let search = Search {
-            who: Some("cluster secret (root@ä)".into()),
-            instance: Some("shop".into()),
-            since: Some(UnixMs(7)),
-            limit: None,
-        };
-        let who = "cluster%20secret%20%28root@%C3%A4%29";
-        let expect = format!("&before=9&from_ms=7&who={who}&instance=shop");
-        assert_eq!(query(&search, 9), expect);
-        assert_eq!(query(&Search::default(), u64::MAX), "");
     }
 }

@@ -4,23 +4,19 @@
 //! repeated only when it is known not to have been carried out, or when carrying it out twice does no harm.
 //! Where it stays unknown whether a change was made, the error says so.
 //!
+//! [`Client::call`] sends a request to any route of [`crate::routes`]. `methods.rs` has short forms of it.
+//!
 //! ```text
 //!   round: ask one server after another --> answer, or a refusal for good --> return
 //!     ^                 |
 //!     +--- pause <--- nobody leads: an election, or the leader does not answer; until the time to wait is over
 //! ```
 
-mod access;
-mod alarms;
 mod answer;
 pub mod audit;
-mod backups;
-mod charts;
-mod metrics;
-mod people;
+mod methods;
 mod search;
-mod shards;
-mod specs;
+mod target;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,23 +24,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::ClusterId;
-use base::endpoint::VIP;
 use base::percent::encode_segment;
-pub use charts::ChartRequest;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trust::{ClientConfig, Credentials, Issued};
+use trust::{ClientConfig, Credentials};
 
-use crate::{
-    AddServer, ApiError, BY_HEADER, BigKeys, CLUSTER_HEADER, CertificateRequest, ChangeHost,
-    ChangeInstance, ClusterStatus, CreateInstance, CreateInvite, CutoverOutcome, CutoverRequest,
-    DrillPlan, DrillRequest, ErrorCode, Event, FailoverOutcome, FailoverRequest, Health,
-    HostOrders, HostReport, HostStatus, HotKeys, ImportRequest, InstanceSettings, InstanceStatus,
-    InstanceSummary, InviteStatus, Invited, JoinAnswer, JoinRequest, MACHINE_HEADER, SECRET_HEADER,
-    ScalePlan, ScaleRequest, ServerAdded, Settings, Status, TopKeysAnswer, TrustStatus,
-    VerifyOrdered,
-};
+use crate::routes::{Call, Retry, Route};
+use crate::{ApiError, BY_HEADER, CLUSTER_HEADER, ErrorCode, MACHINE_HEADER, SECRET_HEADER};
 
 /// A server that does not accept a connection within this is taken for dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,8 +40,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for an answer, unless the call says otherwise.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A change of the group of config servers waits for a majority of it.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same while there is another server to ask. A server that was stopped (SIGSTOP) accepts connections and never
 /// answers; the leases of masters (3 s) must not run out over the wait for it.
 const TURN_AWAY_TIMEOUT: Duration = Duration::from_millis(800);
@@ -87,38 +72,39 @@ pub enum ClientError {
     Unknown { address: String, last: String },
 }
 
-/// How to ask.
-struct Manner {
-    /// Longest wait for an answer.
-    patience: Duration,
-    /// The same for what is repeatable, while there is another server to ask; more when all were asked in vain.
-    turn_away: Duration,
-    repeat: Repeat,
-    /// How long it is asked again while nobody leads. `None`: as long as the client waits for everything.
-    wait: Option<Duration>,
+/// How long a request waits.
+#[derive(Clone, Copy, Debug)]
+struct Timeouts {
+    /// For the response to begin.
+    answer: Duration,
+    /// For the response, while a retry at another server is possible. Doubles when no server has answered.
+    /// `None`: the default for the route's [`Retry`].
+    turn_away: Option<Duration>,
+    /// For a leader. `None`: the client's default.
+    leader: Option<Duration>,
 }
 
-/// Whether a request is sent again after its answer was lost.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Repeat {
-    /// It only reads, or its sender says it again and again anyway.
-    Always,
-    /// A change that does no harm when it is made twice. A refusal of the second request may be the effect of the first.
-    Change,
-    Never,
+impl Timeouts {
+    const DEFAULT: Timeouts = Timeouts { answer: ANSWER_TIMEOUT, turn_away: None, leader: None };
 }
 
-const PLAIN: Manner = Manner {
-    patience: ANSWER_TIMEOUT,
-    turn_away: TURN_AWAY_TIMEOUT,
-    repeat: Repeat::Always,
-    wait: None,
-};
-const CHANGE: Manner =
-    Manner { turn_away: CHANGE_TURN_AWAY_TIMEOUT, repeat: Repeat::Change, ..PLAIN };
-/// What the config servers have to ask nodes for takes a while if one of them does not answer.
-const ASKING_NODES: Manner = Manner { turn_away: CHANGE_TURN_AWAY_TIMEOUT, ..PLAIN };
-const ONCE: Manner = Manner { repeat: Repeat::Never, ..PLAIN };
+/// One request, as it is sent to one server after another.
+struct Request<'a, B> {
+    route: Route,
+    /// Path and query, with the arguments filled in.
+    target: String,
+    body: &'a B,
+}
+
+impl<'a, B> Request<'a, B> {
+    fn new<A>(
+        call: Call<B, A>,
+        arguments: &[(&str, &str)],
+        body: &'a B,
+    ) -> Result<Request<'a, B>, ApiError> {
+        Ok(Request { route: call.route, target: target::of(&call.route, arguments)?, body })
+    }
+}
 
 impl ClientError {
     /// The code of a refusal.
@@ -282,260 +268,31 @@ impl Client {
         }
     }
 
-    /// `POST /v1/backup`: the text of the file.
-    pub async fn backup(&self) -> Result<String, ClientError> {
-        self.call(Method::POST, "/v1/backup", None::<&()>, &PLAIN).await
+    /// `host:port` of the known config servers.
+    pub fn servers(&self) -> Vec<String> {
+        self.addresses().iter().cloned().collect()
     }
 
-    /// `POST /v1/join`; asked again after a lost answer it is answered again.
-    pub async fn join(&self, request: &JoinRequest) -> Result<JoinAnswer, ClientError> {
-        self.call(Method::POST, "/v1/join", Some(request), &PLAIN).await
-    }
-
-    /// `GET /v1/hosts`
-    pub async fn hosts(&self) -> Result<Vec<HostStatus>, ClientError> {
-        self.call(Method::GET, "/v1/hosts", None::<&()>, &PLAIN).await
-    }
-
-    /// `PATCH /v1/hosts/{host}`
-    pub async fn change_host(
+    /// Sends a request to the leader, and retries as far as the route allows.
+    ///
+    /// `arguments` are the names and values of the parameters in the route's path and query.
+    pub async fn call<B: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        name: &str,
-        request: &ChangeHost,
-    ) -> Result<HostStatus, ClientError> {
-        self.call(Method::PATCH, &host(name), Some(request), &CHANGE).await
+        call: Call<B, A>,
+        arguments: &[(&str, &str)],
+        body: &B,
+    ) -> Result<A, ClientError> {
+        self.call_within(call, arguments, body, Timeouts::DEFAULT).await
     }
 
-    /// `DELETE /v1/hosts/{host}`; `lost`: a person says that it is lost for good.
-    pub async fn remove_host(&self, name: &str, lost: bool) -> Result<HostStatus, ClientError> {
-        // Asked twice it would say that there is no such host.
-        let path = format!("{}?lost={lost}", host(name));
-        self.call(Method::DELETE, &path, None::<&()>, &ONCE).await
-    }
-
-    /// `PATCH /v1/settings`
-    pub async fn set(&self, settings: &Settings) -> Result<Settings, ClientError> {
-        self.call(Method::PATCH, "/v1/settings", Some(settings), &CHANGE).await
-    }
-
-    /// `POST /v1/servers`; each request gives another number.
-    pub async fn add_server(&self, request: &AddServer) -> Result<ServerAdded, ClientError> {
-        let manner = Manner { patience: CHANGE_TIMEOUT, ..ONCE };
-        self.call(Method::POST, "/v1/servers", Some(request), &manner).await
-    }
-
-    /// `DELETE /v1/servers/{id}`
-    pub async fn remove_server(&self, id: u64) -> Result<ClusterStatus, ClientError> {
-        let manner = Manner { patience: CHANGE_TIMEOUT, ..ONCE };
-        self.call(Method::DELETE, &format!("/v1/servers/{id}"), None::<&()>, &manner).await
-    }
-
-    /// `GET /v1/cluster`; every server answers it, so there is no leader to wait for.
-    pub async fn cluster(&self) -> Result<ClusterStatus, ClientError> {
-        let manner = Manner { wait: Some(Duration::ZERO), ..PLAIN };
-        self.call(Method::GET, "/v1/cluster", None::<&()>, &manner).await
-    }
-
-    /// `POST /v1/invites`; asked twice it makes two tokens, of which nobody knows the first.
-    pub async fn invite(&self, request: &CreateInvite) -> Result<Invited, ClientError> {
-        self.call(Method::POST, "/v1/invites", Some(request), &CHANGE).await
-    }
-
-    /// `GET /v1/invites`: those that are open.
-    pub async fn invites(&self) -> Result<Vec<InviteStatus>, ClientError> {
-        self.call(Method::GET, "/v1/invites", None::<&()>, &PLAIN).await
-    }
-
-    /// `DELETE /v1/invites/{id}`; answers what is left.
-    pub async fn withdraw_invite(&self, id: &str) -> Result<Vec<InviteStatus>, ClientError> {
-        // Asked twice it would say that there is no such invitation.
-        let path = format!("/v1/invites/{}", plain(id));
-        self.call(Method::DELETE, &path, None::<&()>, &ONCE).await
-    }
-
-    /// `POST /v1/hosts/{host}/sync`
-    pub async fn sync(&self, report: &HostReport) -> Result<HostOrders, ClientError> {
-        self.sync_within(report, ANSWER_TIMEOUT).await
-    }
-
-    /// The same, where each server has `patience` to begin its answer.
-    pub async fn sync_within(
+    /// Sends a request once, to this one server.
+    async fn call_server<B: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        report: &HostReport,
+        address: &str,
+        request: &Request<'_, B>,
         patience: Duration,
-    ) -> Result<HostOrders, ClientError> {
-        let path = format!("/v1/hosts/{}/sync", report.host);
-        self.call(Method::POST, &path, Some(report), &Manner { patience, ..PLAIN }).await
-    }
-
-    /// `POST /v1/hosts/{host}/handover`; answered when the masters of the host are elsewhere, as far as they can be.
-    pub async fn leave_host(&self, host: &str) -> Result<(), ClientError> {
-        let path = format!("/v1/hosts/{host}/handover");
-        let manner = Manner { wait: Some(LEADER_WAIT), ..ONCE };
-        self.call::<(), serde_json::Value>(Method::POST, &path, None, &manner).await.map(drop)
-    }
-
-    /// `POST /v1/hosts/{host}/certificates`
-    pub async fn certify(
-        &self,
-        host: &str,
-        request: &CertificateRequest,
-    ) -> Result<Issued, ClientError> {
-        let path = format!("/v1/hosts/{host}/certificates");
-        self.call(Method::POST, &path, Some(request), &PLAIN).await
-    }
-
-    /// `POST /v1/hosts/{host}/topkeys`; nobody waits for an answer that comes late.
-    pub async fn tell_top_keys(
-        &self,
-        host: &str,
-        answer: &TopKeysAnswer,
-    ) -> Result<(), ClientError> {
-        let path = format!("/v1/hosts/{host}/topkeys");
-        self.call::<_, serde_json::Value>(Method::POST, &path, Some(answer), &PLAIN).await.map(drop)
-    }
-
-    /// `GET /v1/trust`
-    pub async fn trust(&self) -> Result<TrustStatus, ClientError> {
-        self.call(Method::GET, "/v1/trust", None::<&()>, &PLAIN).await
-    }
-
-    /// `POST /v1/trust/rotate`; said again while a rotation is under way it is refused.
-    pub async fn rotate_trust(&self) -> Result<TrustStatus, ClientError> {
-        self.call(Method::POST, "/v1/trust/rotate", None::<&()>, &ONCE).await
-    }
-
-    /// `GET /v1/status`
-    pub async fn status(&self) -> Result<Status, ClientError> {
-        self.call(Method::GET, "/v1/status", None::<&()>, &PLAIN).await
-    }
-
-    /// `GET /v1/events`: events with an id above `after`, oldest first.
-    pub async fn events(&self, after: u64) -> Result<Vec<Event>, ClientError> {
-        self.call(Method::GET, &format!("/v1/events?after={after}"), None::<&()>, &PLAIN).await
-    }
-
-    /// `POST /v1/instances`
-    pub async fn create_instance(
-        &self,
-        request: &CreateInstance,
-    ) -> Result<InstanceSummary, ClientError> {
-        self.call(Method::POST, "/v1/instances", Some(request), &CHANGE).await
-    }
-
-    /// `DELETE /v1/instances/{name}`; asked twice it could delete a new instance of that name.
-    pub async fn delete_instance(&self, name: &str) -> Result<(), ClientError> {
-        let path = instance(name);
-        let asked = self.call::<(), serde_json::Value>(Method::DELETE, &path, None, &ONCE).await;
-        if matches!(asked, Err(ClientError::Unknown { .. })) {
-            // The answer was lost, and what matters can be seen.
-            let is_deleted = match self.instance(name).await {
-                Ok(left) => left.deleting,
-                Err(error) => error.code() == Some(ErrorCode::NotFound),
-            };
-            if is_deleted {
-                return Ok(());
-            }
-        }
-        asked.map(drop)
-    }
-
-    /// `PATCH /v1/instances/{name}`; agents ask for this as well, for clients that wait at the endpoint.
-    pub async fn change_instance(
-        &self,
-        name: &str,
-        request: &ChangeInstance,
-    ) -> Result<InstanceStatus, ClientError> {
-        // Whether another machine has the address is known after some seconds.
-        let is_slow = request.bind.as_ref().is_some_and(|bind| bind.starts_with(VIP));
-        let turn_away = if is_slow { ANSWER_TIMEOUT } else { CHANGE.turn_away };
-        let manner = Manner { wait: Some(LEADER_WAIT), turn_away, ..CHANGE };
-        self.call(Method::PATCH, &instance(name), Some(request), &manner).await
-    }
-
-    /// `POST /v1/instances/{name}/scale`; asked twice it finds that the instance is to have that size already.
-    pub async fn scale(
-        &self,
-        name: &str,
-        request: &ScaleRequest,
-    ) -> Result<ScalePlan, ClientError> {
-        let path = format!("{}/scale", instance(name));
-        self.call(Method::POST, &path, Some(request), &CHANGE).await
-    }
-
-    /// `GET /v1/instances/{name}`
-    pub async fn instance(&self, name: &str) -> Result<InstanceStatus, ClientError> {
-        self.call(Method::GET, &instance(name), None::<&()>, &PLAIN).await
-    }
-
-    /// `GET /v1/instances/{name}/settings`
-    pub async fn instance_settings(&self, name: &str) -> Result<InstanceSettings, ClientError> {
-        let path = format!("{}/settings", instance(name));
-        let manner = Manner { wait: Some(LEADER_WAIT), ..PLAIN };
-        self.call(Method::GET, &path, None::<&()>, &manner).await
-    }
-
-    /// `GET /v1/instances/{name}/hotkeys`: so many keys in each list.
-    pub async fn hot_keys(&self, name: &str, limit: u16) -> Result<HotKeys, ClientError> {
-        let path = format!("{}/hotkeys?limit={limit}", instance(name));
-        self.call(Method::GET, &path, None::<&()>, &ASKING_NODES).await
-    }
-
-    /// `GET /v1/instances/{name}/bigkeys`: so many keys in each list.
-    pub async fn big_keys(&self, name: &str, limit: u16) -> Result<BigKeys, ClientError> {
-        let path = format!("{}/bigkeys?limit={limit}", instance(name));
-        self.call(Method::GET, &path, None::<&()>, &ASKING_NODES).await
-    }
-
-    /// `POST /v1/instances/{name}/failover`; answered when it is done or given up.
-    pub async fn failover(
-        &self,
-        name: &str,
-        request: &FailoverRequest,
-    ) -> Result<FailoverOutcome, ClientError> {
-        let path = format!("{}/failover", instance(name));
-        // Asked twice it could move the master there and back.
-        let patience = ANSWER_TIMEOUT + Duration::from_millis(request.timeout_ms.unwrap_or(0));
-        let manner = Manner { patience, ..ONCE };
-        self.call(Method::POST, &path, Some(request), &manner).await
-    }
-
-    /// `POST /v1/imports`; asked twice it finds that the instance exists already.
-    pub async fn import(&self, request: &ImportRequest) -> Result<InstanceSummary, ClientError> {
-        self.call(Method::POST, "/v1/imports", Some(request), &ONCE).await
-    }
-
-    /// `POST /v1/instances/{name}/cutover`; answered when the instance takes writes, or when it was given up.
-    pub async fn cutover(
-        &self,
-        name: &str,
-        request: &CutoverRequest,
-    ) -> Result<CutoverOutcome, ClientError> {
-        let path = format!("{}/cutover", instance(name));
-        let work_ms = request.timeout_ms.unwrap_or(0).saturating_add(crate::COMPARING_MS_MAX);
-        let manner = Manner { patience: ANSWER_TIMEOUT + Duration::from_millis(work_ms), ..ONCE };
-        self.call(Method::POST, &path, Some(request), &manner).await
-    }
-
-    /// `POST /v1/instances/{name}/drill`; asked twice it could fail twice.
-    pub async fn drill(
-        &self,
-        name: &str,
-        request: &DrillRequest,
-    ) -> Result<DrillPlan, ClientError> {
-        let manner = if request.check_only { &PLAIN } else { &ONCE };
-        self.call(Method::POST, &format!("{}/drill", instance(name)), Some(request), manner).await
-    }
-
-    /// `POST /v1/instances/{name}/verify`; asked twice it compares twice, which does no harm.
-    pub async fn verify(&self, name: &str) -> Result<VerifyOrdered, ClientError> {
-        let path = format!("{}/verify", instance(name));
-        self.call(Method::POST, &path, None::<&()>, &CHANGE).await
-    }
-
-    /// `GET /v1/health` of one server.
-    pub async fn health(&self, address: &str) -> Result<Health, ClientError> {
-        match self.ask(address, &Method::GET, "/v1/health", None::<&()>, ANSWER_TIMEOUT).await {
+    ) -> Result<A, ClientError> {
+        match self.ask(address, request, patience).await {
             Ok(answer) => answer.map_err(ClientError::Refused),
             Err(error) if let Some(why) = error.distrust() => {
                 Err(ClientError::Stranger { address: address.to_owned(), why })
@@ -547,23 +304,26 @@ impl Client {
     }
 
     /// Asks until there is an answer, or until the time to wait for a leader is over.
-    async fn call<B: Serialize + Sync, A: DeserializeOwned>(
+    async fn call_within<B: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<&B>,
-        manner: &Manner,
+        call: Call<B, A>,
+        arguments: &[(&str, &str)],
+        body: &B,
+        timeouts: Timeouts,
     ) -> Result<A, ClientError> {
-        check_path(path)?;
+        let request = Request::new(call, arguments, body)?;
         self.search().await;
-        let wait = manner.wait.unwrap_or(self.wait);
+        let wait = timeouts.leader.unwrap_or(self.wait);
         let deadline = Instant::now() + wait;
         let mut on_wait = self.on_wait;
         let mut lost = None;
-        let mut turn_away = manner.turn_away;
+        let mut turn_away = timeouts.turn_away.unwrap_or(match call.route.retry {
+            Retry::Idempotent => CHANGE_TURN_AWAY_TIMEOUT,
+            Retry::Always | Retry::Never => TURN_AWAY_TIMEOUT,
+        });
         loop {
             let begun = Instant::now();
-            let asked = self.ask_all(&method, path, body, (manner, turn_away), &mut lost).await;
+            let asked = self.ask_all(&request, timeouts.answer, turn_away, &mut lost).await;
             let error = match asked {
                 Err(error @ (ClientError::Unreachable { .. } | ClientError::Leaderless { .. })) => {
                     error
@@ -581,7 +341,7 @@ impl Client {
             }
             if begun.elapsed() >= turn_away {
                 // A server may need longer than that for its answer.
-                turn_away = manner.patience.min(2 * turn_away);
+                turn_away = timeouts.answer.min(2 * turn_away);
             }
             tokio::time::sleep(ROUND_PAUSE).await;
         }
@@ -591,19 +351,19 @@ impl Client {
     /// answer was lost.
     async fn ask_all<B: Serialize + Sync, A: DeserializeOwned>(
         &self,
-        method: &Method,
-        path: &str,
-        body: Option<&B>,
-        (manner, turn_away): (&Manner, Duration),
+        request: &Request<'_, B>,
+        patience: Duration,
+        turn_away: Duration,
         lost: &mut Option<String>,
     ) -> Result<A, ClientError> {
         let mut last = String::from("no config server is known");
         let mut is_leaderless = false;
+        let retry = request.route.retry;
         let mut queue = self.addresses().clone();
         let tried = queue.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let patience = match manner.repeat != Repeat::Never && queue.len() > 1 {
-            true => manner.patience.min(turn_away),
-            false => manner.patience,
+        let patience = match retry != Retry::Never && queue.len() > 1 {
+            true => patience.min(turn_away),
+            false => patience,
         };
         // Each server names at most one other, so this bounds the hops as well.
         let mut attempts = 2 * queue.len() + 1;
@@ -612,7 +372,7 @@ impl Client {
             && attempts > 0
         {
             attempts -= 1;
-            match self.ask(&address, method, path, body, patience).await {
+            match self.ask(&address, request, patience).await {
                 Ok(Ok(answer)) => {
                     self.prefer(&address);
                     return Ok(answer);
@@ -630,7 +390,7 @@ impl Client {
                 }
                 // It was, and no majority has confirmed it.
                 Ok(Err(refusal))
-                    if refusal.code == ErrorCode::Timeout && manner.repeat == Repeat::Change =>
+                    if refusal.code == ErrorCode::Timeout && retry == Retry::Idempotent =>
                 {
                     last = refusal.to_string();
                     *lost = Some(address.clone());
@@ -644,10 +404,10 @@ impl Client {
                 {
                     return Err(ClientError::Stranger { address, why });
                 }
-                Err(error) if error.is_connect() || manner.repeat != Repeat::Never => {
+                Err(error) if error.is_connect() || retry != Retry::Never => {
                     last = error.why();
                     self.put_last(&address);
-                    if manner.repeat == Repeat::Change && !error.is_connect() {
+                    if retry == Retry::Idempotent && !error.is_connect() {
                         *lost = Some(address.clone());
                     }
                     dead.push(address);
@@ -668,16 +428,15 @@ impl Client {
     async fn ask<B: Serialize + Sync, A: DeserializeOwned>(
         &self,
         address: &str,
-        method: &Method,
-        path: &str,
-        body: Option<&B>,
+        request: &Request<'_, B>,
         patience: Duration,
     ) -> Result<Result<A, ApiError>, answer::Unanswered> {
-        let mut request = self.request(address, method, path, patience);
-        if let Some(body) = body {
-            request = request.json(body);
+        let mut http = self.request(address, request.route.method, &request.target, patience);
+        // `()` stands for no body.
+        if size_of::<B>() > 0 {
+            http = http.json(request.body);
         }
-        answer::receive(request, address, patience).await
+        answer::receive(http, address, patience).await
     }
 
     fn request(
@@ -738,30 +497,6 @@ fn refused(refusal: ApiError, lost: Option<String>) -> ClientError {
     match lost {
         Some(address) => ClientError::Unknown { address, last: refusal.to_string() },
         None => ClientError::Refused(refusal),
-    }
-}
-
-fn instance(name: &str) -> String {
-    format!("/v1/instances/{}", plain(name))
-}
-
-fn host(name: &str) -> String {
-    format!("/v1/hosts/{}", plain(name))
-}
-
-/// A name as one segment of a path. The server gets exactly this name, and checks it.
-fn plain(name: &str) -> String {
-    encode_segment(name)
-}
-
-/// Refuses the names `.` and `..`: the parser of URLs would make another path of them.
-fn check_path(path: &str) -> Result<(), ApiError> {
-    let mut segments = path.split('?').next().unwrap_or_default().split('/');
-    match segments.find(|segment| matches!(*segment, "." | "..")) {
-        Some(name) => {
-            Err(ApiError::new(ErrorCode::NotFound, format!("{name:?} is not a valid name")))
-        }
-        None => Ok(()),
     }
 }
 

@@ -6,16 +6,16 @@
 //! ```
 //!
 //! Only this harmless question is put to several servers at a time. The request itself goes to one, and to another one only as
-//! [`Repeat`](super::Repeat) allows.
+//! the route's [`Retry`](crate::routes::Retry) allows.
 
 use std::time::{Duration, Instant};
 
-use reqwest::Method;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::Client;
 use crate::ClusterStatus;
+use crate::routes::CLUSTER;
 
 /// A server that is alive and near answers within this. After it the next one is asked as well.
 const NEXT_AFTER: Duration = Duration::from_millis(200);
@@ -33,7 +33,8 @@ impl Client {
         let (mut asked, mut questions) = (Vec::new(), JoinSet::new());
         while Instant::now() < end {
             if let Some(address) = next.pop_front() {
-                let question = self.request(&address, &Method::GET, "/v1/cluster", SEARCH_MAX);
+                let question =
+                    self.request(&address, CLUSTER.route.method, CLUSTER.route.path, SEARCH_MAX);
                 asked.push(address.clone());
                 questions.spawn(async move {
                     let answer = question.send().await.ok()?;

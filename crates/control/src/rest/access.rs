@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use api::{Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode};
+use api::{
+    Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode, routes,
+};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
@@ -14,7 +16,7 @@ use super::app::App;
 use super::commit::{UPGRADE_HINT, check_understood, commit};
 use super::failure::{Failure, parse};
 use super::instances::{check_agents, no_instance};
-use super::table::{ADMINISTRATOR, OPERATOR, Route, Table, VIEWER};
+use super::table::Table;
 
 /// Longest body: 100,000 networks, as text.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
@@ -22,15 +24,14 @@ pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/v1/instances/{name}/access", VIEWER, "Who may connect to an instance").gives::<Access>(), show)
-        .add(Route::patch("/v1/instances/{name}/access", OPERATOR, "Change that; answered when nodes and proxies go by it").takes::<ChangeAccess>().gives::<Access>(), change)
-        .add(Route::get("/v1/access/groups", VIEWER, "Groups of networks, which instances can share").gives::<AccessGroups>(), groups)
-        .add(Route::put("/v1/access/groups/{name}", ADMINISTRATOR, "Make a group, or replace its networks").takes::<Vec<String>>().gives::<AccessGroup>(), set_group)
-        .add(Route::patch("/v1/access/groups/{name}", ADMINISTRATOR, "Add networks to a group, and remove some").takes::<ChangeGroup>().gives::<AccessGroup>(), change_group)
-        .add(Route::delete("/v1/access/groups/{name}", ADMINISTRATOR, "Remove a group that no instance uses"), remove_group)
+        .add(routes::ACCESS, show)
+        .add(routes::CHANGE_ACCESS, change)
+        .add(routes::ACCESS_GROUPS, groups)
+        .add(routes::SET_ACCESS_GROUP, set_group)
+        .add(routes::CHANGE_ACCESS_GROUP, change_group)
+        .add(routes::REMOVE_ACCESS_GROUP, remove_group)
 }
 
 fn invalid(why: String) -> ApiError {

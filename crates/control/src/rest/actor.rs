@@ -9,6 +9,7 @@
 
 use std::net::IpAddr;
 
+use api::routes::Rule;
 use api::{
     ApiError, BY_HEADER, CLUSTER_HEADER, CSRF_HEADER, ErrorCode, PersonRole, SECRET_HEADER,
     SESSION_COOKIE,
@@ -20,7 +21,6 @@ use sha2::{Digest as _, Sha256};
 use super::app::App;
 use super::forward;
 use super::listener::Caller;
-use super::table::Rule;
 
 /// Longest name that a caller with the secret can give itself.
 const BY_BYTES_MAX: usize = 128;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::{
     AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
-    NewSilence, Silence,
+    NewSilence, Silence, routes,
 };
 use axum::body::Bytes;
 use axum::extract::{Path, State};
@@ -21,8 +21,7 @@ use super::actor::{Actor, forbidden, hash_of};
 use super::app::App;
 use super::commit::commit;
 use super::failure::{Failure, parse};
-use super::table::Rule::Anyone;
-use super::table::{ADMINISTRATOR, OPERATOR, Route, Table};
+use super::table::Table;
 use crate::alarms::{
     Destination, Message, check_mail, check_webhook, format_of, is_address,
     shown_webhook as shown_url,
@@ -37,21 +36,20 @@ const NAME_BYTES_MAX: usize = 64;
 /// Enough to tell 32 webhooks apart, and too little to guess a URL by.
 const HASH_DIGITS: usize = 4;
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/v1/alarms", Anyone, "What is wrong, since when, what it means and what to do; and the rules").gives::<Alarms>(), list)
-        .add(Route::patch("/v1/alarms/{rule}", OPERATOR, "Say when an alarm is raised").takes::<ChangeAlarm>().gives::<AlarmRule>(), change)
-        .add(Route::post("/v1/alarms/{rule}/test", OPERATOR, "Send such an alarm to all contacts, as a test").gives::<Vec<Contact>>(), test_rule)
-        .add(Route::get("/v1/contacts", OPERATOR, "Who is told of alarms").gives::<Vec<Contact>>(), contacts)
-        .add(Route::post("/v1/contacts", ADMINISTRATOR, "Tell a webhook or an email address of alarms").takes::<AddContact>().gives::<Contact>(), add_contact)
-        .add(Route::delete("/v1/contacts/{id}", ADMINISTRATOR, "Tell a contact nothing any more").gives::<Vec<Contact>>(), remove_contact)
-        .add(Route::post("/v1/contacts/{id}/test", ADMINISTRATOR, "Send a test message to a contact").gives::<Contact>(), test_contact)
-        .add(Route::get("/v1/mail", OPERATOR, "The server that sends email, without its password").gives::<MailServer>(), mail)
-        .add(Route::put("/v1/mail", ADMINISTRATOR, "Change that").takes::<MailServer>().gives::<MailServer>(), set_mail)
-        .add(Route::get("/v1/silences", Anyone, "Alarms that nobody is told of for a while").gives::<Vec<Silence>>(), silences)
-        .add(Route::post("/v1/silences", OPERATOR, "Tell nobody of some alarms for a while").takes::<NewSilence>().gives::<Silence>(), add_silence)
-        .add(Route::delete("/v1/silences/{id}", OPERATOR, "End a silence").gives::<Vec<Silence>>(), remove_silence)
+        .add(routes::ALARMS, list)
+        .add(routes::CHANGE_ALARM, change)
+        .add(routes::TEST_ALARM, test_rule)
+        .add(routes::CONTACTS, contacts)
+        .add(routes::ADD_CONTACT, add_contact)
+        .add(routes::REMOVE_CONTACT, remove_contact)
+        .add(routes::TEST_CONTACT, test_contact)
+        .add(routes::MAIL, mail)
+        .add(routes::SET_MAIL, set_mail)
+        .add(routes::SILENCES, silences)
+        .add(routes::ADD_SILENCE, add_silence)
+        .add(routes::REMOVE_SILENCE, remove_silence)
 }
 
 fn invalid(why: impl Into<String>) -> ApiError {

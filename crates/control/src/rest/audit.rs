@@ -3,7 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use api::{ApiError, AuditEntry, CLUSTER_HEADER, ErrorCode, Event, PersonRole, RECORDS_COUNT_MAX};
+use api::{
+    ApiError, AuditEntry, CLUSTER_HEADER, ErrorCode, Event, PersonRole, RECORDS_COUNT_MAX, routes,
+};
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
@@ -16,18 +18,14 @@ use serde::Deserialize;
 use super::actor::Actor;
 use super::app::App;
 use super::failure::Failure;
-use super::table::Rule::Process;
-use super::table::{OPERATOR, Route, Table};
+use super::table::Table;
 use crate::records::{Kind, Record, Wanted, relay};
 
 /// What one answer has unless its `limit` says something else.
 const LIMIT_DEFAULT: usize = 100;
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
-    table
-        .add(Route::get("/v1/audit", OPERATOR, "Who changed what, newest first. Operators see what they did themselves").query(&["who", "instance", "from_ms", "to_ms", "after", "before", "limit", "format"]).gives::<Vec<AuditEntry>>().local(), list)
-        .add(Route::post("/v1/raft/audit", Process, "An audit entry, from a server that does not lead").local(), hear)
+    table.add(routes::AUDIT, list).add(routes::SERVER_AUDIT, hear)
 }
 
 /// What is asked for, of events and of audit entries.

@@ -2,7 +2,7 @@
 
 use api::{
     ApiError, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, DeleteKeys,
-    ErrorCode, FindPrefixes, JobStatus, KeyPage, PersonRole, SlowCommand, ValuePage,
+    ErrorCode, FindPrefixes, KeyPage, SlowCommand, ValuePage, routes,
 };
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
@@ -13,30 +13,25 @@ use super::app::App;
 use super::backups::JobAnswer;
 use super::failure::{Failure, parse};
 use super::jobs;
-use super::table::Rule::Data;
-use super::table::{OPERATOR, Route, Rule, Table, VIEWER};
+use super::table::Table;
 use crate::browse::{self, Asker, By, Kind, Part, Query, Search, Typed};
 
 /// Elements of a page, unless the request says how many; and clients.
 const LIMIT_DEFAULT: usize = 100;
 const CLIENTS_DEFAULT: usize = 1000;
 
-const SEE: Rule = Data(PersonRole::Viewer);
-const CHANGE: Rule = Data(PersonRole::Operator);
-
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/v1/instances/{name}/keys", SEE, "Find keys").query(&["db", "match", "type", "cursor", "limit"]).gives::<KeyPage>(), keys)
-        .add(Route::post("/v1/instances/{name}/keys/delete", CHANGE, "Remove keys by pattern, or count them").takes::<DeleteKeys>().gives::<JobStatus>(), delete)
-        .add(Route::post("/v1/instances/{name}/keys/delete/stop", CHANGE, "Stop removing keys, whoever has begun it"), stop_removals)
-        .add(Route::get("/v1/instances/{name}/value", SEE, "A part of a value").query(&["db", "key", "cursor", "limit"]).gives::<ValuePage>(), value)
-        .add(Route::post("/v1/instances/{name}/command", SEE, "Send a command that the role allows").takes::<CommandRequest>().gives::<CommandAnswer>(), command)
-        .add(Route::get("/v1/instances/{name}/commands", VIEWER, "Commands that the role allows, with help").gives::<Vec<CommandHelp>>(), commands)
-        .add(Route::get("/v1/instances/{name}/slowlog", SEE, "Commands that took long").query(&["limit"]).gives::<Vec<SlowCommand>>(), slow_log)
-        .add(Route::get("/v1/instances/{name}/clients", SEE, "Who is connected").query(&["limit"]).gives::<Vec<ClientInfo>>(), clients)
-        .add(Route::post("/v1/instances/{name}/clients/close", OPERATOR, "Close the connection of a client").takes::<CloseClient>(), close)
-        .add(Route::post("/v1/instances/{name}/prefixes", SEE, "Estimate the memory of keys by prefix").takes::<FindPrefixes>().gives::<JobStatus>(), prefixes)
+        .add(routes::KEYS, keys)
+        .add(routes::DELETE_KEYS, delete)
+        .add(routes::STOP_DELETING_KEYS, stop_removals)
+        .add(routes::VALUE, value)
+        .add(routes::COMMAND, command)
+        .add(routes::COMMANDS, commands)
+        .add(routes::SLOW_LOG, slow_log)
+        .add(routes::CLIENTS, clients)
+        .add(routes::CLOSE_CLIENT, close)
+        .add(routes::PREFIXES, prefixes)
 }
 
 fn by(actor: &Actor) -> By<'_> {

@@ -7,15 +7,14 @@
 //!
 //! What the pages show comes from `/v1/...`, with the rights of the person who has signed in.
 
-use api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode, routes};
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use console::File;
 
 use super::failure::Failure;
-use super::table::Rule::Anyone;
-use super::table::{Route, Table};
+use super::table::Table;
 
 /// Nothing but files of this server, no code in the page itself, no page of others around it, and text never becomes markup.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'; \
@@ -25,14 +24,13 @@ const ASK: &str = "no-cache";
 /// Another version has another address.
 const KEEP: &str = "public, max-age=31536000, immutable";
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/", Anyone, "The console").local(), page)
-        .add(Route::get("/console", Anyone, "The same").local(), page)
-        .add(Route::get("/console/", Anyone, "The same").local(), page)
-        .add(Route::get("/console/{*path}", Anyone, "Its pages").local(), page)
-        .add(Route::get("/console/files/{*path}", Anyone, "Its files").local(), file)
+        .add(routes::HOME, page)
+        .add(routes::CONSOLE, page)
+        .add(routes::CONSOLE_SLASH, page)
+        .add(routes::CONSOLE_PAGE, page)
+        .add(routes::CONSOLE_FILE, file)
 }
 
 async fn page(headers: HeaderMap) -> Response {

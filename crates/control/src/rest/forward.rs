@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use api::routes::Route;
 use api::{ApiError, CSRF_HEADER, ErrorCode, SESSION_COOKIE};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
@@ -23,7 +24,6 @@ use tokio::time::{sleep, timeout};
 
 use super::actor::{Claim, Shown, hash_of};
 use super::app::App;
-use super::table::Route;
 
 /// For whom a config server asks: `session HASH`, `token ID HASH` or `nobody`. It counts only beside the secret, as do the others.
 pub(super) const FOR_HEADER: &str = "x-pollux-for";

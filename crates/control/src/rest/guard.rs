@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode};
+use api::routes::{self, Route, Rule};
+use api::{ApiError, ErrorCode, PersonRole};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::request::Parts;
@@ -23,13 +24,10 @@ use super::app::App;
 use super::failure::Failure;
 use super::listener::Caller;
 use super::scope::Share;
-use super::table::{Route, Rule, VIEWER};
 use super::trail::Draft;
 use super::{access, forward, scope, session};
 use crate::consensus::BODY_BYTES_MAX;
 
-/// Open to everybody also where reading takes a sign-in: whether clients are served, and whom to ask.
-const ALWAYS_OPEN: [&str; 4] = ["/v1/health", "/v1/health/{name}", "/v1/live", "/v1/cluster"];
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Within this the whole body of an unknown caller must have arrived. Other callers may pause for so long between its parts.
@@ -102,7 +100,7 @@ pub(super) async fn guard(
 }
 
 fn is_of_session(path: &str) -> bool {
-    path.starts_with("/v1/session")
+    path.starts_with(routes::SESSION.route.path)
 }
 
 /// Who may ask for what is not there. Strangers do not learn whether it is where only others may ask.
@@ -112,7 +110,7 @@ fn rule_of_others(app: &App, matched: Option<&MatchedPath>, is_safe: bool) -> Ru
     match routes.any(|route| is_here(route) && route.rule == Rule::Process) {
         true => Rule::Process,
         false if is_safe => Rule::Anyone,
-        false => VIEWER,
+        false => Rule::Role(PersonRole::Viewer),
     }
 }
 
@@ -129,7 +127,7 @@ fn admit(
     };
     let is_open = || {
         route.is_page()
-            || ALWAYS_OPEN.contains(&route.path)
+            || route.is_always_open
             || !app.controller.consensus.state().people.is_reading_closed
     };
     actor.check(rule, is_safe, is_open)?;

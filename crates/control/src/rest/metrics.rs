@@ -1,6 +1,6 @@
 //! Figures over time. Each config server answers by itself, as each hears all reports.
 
-use api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport};
+use api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, routes};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
@@ -11,18 +11,16 @@ use serde::Deserialize;
 
 use super::app::App;
 use super::failure::{Failure, parse};
-use super::table::Rule::{Anyone, Process};
-use super::table::{Route, Table};
+use super::table::Table;
 use crate::metrics::{CONTENT_TYPE, Chart, Metrics, Wish, own_name};
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/v1/metrics", Anyone, "Figures over time, for charts").query(&["subjects", "names", "from_ms", "to_ms", "points"]).gives::<MetricsAnswer>().local(), chart)
-        .add(Route::get("/v1/metrics/latest", Anyone, "The newest figures of everything").gives::<LatestMetrics>().local(), latest)
-        .add(Route::get("/v1/metrics/names", Anyone, "Which figures there are").gives::<Vec<MetricName>>().local(), names)
-        .add(Route::get("/metrics", Anyone, "The newest figures for Prometheus, as text: the leader tells of everything, others of themselves").query(&["all"]).local(), exposition)
-        .add(Route::post("/v1/raft/metrics", Process, "Figures of another config server").local(), hear_server)
+        .add(routes::METRICS, chart)
+        .add(routes::LATEST_METRICS, latest)
+        .add(routes::METRIC_NAMES, names)
+        .add(routes::PROMETHEUS, exposition)
+        .add(routes::SERVER_METRICS, hear_server)
 }
 
 #[derive(Debug, Deserialize)]

@@ -7,7 +7,7 @@
 //!                                                            `- not the leader: forwarded, or 421 with its address
 //! ```
 //!
-//! `routes.rs` has all requests, with who may make them.
+//! [`api::routes`] declares all routes, and `routes.rs` binds their handlers.
 
 mod access;
 mod actor;
@@ -64,6 +64,7 @@ mod trail;
 mod trust;
 
 pub(crate) use actor::is_same_secret;
+use api::routes::Rule;
 use api::{ApiError, ErrorCode};
 pub(crate) use app::App;
 use axum::extract::{DefaultBodyLimit, Request};
@@ -72,7 +73,6 @@ use axum::{Router, middleware};
 pub(crate) use failure::Failure;
 pub(crate) use listener::{Caller, Listener};
 pub(crate) use table::Routes;
-pub use table::Rule;
 
 /// All requests that are answered, with their handlers.
 pub(crate) fn table() -> (Router<App>, Routes) {

@@ -1,14 +1,16 @@
 //! `GET /v1/openapi.json`: what this API is, for programs that make clients, tests and pages of it.
 //!
 //! ```text
-//!   routes.rs: methods, paths, who may ----------------+
-//!   api: types with their doc comments -------+--> one document of OpenAPI 3.1, made once
+//!   api::routes: methods, paths, rules --+
+//!   api: types and their doc comments ---+--> one document of OpenAPI 3.1, made once
 //! ```
 //!
-//! Requests of processes are left out. So is what stands outside of `/v1/`: the console, and figures for Prometheus.
+//! Requests of processes are left out. So is what stands outside of `/v1/`: the console, and metrics for Prometheus.
 
 use std::sync::OnceLock;
 
+use api::routes::query::Parameter;
+use api::routes::{self, Route, Rule};
 use api::{ApiError, CSRF_HEADER, SECRET_HEADER, SESSION_COOKIE};
 use axum::body::Bytes;
 use axum::extract::State;
@@ -18,8 +20,7 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::app::App;
-use super::table::Rule::{self, Anyone};
-use super::table::{Route, Table};
+use super::table::Table;
 
 const ABOUT: &str = "\
 Everything that the command line, the console and the agents of Pollux do goes through this API of the config servers.
@@ -31,52 +32,8 @@ Everything that the command line, the console and the agents of Pollux do goes t
 - Fields that a program does not know should be ignored: later versions add some. A field that is missing has its default.
 - Times are milliseconds since 1970, UTC.";
 
-/// What may follow `?`: its type in JSON, and what it says.
-const PARAMETERS: &[(&str, &str, &str)] = &[
-    ("after", "integer", "Only those with a higher number."),
-    ("before", "integer", "Only those with a lower number."),
-    (
-        "code",
-        "string",
-        "From the provider of OpenID Connect, as are `state`, `error` and `error_description`.",
-    ),
-    ("cursor", "string", "From the answer before it; without it the first part."),
-    ("db", "integer", "Number of the database; 0 unless something else is said."),
-    ("error", "string", "Why the provider refuses."),
-    ("error_description", "string", "The same for a person."),
-    ("format", "string", "`jsonl`: one entry a line, all that are wanted, the oldest first."),
-    ("from_ms", "integer", "Not before this time."),
-    ("instance", "string", "Only what is about this instance."),
-    ("key", "string", "Any bytes, percent-encoded."),
-    (
-        "limit",
-        "integer",
-        "The most items to return; for keys it is approximate. Of events: the oldest ones after `after`, or without that the newest; 100 unless something else is said, 1000 at most.",
-    ),
-    ("force", "boolean", "`true`: do it although a check refuses it."),
-    (
-        "lost",
-        "boolean",
-        "`true`: the host is lost for good, with all that ran there. Refused (409) while it reports.",
-    ),
-    ("match", "string", "Only keys of this pattern, as KEYS has it."),
-    ("names", "string", "Of metrics, with commas between them."),
-    (
-        "now",
-        "boolean",
-        "`true`: the data is removed for good, also that of an instance that was deleted before. The name is free when the agents have removed the \
-         directories; hosts that are silent for longer than `replace_after_seconds` are not waited for.",
-    ),
-    ("points", "integer", "About so many values in each series."),
-    ("state", "string", "Names the attempt to sign in."),
-    ("subjects", "string", "Processes, hosts or instances, with commas between them."),
-    ("to_ms", "integer", "Not after this time."),
-    ("type", "string", "Only keys with values of this type."),
-    ("who", "string", "Only what this person, token or user of the command line did."),
-];
-
 pub(super) fn routes(table: Table) -> Table {
-    table.add(Route::get("/v1/openapi.json", Anyone, "This description").local(), show)
+    table.add(routes::OPENAPI, show)
 }
 
 async fn show(State(app): State<App>) -> Response {
@@ -147,18 +104,18 @@ fn ways_in() -> Value {
 fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let is_change = !route.method.is_safe();
     let mut answer = json!({"description": "Done"});
-    if let Some(gives) = route.gives {
+    if let Some(gives) = route.response {
         answer["content"] = content(&gives(generator).to_value());
     }
     let named = route.path.split('/').filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
     let named = named.map(
         |name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}),
     );
-    let parameters: Vec<Value> = named.chain(route.query.iter().map(|name| query(name))).collect();
+    let parameters: Vec<Value> = named.chain(route.query.iter().map(query)).collect();
     let mut operation = json!({
         "operationId": id(route),
         "tags": [route.path.split('/').nth(2).unwrap_or_default()],
-        "summary": route.about,
+        "summary": route.summary,
         "description": who_may(route),
         "parameters": parameters,
         "responses": {"2XX": answer, "default": {"$ref": "#/components/responses/Refusal"}},
@@ -168,7 +125,7 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
             _ => json!([{"secret": []}, {"token": []}, {"session": []}]),
         },
     });
-    if let Some(takes) = route.takes {
+    if let Some(takes) = route.request {
         let body = json!({"required": true, "content": content(&takes(generator).to_value())});
         operation["requestBody"] = body;
     }
@@ -179,10 +136,9 @@ fn content(schema: &Value) -> Value {
     json!({"application/json": {"schema": schema}})
 }
 
-fn query(name: &str) -> Value {
-    let known = PARAMETERS.iter().find(|(known, ..)| *known == name);
-    let (_, kind, about) = known.copied().unwrap_or((name, "string", ""));
-    json!({"name": name, "in": "query", "description": about, "schema": {"type": kind}})
+fn query(parameter: &Parameter) -> Value {
+    let Parameter { name, kind, description } = parameter;
+    json!({"name": name, "in": "query", "description": description, "schema": {"type": kind}})
 }
 
 /// `get_instances_name_settings`
@@ -291,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reference_leads_somewhere_and_every_parameter_is_explained() {
+    fn every_reference_leads_somewhere_and_no_text_is_rustdoc() {
         let (_, routes) = table();
         let document = document(routes.all());
         let mut count = 0;
@@ -300,9 +256,6 @@ mod tests {
                 let pointer = reference.strip_prefix('#').expect("within the document");
                 assert!(document.pointer(pointer).is_some(), "{reference}");
                 count += 1;
-            }
-            if fields.get("in") == Some(&json!("query")) {
-                assert_ne!(fields["description"], "", "{}: say it in PARAMETERS", fields["name"]);
             }
             if let Some(Value::String(text)) = fields.get("description") {
                 assert!(!text.contains("[`") && !text.contains("`None`"), "{text}");

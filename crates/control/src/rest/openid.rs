@@ -39,10 +39,10 @@ use super::session::{attempt, begin};
 use super::{session, trail};
 use crate::outside;
 
-const RETURN_PATH: &str = "/v1/session/openid/return";
+const RETURN_PATH: &str = api::routes::OPENID_RETURN.route.path;
 /// Holds `STATE.NONCE.VERIFIER` while the browser is at the provider.
 const COOKIE: &str = "pollux-openid";
-const COOKIE_PATH: &str = "/v1/session/openid";
+const COOKIE_PATH: &str = api::routes::OPENID_START.route.path;
 const COOKIE_SECONDS: u64 = 600;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 const TEXT_LENGTH_MAX: usize = 500;

@@ -1,9 +1,6 @@
 //! People with their roles, and links with which they sign in once.
 
-use api::{
-    ApiError, ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenId,
-    OpenSession, Person, SessionStatus, SignIn, SignInWays, TokenCreated, is_person_name,
-};
+use api::{ApiError, ChangePerson, CreateLink, ErrorCode, Link, Person, is_person_name, routes};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -16,36 +13,34 @@ use super::app::App;
 use super::commit::commit;
 use super::failure::{Failure, parse};
 use super::session::{attempt, secret};
-use super::table::Rule::Newcomer;
-use super::table::{ADMINISTRATOR, Route, Table, VIEWER};
+use super::table::Table;
 use super::{openid, session, tokens};
 
 /// Instances that a person or a token can be limited to.
 const INSTANCES_COUNT_MAX: usize = 100;
 const LINK_SECONDS_MAX: u64 = 7 * 86_400;
 
-#[rustfmt::skip]
 pub(super) fn routes(table: Table) -> Table {
     table
-        .add(Route::get("/v1/people", ADMINISTRATOR, "Who may use the console and the API").gives::<Vec<Person>>(), list)
-        .add(Route::get("/v1/people/{name}", ADMINISTRATOR, "One person").gives::<Person>(), show)
-        .add(Route::put("/v1/people/{name}", VIEWER, "Add or change a person; people may change their own password").takes::<ChangePerson>().gives::<Person>(), set)
-        .add(Route::delete("/v1/people/{name}", ADMINISTRATOR, "Remove a person; their sessions end").gives::<Person>(), remove)
-        .add(Route::post("/v1/links", ADMINISTRATOR, "Make a link with which a person signs in once").takes::<CreateLink>().gives::<Link>(), link)
-        .add(Route::get("/v1/session", VIEWER, "Who is signed in here").gives::<SessionStatus>(), session::show)
-        .add(Route::post("/v1/session", Newcomer, "Sign in with a password or a link; the answer sets a cookie").takes::<SignIn>().gives::<SessionStatus>(), session::sign_in)
-        .add(Route::delete("/v1/session", VIEWER, "Sign out"), session::sign_out)
-        .add(Route::get("/v1/session/ways", Newcomer, "How people can sign in").gives::<SignInWays>().local(), session::ways)
-        .add(Route::get("/v1/session/openid", Newcomer, "Lead the browser to the provider of OpenID Connect").local(), openid::start)
-        .add(Route::get("/v1/session/openid/return", Newcomer, "The browser comes back from there").query(&["code", "state", "error", "error_description"]), openid::end)
-        .add(Route::get("/v1/sessions", VIEWER, "Where people are signed in; without the role administrator one's own").gives::<Vec<OpenSession>>(), session::list)
-        .add(Route::delete("/v1/sessions/{id}", VIEWER, "End a session").gives::<Vec<OpenSession>>(), session::end)
-        .add(Route::get("/v1/tokens", ADMINISTRATOR, "Tokens of programs").gives::<Vec<ApiToken>>(), tokens::list)
-        .add(Route::post("/v1/tokens", ADMINISTRATOR, "Make a token; it is shown once").takes::<CreateToken>().gives::<TokenCreated>(), tokens::create)
-        .add(Route::delete("/v1/tokens/{id}", ADMINISTRATOR, "Withdraw a token").gives::<Vec<ApiToken>>(), tokens::remove)
-        .add(Route::get("/v1/openid", ADMINISTRATOR, "The provider of OpenID Connect").gives::<OpenId>(), openid::show)
-        .add(Route::put("/v1/openid", ADMINISTRATOR, "Let people sign in with a provider").takes::<OpenId>().gives::<OpenId>(), openid::set)
-        .add(Route::delete("/v1/openid", ADMINISTRATOR, "Let nobody come from there any more"), openid::remove)
+        .add(routes::USERS, list)
+        .add(routes::USER, show)
+        .add(routes::SET_USER, set)
+        .add(routes::DELETE_USER, remove)
+        .add(routes::CREATE_LINK, link)
+        .add(routes::SESSION, session::show)
+        .add(routes::SIGN_IN, session::sign_in)
+        .add(routes::SIGN_OUT, session::sign_out)
+        .add(routes::SIGN_IN_WAYS, session::ways)
+        .add(routes::OPENID_START, openid::start)
+        .add(routes::OPENID_RETURN, openid::end)
+        .add(routes::SESSIONS, session::list)
+        .add(routes::END_SESSION, session::end)
+        .add(routes::TOKENS, tokens::list)
+        .add(routes::CREATE_TOKEN, tokens::create)
+        .add(routes::DELETE_TOKEN, tokens::remove)
+        .add(routes::OPENID, openid::show)
+        .add(routes::SET_OPENID, openid::set)
+        .add(routes::REMOVE_OPENID, openid::remove)
 }
 
 async fn list(State(app): State<App>) -> Result<Json<Vec<Person>>, Failure> {

@@ -1,10 +1,11 @@
-//! People and tokens that are limited to some instances: what they may ask for, and what is left out of the answers.
+//! Users and tokens that are limited to some instances: what they may ask for, and what is left out of the answers.
 //!
-//! Whatever is named nowhere in this file is refused to them, so a new route shows nothing by mistake.
+//! The [`Scope`] of a route decides. By default they may use a route only if its path names one of their instances.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use api::routes::{self, Route, Scope};
 use api::{
     ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
     JobStatus, PersonRole, RestoreRequest, Undelete,
@@ -18,7 +19,6 @@ use serde_json::Value;
 use super::actor::{Actor, forbidden};
 use super::app::App;
 use super::failure::{Failure, parse};
-use super::table::Route;
 use crate::browse::decoded_part;
 
 /// Largest answer that is cut down.
@@ -26,50 +26,11 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Jobs that are remembered.
 const JOBS_COUNT_MAX: usize = 1000;
 
-/// Paths that name an instance, or something of one, in their third part.
-const OF_INSTANCE: [&str; 3] = ["/v1/instances/{name}", "/v1/deleted/{name}", "/v1/health/{name}"];
-const OF_BACKUP: &str = "/v1/backups/{id}";
-const JOB: &str = "/v1/jobs/{id}";
-/// Figures of everything, and those of subjects that the request names.
-const LATEST_METRICS: &str = "/v1/metrics/latest";
-const METRICS: &str = "/v1/metrics";
-
-/// What is the same for everybody, or is cut down by its handler.
-const COMMON: [&str; 10] = [
-    "/v1/audit",
-    "/v1/cluster",
-    "/v1/health",
-    "/v1/live",
-    "/v1/metrics/names",
-    "/v1/session",
-    "/v1/sessions",
-    "/v1/settings",
-    "/v1/specs",
-    "/v1/specs/{name}",
-];
-/// Changes of what is one's own. The handlers look whose it is.
-const OWN: [(&str, &str); 6] = [
-    ("PUT", "/v1/people/{name}"),
-    ("POST", "/v1/session"),
-    ("DELETE", "/v1/session"),
-    ("DELETE", "/v1/sessions/{id}"),
-    ("POST", "/v1/silences"),
-    ("DELETE", "/v1/silences/{id}"),
-];
-
-/// Lists in answers: where they are, and which field of their elements names the instance; empty: none of it is shown.
-const LISTS: &[(&str, &[(&str, &str)])] = &[
-    ("/v1/alarms", &[("/raised", "instance"), ("/over", "instance"), ("/silences", "instance")]),
-    ("/v1/backups", &[("", "instance")]),
-    ("/v1/deleted", &[("", "name")]),
-    ("/v1/events", &[("", "instance")]),
-    ("/v1/instances", &[("", "name")]),
-    ("/v1/silences", &[("", "instance")]),
-    (
-        "/v1/status",
-        &[("/instances", "name"), ("/hosts", ""), ("/warnings", ""), ("/alarms", "instance")],
-    ),
-];
+/// Paths that begin like these have the name of an instance as their third segment.
+const OF_INSTANCE: [&str; 3] =
+    [routes::INSTANCE.route.path, routes::UNDELETE.route.path, routes::INSTANCE_HEALTH.route.path];
+/// Paths that begin like this have the id of a backup as their third segment.
+const OF_BACKUP: &str = routes::BACKUP.route.path;
 
 /// What becomes of an answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,37 +83,28 @@ pub(super) fn check(app: &App, actor: &Actor, route: &Route, uri: &Uri) -> Resul
     if actor.instances.is_empty() {
         return Ok(Share::All);
     }
-    let template = route.path;
-    let is_read = route.method == Method::GET;
-    if let Some(instance) = instance_of(template, uri.path()) {
-        return match actor.sees(&instance) {
-            true if is_read => Ok(Share::All),
-            true => Ok(Share::Job),
-            false => Err(beyond(actor, &format!("this is about {instance}"))),
-        };
+    match route.scope {
+        Scope::Unlimited => Ok(Share::All),
+        Scope::Lists(lists) => Ok(Share::Lists(lists)),
+        Scope::FilteredMetrics => Ok(Share::Metrics),
+        Scope::RequestedMetrics if asks_for_own(app, actor, uri) => Ok(Share::All),
+        Scope::OwnJob => {
+            let id = uri.path().rsplit('/').next().unwrap_or_default();
+            match app.sign_ins.jobs.is_of(id, &actor.who) {
+                true => Ok(Share::All),
+                false => Err(beyond(actor, "somebody else has begun this job")),
+            }
+        }
+        Scope::NamedInstance | Scope::RequestedMetrics => match instance_of(route.path, uri.path())
+        {
+            None => Err(beyond(actor, "this is about the whole cluster")),
+            Some(instance) if !actor.sees(&instance) => {
+                Err(beyond(actor, &format!("this is about {instance}")))
+            }
+            Some(_) if route.method == Method::GET => Ok(Share::All),
+            Some(_) => Ok(Share::Job),
+        },
     }
-    if template == JOB {
-        let id = uri.path().rsplit('/').next().unwrap_or_default();
-        return match app.sign_ins.jobs.is_of(id, &actor.who) {
-            true => Ok(Share::All),
-            false => Err(beyond(actor, "somebody else has begun this job")),
-        };
-    }
-    let lists = LISTS.iter().find(|(path, _)| *path == template);
-    // Pages of the console, and the description of the API.
-    let is_page = route.is_page() || template.starts_with("/v1/openapi");
-    match lists {
-        Some((_, lists)) if is_read => Ok(Share::Lists(lists)),
-        _ if is_read && template == LATEST_METRICS => Ok(Share::Metrics),
-        _ if is_read && template == METRICS && asks_for_own(app, actor, uri) => Ok(Share::All),
-        _ if is_read && (is_page || COMMON.contains(&template)) => Ok(Share::All),
-        _ if is_of_own(route) => Ok(Share::All),
-        _ => Err(beyond(actor, "this is about the whole cluster")),
-    }
-}
-
-fn is_of_own(route: &Route) -> bool {
-    OWN.iter().any(|(method, path)| route.method == *method && route.path == *path)
 }
 
 /// Refuses a body that asks for more than the route's rule covers, or that would reach others although the path names an instance of
@@ -171,8 +123,8 @@ pub(super) fn check_body(
         let instance = instance_of(route.path, uri.path()).unwrap_or_default();
         app.controller.consensus.state().backups_of(&instance).policy.store
     };
-    check_rights(actor, route.path, body, store)?;
-    match !actor.instances.is_empty() && reaches_others(actor, route.path, body, store) {
+    check_rights(actor, route, body, store)?;
+    match !actor.instances.is_empty() && reaches_others(actor, route, body, store) {
         false => Ok(()),
         true => Err(beyond(actor, "this would reach further")),
     }
@@ -181,22 +133,23 @@ pub(super) fn check_body(
 /// `store`: where the backups of the instance are.
 fn check_rights(
     actor: &Actor,
-    template: &str,
+    route: &Route,
     body: &Bytes,
     store: impl Fn() -> String,
 ) -> Result<(), ApiError> {
-    let lacks = match template {
-        "/v1/instances/{name}" if actor.role < Some(PersonRole::Administrator) => {
-            let is_file = |name: &String| name.trim().eq_ignore_ascii_case("aclfile");
-            let changes_users = parse(body).is_ok_and(|change: ChangeInstance| {
-                !change.users.is_empty() || change.set.keys().chain(&change.unset).any(is_file)
-            });
-            changes_users
-                .then_some("change the users of an instance: that takes the role administrator")
-        }
-        "/v1/instances/{name}/backup-policy" if !actor.sees_data => changes_store(body, store)
-            .then_some("choose where backups go: that takes the right to see keys and values"),
-        _ => None,
+    let lacks = if route.is(routes::CHANGE_INSTANCE) && actor.role < Some(PersonRole::Administrator)
+    {
+        let is_file = |name: &String| name.trim().eq_ignore_ascii_case("aclfile");
+        let changes_users = parse(body).is_ok_and(|change: ChangeInstance| {
+            !change.users.is_empty() || change.set.keys().chain(&change.unset).any(is_file)
+        });
+        changes_users
+            .then_some("change the users of an instance: that takes the role administrator")
+    } else if route.is(routes::CHANGE_BACKUP_POLICY) && !actor.sees_data {
+        changes_store(body, store)
+            .then_some("choose where backups go: that takes the right to see keys and values")
+    } else {
+        None
     };
     lacks.map_or(Ok(()), |what| {
         Err(forbidden(format!("{} may not {what}", actor.who)).hint(actor.how_to_get_more()))
@@ -210,27 +163,27 @@ fn changes_store(body: &Bytes, store: impl Fn() -> String) -> bool {
 }
 
 /// `store`: where the backups of the instance are. Bodies are read as the handlers read them, which refuse what they do not understand.
-fn reaches_others(actor: &Actor, template: &str, body: &Bytes, store: impl Fn() -> String) -> bool {
-    match template {
-        "/v1/instances/{name}/restore" => parse(body).is_ok_and(|request: RestoreRequest| {
+fn reaches_others(actor: &Actor, route: &Route, body: &Bytes, store: impl Fn() -> String) -> bool {
+    if route.is(routes::RESTORE) {
+        parse(body).is_ok_and(|request: RestoreRequest| {
             let is_foreign =
                 matches!(&request.into, Destination::New { name, .. } if !actor.sees(name));
             is_foreign || request.store.is_some() || request.cluster.is_some()
-        }),
-        // Files on hosts, or data of other clusters.
-        "/v1/instances/{name}/backup-policy" => changes_store(body, store),
-        "/v1/deleted/{name}/erase" => {
-            parse(body).is_ok_and(|request: api::EraseRequest| request.store.is_some())
-        }
-        "/v1/deleted/{name}" => parse(body)
-            .is_ok_and(|request: Undelete| request.name.is_some_and(|name| !actor.sees(&name))),
-        // A host has nodes of others, too.
-        "/v1/instances/{name}/drill" => {
-            parse(body).is_ok_and(|request: DrillRequest| request.kind != DrillKind::Process)
-        }
-        // It writes a file on a host.
-        "/v1/backups/{id}/export" => true,
-        _ => false,
+        })
+    } else if route.is(routes::CHANGE_BACKUP_POLICY) {
+        // A store reaches files on hosts, or data of other clusters.
+        changes_store(body, store)
+    } else if route.is(routes::ERASE) {
+        parse(body).is_ok_and(|request: api::EraseRequest| request.store.is_some())
+    } else if route.is(routes::UNDELETE) {
+        parse(body)
+            .is_ok_and(|request: Undelete| request.name.is_some_and(|name| !actor.sees(&name)))
+    } else if route.is(routes::DRILL) {
+        // A host also runs nodes of other instances.
+        parse(body).is_ok_and(|request: DrillRequest| request.kind != DrillKind::Process)
+    } else {
+        // An export writes a file on a host.
+        route.is(routes::EXPORT_BACKUP)
     }
 }
 
@@ -313,7 +266,6 @@ fn cut_lists(actor: &Actor, lists: &[(&str, &str)], value: &mut Value) {
 mod tests {
     use serde_json::json;
 
-    use super::super::table::{ADMINISTRATOR, VIEWER};
     use super::*;
 
     fn limited() -> Actor {
@@ -340,13 +292,13 @@ mod tests {
 
     #[test]
     fn lists_are_cut_down() {
-        let check = |path: &str, mut value: Value, expect: Value| {
-            let (_, lists) = LISTS.iter().find(|(known, _)| *known == path).expect(path);
+        let check = |route: Route, mut value: Value, expect: Value| {
+            let Scope::Lists(lists) = route.scope else { panic!("{} has no lists", route.path) };
             cut_lists(&limited(), lists, &mut value);
-            assert_eq!(value, expect, "{path}");
+            assert_eq!(value, expect, "{}", route.path);
         };
         check(
-            "/v1/status",
+            routes::STATUS.route,
             json!({
                 "instances": [{"name": "shop"}, {"name": "other"}],
                 "hosts": [{"name": "a"}], "warnings": ["other is slow"], "revision": 7,
@@ -354,7 +306,7 @@ mod tests {
             json!({"instances": [{"name": "shop"}], "hosts": [], "warnings": [], "revision": 7}),
         );
         check(
-            "/v1/events",
+            routes::EVENTS.route,
             json!([{"id": 1}, {"id": 2, "instance": "shop"}, {"id": 3, "instance": "other"}]),
             json!([{"id": 2, "instance": "shop"}]),
         );
@@ -362,12 +314,12 @@ mod tests {
 
     #[test]
     fn what_reaches_others_is_refused() {
-        let check = |path: &str, body: Value, expect: bool| {
+        let check = |route: Route, body: Value, expect: bool| {
             let text = Bytes::from(body.to_string());
-            let found = reaches_others(&limited(), path, &text, || "s3://own".to_owned());
-            assert_eq!(found, expect, "{path} {body}");
+            let found = reaches_others(&limited(), &route, &text, || "s3://own".to_owned());
+            assert_eq!(found, expect, "{} {body}", route.path);
         };
-        let restore = "/v1/instances/{name}/restore";
+        let restore = routes::RESTORE.route;
         check(restore, json!({"target": "newest", "into": "in-place"}), false);
         check(restore, json!({"target": "newest", "into": {"new": {"name": "shop"}}}), false);
         check(restore, json!({"target": "newest", "into": {"new": {"name": "other"}}}), true);
@@ -375,20 +327,19 @@ mod tests {
         check(restore, json!(["newest", null, null, null, {}, false, {"new": ["other"]}]), true);
         let elsewhere = json!({"target": "newest", "into": "in-place", "store": "s3://other"});
         check(restore, elsewhere, true);
-        let policy = "/v1/instances/{name}/backup-policy";
+        let policy = routes::CHANGE_BACKUP_POLICY.route;
         check(policy, json!({"store": "s3://own", "keep_seconds": 60}), false);
         check(policy, json!({"store": "/etc"}), true);
-        check("/v1/deleted/{name}", json!({"port": 7000}), false);
-        check("/v1/deleted/{name}", json!({"name": "other"}), true);
-        check("/v1/instances/{name}/drill", json!({"kind": "process"}), false);
-        check("/v1/instances/{name}/drill", json!({"kind": "host"}), true);
-        check("/v1/instances/{name}/scale", json!({"replicas": 2}), false);
+        check(routes::UNDELETE.route, json!({"port": 7000}), false);
+        check(routes::UNDELETE.route, json!({"name": "other"}), true);
+        check(routes::DRILL.route, json!({"kind": "process"}), false);
+        check(routes::DRILL.route, json!({"kind": "host"}), true);
+        check(routes::SCALE.route, json!({"replicas": 2}), false);
     }
 
     #[test]
     fn people_change_what_is_their_own_and_remove_nobody() {
-        let path = "/v1/people/{name}";
-        assert!(is_of_own(&Route::put(path, VIEWER, "")));
-        assert!(!is_of_own(&Route::delete(path, ADMINISTRATOR, "")));
+        assert_eq!(routes::SET_USER.route.scope, Scope::Unlimited);
+        assert_eq!(routes::DELETE_USER.route.scope, Scope::NamedInstance);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use api::routes::{self, Route, Rule};
 use api::{ApiError, AuditEntry};
 use axum::body::{Body, Bytes, to_bytes};
-use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
 use base::UnixMs;
@@ -15,16 +15,9 @@ use serde_json::Value;
 use super::actor::Actor;
 use super::app::App;
 use super::scope::instance_of;
-use super::table::{Route, Rule};
 use crate::records;
 
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
-
-/// Requests that are no `GET` and change nothing. Commands to data that write leave an entry of their own.
-const NO_CHANGES: [&str; 3] =
-    ["/v1/backups/find", "/v1/instances/{name}/command", "/v1/instances/{name}/prefixes"];
-/// Each agent asks for it every few seconds.
-const BACKUP: &str = "/v1/backup";
 
 /// Parts of names of fields whose values belong into no log.
 const SECRET_WORDS: [&str; 7] = ["pass", "secret", "token", "auth", "link", "credential", "header"];
@@ -64,17 +57,16 @@ impl Draft {
         parts: &Parts,
         body: Option<&Bytes>,
     ) -> Option<Draft> {
-        let is_change = route.method != Method::GET
-            && matches!(route.rule, Rule::Role(_) | Rule::Data(_))
-            && !NO_CHANGES.contains(&route.path);
-        let is_agent = route.path == BACKUP && actor.who == "cluster secret";
+        let is_change = !route.is_read_only && matches!(route.rule, Rule::Role(_) | Rule::Data(_));
+        // Each agent asks for this backup every few seconds.
+        let is_agent = route.is(routes::CONFIG_BACKUP) && actor.who == "cluster secret";
         if !is_change || is_agent || actor.who.is_empty() {
             return None;
         }
         let path = parts.uri.path_and_query().map_or("", |path| path.as_str());
         let json: Option<Value> = body.and_then(|body| serde_json::from_slice(body).ok());
         let named = json.as_ref().and_then(|json| json.get("name")).and_then(Value::as_str);
-        let creates = matches!(route.path, "/v1/instances" | "/v1/imports");
+        let creates = route.is(routes::CREATE_INSTANCE) || route.is(routes::IMPORT);
         let new = named.filter(|_| creates).map(str::to_owned);
         let mut entry = entry(actor, actor.who.clone());
         entry.what = format!("{} {path}", route.method);
@@ -145,7 +137,7 @@ struct Redaction<'a> {
 impl Redaction<'_> {
     fn new<'a>(route: &Route, rules: &'a dyn Rules) -> Redaction<'a> {
         let (mut generator, mut fields) = (SchemaGenerator::default(), BTreeSet::new());
-        let body = route.takes.map(|takes| takes(&mut generator));
+        let body = route.request.map(|describe| describe(&mut generator));
         let schemas = body.iter().map(Schema::as_value).chain(generator.definitions().values());
         schemas.for_each(|schema| add_fields(schema, &mut fields));
         Redaction { fields, rules, hidden: Vec::new() }
@@ -280,8 +272,7 @@ mod tests {
     }
 
     fn redaction() -> Redaction<'static> {
-        let route = Route::patch("", Rule::Anyone, "").takes::<api::ChangeInstance>();
-        Redaction::new(&route, &OneParameter)
+        Redaction::new(&routes::CHANGE_INSTANCE.route, &OneParameter)
     }
 
     fn details(body: Value) -> String {

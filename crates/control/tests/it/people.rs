@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use api::client::Client;
+use api::routes::Rule;
 use api::{
     ApiError, ChangePerson, CreateLink, CreateToken, ErrorCode, PersonRole, SessionStatus, Settings,
 };
@@ -10,7 +11,7 @@ use axum::extract::State;
 use axum::{Json, Router, routing};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use control::{Rule, Server, rights};
+use control::{Server, rights};
 use reqwest::{Method, RequestBuilder, Response, Url, redirect};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

@@ -1,0 +1,295 @@
+//! Short forms of [`Client::call`], with the timeouts that differ from the default.
+
+use std::time::Duration;
+
+use base::endpoint::VIP;
+use trust::Issued;
+
+use super::{
+    ANSWER_TIMEOUT, CHANGE_TURN_AWAY_TIMEOUT, Client, ClientError, LEADER_WAIT, Request, Timeouts,
+};
+use crate::routes::*;
+use crate::{
+    Access, AccessGroup, AccessGroups, AddContact, AddServer, AlarmRule, Alarms, ApiToken, Backup,
+    BackupPolicy, BigKeys, COMPARING_MS_MAX, CertificateRequest, ChangeAccess, ChangeAlarm,
+    ChangeBackupPolicy, ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec,
+    ClusterStatus, Contact, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
+    CutoverRequest, DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event,
+    ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, Health, HostOrders, HostReport,
+    HostStatus, HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary,
+    InviteStatus, Invited, JobStatus, JoinAnswer, JoinRequest, LatestMetrics, Link, MailServer,
+    MetricsReport, NewSilence, OpenSession, Person, RestoreRequest, RestoreShard, ScalePlan,
+    ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, Status, TokenCreated,
+    TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyOrdered,
+};
+
+/// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
+///
+/// Body and timeouts are optional. The parameters have the same names as in the route.
+macro_rules! methods {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $type:ty),* $(; $body:ident: $body_type:ty)?)
+        -> $response:ty = $call:expr $(, $timeouts:expr)?;)*) => {
+        impl Client {$(
+            $(#[$doc])*
+            pub async fn $name(
+                &self,
+                $($argument: $type,)*
+                $($body: &$body_type)?
+            ) -> Result<$response, ClientError> {
+                self.call_within(
+                    $call,
+                    &[$((stringify!($argument), $argument.to_string().as_str())),*],
+                    first!($($body,)? &()),
+                    first!($($timeouts,)? Timeouts::DEFAULT),
+                )
+                .await
+            }
+        )*}
+    };
+}
+
+/// Expands to the first of one or two expressions: an optional value, or else its default.
+macro_rules! first {
+    ($first:expr $(, $default:expr)?) => {
+        $first
+    };
+}
+
+/// Every config server answers, so the request does not wait for a leader.
+const ANY_SERVER: Timeouts = Timeouts { leader: Some(Duration::ZERO), ..Timeouts::DEFAULT };
+/// Waits for a leader even if the client usually does not: agents send these requests, too.
+const AWAIT_LEADER: Timeouts = Timeouts { leader: Some(LEADER_WAIT), ..Timeouts::DEFAULT };
+/// The config server asks nodes, and waits for a node that does not answer.
+const ASKS_NODES: Timeouts =
+    Timeouts { turn_away: Some(CHANGE_TURN_AWAY_TIMEOUT), ..Timeouts::DEFAULT };
+/// A change of the group of config servers waits for a majority of the group.
+const CHANGES_GROUP: Timeouts = Timeouts { answer: Duration::from_secs(15), ..Timeouts::DEFAULT };
+/// The config server waits until the hosts have tested a store.
+const PROBES_STORE: Timeouts = Timeouts {
+    answer: Duration::from_secs(15),
+    turn_away: Some(Duration::from_secs(12)),
+    leader: None,
+};
+/// An agent reports metrics once a second, so a late report is useless.
+const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
+
+methods! {
+    // Instances
+    instance(name: &str) -> InstanceStatus = INSTANCE;
+    create_instance(; request: CreateInstance) -> InstanceSummary = CREATE_INSTANCE;
+    change_instance(name: &str; request: ChangeInstance) -> InstanceStatus = CHANGE_INSTANCE, for_change(request);
+    instance_settings(name: &str) -> InstanceSettings = INSTANCE_SETTINGS, AWAIT_LEADER;
+    scale(name: &str; request: ScaleRequest) -> ScalePlan = SCALE;
+    failover(name: &str; request: FailoverRequest) -> FailoverOutcome = FAILOVER,
+        longer_by(request.timeout_ms.unwrap_or(0));
+    drill(name: &str; request: DrillRequest) -> DrillPlan =
+        if request.check_only { DRILL.retry(Retry::Always) } else { DRILL };
+    verify(name: &str) -> VerifyOrdered = VERIFY;
+    import(; request: ImportRequest) -> InstanceSummary = IMPORT;
+    cutover(name: &str; request: CutoverRequest) -> CutoverOutcome = CUTOVER,
+        longer_by(request.timeout_ms.unwrap_or(0).saturating_add(COMPARING_MS_MAX));
+    hot_keys(name: &str, limit: u16) -> HotKeys = HOT_KEYS, ASKS_NODES;
+    big_keys(name: &str, limit: u16) -> BigKeys = BIG_KEYS, ASKS_NODES;
+    specs() -> Vec<Spec> = SPECS;
+    spec(name: &str) -> Spec = SPEC;
+    change_spec(name: &str; change: ChangeSpec) -> Spec = CHANGE_SPEC;
+    delete_spec(name: &str) -> Vec<Spec> = DELETE_SPEC;
+
+    // Access rules. A retried removal would be refused, because the network is gone.
+    access(name: &str) -> Access = ACCESS;
+    change_access(name: &str; change: ChangeAccess) -> Access =
+        if change.deny.is_empty() { CHANGE_ACCESS } else { CHANGE_ACCESS.retry(Retry::Never) },
+        for_networks(change.allow.len() + change.deny.len() + change.networks.iter().flatten().count());
+    access_groups() -> AccessGroups = ACCESS_GROUPS;
+    change_access_group(name: &str; change: ChangeGroup) -> AccessGroup =
+        if change.remove.is_empty() { CHANGE_ACCESS_GROUP } else { CHANGE_ACCESS_GROUP.retry(Retry::Never) },
+        for_networks(change.add.len() + change.remove.len());
+    remove_access_group(name: &str) -> () = REMOVE_ACCESS_GROUP;
+
+    // The cluster
+    cluster() -> ClusterStatus = CLUSTER, ANY_SERVER;
+    status() -> Status = STATUS;
+    /// Events with an id above `after`, oldest first.
+    events(after: u64) -> Vec<Event> = EVENTS;
+    latest_metrics() -> LatestMetrics = LATEST_METRICS, ANY_SERVER;
+    hosts() -> Vec<HostStatus> = HOSTS;
+    change_host(host: &str; request: ChangeHost) -> HostStatus = CHANGE_HOST;
+    remove_host(host: &str, lost: bool) -> HostStatus = REMOVE_HOST;
+    set(; settings: Settings) -> Settings = CHANGE_SETTINGS;
+    add_server(; request: AddServer) -> ServerAdded = ADD_SERVER, CHANGES_GROUP;
+    remove_server(id: u64) -> ClusterStatus = REMOVE_SERVER, CHANGES_GROUP;
+    invites() -> Vec<InviteStatus> = INVITES;
+    invite(; request: CreateInvite) -> Invited = INVITE;
+    withdraw_invite(id: &str) -> Vec<InviteStatus> = WITHDRAW_INVITE;
+    join(; request: JoinRequest) -> JoinAnswer = JOIN;
+    trust() -> TrustStatus = TRUST;
+    rotate_trust() -> TrustStatus = ROTATE_TRUST;
+    /// The state of the config servers, as the text of a file.
+    backup() -> String = CONFIG_BACKUP;
+
+    // Backups
+    backup_policy(name: &str) -> BackupPolicy = BACKUP_POLICY;
+    change_backup_policy(name: &str; change: ChangeBackupPolicy) -> BackupPolicy = CHANGE_BACKUP_POLICY, PROBES_STORE;
+    backup_with_id(id: &str) -> Backup = BACKUP;
+    create_backup(name: &str) -> JobStatus = CREATE_BACKUP;
+    find_backups(; request: FindBackups) -> JobStatus = FIND_BACKUPS;
+    verify_backup(id: &str) -> JobStatus = VERIFY_BACKUP;
+    export_backup(id: &str; request: ExportBackup) -> JobStatus = EXPORT_BACKUP;
+    delete_backup(id: &str) -> JobStatus = DELETE_BACKUP;
+    restore(name: &str; request: RestoreRequest) -> JobStatus = RESTORE;
+    undo_restore(name: &str) -> JobStatus = UNDO_RESTORE;
+    restore_shard(name: &str; request: RestoreShard) -> JobStatus = RESTORE_SHARD;
+    job(id: u64) -> JobStatus = JOB;
+    deleted() -> Vec<DeletedInstance> = DELETED;
+    undelete(name: &str; request: Undelete) -> InstanceSummary = UNDELETE;
+    /// Removes the data of deleted instances of this name for good. A running instance is not touched.
+    remove_deleted(name: &str) -> () = REMOVE_DELETED;
+    erase(name: &str; request: EraseRequest) -> JobStatus = ERASE;
+
+    // Alarms
+    alarms() -> Alarms = ALARMS;
+    change_alarm(rule: &str; change: ChangeAlarm) -> AlarmRule = CHANGE_ALARM;
+    test_alarm(rule: &str) -> Vec<Contact> = TEST_ALARM;
+    contacts() -> Vec<Contact> = CONTACTS;
+    add_contact(; request: AddContact) -> Contact = ADD_CONTACT;
+    remove_contact(id: u64) -> Vec<Contact> = REMOVE_CONTACT;
+    test_contact(id: u64) -> Contact = TEST_CONTACT;
+    mail() -> MailServer = MAIL;
+    set_mail(; server: MailServer) -> MailServer = SET_MAIL;
+    silences() -> Vec<Silence> = SILENCES;
+    silence(; silence: NewSilence) -> Silence = ADD_SILENCE;
+    unsilence(id: u64) -> Vec<Silence> = REMOVE_SILENCE;
+
+    // Users and tokens
+    people() -> Vec<Person> = USERS;
+    sign_in_ways() -> SignInWays = SIGN_IN_WAYS;
+    create_link(; request: CreateLink) -> Link = CREATE_LINK;
+    sessions() -> Vec<OpenSession> = SESSIONS;
+    end_session(id: &str) -> Vec<OpenSession> = END_SESSION;
+    tokens() -> Vec<ApiToken> = TOKENS;
+    create_token(; request: CreateToken) -> TokenCreated = CREATE_TOKEN;
+    delete_token(id: &str) -> Vec<ApiToken> = DELETE_TOKEN;
+
+    // Requests of agents
+    leave_host(host: &str) -> () = HANDOVER, AWAIT_LEADER;
+    certify(host: &str; request: CertificateRequest) -> Issued = CERTIFY;
+    tell_top_keys(host: &str; answer: TopKeysAnswer) -> () = REPORT_TOP_KEYS;
+    tell_transfer(host: &str; report: TransferReport) -> () = REPORT_TRANSFER;
+}
+
+impl Client {
+    /// Moves an instance to the recycle bin. The request is not retried: a retry could delete a new instance of that name.
+    pub async fn delete_instance(&self, name: &str) -> Result<(), ClientError> {
+        let deletion = self.call(DELETE_INSTANCE.ignoring_response(), &[("name", name)], &()).await;
+        if matches!(deletion, Err(ClientError::Unknown { .. })) {
+            // The response was lost, but the state of the instance shows the outcome.
+            let is_deleted = match self.instance(name).await {
+                Ok(left) => left.deleting,
+                Err(error) => error.code() == Some(ErrorCode::NotFound),
+            };
+            if is_deleted {
+                return Ok(());
+            }
+        }
+        deletion
+    }
+
+    /// Removes the data of an instance for good, also if the instance is in the recycle bin.
+    pub async fn remove_instance(&self, name: &str) -> Result<(), ClientError> {
+        self.call(DELETE_INSTANCE.ignoring_response(), &[("name", name), ("now", "true")], &())
+            .await
+    }
+
+    /// Undoes a restore in place, even if keys were restored since.
+    pub async fn force_undo_restore(&self, name: &str) -> Result<JobStatus, ClientError> {
+        self.call(UNDO_RESTORE, &[("name", name), ("force", "true")], &()).await
+    }
+
+    /// All backups, or the backups of one instance; newest first.
+    pub async fn backups(&self, name: Option<&str>) -> Result<Vec<Backup>, ClientError> {
+        match name {
+            Some(name) => self.call(INSTANCE_BACKUPS, &[("name", name)], &()).await,
+            None => self.call(BACKUPS, &[], &()).await,
+        }
+    }
+
+    pub async fn set_access_group(
+        &self,
+        name: &str,
+        networks: &[String],
+    ) -> Result<AccessGroup, ClientError> {
+        let timeouts = for_networks(networks.len());
+        self.call_within(SET_ACCESS_GROUP, &[("name", name)], &networks.to_vec(), timeouts).await
+    }
+
+    pub async fn person(&self, name: &str) -> Result<Person, ClientError> {
+        self.call(USER, &[("name", &user_name(name))], &()).await
+    }
+
+    pub async fn set_person(
+        &self,
+        name: &str,
+        change: &ChangePerson,
+    ) -> Result<Person, ClientError> {
+        self.call(SET_USER, &[("name", &user_name(name))], change).await
+    }
+
+    pub async fn delete_person(&self, name: &str) -> Result<Person, ClientError> {
+        self.call(DELETE_USER, &[("name", &user_name(name))], &()).await
+    }
+
+    pub async fn sync(&self, report: &HostReport) -> Result<HostOrders, ClientError> {
+        self.sync_within(report, ANSWER_TIMEOUT).await
+    }
+
+    /// Each server has `timeout` to begin its response.
+    pub async fn sync_within(
+        &self,
+        report: &HostReport,
+        timeout: Duration,
+    ) -> Result<HostOrders, ClientError> {
+        let timeouts = Timeouts { answer: timeout, ..Timeouts::DEFAULT };
+        self.call_within(SYNC, &[("host", &report.host)], report, timeouts).await
+    }
+
+    /// The health of the cluster, as this one server sees it.
+    pub async fn health(&self, address: &str) -> Result<Health, ClientError> {
+        self.call_server(address, &Request::new(HEALTH, &[], &())?, ANSWER_TIMEOUT).await
+    }
+
+    /// Sends metrics to one server: each server stores its own copy.
+    pub async fn tell_metrics(
+        &self,
+        address: &str,
+        report: &MetricsReport,
+    ) -> Result<(), ClientError> {
+        let request = Request::new(REPORT_METRICS, &[("host", &report.host)], report)?;
+        self.call_server(address, &request, METRICS_TIMEOUT).await
+    }
+}
+
+/// For a request that is answered when its work is done.
+fn longer_by(work_ms: u64) -> Timeouts {
+    Timeouts { answer: ANSWER_TIMEOUT + Duration::from_millis(work_ms), ..Timeouts::DEFAULT }
+}
+
+/// The check whether another machine has a virtual IP address takes some seconds.
+fn for_change(request: &ChangeInstance) -> Timeouts {
+    let is_slow = request.bind.as_ref().is_some_and(|bind| bind.starts_with(VIP));
+    Timeouts { turn_away: is_slow.then_some(ANSWER_TIMEOUT), ..AWAIT_LEADER }
+}
+
+/// Adds 1 ms for each network, and a minute at most. On a slow line, a retry of a long list would only add load.
+fn for_networks(count: usize) -> Timeouts {
+    let more = Duration::from_millis(count.min(60_000) as u64);
+    Timeouts {
+        answer: ANSWER_TIMEOUT + more,
+        turn_away: Some(CHANGE_TURN_AWAY_TIMEOUT + more),
+        leader: None,
+    }
+}
+
+/// The name of a user, as the config servers store it.
+fn user_name(name: &str) -> String {
+    name.trim().to_ascii_lowercase()
+}

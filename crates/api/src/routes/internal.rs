@@ -1,0 +1,48 @@
+//! Routes that only agents and config servers use.
+
+use http::Method;
+use trust::Issued;
+
+use super::declaration::{Call, Retry, Untyped, from_agent, from_server};
+use crate::{
+    CertificateRequest, HostOrders, HostReport, MetricsReport, TopKeysAnswer, TransferReport,
+};
+
+pub const SYNC: Call<HostReport, HostOrders> =
+    from_agent("/v1/hosts/{host}/sync", "Report in, orders out");
+pub const HANDOVER: Call<(), ()> =
+    from_agent("/v1/hosts/{host}/handover", "The host is about to stop: move its masters")
+        .retry(Retry::Never);
+pub const REPORT_TOP_KEYS: Call<TopKeysAnswer, ()> =
+    from_agent("/v1/hosts/{host}/topkeys", "The hot or big keys of a node");
+pub const REPORT_TRANSFER: Call<TransferReport, ()> =
+    from_agent("/v1/hosts/{host}/transfer", "The worker's state of archives, backups and jobs");
+pub const REPORT_METRICS: Call<MetricsReport, ()> =
+    from_agent("/v1/hosts/{host}/metrics", "Metrics of the host's processes").local();
+pub const CERTIFY: Call<CertificateRequest, Issued> =
+    from_agent("/v1/hosts/{host}/certificates", "Sign a key of the host's agent, nodes or proxies");
+pub const SERVER_REVISION: Untyped =
+    from_server(&Method::GET, "/v1/raft/newest", "The newest revision, if this server leads");
+pub const SERVER_CERTIFICATE: Untyped =
+    from_server(&Method::GET, "/v1/raft/certificate", "The certificate of this server");
+pub const SERVER_SUPERSEDED: Untyped = from_server(
+    &Method::POST,
+    "/v1/raft/superseded",
+    "New config servers have replaced this server",
+);
+pub const SERVER_MEMBER: Untyped =
+    from_server(&Method::GET, "/v1/raft/member", "The id, group and features of this server");
+pub const SERVER_RECORDS: Untyped = from_server(
+    &Method::GET,
+    "/v1/raft/records",
+    "Events and audit entries that another server lacks",
+);
+pub const SERVER_AUDIT: Untyped = from_server(
+    &Method::POST,
+    "/v1/raft/audit",
+    "An audit entry, from a server that does not lead",
+);
+pub const SERVER_METRICS: Untyped =
+    from_server(&Method::POST, "/v1/raft/metrics", "Metrics of another config server");
+pub const RAFT_MESSAGE: Untyped =
+    from_server(&Method::POST, "/v1/raft/{message}", "A message of Raft");

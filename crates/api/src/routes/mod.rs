@@ -1,0 +1,32 @@
+//! Every route of the REST API, declared once.
+//!
+//! ```text
+//!                        +--> config server: binds a handler, checks rule and scope
+//!   pub const ...: Call -+--> client: `Client::call`
+//!                        +--> OpenAPI document --> types of the console
+//! ```
+//!
+//! "Add a REST resource" in docs/development.md shows how to add a route.
+
+mod alarms;
+mod backups;
+mod cluster;
+mod data;
+mod declaration;
+mod instances;
+mod internal;
+mod monitoring;
+mod pages;
+pub mod query;
+mod users;
+
+pub use alarms::*;
+pub use backups::*;
+pub use cluster::*;
+pub use data::*;
+pub use declaration::{Call, Retry, Route, Rule, Scope, Untyped};
+pub use instances::*;
+pub use internal::*;
+pub use monitoring::*;
+pub use pages::*;
+pub use users::*;
