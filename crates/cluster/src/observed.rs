@@ -9,7 +9,7 @@
 //! - All instants are those of this leader's monotonic clock.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use api::{
     Agent, HostReport, LastExit, NodePhase, NodeReport, NodeRole, NodeState, Place, ProcessId,
@@ -18,16 +18,15 @@ use api::{
 use base::{ClusterId, Epoch, Incarnation, NodeId, ProxyId, ShardId, Tick, UnixMs};
 use trust::CertificateStatus;
 
-use crate::backups::SeenBackups;
-use crate::config_recovery::recall::Recall;
+use crate::backups::seen::SeenBackups;
+use crate::config_recovery::seen::Recall;
 use crate::hosts::exits::Ends;
 use crate::instances::top_keys::Questions;
 use crate::jobs::Jobs;
-use crate::mastership::lease::Leases;
-use crate::mastership::vip;
-use crate::placement::resources::Resources;
+use crate::mastership::seen::Leases;
+use crate::placement::seen::Resources;
 use crate::resharding::routes::SlotMaps;
-use crate::resharding::{SeenMoves, Stalls};
+use crate::resharding::seen::{SeenMoves, Stalls};
 use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
 
 /// A host counts as heard of while its last report is not older; agents report ten times a second.
@@ -485,7 +484,7 @@ impl Observed {
         let node = master.node;
         // One that cannot open its new endpoint goes on at the former one, and says why.
         let is_at_former = master.endpoint_bound && master.error.is_some();
-        let serves = is_at_former || vip::is_open(desired, self, master);
+        let serves = is_at_former || self.is_open(desired, master);
         let is_closed = !serves
             && !master.endpoint_bound
             && master.error.is_some()
@@ -497,6 +496,23 @@ impl Observed {
             seen.closed_at = is_closed.then_some(now);
         }
         (serves, is_closed)
+    }
+
+    /// The virtual IP that the node has while it is master, and the virtual IPs that the node's host reports.
+    pub(crate) fn vip_of(&self, desired: &State, node: &Node) -> Option<(Ipv4Addr, &Vips)> {
+        let instance = desired.instances.get(&desired.shards.get(&node.shard)?.instance)?;
+        Some((instance.vip()?, self.hosts.get(&node.host)?.vips.as_ref()?))
+    }
+
+    /// Whether clients find this master: the master listens at its endpoint, and its host holds the virtual IP.
+    pub(crate) fn is_open(&self, desired: &State, state: &NodeState) -> bool {
+        let Some(node) = desired.nodes.get(&state.node) else { return false };
+        let wanted = desired.listens_at(node);
+        let is_there = || {
+            self.vip_of(desired, node).is_none_or(|(address, vips)| vips.held.contains(&address))
+        };
+        // A node of an older version does not report its endpoint.
+        state.endpoint_bound && (state.endpoint.is_none() || state.endpoint == wanted) && is_there()
     }
 
     /// Whether the node was a master lately that could not open its endpoint: it would be no better one now.

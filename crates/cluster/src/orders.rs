@@ -8,9 +8,11 @@ use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, See
 use base::{Epoch, Incarnation, NodeId, ShardId};
 
 use crate::backups;
+use crate::edition::model::Conversion;
 use crate::mastership::switchover::fence_timeout_ms;
+use crate::placement::model::Proxy;
 use crate::resharding;
-use crate::state::{Conversion, Instance, Mastership, Node, Proxy, Shard, State, SwitchoverPhase};
+use crate::state::{Instance, Mastership, Node, Shard, State, SwitchoverPhase};
 
 /// The orders for all nodes of a host, by node.
 pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {

@@ -56,7 +56,8 @@ mod tests {
 
     use api::{DrillKind, Place, ProcessId};
     use base::{NodeId, ShardId};
-    use cluster::state::{Drill, Host};
+    use cluster::drills::model::Drill;
+    use cluster::hosts::model::Host;
 
     use super::*;
 

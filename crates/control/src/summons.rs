@@ -37,7 +37,7 @@ pub(crate) async fn summon(
         let known = controller.with(|state, observed, _| {
             let missing =
                 state.hosts.iter().filter(|(name, _)| !observed.hosts.contains_key(*name));
-            let address = |host: &cluster::state::Host| {
+            let address = |host: &cluster::hosts::model::Host| {
                 Some(SocketAddr::new(host.place.address?, host.place.port?))
             };
             let missing = missing.filter_map(|(_, host)| address(host)).take(CALLS_MAX);

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use cluster::alarms::model::AlarmState;
 use cluster::alarms::{RULES, setting};
-use cluster::state::AlarmState;
 
 use crate::commands::with_tables;
 

@@ -79,7 +79,7 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Decisions,
         what: "a new leader of the config servers does not reckon with the leases of the one before",
-        file: "cluster/src/mastership/lease.rs",
+        file: "cluster/src/mastership/seen.rs",
         right: "Leases { leading_since, granted: BTreeMap::new() }",
         wrong: "Leases { leading_since: Tick(0), granted: BTreeMap::new() }",
     },
@@ -93,14 +93,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
     Mistake {
         check: Check::Mastership,
         what: "a lease is granted to another node before the old one has ended",
-        file: "cluster/src/mastership/lease.rs",
+        file: "cluster/src/mastership/seen.rs",
         right: "newest.max(self.leading_since).plus_ms(ttl_ms + MARGIN_MS)",
         wrong: "newest.max(self.leading_since).plus_ms(ttl_ms / 3)",
     },
     Mistake {
         check: Check::Mastership,
         what: "a node joins the set before the master counts with it",
-        file: "cluster/src/reconcile.rs",
+        file: "cluster/src/mastership/in_sync.rs",
         right: "held >= version",
         wrong: "held < u64::MAX",
     },

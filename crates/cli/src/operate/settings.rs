@@ -9,7 +9,7 @@ use anyhow::Result;
 use api::client::Client;
 use api::{ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text};
 use cluster::access::has_password;
-use cluster::placement::ports;
+use cluster::placement::addresses;
 use kernel::config::instance::is_without_effect;
 
 use super::{access, connect, unreachable};
@@ -50,7 +50,7 @@ pub(crate) async fn warn_if_closed(client: &Client, name: &str, endpoint: &str) 
              or, where no stranger can reach the port: pollux instance set {name} protected-mode=no"
         ));
     }
-    if ports::is_tls_only(&settings.params)
+    if addresses::is_tls_only(&settings.params)
         && client.instance(name).await.is_ok_and(|status| status.edition != Edition::Cluster)
     {
         say(format_args!(

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use api::{CreateInstance, HOST_BIND, Place};
 use base::Durability;
+use cluster::hosts::model::Host;
 use cluster::instances::settings::first_params;
-use cluster::placement::ports;
-use cluster::state::{Host, State};
+use cluster::placement::{addresses, ports};
+use cluster::state::State;
 
 use super::INSTANCE;
 use crate::layout::Layout;
@@ -45,7 +46,7 @@ pub(super) fn check_params(
     let valid = request(layout, params.clone()).validate();
     valid.map_err(|error| refused(error.to_string()))?;
     let params = first_params(params, &NodeRules).map_err(refused)?;
-    Ok(ports::tls_port(&params))
+    Ok(addresses::tls_port(&params))
 }
 
 /// Refuses ports at which this cluster itself is to listen.

@@ -1,5 +1,6 @@
 //! Which clients may connect to an instance.
 
+pub mod model;
 mod plan;
 pub(crate) mod state;
 

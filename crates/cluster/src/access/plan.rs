@@ -12,9 +12,11 @@ use api::{
 };
 use base::{Network, Tick};
 
+use crate::access::model::{ListChange, Networks, RulesChange};
 use crate::observed::Observed;
+use crate::placement::model::Proxy;
 use crate::resharding::routes::instances_on;
-use crate::state::{Instance, ListChange, Networks, Node, Proxy, RulesChange, State};
+use crate::state::{Instance, Node, State};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 

@@ -2,7 +2,7 @@
 //!
 //! A node that is busy with slow commands answers late. Its figures of one second then cover several seconds, or none.
 
-use super::Facts;
+use super::facts::Facts;
 
 const SECOND_US: f64 = 1_000_000.0;
 

@@ -1,16 +1,13 @@
 //! Signs of hosts, their disks and clocks, of certificates, and of the config servers.
 
-use api::majority;
-use api::{DiskRoom, HostStatus, HostWord, NodeState};
+use api::{DiskRoom, HostStatus, HostWord, NodeState, majority};
 
-use super::Facts;
+use super::facts::Facts;
 use super::load::percent;
 use super::scene::{Scene, TOLD_MS};
 use super::sign::{Sign, number};
-use crate::certificates::rotation;
-use crate::certificates::rotation::Ending;
-use crate::hosts::clocks;
-use crate::status::service;
+use crate::certificates::rotation::{self, Ending};
+use crate::hosts::{clocks, silent};
 
 /// A disk works again when it has not failed for this long, ms.
 const FAILED_MS: u64 = 60_000;
@@ -81,7 +78,7 @@ pub(super) fn host_silent(scene: &Scene<'_>) -> Vec<Sign> {
     let hosts = scene.facts.status.hosts.iter();
     let silent = hosts.filter(|host| host.state == HostWord::Silent);
     let sign = |host: &HostStatus| {
-        let silence = service::silence(desired, observed, &host.name, now);
+        let silence = silent::silence(desired, observed, &host.name, now);
         let nodes: Vec<String> = host.nodes.iter().map(ToString::to_string).collect();
         let message = match nodes.is_empty() {
             true => silence,

@@ -6,7 +6,7 @@ use api::{
 };
 use base::{NodeId, ShardId};
 
-use super::Facts;
+use super::facts::Facts;
 use super::scene::{Scene, TOLD_MS, of_node, of_shard};
 use super::sign::Sign;
 use crate::backups::{self, Topic};

@@ -3,9 +3,9 @@
 use api::{InstanceStatus, NodeStatus, ProxyWord, ShardStatus, StateWord};
 use base::text::size;
 
+use super::facts::{Facts, REFUSALS_TOTAL};
 use super::scene::{Scene, of_node, of_shard};
 use super::sign::{Limit, Sign, number};
-use super::{Facts, REFUSALS_TOTAL};
 use crate::access;
 
 /// From so many commands a second on, one of a hundred tells how long they take. Among fewer the slowest one is chance.

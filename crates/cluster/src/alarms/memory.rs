@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{InstanceStatus, NodePhase, NodeStatus, ShardStatus, StateWord};
 use base::Tick;
 
-use super::Facts;
+use super::facts::Facts;
 use crate::observed::Observed;
 use crate::state::{Node, State};
 

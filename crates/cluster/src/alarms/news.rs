@@ -6,7 +6,7 @@ use base::calendar::DateTime;
 use base::text::shortened;
 
 use super::view::shown;
-use crate::state::{AlarmState, RaisedAlarm, Recipient};
+use crate::alarms::model::{AlarmState, RaisedAlarm, Recipient};
 
 /// Recipients that could not be reached do not hear of alarms that have been over for this long, ms.
 const STALE_MS: u64 = 3_600_000;
@@ -159,7 +159,8 @@ mod tests {
     use api::Severity;
 
     use super::*;
-    use crate::state::{Address, Hidden, NewAlarm};
+    use crate::alarms::model::{Address, NewAlarm};
+    use crate::users::model::Hidden;
 
     fn alarm(number: u64, since: u64, until: Option<u64>) -> RaisedAlarm {
         let what = NewAlarm {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use base::ShardId;
 
-use super::Facts;
+use super::facts::Facts;
 use super::memory::Memory;
 use super::sign::Sign;
 use crate::state::State;

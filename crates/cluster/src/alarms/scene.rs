@@ -3,7 +3,7 @@
 use api::{Event, EventKind, InstanceStatus, NodeStatus, ProxyStatus, ShardStatus};
 use base::ShardId;
 
-use super::Facts;
+use super::facts::Facts;
 use super::sign::{Bound, Sign};
 use crate::observed::FRESH_MS;
 

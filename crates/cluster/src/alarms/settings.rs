@@ -4,7 +4,7 @@ use api::{AlarmRule, ChangeAlarm, Severity};
 
 use super::rules::Rule;
 use super::sign::Bound;
-use crate::state::{AlarmState, RuleChange};
+use crate::alarms::model::{AlarmState, RuleChange};
 
 /// Longest time that something must be so, seconds.
 const SECONDS_MAX: u64 = 86_400;

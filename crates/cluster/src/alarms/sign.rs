@@ -2,7 +2,7 @@
 
 use base::ShardId;
 
-use super::Facts;
+use super::facts::Facts;
 
 /// From which value on a rule wants to know.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -109,7 +109,7 @@ pub(crate) struct Sign {
     pub(crate) instance: Option<String>,
     /// `node-3`, `shard-1`, `host/a`, or the name of the instance.
     pub(crate) subject: String,
-    /// See [`NewAlarm::occasion`](crate::state::NewAlarm::occasion).
+    /// See [`NewAlarm::occasion`](crate::alarms::model::NewAlarm::occasion).
     pub(crate) occasion: u64,
     pub(crate) value: f64,
     /// What the value was compared with.

@@ -7,7 +7,7 @@ use base::UnixMs;
 
 use super::rules::{self, RULES};
 use super::settings::setting;
-use crate::state::{AlarmState, RaisedAlarm};
+use crate::alarms::model::{AlarmState, RaisedAlarm};
 
 /// The alarms that hold, the worst first.
 pub fn raised(state: &AlarmState, at: UnixMs) -> Vec<Alarm> {

@@ -10,14 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Tick, UnixMs};
 
+use super::facts::{Facts, age_ms};
 use super::memory::Memory;
 use super::planned::Planned;
 use super::rules::{self, RULES};
 use super::scene::Scene;
 use super::settings::{Setting, setting};
 use super::sign::{Limit, Sign};
-use super::{Facts, age_ms};
-use crate::state::{AlarmChange, AlarmState, NewAlarm, RAISED_COUNT_MAX, RaisedAlarm, shortened};
+use crate::alarms::model::{
+    AlarmChange, AlarmState, NewAlarm, RAISED_COUNT_MAX, RaisedAlarm, shortened,
+};
 
 /// After a pause between two looks, ms, nobody knows what was meanwhile.
 const PAUSE_MS: u64 = 5_000;

@@ -11,8 +11,9 @@ use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
 use base::{NodeId, ShardId};
 
 use super::secrets::without_secrets;
+use crate::backups::model::Backups;
 use crate::observed::Observed;
-use crate::state::{Backups, Instance, Node, Shard, State};
+use crate::state::{Instance, Node, Shard, State};
 
 /// What the host of the node is told of its archive. `None`: it has nothing to do with one.
 ///
@@ -89,7 +90,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::state::{Host, Mastership};
+    use crate::hosts::model::Host;
+    use crate::state::Mastership;
 
     /// Three nodes: the master on a, replicas on a and b.
     fn shard(in_sync: &[u32]) -> (State, Shard) {

@@ -9,9 +9,10 @@ use base::{ShardId, Tick, UnixMs};
 use super::catalog::{Found, find_all};
 use super::due::trouble;
 use super::schedule::Schedule;
+use crate::backups::model::BackupChange;
 use crate::observed::Observed;
-use crate::state::{BackupChange, Instance, Node, State};
-use crate::status::health;
+use crate::state::{Instance, Node, State};
+use crate::status::wording;
 
 const MINUTE_MS: u64 = 60_000;
 /// An archive that lags more than this needs a person.
@@ -187,7 +188,7 @@ fn warnings(observed: &Observed, instance: &Instance) -> BTreeSet<String> {
         };
         let text = |warning: &String| {
             let text = format!("its archive{place}: {warning}");
-            health::of_shard(instance.shards.len(), archive.shard, &text)
+            wording::of_shard(instance.shards.len(), archive.shard, &text)
         };
         archive.warnings.iter().map(text).collect()
     };
@@ -271,7 +272,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::state::{Backups, Host};
+    use crate::backups::model::Backups;
+    use crate::hosts::model::Host;
 
     #[test]
     fn people_hear_what_an_archive_warns_of_and_what_it_lacks() {

@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Backup, BackupCut, CutOffer, NodeOrder};
 use base::{ShardId, Slot};
 
+use crate::backups::model::BackupChange;
 use crate::observed::Observed;
-use crate::state::{BackupChange, Instance, State};
+use crate::state::{Instance, State};
 
 /// Digests are ordered again at most this often, ms, and this many times.
 const RETRY_MS: u64 = 5_000;

@@ -14,8 +14,9 @@ use base::{Tick, UnixMs};
 
 use super::catalog::{Found, find_all};
 use super::schedule::Schedule;
+use crate::backups::model::{BackupChange, OrderedBackup};
 use crate::observed::Observed;
-use crate::state::{BackupChange, Instance, OrderedBackup, State};
+use crate::state::{Instance, State};
 
 const MINUTE_MS: u64 = 60_000;
 /// How long an instance is left alone after it was created.

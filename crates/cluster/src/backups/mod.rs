@@ -13,11 +13,12 @@ mod concerns;
 mod cut;
 mod due;
 mod leaving;
+pub mod model;
 mod policy;
 mod removals;
 mod schedule;
 mod secrets;
-mod seen;
+pub(crate) mod seen;
 pub(crate) mod state;
 
 pub use archivers::needs;
@@ -34,8 +35,9 @@ pub use schedule::Schedule;
 pub use secrets::SECRET_PARAMS;
 pub use seen::{SeenBackups, has_all_until, has_op};
 
+use crate::backups::model::BackupChange;
 use crate::observed::Observed;
-use crate::state::{BackupChange, Command, State};
+use crate::state::{Command, State};
 
 /// The next commands for the backups of all instances.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {

@@ -1,9 +1,8 @@
 //! What people ask of the backups of an instance, checked before it is ordered.
 
-use api::StoreName;
-use api::{BackupPolicy, ChangeBackupPolicy, NEVER, SHARED};
+use api::{BackupPolicy, ChangeBackupPolicy, NEVER, SHARED, StoreName};
 
-use crate::backups::Schedule;
+use super::schedule::Schedule;
 
 const HOUR: u64 = 3_600;
 /// Ten years.

@@ -7,8 +7,10 @@ use std::collections::BTreeMap;
 use api::Removal;
 use base::{ShardId, Tick};
 
+use crate::backups::model::BackupChange;
 use crate::observed::Observed;
-use crate::state::{BackupChange, Command, Instance, RecoveryChange, State};
+use crate::restore::model::RecoveryChange;
+use crate::state::{Command, Instance, State};
 
 /// How long shards may take to tell of the same command, ms.
 const TOGETHER_MS: u64 = 2_000;

@@ -224,7 +224,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::state::Backups;
+    use crate::backups::model::Backups;
 
     #[test]
     fn a_store_has_everything_when_its_archive_reaches_so_far() {

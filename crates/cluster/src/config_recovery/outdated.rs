@@ -6,8 +6,9 @@
 use api::HostReport;
 use base::Tick;
 
+use crate::config_recovery::model::REVISIONS_MAX;
 use crate::observed::Observed;
-use crate::state::{REVISIONS_MAX, State};
+use crate::state::State;
 
 /// What a host has seen and the state does not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -11,53 +11,17 @@
 //! Who has the endpoint is clear as soon as the host of a master that acts has been heard. Before that no node of the instance hears what
 //! it is to be, and its proxies go on.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use api::{Edition, HostReport};
-use base::routes::{NodeRoute, Routes, ShardRoute};
-use base::{NodeId, ProxyId, ShardId, Tick};
+use api::Edition;
+use base::routes::{NodeRoute, ShardRoute};
+use base::{NodeId, ShardId, Tick};
 
+use crate::config_recovery::model::EndpointOwner;
 use crate::config_recovery::settle;
 use crate::observed::Observed;
 use crate::placement::ports;
-use crate::state::{Command, EndpointOwner, Instance, Shard, State};
-
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Recall {
-    /// Hosts that have orders of this state, and have said what they remember.
-    heard: BTreeSet<String>,
-    /// The newest map of each instance.
-    maps: BTreeMap<String, Routes>,
-    /// Proxies that take clients, with their hosts.
-    proxies: BTreeMap<ProxyId, (String, SocketAddr)>,
-}
-
-impl Recall {
-    pub(crate) fn hear(&mut self, desired: &State, report: &HostReport) {
-        if desired.unsure.is_empty() {
-            *self = Recall::default();
-        } else if report.revision >= desired.unsure_since {
-            self.heard.insert(report.host.clone());
-            for (name, routes) in &report.routes {
-                let known = self.maps.get(name).map_or(0, |known| known.version);
-                if known < routes.version {
-                    self.maps.insert(name.clone(), routes.clone());
-                }
-            }
-            self.proxies.retain(|_, (host, _)| *host != report.host);
-            for told in &report.proxies {
-                if let Some(at) = told.state.as_ref().and_then(|state| state.listens) {
-                    self.proxies.insert(told.proxy, (report.host.clone(), at));
-                }
-            }
-        }
-    }
-
-    fn map(&self, instance: &str) -> Option<&[ShardRoute]> {
-        self.maps.get(instance).map(|routes| routes.shards.as_slice())
-    }
-}
+use crate::state::{Command, Instance, Shard, State};
 
 /// Takes over what the hosts remember, as soon as enough of them have been heard.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {

@@ -1,5 +1,6 @@
 //! Drills: a real failure at a chosen time.
 
+pub mod model;
 mod plan;
 pub(crate) mod state;
 

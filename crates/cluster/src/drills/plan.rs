@@ -12,11 +12,11 @@ use std::net::{IpAddr, SocketAddr};
 use api::{DrillKind, DrillOrder, Victim};
 use base::{Durability, NodeId, ShardId, Tick, UnixMs};
 
+use crate::drills::model::Drill;
 use crate::mastership::failover::{Rule, Verdict, choose};
-use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Observed};
 use crate::placement::proxies;
-use crate::state::{Command, Drill, Mastership, Shard, State};
+use crate::state::{Command, Mastership, Shard, State};
 
 /// How long a host is gone unless something else is said, s.
 pub const SECONDS_DEFAULT: u64 = 20;
@@ -291,6 +291,6 @@ fn is_well(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bo
     };
     observed
         .live_master(desired, shard, now)
-        .is_some_and(|master| vip::is_open(desired, observed, master))
+        .is_some_and(|master| observed.is_open(desired, master))
         && shard.nodes.iter().all(is_member)
 }

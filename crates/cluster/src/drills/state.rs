@@ -1,28 +1,10 @@
 //! The drill that is under way: events that happen meanwhile carry its number.
 
-use api::{DrillKind, EventKind, ProcessId};
+use api::EventKind;
 use base::{NodeId, ShardId, UnixMs};
-use serde::{Deserialize, Serialize};
 
+use crate::drills::model::Drill;
 use crate::state::{Command, Rejected, Shard, State};
-
-/// A failure that a person has ordered.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Drill {
-    /// The event of its start.
-    pub id: u64,
-    /// When that was committed.
-    pub at: UnixMs,
-    pub kind: DrillKind,
-    pub shard: ShardId,
-    /// Who was master, and is taken away.
-    pub node: NodeId,
-    pub process: ProcessId,
-    /// Hosts that are gone; none when it is about a process.
-    pub hosts: Vec<String>,
-    /// For so long.
-    pub ms: u64,
-}
 
 impl Drill {
     /// The shards that lose something.

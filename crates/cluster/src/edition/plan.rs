@@ -5,9 +5,11 @@
 
 use base::Tick;
 
+use crate::edition::model::Conversion;
 use crate::observed::{FRESH_MS, Observed, SeenProxy};
+use crate::placement::model::Proxy;
 use crate::placement::ports;
-use crate::state::{Command, Conversion, Instance, Proxy, State};
+use crate::state::{Command, Instance, State};
 
 /// A proxy that is not ready after so long, ms, is not waited for if another one is.
 const START_MS_MAX: u64 = 10_000;

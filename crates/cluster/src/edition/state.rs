@@ -14,22 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Edition, EventKind, PROXIES};
 use base::{NodeId, UnixMs};
-use serde::{Deserialize, Serialize};
 
-use crate::placement::proxies::region;
-use crate::placement::{Spot, best_for_proxy};
+use crate::edition::model::Conversion;
+use crate::placement::{Spot, best_for_proxy, region};
 use crate::state::{Command, Instance, Rejected, Shard, State};
-
-/// On the way to another edition, or what is left of one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Conversion {
-    /// Its proxies are started. The master has the endpoint until they can take it.
-    ToCluster,
-    /// Its proxies let their clients go. Then the master takes the endpoint.
-    ToStandard,
-    /// It had proxies once. Its nodes are told that there are none any more, whenever they come back.
-    HadProxies,
-}
 
 impl State {
     /// The edition that the instance is on the way to.

@@ -4,35 +4,9 @@ use std::collections::BTreeSet;
 
 use api::{EventKind, InviteStatus};
 use base::UnixMs;
-use serde::{Deserialize, Serialize};
 
+use crate::hosts::model::{INVITES_COUNT_MAX, Invite, InviteUse};
 use crate::state::{Command, Rejected, State};
-
-/// Invitations that are open at one time.
-pub const INVITES_COUNT_MAX: usize = 64;
-
-/// A token that was given out.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Invite {
-    /// SHA-256 of the secret part, 64 lower-case digits. The secret itself is kept nowhere.
-    pub hash: String,
-    /// On the wall clock of whichever config server leads.
-    pub expires: UnixMs,
-}
-
-/// How far an invitation is used up. One without this is good for any number of hosts: it was made by an older version.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct InviteUse {
-    pub hosts_max: u32,
-    /// Names of hosts and addresses of config servers that came with it.
-    pub joined: BTreeSet<String>,
-}
-
-impl InviteUse {
-    fn is_used_up(&self) -> bool {
-        self.joined.len() >= self.hosts_max as usize
-    }
-}
 
 impl State {
     /// The invitation `id`, unless its time is over.

@@ -4,30 +4,9 @@
 //! Agents of older versions name no identity. They speak for their host as long as no other machine had its name.
 
 use base::UnixMs;
-use serde::{Deserialize, Serialize};
 
+use crate::hosts::model::{Machine, Speaker};
 use crate::state::{Command, Rejected, State};
-
-/// The machine that speaks for a host.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Machine {
-    /// Random, made by its agent.
-    pub id: String,
-    /// Another machine had the name before, and may come back.
-    #[serde(default)]
-    pub is_successor: bool,
-}
-
-/// A machine that reports as a host.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Speaker {
-    /// That of the host, or an agent that names no identity where none is needed.
-    Known,
-    /// It is to be noted: nobody has named an identity yet, or the agent has lost its own and made another one.
-    New,
-    /// The name was given to another machine since.
-    Former,
-}
 
 impl State {
     /// Who it is that reports as `host`.
@@ -79,7 +58,8 @@ mod tests {
     use api::Place;
 
     use super::*;
-    use crate::state::{Invite, Proposal};
+    use crate::hosts::model::Invite;
+    use crate::state::Proposal;
 
     fn apply(state: &mut State, command: Command) {
         state.apply(&Proposal { at: UnixMs(1), command }).expect("a good command");

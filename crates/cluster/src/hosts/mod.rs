@@ -4,5 +4,6 @@ pub mod clocks;
 pub mod exits;
 pub(crate) mod invites;
 pub(crate) mod machines;
+pub mod model;
 pub mod silent;
 pub(crate) mod state;

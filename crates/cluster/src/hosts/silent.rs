@@ -9,7 +9,8 @@ use api::Edition;
 use base::Tick;
 
 use crate::observed::{FRESH_MS, Observed};
-use crate::state::{Node, Proxy, Shard, State};
+use crate::placement::model::Proxy;
+use crate::state::{Node, Shard, State};
 
 /// An answer counts for this long, ms.
 const ANSWER_MS: u64 = 4_000;
@@ -101,4 +102,18 @@ pub(crate) fn is_host_alive(desired: &State, observed: &Observed, host: &str, no
     };
     desired.nodes_of(host).any(is_heard)
         || of_host(desired, observed, host, now).iter().any(|at| has_answered(observed, at, now))
+}
+
+/// What a person is told of a silent host. Giving it up would lose data while its processes run.
+pub(crate) fn silence(desired: &State, observed: &Observed, name: &str, now: Tick) -> String {
+    let seconds = observed.host_silent_ms(name, now) / 1000;
+    let remedy = match is_host_alive(desired, observed, name, now) {
+        true => {
+            ", but processes there still answer: start its agent, or check its network".to_owned()
+        }
+        false => format!(
+            ": start its agent, or, if it is lost for good, `pollux host remove {name} --lost`"
+        ),
+    };
+    format!("host {name} has been silent for {seconds} s{remedy}")
 }

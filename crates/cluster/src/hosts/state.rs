@@ -3,20 +3,9 @@
 use api::{EventKind, Place};
 use base::calendar::DateTime;
 use base::{NodeId, UnixMs};
-use serde::{Deserialize, Serialize};
 
+use crate::hosts::model::Host;
 use crate::state::{Command, HOSTS_COUNT_MAX, Rejected, State};
-
-/// A machine with an agent.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Host {
-    /// As its agent said last.
-    #[serde(default)]
-    pub place: Place,
-    /// It is to be emptied, and gets no new nodes.
-    #[serde(default)]
-    pub draining: bool,
-}
 
 impl State {
     pub(crate) fn change_hosts(

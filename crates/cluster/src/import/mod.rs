@@ -1,4 +1,5 @@
 //! An instance that takes over the data of a running server.
 
 pub mod cutover;
+pub mod model;
 pub(crate) mod state;

@@ -19,7 +19,7 @@ use base::{ShardId, Tick, UnixMs};
 
 use crate::hosts::clocks;
 use crate::observed::Observed;
-use crate::placement::relocation;
+use crate::placement::resources;
 use crate::resharding::balance::{self, Transfer};
 use crate::restore::lost;
 use crate::state::{Command, Instance, Proposal, Rejected, Shard, State};
@@ -245,7 +245,7 @@ impl Change<'_> {
     /// By host: the bytes of data that it gets. A replica that is still to be placed is counted where most disk space is left.
     fn growth(&self) -> BTreeMap<&str, u64> {
         let mut growth: BTreeMap<&str, u64> = BTreeMap::new();
-        let open = relocation::open_hosts(self.after, self.observed, self.now);
+        let open = resources::open_hosts(self.after, self.observed, self.now);
         for shard in self.shards() {
             let nodes = shard.nodes.iter().filter_map(|id| self.after.nodes.get(id));
             let mut hosts: Vec<&str> = nodes.map(|node| node.host.as_str()).collect();

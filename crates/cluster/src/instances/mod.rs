@@ -1,6 +1,7 @@
 //! Instances: their creation, settings and specifications.
 
 pub mod fit;
+pub mod model;
 pub mod settings;
 pub(crate) mod state;
 pub mod top_keys;

@@ -12,10 +12,10 @@
 //! A disk that is slow for seconds, as all are at times, moves nobody. Nor does anybody go back and forth: a target's own disk has
 //! been well for ten minutes, and between two attempts there is half a minute.
 
-use api::{Cause, DISK_WELL_AGAIN_MS, DiskRoom, NodeState};
+use api::{Cause, NodeState};
 use base::Tick;
 
-use crate::mastership::preference;
+use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State};
@@ -39,7 +39,7 @@ pub(crate) fn make_way(
         return None;
     }
     let reason = why_bad(observed.live_master(desired, shard, now)?)?;
-    let target = preference::successor(desired, observed, shard, now, |_| true)?;
+    let target = successor(desired, observed, shard, now, |_| true)?;
     Some(Command::StartSwitchover {
         shard: shard.id,
         epoch: shard.epoch,
@@ -67,14 +67,4 @@ fn why_bad(master: &NodeState) -> Option<String> {
     let full_ms = disk.scarce_ms.max(disk.refused_ms);
     (full_ms >= SCARCE_MS_MIN)
         .then(|| format!("the disk of the master has been full for {full_ms} ms"))
-}
-
-/// Whether nothing speaks against a node's disk.
-pub(crate) fn is_good(node: &NodeState) -> bool {
-    let disk = &node.disk;
-    disk.refusal.is_none()
-        && disk.room == DiskRoom::Ample
-        && disk.failed_ms_ago.is_none_or(|ms| ms >= DISK_WELL_AGAIN_MS)
-        && node.write_stalled_ms == 0
-        && node.sync_stalled_ms == 0
 }

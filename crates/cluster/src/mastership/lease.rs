@@ -14,45 +14,11 @@
 //! later than that: it grants only while a quorum has confirmed it within an election timeout, and the members of
 //! that quorum elect nobody else during it.
 
-use std::collections::BTreeMap;
-
 use api::LeaseGrant;
-use base::{Epoch, ShardId, Tick};
+use base::Tick;
 
 use crate::observed::Observed;
 use crate::state::{Mastership, Shard, State, SwitchoverPhase};
-
-/// Allowance for clocks that do not run at the same speed; 1 % of a lease of 10 s, many times what clocks do.
-pub const MARGIN_MS: u64 = 100;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Leases {
-    leading_since: Tick,
-    granted: BTreeMap<ShardId, (Epoch, Tick)>,
-}
-
-impl Leases {
-    pub fn new(leading_since: Tick) -> Leases {
-        Leases { leading_since, granted: BTreeMap::new() }
-    }
-
-    /// Remembers that a lease of the shard was granted at `now`.
-    pub fn note(&mut self, shard: ShardId, epoch: Epoch, now: Tick) {
-        let entry = self.granted.entry(shard).or_insert((epoch, now));
-        *entry = (epoch.max(entry.0), now.max(entry.1));
-    }
-
-    /// Whether no lease of the shard can still be running anywhere.
-    pub fn have_ended(&self, shard: ShardId, ttl_ms: u64, now: Tick) -> bool {
-        now >= self.end(shard, ttl_ms)
-    }
-
-    /// From when on no lease of the shard can be running.
-    pub fn end(&self, shard: ShardId, ttl_ms: u64) -> Tick {
-        let newest = self.granted.get(&shard).map_or(self.leading_since, |(_, at)| *at);
-        newest.max(self.leading_since).plus_ms(ttl_ms + MARGIN_MS)
-    }
-}
 
 /// The leases to hand out with the answer to a report of `host` that was accepted at `now`. The caller notes
 /// them in [`Observed::leases`] before it answers, and asks only while it is certain to be the leader.

@@ -15,9 +15,9 @@
 use std::collections::BTreeMap;
 
 use api::{Cause, Edition};
-use base::{NodeId, Tick};
+use base::Tick;
 
-use crate::mastership::disk;
+use crate::mastership::successor::{best_replica, successor};
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::mastership::vip;
 use crate::observed::Observed;
@@ -183,50 +183,4 @@ fn may_follow(
 /// What the master says of its endpoint.
 fn why_closed<'a>(observed: &'a Observed, master: &Node) -> Option<&'a str> {
     observed.nodes.get(&master.id)?.state.as_ref()?.error.as_deref()
-}
-
-/// The best replica that could be master now, and whose host stays.
-pub(crate) fn successor(
-    desired: &State,
-    observed: &Observed,
-    shard: &Shard,
-    now: Tick,
-    fits: impl Fn(&Node) -> bool,
-) -> Option<NodeId> {
-    let fits = |node: &Node| fits(node) && !desired.is_draining(&node.host);
-    best_replica(desired, observed, shard, now, fits)
-}
-
-/// The same on any host: good enough to follow a master that serves nobody.
-fn best_replica(
-    desired: &State,
-    observed: &Observed,
-    shard: &Shard,
-    now: Tick,
-    fits: impl Fn(&Node) -> bool,
-) -> Option<NodeId> {
-    let zone = desired.preferred_zone(shard);
-    let rank = |id: NodeId| {
-        let node = desired.nodes.get(&id).filter(|node| fits(node))?;
-        let state = observed.live_state(desired, id, now)?;
-        let may_lead = node.priority > 0
-            && shard.master() != Some(id)
-            && shard.in_sync.contains(&id)
-            && !observed.was_closed(id, now)
-            && observed.why_behind(desired, shard, id, now).is_none()
-            && disk::is_good(state);
-        let is_near = !zone.is_empty() && desired.zone_of(node) == zone;
-        // It drains before it takes over, so what it lacks at this moment does not matter.
-        may_lead.then_some((
-            !desired.is_draining(&node.host),
-            vip::obstacle(desired, observed, node).is_none(),
-            ports::obstacle(desired, observed, node).is_none(),
-            is_near,
-            std::cmp::Reverse(node.priority),
-            state.position(),
-            std::cmp::Reverse(id),
-        ))
-    };
-    let ranked = shard.nodes.iter().filter_map(|id| Some((rank(*id)?, *id)));
-    ranked.max().map(|(_, id)| id)
 }

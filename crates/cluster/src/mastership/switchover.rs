@@ -19,8 +19,7 @@ use api::{Cause, NodePhase, NodeRole, ProcessId};
 use base::{NodeId, Tick};
 
 use crate::mastership::failover;
-use crate::mastership::preference;
-use crate::mastership::vip;
+use crate::mastership::successor::successor;
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State, Switchover, SwitchoverPhase, Timing};
 
@@ -91,7 +90,7 @@ pub fn step(
 /// Whether clients are served by the master that the state names, and not only will be.
 pub fn is_complete(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let master = observed.live_master(desired, shard, now);
-    master.is_some_and(|master| vip::is_open(desired, observed, master))
+    master.is_some_and(|master| observed.is_open(desired, master))
 }
 
 /// Whether this leader has heard enough to say who can take over from the masters of a host. A new one waits for the reports of
@@ -122,7 +121,7 @@ pub fn leave_host(
     if master.host != host || shard.switchover.is_some() {
         return None;
     }
-    let target = preference::successor(desired, observed, shard, now, |node| node.host != host)?;
+    let target = successor(desired, observed, shard, now, |node| node.host != host)?;
     Some(Command::StartSwitchover {
         shard: shard.id,
         epoch: shard.epoch,

@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use api::{NodeState, Vips};
 use base::{NodeId, Tick};
 
 use crate::observed::{FRESH_MS, Observed};
@@ -25,19 +24,9 @@ pub fn refusal(
     })
 }
 
-/// The address that belongs to the node while it is master, and what its host says of such addresses.
-fn of_node<'a>(
-    desired: &State,
-    observed: &'a Observed,
-    node: &Node,
-) -> Option<(Ipv4Addr, &'a Vips)> {
-    let instance = desired.instances.get(&desired.shards.get(&node.shard)?.instance)?;
-    Some((instance.vip()?, observed.hosts.get(&node.host)?.vips.as_ref()?))
-}
-
 /// Why the node is no good as master: its host can never have the address.
 pub(crate) fn obstacle(desired: &State, observed: &Observed, node: &Node) -> Option<String> {
-    let (address, vips) = of_node(desired, observed, node)?;
+    let (address, vips) = observed.vip_of(desired, node)?;
     let why = vips.obstacle_to(address)?;
     Some(format!("host {} cannot have {address}: {why}", node.host))
 }
@@ -46,7 +35,7 @@ pub(crate) fn obstacle(desired: &State, observed: &Observed, node: &Node) -> Opt
 pub(crate) fn concern(desired: &State, observed: &Observed, id: NodeId) -> Option<String> {
     let node = desired.nodes.get(&id)?;
     let is_master = desired.shard_of(id)?.master() == Some(id);
-    let (address, vips) = of_node(desired, observed, node)?;
+    let (address, vips) = observed.vip_of(desired, node)?;
     match (vips.troubles.get(&address), obstacle(desired, observed, node)) {
         (Some(why), _) => Some(format!("clients do not reach it at {address}: {why}")),
         (None, Some(why)) if is_master => Some(format!("clients do not reach it: {why}")),
@@ -69,12 +58,12 @@ pub fn opened(
         let seen = observed.nodes.get(&master.node);
         let is_told = seen.is_some_and(|seen| seen.revision >= revision);
         let trouble = || {
-            let (address, vips) = of_node(desired, observed, desired.nodes.get(&master.node)?)?;
+            let (address, vips) = observed.vip_of(desired, desired.nodes.get(&master.node)?)?;
             vips.troubles.get(&address).cloned()
         };
         match master.error.clone().or_else(trouble) {
             Some(why) if is_told => return Err(why),
-            _ if !is_told || !is_open(desired, observed, master) => return Ok(false),
+            _ if !is_told || !observed.is_open(desired, master) => return Ok(false),
             _ => {}
         }
     }
@@ -91,15 +80,4 @@ pub fn opened(
         }
     }
     Ok(true)
-}
-
-/// Whether clients find this master: it serves where it should, and the address is there.
-pub(crate) fn is_open(desired: &State, observed: &Observed, state: &NodeState) -> bool {
-    let Some(node) = desired.nodes.get(&state.node) else { return false };
-    let wanted = desired.listens_at(node);
-    let is_there = || {
-        of_node(desired, observed, node).is_none_or(|(address, vips)| vips.held.contains(&address))
-    };
-    // A node that is older than this question does not say where.
-    state.endpoint_bound && (state.endpoint.is_none() || state.endpoint == wanted) && is_there()
 }

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::state::{Node, State};
+use crate::state::{Instance, Node, State};
 
 /// A host as a place for nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,6 +168,15 @@ pub fn concern(spots: &[Spot<'_>]) -> Option<String> {
     }
     shared(&|a, b| a.is_in_zone_of(b))
         .map(|spot| format!("nodes share zone {}: there is no host in another", spot.zone))
+}
+
+/// Where the masters of the instance are.
+pub(crate) fn region<'a>(desired: &'a State, instance: &Instance) -> &'a str {
+    let shard = instance.shards.first().and_then(|id| desired.shards.get(id));
+    let node = shard.and_then(|shard| shard.master().or(shard.nodes.first().copied()));
+    let node = node.and_then(|id| desired.nodes.get(&id));
+    let host = node.and_then(|node| desired.hosts.get(&node.host));
+    host.map_or("", |host| &host.place.region)
 }
 
 #[cfg(test)]

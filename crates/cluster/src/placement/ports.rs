@@ -1,64 +1,15 @@
 //! Whether an endpoint is free on every host where the master may be: no process of the cluster listens there, and no other program
 //! that agents see. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
-use api::{HOST_BIND, endpoint};
-use base::{Endpoint, NodeId, Tick};
+use api::endpoint;
+use base::{NodeId, Tick};
 
 use crate::observed::Observed;
-use crate::state::{Host, Node, Rejected, State};
-
-/// The parameter of an instance that names the port at which its clients may speak TLS, at the address of the endpoint.
-pub(crate) const TLS_PORT: &str = "tls-port";
-
-/// That port, among the parameters of an instance.
-pub fn tls_port(params: &BTreeMap<String, String>) -> Option<u16> {
-    port(params.get(TLS_PORT)?)
-}
-
-/// 0 stands for no port.
-pub(crate) fn port(value: &str) -> Option<u16> {
-    value.parse().ok().filter(|port| *port != 0)
-}
-
-/// Whether clients are to use TLS only: `port 0` together with a `tls-port`. Only proxies can do that. A master without proxies also
-/// serves its endpoint without TLS, because `pollux health`, drills and clients of the Sentinel ports need that.
-pub fn is_tls_only(params: &BTreeMap<String, String>) -> bool {
-    params.get("port").is_some_and(|port| port == "0") && tls_port(params).is_some()
-}
-
-/// Why the instance `name` cannot take clients at this endpoint, and with TLS beside it: another one does on the same host, and one of
-/// them with TLS. This is asked before a command is proposed, and when it is applied as [`Command::KeepApart`](crate::state::Command).
-pub fn tls_clash(
-    desired: &State,
-    name: &str,
-    endpoint: &str,
-    tls_port: Option<u16>,
-) -> Option<Rejected> {
-    let mut others = desired.instances.values().filter(|other| other.name != name);
-    others.find_map(|other| {
-        let theirs = (other.endpoint.as_str(), other.tls_port());
-        let mut hosts = desired.hosts.values();
-        let at = hosts.find_map(|host| shared_on(host, (endpoint, tls_port), theirs))?;
-        Some(Rejected::EndpointTaken { endpoint: at.to_string(), owner: other.name.clone() })
-    })
-}
-
-/// Where on this host two instances would meet of which at least one speaks TLS there. Each is an endpoint and its `tls-port`.
-fn shared_on(
-    host: &Host,
-    (own, own_tls): (&str, Option<u16>),
-    (other, other_tls): (&str, Option<u16>),
-) -> Option<SocketAddr> {
-    let (own, other) = (place(own, host)?, place(other, host)?);
-    let own_tls = own_tls.map(|port| SocketAddr::new(own.ip(), port));
-    let other_tls = other_tls.map(|port| SocketAddr::new(other.ip(), port));
-    let pairs = [(Some(own), other_tls), (own_tls, Some(other)), (own_tls, other_tls)];
-    let mut pairs = pairs.into_iter().filter_map(|(own, other)| own.zip(other));
-    pairs.find(|(own, other)| is_same_place(*own, *other)).map(|(own, _)| own)
-}
+use crate::placement::addresses::{is_same_place, place};
+use crate::state::{Node, State};
 
 /// Why no instance can have this endpoint, with this `tls-port`: a process of the cluster listens there. `config_servers` are written
 /// `ip:port`.
@@ -188,30 +139,13 @@ fn places(desired: &State, endpoint: &str) -> Vec<SocketAddr> {
     hosts.filter_map(|host| place(endpoint, host)).collect()
 }
 
-/// Where the master listens while it is on this host.
-pub(crate) fn place(endpoint: &str, host: &Host) -> Option<SocketAddr> {
-    let port = endpoint.strip_prefix(HOST_BIND).and_then(|rest| rest.strip_prefix(':'));
-    match port.and_then(|port| port.parse().ok()) {
-        Some(port) => {
-            let address = host.place.address.unwrap_or(Ipv4Addr::LOCALHOST.into());
-            Some(SocketAddr::new(address, port))
-        }
-        None => endpoint.parse().ok().map(|endpoint: Endpoint| endpoint.address),
-    }
-}
-
-/// Whether two sockets cannot listen at both.
-pub(crate) fn is_same_place(a: SocketAddr, b: SocketAddr) -> bool {
-    let is_any = a.ip().is_unspecified() || b.ip().is_unspecified();
-    a.port() == b.port() && (is_any || a.ip() == b.ip())
-}
-
 #[cfg(test)]
 mod tests {
     use api::{HostReport, Place};
     use base::ClusterId;
 
     use super::*;
+    use crate::hosts::model::Host;
 
     #[test]
     fn a_port_of_the_cluster_is_no_endpoint() {

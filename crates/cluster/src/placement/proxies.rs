@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use api::{ProcessState, ProxyStatus, ProxyWord};
 use base::{ProxyId, Tick};
 
+use crate::edition::model::Conversion;
 use crate::observed::{FRESH_MS, Observed};
-use crate::placement::ports;
-use crate::placement::relocation::{open_hosts, why_leave};
-use crate::placement::{Spot, best_for_proxy};
+use crate::placement::model::Proxy;
+use crate::placement::resources::{open_hosts, why_leave};
+use crate::placement::{Spot, best_for_proxy, ports, region};
 use crate::restore;
-use crate::state::{Command, Conversion, Instance, Proxy, State};
+use crate::state::{Command, Instance, State};
 
 /// A proxy that does not serve for so long, ms, is not named to clients any more. Its agent starts it in less.
 const IDLE_MS: u64 = 1_000;
@@ -122,15 +123,6 @@ fn free_hosts<'a>(
     };
     let hosts = open_hosts(desired, observed, now).into_iter().filter(is_open);
     hosts.map(|host| Spot::of(desired, host)).collect()
-}
-
-/// Where the masters of the instance are.
-pub(crate) fn region<'a>(desired: &'a State, instance: &Instance) -> &'a str {
-    let shard = instance.shards.first().and_then(|id| desired.shards.get(id));
-    let node = shard.and_then(|shard| shard.master().or(shard.nodes.first().copied()));
-    let node = node.and_then(|id| desired.nodes.get(&id));
-    let host = node.and_then(|node| desired.hosts.get(&node.host));
-    host.map_or("", |host| &host.place.region)
 }
 
 /// An instance that has all of its proxies on these hosts.

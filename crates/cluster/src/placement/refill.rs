@@ -6,13 +6,10 @@
 use api::{Cause, Edition};
 use base::Tick;
 
-use crate::mastership::preference;
+use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
-use crate::placement::ports;
-use crate::placement::relocation;
-use crate::placement::resources;
-use crate::placement::{Spot, crowding};
+use crate::placement::{Spot, crowding, ports, relocation, resources};
 use crate::state::{Command, Node, Shard, State};
 
 /// Between two attempts to hand a mastership over, ms.
@@ -27,7 +24,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Option<Co
     if desired.undrained.is_empty() || is_busy {
         return None;
     }
-    let open = relocation::open_hosts(desired, observed, now).into_iter();
+    let open = resources::open_hosts(desired, observed, now).into_iter();
     let mut spots: Vec<Spot<'_>> = open.map(|host| Spot::of(desired, host)).collect();
     spots.sort_by_key(|spot| std::cmp::Reverse(spot.nodes));
     let takes = |spot: &&Spot<'_>| {
@@ -106,7 +103,7 @@ pub(crate) fn hand_over(
     Some(Command::StartSwitchover {
         shard: shard.id,
         epoch: shard.epoch,
-        target: preference::successor(desired, observed, shard, now, is_undrained)?,
+        target: successor(desired, observed, shard, now, is_undrained)?,
         timeout_ms: TIMEOUT_DEFAULT_MS,
         cause: Cause::Requested,
         reason: "its host takes nodes again".to_owned(),

@@ -17,10 +17,8 @@ use api::{Edition, NodePhase, ProcessState};
 use base::{NodeId, Tick};
 
 use crate::observed::Observed;
-use crate::placement::ports;
-use crate::placement::refill;
-use crate::placement::resources;
-use crate::placement::{self, Crowding, Spot, best, crowding};
+use crate::placement::resources::{self, open_hosts, why_leave};
+use crate::placement::{self, Crowding, Spot, best, crowding, ports, refill};
 use crate::state::{Command, Instance, Node, Shard, State};
 
 /// A node of the shard on its host.
@@ -222,21 +220,6 @@ fn spots_of<'a>(seats: &[Seat<'a>]) -> Vec<Spot<'a>> {
     masters.into_iter().map(|seat| seat.spot).collect()
 }
 
-/// Why nodes and proxies have to leave the host, if they have to.
-pub(crate) fn why_leave(
-    desired: &State,
-    observed: &Observed,
-    host: &str,
-    now: Tick,
-) -> Option<String> {
-    if desired.hosts.get(host).is_some_and(|host| host.draining) {
-        return Some(format!("host {host} is being drained"));
-    }
-    let silent_ms = observed.host_silent_ms(host, now);
-    (silent_ms >= desired.timing.replace_ms)
-        .then(|| format!("nothing was heard of host {host} for {} s", silent_ms / 1000))
-}
-
 /// The `wanted` nodes that stand best together; among equals those that hold most, then the older ones.
 fn worth_keeping(mut seats: Vec<Seat<'_>>, wanted: usize) -> Vec<Seat<'_>> {
     while seats.len() > wanted {
@@ -251,16 +234,6 @@ fn worth_keeping(mut seats: Vec<Seat<'_>>, wanted: usize) -> Vec<Seat<'_>> {
         seats.remove(at);
     }
     seats
-}
-
-/// Hosts that live and take something new.
-pub(crate) fn open_hosts<'a>(desired: &'a State, observed: &Observed, now: Tick) -> Vec<&'a str> {
-    let is_alive = |name: &str| {
-        observed.hosts.contains_key(name)
-            && observed.host_silent_ms(name, now) < desired.timing.host_silent_ms
-    };
-    let hosts = desired.hosts.iter().filter(|(name, host)| !host.draining && is_alive(name));
-    hosts.map(|(name, _)| name.as_str()).collect()
 }
 
 /// Those that have no node of the shard, not even one that is yet to be removed; all of them where there is none such, and the

@@ -17,43 +17,35 @@
 //! What nodes say and do: docs/design/slot-moves.md.
 
 pub(crate) mod balance;
+pub mod model;
 mod orders;
 mod progress;
 pub mod routes;
 pub mod scaling;
-mod seen;
+pub(crate) mod seen;
 mod stall;
 pub(crate) mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{MoveState, NodeState};
+use api::MoveState;
 use base::{NodeId, ShardId, Tick};
 pub(crate) use orders::orders;
 pub(crate) use progress::status;
-pub(crate) use seen::SeenMoves;
-pub(crate) use stall::{Stalls, concerns};
+pub(crate) use stall::concerns;
 
 use crate::observed::Observed;
 use crate::resharding::balance::Transfer;
-use crate::state::{
-    Command, Instance, Leftover, Move, MovePhase, Scaling, Shard, SlotChange, State,
-};
+use crate::resharding::model::{Leftover, Move, MovePhase, Scaling, SlotChange};
+use crate::resharding::seen::{FOLLOWING, LOST, told};
+use crate::resharding::stall::{FENCE_MS_MAX, moves_of, why_not};
+use crate::state::{Command, Instance, Shard, State};
 
-/// How long commands on slots may be held, ms. After that they go on, and it is tried again.
-const FENCE_MS_MAX: u64 = 1_000;
 /// Before it is tried again, ms; longer each time.
 const RETRY_MS: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 30_000;
 /// For how long a shard without slots tells clients with older routes where these are, ms.
 const FAREWELL_MS: u64 = 3_000;
-
-/// Stages of a move, as nodes name them.
-const FENCED: &str = "fenced";
-const FOLLOWING: &str = "following";
-/// It has followed, and lost its link. It keeps what it has until it is told otherwise.
-const LOST: &str = "lost";
-const DONE: &str = "done";
 
 /// The next commands for all moves.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -74,10 +66,6 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
     let leftovers = desired.leftovers.iter();
     plan.extend(leftovers.filter_map(|(id, left)| end_leftover(desired, observed, *id, left)));
     plan.into_iter().map(Command::ChangeSlots).chain(given_up).collect()
-}
-
-fn moves_of<'a>(desired: &'a State, instance: &Instance) -> Vec<&'a Move> {
-    desired.moves.values().filter(|one| instance.shards.contains(&one.from)).collect()
 }
 
 /// The next step of a move. `ahead`: how many slots the shards have when all moves are done.
@@ -150,11 +138,6 @@ fn taken<'a>(
     (has_followed && master.set_held >= to.set_version).then_some(told)
 }
 
-/// What a master says of its part in a move.
-fn told<'a>(master: &'a NodeState, id: u64, task: &str) -> Option<&'a MoveState> {
-    master.moves.iter().find(|told| told.id == id && told.task == task)
-}
-
 /// Begins as many moves as can run beside each other.
 fn begin(
     desired: &State,
@@ -185,34 +168,6 @@ fn begin(
             slots: balance::cut(&giver.slots, &taker.slots, slots),
         });
     }
-}
-
-/// What has to happen before one shard can give slots to the other, in words for a person.
-fn why_not(
-    desired: &State,
-    observed: &Observed,
-    giver: &Shard,
-    taker: &Shard,
-    now: Tick,
-) -> Option<String> {
-    if desired.instance_of(giver.id).is_none_or(|instance| !routes::is_known(desired, instance)) {
-        // Nobody would hear whose the slots are.
-        return Some("all masters to be known again".to_owned());
-    }
-    for shard in [giver, taker] {
-        if observed.live_master(desired, shard, now).is_none() {
-            return Some(format!("{} to have a master", shard.id));
-        }
-        if shard.switchover.is_some() {
-            return Some(format!("the switchover of {}", shard.id));
-        }
-    }
-    let complete = taker.nodes.iter().filter(|node| taker.in_sync.contains(node)).count();
-    if complete < taker.nodes_wanted() {
-        return Some(format!("the replicas of {} to be in sync", taker.id));
-    }
-    let has_left = desired.leftovers.values().any(|left| left.shard == taker.id);
-    has_left.then(|| format!("{} to remove slots that it had before", taker.id))
 }
 
 /// Shards that are not needed any more go, and then all is done.

@@ -2,8 +2,9 @@
 
 use api::{MoveOrder, MoveTask};
 
+use crate::resharding::model::{Move, MovePhase};
 use crate::resharding::routes::route;
-use crate::state::{Move, MovePhase, Shard, State};
+use crate::state::{Shard, State};
 
 /// The orders, and whether clients wait until one of them is done. A move whose shards have other masters by now is over.
 pub(crate) fn orders(desired: &State, shard: &Shard) -> (Vec<MoveOrder>, bool) {

@@ -1,49 +1,14 @@
 //! How far an instance is on its way to another number of shards, for people.
 
-use std::collections::BTreeSet;
-
-use api::{MoveState, MoveStatus, ScalingStatus};
+use api::{MoveStatus, ScalingStatus};
 use base::Tick;
 
-use super::seen::SeenMove;
-use super::{FENCED, stall, told, why_not};
 use crate::observed::Observed;
-use crate::resharding::balance::{self, Transfer};
-use crate::state::{Instance, Move, MovePhase, Scaling, State};
-
-/// More reasons to wait are not told.
-const WAITS_TOLD_MAX: usize = 3;
-
-/// What is done, in hundredths of a slot.
-pub(super) fn done(
-    desired: &State,
-    observed: &Observed,
-    instance: &Instance,
-    scaling: &Scaling,
-) -> usize {
-    let left = balance::to_move(&desired.slots_held(instance), &scaling.parts);
-    let moves = desired.moves.values().filter(|one| instance.shards.contains(&one.from));
-    let copied = moves.map(|one| {
-        let percent = taken(desired, observed, one).map_or(0, percent);
-        one.slots.len() * usize::from(percent)
-    });
-    scaling.slots.saturating_sub(left) * 100 + copied.sum::<usize>()
-}
-
-/// What the taking master said last.
-pub(super) fn taken<'a>(
-    desired: &State,
-    observed: &'a Observed,
-    one: &Move,
-) -> Option<&'a MoveState> {
-    let master = desired.shards.get(&one.to)?.master()?;
-    told(observed.nodes.get(&master)?.state.as_ref()?, one.id, "take")
-}
-
-fn percent(taken: &MoveState) -> u8 {
-    let percent = taken.keys.saturating_mul(100).checked_div(taken.keys_total);
-    percent.map_or(0, |percent| u8::try_from(percent.min(100)).unwrap_or(100))
-}
+use crate::resharding::balance;
+use crate::resharding::model::{Move, MovePhase};
+use crate::resharding::seen::{FENCED, SeenMove, done, percent, taken};
+use crate::resharding::stall::{self, waits};
+use crate::state::{Instance, State};
 
 /// How long it takes from `done` to `all`, if it goes on as since `begun`, when it was at `first`.
 fn seconds_left(begun: Tick, first: u64, done: u64, all: u64, now: Tick) -> Option<u64> {
@@ -110,21 +75,4 @@ fn of_move(desired: &State, observed: &Observed, one: &Move, now: Tick) -> MoveS
             .and_then(|(begun, first)| seconds_left(begun, first, keys, keys_total, now)),
         error,
     }
-}
-
-/// Why slots do not move that should.
-pub(super) fn waits(
-    desired: &State,
-    observed: &Observed,
-    instance: &Instance,
-    scaling: &Scaling,
-    now: Tick,
-) -> Vec<String> {
-    let transfers = balance::transfers(&desired.slots_ahead(instance), &scaling.parts);
-    let reason = |Transfer { from, to, .. }: &Transfer| {
-        let (giver, taker) = (desired.shards.get(from)?, desired.shards.get(to)?);
-        why_not(desired, observed, giver, taker, now)
-    };
-    let reasons: BTreeSet<String> = transfers.iter().filter_map(reason).collect();
-    reasons.into_iter().take(WAITS_TOLD_MAX).collect()
 }

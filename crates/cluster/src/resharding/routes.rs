@@ -7,7 +7,8 @@ use api::Edition;
 use base::SlotSet;
 use base::routes::{NodeRoute, Routes, ShardRoute};
 
-use crate::state::{Conversion, Instance, Node, Shard, State};
+use crate::edition::model::Conversion;
+use crate::state::{Instance, Node, Shard, State};
 
 /// Those of all instances that have nodes or proxies on `host`, by name, for an agent that holds none yet.
 pub fn routes(desired: &State, host: &str) -> BTreeMap<String, Routes> {

@@ -9,7 +9,8 @@ use base::{Durability, ShardId, SlotSet};
 use crate::instances::fit;
 use crate::observed::Observed;
 use crate::resharding::balance::{self, Transfer};
-use crate::state::{Command, Instance, Shard, SlotChange, State};
+use crate::resharding::model::SlotChange;
+use crate::state::{Command, Instance, Shard, State};
 
 /// The way from one size to another.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use api::{MoveState, NodeRole, NodeState};
+use api::{DiskRoom, MoveState, NodeRole, NodeState};
+use base::text::size;
 use base::{Epoch, ShardId, Tick};
 
-use super::{DONE, FENCED, FOLLOWING, progress, told};
+use crate::edition::model::Conversion;
 use crate::observed::{Observed, SeenNode};
-use crate::state::{Conversion, Mastership, Move, MovePhase, Shard, State};
+use crate::resharding::balance;
+use crate::resharding::model::{Move, MovePhase, Scaling};
+use crate::state::{Instance, Mastership, Shard, State};
 
 /// Commands on slots are held when the taking shard lags no more than this, ms.
 const CLOSE_MS: u64 = 500;
@@ -15,6 +18,18 @@ const CLOSE_MS: u64 = 500;
 const CLOSE_OPS: u64 = 100;
 /// The giving shard's pace is measured over at least this, ms.
 const PACE_MS: u64 = 200;
+/// Clients of a full shard are refused, so a move waits for room no longer than this, ms.
+const FULL_MS_MAX: u64 = 3_000;
+const FAILING_MS_MAX: u64 = 600_000;
+/// After this long without progress, ms, the status no longer estimates the time that is left.
+const PAUSED_MS: u64 = 10_000;
+
+/// Stages of a move, as nodes name them.
+pub(super) const FENCED: &str = "fenced";
+pub(super) const FOLLOWING: &str = "following";
+/// It has followed, and lost its link. It keeps what it has until it is told otherwise.
+pub(super) const LOST: &str = "lost";
+const DONE: &str = "done";
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SeenMoves {
@@ -128,7 +143,7 @@ impl SeenMoves {
             }
             let shards = scaling.parts.len();
             if self.scalings.get(name).is_none_or(|(known, ..)| *known != shards) {
-                let done = progress::done(desired, observed, instance, scaling);
+                let done = done(desired, observed, instance, scaling);
                 self.scalings.insert(name.clone(), (shards, now, done));
             }
         }
@@ -228,4 +243,90 @@ impl SeenMove {
             None => self.mark = Some((newest, now)),
         }
     }
+}
+
+/// What a master says of its part in a move.
+pub(super) fn told<'a>(master: &'a NodeState, id: u64, task: &str) -> Option<&'a MoveState> {
+    master.moves.iter().find(|told| told.id == id && told.task == task)
+}
+
+/// What is done, in hundredths of a slot.
+pub(super) fn done(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    scaling: &Scaling,
+) -> usize {
+    let left = balance::to_move(&desired.slots_held(instance), &scaling.parts);
+    let moves = desired.moves.values().filter(|one| instance.shards.contains(&one.from));
+    let copied = moves.map(|one| {
+        let percent = taken(desired, observed, one).map_or(0, percent);
+        one.slots.len() * usize::from(percent)
+    });
+    scaling.slots.saturating_sub(left) * 100 + copied.sum::<usize>()
+}
+
+/// What the taking master said last.
+pub(super) fn taken<'a>(
+    desired: &State,
+    observed: &'a Observed,
+    one: &Move,
+) -> Option<&'a MoveState> {
+    let master = desired.shards.get(&one.to)?.master()?;
+    told(observed.nodes.get(&master)?.state.as_ref()?, one.id, "take")
+}
+
+pub(super) fn percent(taken: &MoveState) -> u8 {
+    let percent = taken.keys.saturating_mul(100).checked_div(taken.keys_total);
+    percent.map_or(0, |percent| u8::try_from(percent.min(100)).unwrap_or(100))
+}
+
+/// When things last advanced, as far as this leader knows.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Stalls {
+    /// By instance: the number of shards that is wanted, the most that was done, and when.
+    scalings: BTreeMap<String, (usize, usize, Tick)>,
+    /// Moves with an obstacle: the most keys that were copied, and since when.
+    pub(super) moves: BTreeMap<u64, (u64, Tick)>,
+}
+
+impl Stalls {
+    /// Takes in what is new in `observed`. Idempotent.
+    pub(crate) fn refreshed(&self, desired: &State, observed: &Observed, now: Tick) -> Stalls {
+        let scalings = desired.scalings.iter().filter_map(|(name, scaling)| {
+            let done = done(desired, observed, desired.instances.get(name)?, scaling);
+            let shards = scaling.parts.len();
+            let known = self.scalings.get(name).filter(|it| it.0 == shards && it.1 >= done);
+            Some((name.clone(), known.copied().unwrap_or((shards, done, now))))
+        });
+        let moves = desired.moves.values().filter_map(|one| {
+            obstacle(desired, observed, one)?;
+            let keys = taken(desired, observed, one).map_or(0, |taken| taken.keys);
+            let known = self.moves.get(&one.id).filter(|(most, _)| *most >= keys);
+            Some((one.id, known.copied().unwrap_or((keys, now))))
+        });
+        Stalls { scalings: scalings.collect(), moves: moves.collect() }
+    }
+
+    pub(super) fn still_ms(&self, instance: &str, now: Tick) -> u64 {
+        self.scalings.get(instance).map_or(0, |(.., since)| now.ms_since(*since))
+    }
+
+    /// Whether the pace so far says nothing about the end.
+    pub(super) fn is_paused(&self, instance: &str, now: Tick) -> bool {
+        self.still_ms(instance, now) >= PAUSED_MS
+    }
+}
+
+/// What keeps the taking shard from copying, and for how long that is accepted, ms.
+pub(super) fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Option<(String, u64)> {
+    let master = desired.shards.get(&one.to)?.master()?;
+    let disk = &observed.nodes.get(&master)?.state.as_ref()?.disk;
+    if disk.room == DiskRoom::Scarce {
+        let free = size(disk.free_bytes as f64);
+        return Some((format!("the disk of {master} is nearly full ({free} free)"), FULL_MS_MAX));
+    }
+    let error = taken(desired, observed, one)?.error.clone()?;
+    let patience_ms = if error.contains("maxmemory") { FULL_MS_MAX } else { FAILING_MS_MAX };
+    Some((error, patience_ms))
 }

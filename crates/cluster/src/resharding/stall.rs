@@ -8,77 +8,29 @@
 //! | commands were held in vain | after 20 attempts |
 //! | a master or a replica is missing | never: the status says what is missing |
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use api::DiskRoom;
 use base::Tick;
 use base::text::{lasted, size};
 
-use super::progress::{done, taken, waits};
-use super::{FENCE_MS_MAX, moves_of};
+use crate::hosts::silent;
 use crate::instances::fit::{Room, usage_of};
 use crate::observed::Observed;
 use crate::placement::relocation;
-use crate::state::{Command, Instance, Move, MovePhase, Scaling, ShardChange, State};
-use crate::status::service;
+use crate::resharding::balance::{self, Transfer};
+use crate::resharding::model::{Move, MovePhase, Scaling};
+use crate::resharding::routes;
+use crate::resharding::seen::{obstacle, taken};
+use crate::restore::model::ShardChange;
+use crate::state::{Command, Instance, Shard, State};
 
-/// Clients of a full shard are refused, so a move waits for room no longer than this, ms.
-const FULL_MS_MAX: u64 = 3_000;
-const FAILING_MS_MAX: u64 = 600_000;
+/// How long commands on slots may be held, ms. After that they go on, and it is tried again.
+pub(super) const FENCE_MS_MAX: u64 = 1_000;
+/// More reasons to wait are not told.
+const WAITS_TOLD_MAX: usize = 3;
 const VAIN_FENCES_MAX: u32 = 20;
-/// Without progress for so long, ms, the time that is left is not estimated; after the second time the status warns.
-const PAUSED_MS: u64 = 10_000;
+/// After this long without progress, ms, the status warns.
 const STALLED_MS: u64 = 60_000;
-
-/// When things last advanced, as far as this leader knows.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Stalls {
-    /// By instance: the number of shards that is wanted, the most that was done, and when.
-    scalings: BTreeMap<String, (usize, usize, Tick)>,
-    /// Moves with an obstacle: the most keys that were copied, and since when.
-    moves: BTreeMap<u64, (u64, Tick)>,
-}
-
-impl Stalls {
-    /// Takes in what is new in `observed`. Idempotent.
-    pub(crate) fn refreshed(&self, desired: &State, observed: &Observed, now: Tick) -> Stalls {
-        let scalings = desired.scalings.iter().filter_map(|(name, scaling)| {
-            let done = done(desired, observed, desired.instances.get(name)?, scaling);
-            let shards = scaling.parts.len();
-            let known = self.scalings.get(name).filter(|it| it.0 == shards && it.1 >= done);
-            Some((name.clone(), known.copied().unwrap_or((shards, done, now))))
-        });
-        let moves = desired.moves.values().filter_map(|one| {
-            obstacle(desired, observed, one)?;
-            let keys = taken(desired, observed, one).map_or(0, |taken| taken.keys);
-            let known = self.moves.get(&one.id).filter(|(most, _)| *most >= keys);
-            Some((one.id, known.copied().unwrap_or((keys, now))))
-        });
-        Stalls { scalings: scalings.collect(), moves: moves.collect() }
-    }
-
-    fn still_ms(&self, instance: &str, now: Tick) -> u64 {
-        self.scalings.get(instance).map_or(0, |(.., since)| now.ms_since(*since))
-    }
-
-    /// Whether the pace so far says nothing about the end.
-    pub(super) fn is_paused(&self, instance: &str, now: Tick) -> bool {
-        self.still_ms(instance, now) >= PAUSED_MS
-    }
-}
-
-/// What keeps the taking shard from copying, and for how long that is accepted, ms.
-fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Option<(String, u64)> {
-    let master = desired.shards.get(&one.to)?.master()?;
-    let disk = &observed.nodes.get(&master)?.state.as_ref()?.disk;
-    if disk.room == DiskRoom::Scarce {
-        let free = size(disk.free_bytes as f64);
-        return Some((format!("the disk of {master} is nearly full ({free} free)"), FULL_MS_MAX));
-    }
-    let error = taken(desired, observed, one)?.error.clone()?;
-    let patience_ms = if error.contains("maxmemory") { FULL_MS_MAX } else { FAILING_MS_MAX };
-    Some((error, patience_ms))
-}
 
 /// Why a move does not advance, for the status.
 pub(super) fn trouble(desired: &State, observed: &Observed, one: &Move) -> Option<String> {
@@ -146,7 +98,7 @@ pub(crate) fn concerns(
         let mut hosts = nodes.map(|node| (&node.host, observed.host_silent_ms(&node.host, now)));
         let silent = hosts.find(|(_, ms)| *ms >= desired.timing.host_silent_ms);
         let why =
-            silent.map(|(host, _)| service::silence(desired, observed, host, now)).or_else(|| {
+            silent.map(|(host, _)| silent::silence(desired, observed, host, now)).or_else(|| {
                 let is_short = shard.nodes.len() < shard.nodes_wanted();
                 relocation::shortage(desired, observed, shard, now).filter(|_| is_short)
             });
@@ -162,4 +114,53 @@ pub(crate) fn concerns(
         concerns.extend(why.map(|why| format!("the scaling has not advanced for {time}: {why}")));
     }
     concerns
+}
+
+pub(super) fn moves_of<'a>(desired: &'a State, instance: &Instance) -> Vec<&'a Move> {
+    desired.moves.values().filter(|one| instance.shards.contains(&one.from)).collect()
+}
+
+/// What has to happen before one shard can give slots to the other, in words for a person.
+pub(super) fn why_not(
+    desired: &State,
+    observed: &Observed,
+    giver: &Shard,
+    taker: &Shard,
+    now: Tick,
+) -> Option<String> {
+    if desired.instance_of(giver.id).is_none_or(|instance| !routes::is_known(desired, instance)) {
+        // Nobody would hear whose the slots are.
+        return Some("all masters to be known again".to_owned());
+    }
+    for shard in [giver, taker] {
+        if observed.live_master(desired, shard, now).is_none() {
+            return Some(format!("{} to have a master", shard.id));
+        }
+        if shard.switchover.is_some() {
+            return Some(format!("the switchover of {}", shard.id));
+        }
+    }
+    let complete = taker.nodes.iter().filter(|node| taker.in_sync.contains(node)).count();
+    if complete < taker.nodes_wanted() {
+        return Some(format!("the replicas of {} to be in sync", taker.id));
+    }
+    let has_left = desired.leftovers.values().any(|left| left.shard == taker.id);
+    has_left.then(|| format!("{} to remove slots that it had before", taker.id))
+}
+
+/// Why slots do not move that should.
+pub(super) fn waits(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    scaling: &Scaling,
+    now: Tick,
+) -> Vec<String> {
+    let transfers = balance::transfers(&desired.slots_ahead(instance), &scaling.parts);
+    let reason = |Transfer { from, to, .. }: &Transfer| {
+        let (giver, taker) = (desired.shards.get(from)?, desired.shards.get(to)?);
+        why_not(desired, observed, giver, taker, now)
+    };
+    let reasons: BTreeSet<String> = transfers.iter().filter_map(reason).collect();
+    reasons.into_iter().take(WAITS_TOLD_MAX).collect()
 }

@@ -3,7 +3,7 @@
 use base::{ProxyId, Tick};
 
 use crate::observed::Observed;
-use crate::placement::relocation::open_hosts;
+use crate::placement::resources::open_hosts;
 use crate::state::{Command, Instance, State};
 
 /// The hosts on which the proxies of `new` must be: one entry for each proxy of the instance that it replaces, on hosts that take new
@@ -58,7 +58,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::state::Proxy;
+    use crate::placement::model::Proxy;
 
     #[test]
     fn proxies_come_to_the_old_hosts_before_others_go() {

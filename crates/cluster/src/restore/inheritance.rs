@@ -2,7 +2,8 @@
 
 use api::{AccessRules, BackupPolicy, Description};
 
-use crate::state::{InstanceAccess, State};
+use crate::access::model::InstanceAccess;
+use crate::state::State;
 
 /// See the module.
 #[derive(Clone, PartialEq, Eq, Debug)]

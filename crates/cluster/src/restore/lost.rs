@@ -14,12 +14,9 @@ use base::{NodeId, Tick};
 
 use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::observed::{FRESH_MS, Observed};
-use crate::placement::ports;
-use crate::placement::relocation;
-use crate::placement::resources;
-use crate::state::{
-    Command, Mastership, Node, Replacement, SeededShard, Shard, ShardChange, State,
-};
+use crate::placement::{ports, resources};
+use crate::restore::model::{Replacement, SeededShard, ShardChange};
+use crate::state::{Command, Mastership, Node, Shard, State};
 
 /// Whether the shard has no master, and no node with any of its data.
 pub fn is_lost(desired: &State, observed: &Observed, shard: &Shard) -> bool {
@@ -66,7 +63,7 @@ pub fn replacement(
 ) -> Command {
     let mut avoided = resources::avoided_hosts(desired, observed, shard.nodes_wanted(), now);
     // A host with the only archive is needed, however full its disk is.
-    let open = relocation::open_hosts(desired, observed, now);
+    let open = resources::open_hosts(desired, observed, now);
     let is_home = |host: &String| data.as_ref().is_some_and(|data| data.hosts.contains(host));
     avoided.retain(|host| !(is_home(host) && open.contains(&host.as_str())));
     let (shard, epoch) = (shard.id, shard.epoch);
@@ -88,7 +85,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
         shard.slots.is_empty()
             && shard.in_sync.iter().all(is_gone)
             && !desired.unsure.contains(&shard.instance)
-            && !relocation::open_hosts(desired, observed, now).is_empty()
+            && !resources::open_hosts(desired, observed, now).is_empty()
     });
     let replace = |shard: &Shard| {
         let taken = ports::foreign(observed, &[], desired.hosts.keys().map(String::as_str));

@@ -5,6 +5,7 @@ mod in_place;
 mod inheritance;
 mod keys;
 pub mod lost;
+pub mod model;
 mod plans;
 pub mod recovery;
 pub mod recycle_bin;

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Description, Edition, KeysOutcome, NodePhase, RecoveryPlan, Seed, ShardPlan, is_shared};
 use base::{NodeId, ShardId, SlotSet, Tick, UnixMs};
 
-use crate::mastership::vip;
+use crate::backups::model::BackupChange;
 use crate::observed::Observed;
 use crate::restore;
-use crate::state::{BackupChange, Command, Instance, Restoration, SeededShard, Shard, State};
+use crate::restore::model::{Restoration, SeededShard};
+use crate::state::{Command, Instance, Shard, State};
 
 /// An instance that is to take the place of `NAME` is called `NAME` with this behind it, which nobody else can be.
 const STAND_IN: &str = ".restored";
@@ -216,8 +217,7 @@ pub fn serves(desired: &State, observed: &Observed, instance: &Instance, now: Ti
     let has_master = |shard: &Shard| {
         let master = observed.live_master(desired, shard, now);
         master.is_some_and(|master| {
-            master.phase == NodePhase::Ready
-                && (is_cluster || vip::is_open(desired, observed, master))
+            master.phase == NodePhase::Ready && (is_cluster || observed.is_open(desired, master))
         })
     };
     let is_reached = || {

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use api::{DeletedInstance, DiskRoom, ProcessId};
 use base::{NodeId, ShardId, Tick};
 
+use crate::backups::model::BackupChange;
 use crate::hosts::clocks;
 use crate::observed::{FRESH_MS, Observed};
-use crate::state::{BackupChange, Command, Deleted, Node, State};
+use crate::restore::model::Deleted;
+use crate::state::{Command, Node, State};
 
 /// The next commands for the recycle bin.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {

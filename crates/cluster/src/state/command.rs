@@ -4,18 +4,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use api::TrustStage;
 use api::{
-    Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId, ReportNumber, Source,
+    AuditEntry, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId, ReportNumber,
+    Source, TrustStage,
 };
 use base::{Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
 use trust::Authority;
 
-use super::{
-    BackupChange, Drill, EndpointOwner, Invite, Mismatch, NotedSync, OperationChange, SlotChange,
-    SpecChange, State,
-};
+use crate::access::model::AccessChange;
+use crate::alarms::model::{AlarmChange, ContactChange};
+use crate::backups::model::BackupChange;
+use crate::config_recovery::model::EndpointOwner;
+use crate::drills::model::Drill;
+use crate::hosts::model::Invite;
+use crate::instances::model::SpecChange;
+use crate::resharding::model::SlotChange;
+use crate::restore::model::{RecoveryChange, ShardChange};
+use crate::state::{Mismatch, NotedSync, State};
+use crate::users::model::PeopleChange;
 
 /// A command with the wall-clock time at which the leader proposed it, which becomes the time of its events:
 /// applying must not read a clock.
@@ -377,7 +384,7 @@ pub enum Command {
         what: String,
         by: String,
     },
-    /// What the instance has of its source: see [`SourceCopy`](super::SourceCopy).
+    /// What the instance has of its source: see [`SourceCopy`](crate::import::model::SourceCopy).
     NoteCopy {
         name: String,
         is_whole: bool,
@@ -443,7 +450,7 @@ pub enum Command {
     },
     /// How many shards an instance has, and which slots they have.
     ChangeSlots(SlotChange),
-    /// The instance is to be of this edition: see [`Conversion`](super::Conversion).
+    /// The instance is to be of this edition: see [`Conversion`](crate::edition::model::Conversion).
     StartConversion {
         name: String,
         edition: Edition,
@@ -476,14 +483,15 @@ pub enum Command {
     },
     /// Backups, recovery, and deleted instances that can come back.
     ChangeBackups(BackupChange),
-    /// People, alarms, access rules, and the audit log.
-    ChangeOperation(OperationChange),
+    /// Users, alarms, access rules, and the audit log.
+    #[serde(rename = "ChangeOperation")]
+    ChangeAdministration(AdministrationChange),
     /// Restores, as far as 0.2.0 does not know them.
-    ChangeRecovery(super::RecoveryChange),
+    ChangeRecovery(RecoveryChange),
     /// Contacts and mail servers with options.
-    ChangeContacts(super::ContactChange),
+    ChangeContacts(ContactChange),
     /// A lost shard is replaced, or a scaling is forced or given up.
-    ChangeShards(super::ShardChange),
+    ChangeShards(ShardChange),
 }
 
 impl From<BackupChange> for Command {
@@ -543,4 +551,50 @@ pub enum Rejected {
     NotFound(String),
     #[error("{0}")]
     Conflict(String),
+}
+
+/// Raft identifies a variant by its position, so later versions add their commands to [`Command`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum AdministrationChange {
+    People(PeopleChange),
+    Alarms(AlarmChange),
+    Access(AccessChange),
+    /// Its number and time are those of this command.
+    Audit(Box<AuditEntry>),
+}
+
+impl From<PeopleChange> for Command {
+    fn from(change: PeopleChange) -> Command {
+        Command::ChangeAdministration(AdministrationChange::People(change))
+    }
+}
+
+impl From<AlarmChange> for Command {
+    fn from(change: AlarmChange) -> Command {
+        Command::ChangeAdministration(AdministrationChange::Alarms(change))
+    }
+}
+
+impl From<AccessChange> for Command {
+    fn from(change: AccessChange) -> Command {
+        Command::ChangeAdministration(AdministrationChange::Access(change))
+    }
+}
+
+impl From<ContactChange> for Command {
+    fn from(change: ContactChange) -> Command {
+        Command::ChangeContacts(change)
+    }
+}
+
+impl From<RecoveryChange> for Command {
+    fn from(change: RecoveryChange) -> Command {
+        Command::ChangeRecovery(change)
+    }
+}
+
+impl From<ShardChange> for Command {
+    fn from(change: ShardChange) -> Command {
+        Command::ChangeShards(change)
+    }
 }

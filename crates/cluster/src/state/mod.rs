@@ -28,43 +28,30 @@
 //! - An `unsettled` shard has no master that is known here, and is left alone until it is settled.
 //! - `revision` grows with each change, so that orders made from a newer state are known to be newer. Entries of the audit log are none.
 
-mod administration;
 mod apply;
 mod command;
+mod edit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
 use api::{Cause, Edition, Event, ProcessId, ReportNumber, Seed, Source, Spec, Trust};
 use base::{Durability, Epoch, InSyncSet, Incarnation, NodeId, ProxyId, ShardId, Slot, SlotSet};
-pub use command::{Applied, Command, Proposal, Rejected};
+pub use command::{AdministrationChange, Applied, Command, Proposal, Rejected};
 use serde::{Deserialize, Serialize};
 
-pub use crate::backups::state::{BackupChange, Backups, OrderedBackup};
-pub use crate::config_recovery::state::after_loss::REVISIONS_MAX;
-pub use crate::config_recovery::state::recall::EndpointOwner;
-pub use crate::drills::state::Drill;
-pub use crate::edition::state::Conversion;
-pub use crate::hosts::invites::{INVITES_COUNT_MAX, Invite, InviteUse};
-pub use crate::hosts::machines::{Machine, Speaker};
-pub use crate::hosts::state::Host;
-pub use crate::import::state::SourceCopy;
-pub use crate::instances::state::settings::{CHANGES_COUNT_MAX, Settings};
-pub use crate::instances::state::specs::{Limits, SpecChange};
-pub use crate::placement::state::proxies::Proxy;
-pub use crate::resharding::state::{Leftover, Move, MovePhase, Scaling, SlotChange};
-pub use crate::restore::state::recovery::{KeysRestored, RecoveryChange, Restoration, SeededShard};
-pub use crate::restore::state::recycle_bin::{Deleted, Keep, Undeletion};
-pub use crate::restore::state::replacement::{Replacement, ShardChange};
-pub(crate) use crate::state::administration::shortened;
-pub use crate::state::administration::{
-    AUDIT_COUNT_MAX, AccessChange, AccessState, Address, AlarmChange, AlarmState, AuditState,
-    Hidden, InstanceAccess, ListChange, Mail, MailSecurity, Networks, NewAlarm, OVER_COUNT_MAX,
-    OperationChange, PeopleChange, PeopleState, PersonChange, PersonState, Proof, Provider,
-    RAISED_COUNT_MAX, RECIPIENTS_COUNT_MAX, RaisedAlarm, Recipient, RuleChange, RulesChange,
-    SILENCES_COUNT_MAX, Session, SignInLink, TokenState,
-};
-pub use crate::state::administration::{ContactChange, WebhookOptions};
+use crate::access::model::AccessState;
+use crate::alarms::model::AlarmState;
+use crate::backups::model::Backups;
+use crate::drills::model::Drill;
+use crate::edition::model::Conversion;
+use crate::hosts::model::{Host, Invite, InviteUse, Machine};
+use crate::import::model::SourceCopy;
+use crate::instances::model::{Limits, Settings};
+use crate::placement::model::Proxy;
+use crate::resharding::model::{Leftover, Move, Scaling};
+use crate::restore::model::Deleted;
+use crate::users::model::{AuditState, PeopleState};
 
 /// Events that are kept; older ones are dropped.
 pub const EVENTS_COUNT_MAX: usize = 512;

@@ -1,10 +1,11 @@
 //! Sums a status up: does everything serve, and should a person look? Pure.
 
 use api::{Alarm, Edition, HealthWord, InstanceHealth, InstanceStatus, Severity, Status};
-use base::{Epoch, ShardId};
+use base::Epoch;
 
 use crate::alarms;
 use crate::placement::proxies;
+use crate::status::wording::{of_instance, of_shard};
 
 /// One thing that is wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,19 +24,6 @@ impl std::fmt::Display for Finding {
             Some(instance) => f.write_str(&of_instance(instance, &self.text)),
             None => f.write_str(&self.text),
         }
-    }
-}
-
-/// How the warning of an instance is told among those of the cluster.
-pub(crate) fn of_instance(name: &str, text: &str) -> String {
-    format!("instance {name}: {text}")
-}
-
-/// Names the shard in a message, unless the instance has only one.
-pub(crate) fn of_shard(shards: usize, id: ShardId, text: &str) -> String {
-    match shards {
-        1 => text.to_owned(),
-        _ => format!("{id}: {text}"),
     }
 }
 
@@ -168,6 +156,8 @@ fn worst<'a>(findings: impl Iterator<Item = &'a Finding>) -> HealthWord {
 
 #[cfg(test)]
 mod tests {
+    use base::ShardId;
+
     use super::*;
 
     fn status(shard: &serde_json::Value, warnings: &serde_json::Value) -> Status {

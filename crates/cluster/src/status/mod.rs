@@ -3,5 +3,6 @@
 pub mod health;
 pub(crate) mod service;
 mod summary;
+pub(crate) mod wording;
 
 pub use summary::{hosts, loss_ms_max, status};

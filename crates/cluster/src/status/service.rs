@@ -5,7 +5,7 @@
 //! | nobody serves clients | `problem` of the shard |
 //! | clients are served, but a person should look | `warnings` of the instance and of the status |
 
-use api::{HostWord, NodePhase, ProcessState};
+use api::{NodePhase, ProcessState};
 use base::{NodeId, Tick};
 
 use crate::config_recovery::settle;
@@ -14,7 +14,6 @@ use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::observed::{FRESH_MS, Observed, SeenNode};
 use crate::restore::lost;
 use crate::state::{Mastership, Shard, State};
-use crate::status::hosts;
 
 /// A change of the master takes less than this, ms, and is no problem.
 const MOMENT_MS: u64 = 1_000;
@@ -248,25 +247,4 @@ fn why_incomplete(desired: &State, observed: &Observed, id: NodeId, now: Tick) -
         }
         Some(_) | None => format!("on host {host} catches up"),
     })
-}
-
-/// Hosts of which nothing is heard.
-pub(crate) fn silent_hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<String> {
-    let silent = hosts(desired, observed, now).into_iter();
-    let silent = silent.filter(|host| host.state == HostWord::Silent);
-    silent.map(|host| silence(desired, observed, &host.name, now)).collect()
-}
-
-/// What a person is told of a silent host. Giving it up would lose data while its processes run.
-pub(crate) fn silence(desired: &State, observed: &Observed, name: &str, now: Tick) -> String {
-    let seconds = observed.host_silent_ms(name, now) / 1000;
-    let remedy = match silent::is_host_alive(desired, observed, name, now) {
-        true => {
-            ", but processes there still answer: start its agent, or check its network".to_owned()
-        }
-        false => format!(
-            ": start its agent, or, if it is lost for good, `pollux host remove {name} --lost`"
-        ),
-    };
-    format!("host {name} has been silent for {seconds} s{remedy}")
 }

@@ -9,21 +9,18 @@ use api::{
 use base::{Durability, NodeId, ProxyId, Tick};
 
 use crate::backups;
-use crate::config_recovery::recall;
-use crate::config_recovery::unknown;
+use crate::config_recovery::{recall, unknown};
 use crate::hosts::clocks;
-use crate::hosts::silent;
+use crate::hosts::model::Host;
+use crate::hosts::silent::{self, silence};
 use crate::import::cutover;
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
-use crate::placement::ports;
-use crate::placement::proxies;
-use crate::placement::relocation;
+use crate::placement::{ports, proxies, relocation};
 use crate::resharding;
 use crate::restore::recycle_bin;
-use crate::state::{Host, Instance, Node, Shard, State, SwitchoverPhase, Timing};
-use crate::status::health;
-use crate::status::service;
+use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
+use crate::status::{service, wording};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = desired.instances.values();
@@ -31,8 +28,8 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
         instances.map(|instance| instance_status(desired, observed, instance, now)).collect();
     let warnings = instances
         .iter()
-        .flat_map(|one| one.warnings.iter().map(|text| health::of_instance(&one.name, text)))
-        .chain(service::silent_hosts(desired, observed, now))
+        .flat_map(|one| one.warnings.iter().map(|text| wording::of_instance(&one.name, text)))
+        .chain(silent_hosts(desired, observed, now))
         .chain(unknown::concerns(desired, observed))
         .chain(recycle_bin::concerns(desired, observed))
         .chain(clocks::warnings(observed, now))
@@ -74,7 +71,7 @@ fn instance_status(
             .flat_map(|shard| {
                 let (count, id) = (instance.shards.len(), shard.id);
                 let concerns = service::concerns(desired, observed, shard, now).into_iter();
-                concerns.map(move |text| health::of_shard(count, id, &text))
+                concerns.map(move |text| wording::of_shard(count, id, &text))
             })
             .chain(resharding::concerns(desired, observed, instance, now))
             .chain(proxies::concerns(observed, &proxies))
@@ -229,7 +226,7 @@ fn node_status(
         full_syncs: state.map(|state| state.full_syncs.clone()).unwrap_or_default(),
         discarded_ops: state.map_or(0, |state| state.discarded_ops),
         last_discarded_ops: state.map_or(0, |state| state.last_discarded_ops),
-        endpoint_bound: state.is_some_and(|state| vip::is_open(desired, observed, state)),
+        endpoint_bound: state.is_some_and(|state| observed.is_open(desired, state)),
         error: seen.and_then(|seen| seen.trouble(now)).cloned(),
         warnings: vip::concern(desired, observed, id)
             .into_iter()
@@ -277,4 +274,11 @@ fn word(desired: &State, observed: &Observed, shard: &Shard, id: NodeId, now: Ti
 /// Silent for longer than a node may be when it must act.
 fn is_hung(desired: &State, seen: &SeenNode) -> bool {
     seen.silent_ms >= desired.timing.lease_ms
+}
+
+/// Hosts of which nothing is heard.
+fn silent_hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<String> {
+    let silent = hosts(desired, observed, now).into_iter();
+    let silent = silent.filter(|host| host.state == HostWord::Silent);
+    silent.map(|host| silence(desired, observed, &host.name, now)).collect()
 }

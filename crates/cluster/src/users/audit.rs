@@ -1,21 +1,9 @@
 //! The newest entries of the audit log. Config servers copy them to disk, and keep them there for longer.
 
-use std::collections::VecDeque;
-
 use api::AuditEntry;
 use base::UnixMs;
-use serde::{Deserialize, Serialize};
 
-/// Entries that are kept here; older ones are on the disks of the config servers.
-pub const AUDIT_COUNT_MAX: usize = 256;
-
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct AuditState {
-    /// Newest last.
-    pub entries: VecDeque<AuditEntry>,
-    /// Numbers handed out so far.
-    pub made: u64,
-}
+use crate::users::model::{AUDIT_COUNT_MAX, AuditState};
 
 impl AuditState {
     pub(crate) fn note(&mut self, at: UnixMs, entry: &AuditEntry) {
@@ -30,7 +18,7 @@ impl AuditState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Command, OperationChange, Proposal, State};
+    use crate::state::{AdministrationChange, Command, Proposal, State};
 
     #[test]
     fn entries_get_numbers_and_times_and_change_no_order() {
@@ -45,7 +33,7 @@ mod tests {
             details: String::new(),
             result: "ok".into(),
         };
-        let command = Command::ChangeOperation(OperationChange::Audit(Box::new(entry)));
+        let command = Command::ChangeAdministration(AdministrationChange::Audit(Box::new(entry)));
         for at in 1..=300 {
             let proposal = Proposal { at: UnixMs(at), command: command.clone() };
             let applied = state.apply(&proposal).expect("nothing refuses it");

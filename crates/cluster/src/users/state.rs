@@ -11,14 +11,14 @@
 //! - Once an administrator of the whole cluster can sign in, there is always one who can.
 //! - Everything has a bound, and what is over is removed with the next change.
 
-use std::collections::BTreeMap;
-use std::fmt;
-
 use api::{Person, PersonRole};
 use base::UnixMs;
-use serde::{Deserialize, Serialize};
 
 use crate::state::{Rejected, State};
+use crate::users::model::{
+    PeopleChange, PeopleState, PersonChange, PersonState, Proof, Provider, Session, SignInLink,
+    TokenState,
+};
 
 const PEOPLE_COUNT_MAX: usize = 500;
 const TOKENS_COUNT_MAX: usize = 200;
@@ -36,158 +36,6 @@ const SESSION_MS: u64 = 7 * 86_400_000;
 const IDLE_MS: u64 = 8 * 3_600_000;
 /// When a session was last used is written down this often.
 const USED_EVERY_MS: u64 = 15 * 60_000;
-
-/// Text that belongs into no log.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Hidden(pub String);
-
-impl fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct PeopleState {
-    /// By name.
-    pub people: BTreeMap<String, PersonState>,
-    /// By the SHA-256 of what the cookie holds.
-    pub sessions: BTreeMap<String, Session>,
-    /// By the SHA-256 of their secret part.
-    pub links: BTreeMap<String, SignInLink>,
-    /// By the public part.
-    pub tokens: BTreeMap<String, TokenState>,
-    pub provider: Option<Provider>,
-    /// Reading takes a sign-in, too.
-    pub is_reading_closed: bool,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PersonState {
-    pub role: PersonRole,
-    /// Its Argon2 hash, in the form of the PHC.
-    pub password: Option<Hidden>,
-    /// Empty: all.
-    pub instances: Vec<String>,
-    pub sees_data: bool,
-    pub created: UnixMs,
-    pub last_sign_in: Option<UnixMs>,
-    /// Who the person is at the provider, once they have come from there. Names and addresses may be given to somebody else.
-    pub subject: Option<String>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Session {
-    pub person: String,
-    /// What each change has to name.
-    pub csrf: Hidden,
-    /// IP address from which the person signed in; empty: not known.
-    pub from: String,
-    /// It began with a link, so the person may choose a password without an old one.
-    pub is_by_link: bool,
-    pub created: UnixMs,
-    pub used: UnixMs,
-    pub until: UnixMs,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SignInLink {
-    pub person: String,
-    pub until: UnixMs,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct TokenState {
-    pub name: String,
-    /// SHA-256 of the secret part.
-    pub hash: String,
-    pub role: PersonRole,
-    /// Empty: all.
-    pub instances: Vec<String>,
-    pub sees_data: bool,
-    pub created_by: String,
-    pub created: UnixMs,
-    pub until: UnixMs,
-}
-
-/// See [`OpenId`](api::OpenId).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Provider {
-    pub name: String,
-    pub issuer: String,
-    pub client_id: String,
-    pub client_secret: Hidden,
-    pub claim: String,
-    pub new_people: Option<PersonRole>,
-}
-
-/// What is to be another of a person; `None`: it stays.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct PersonChange {
-    pub role: Option<PersonRole>,
-    pub password: Option<Hidden>,
-    pub instances: Option<Vec<String>>,
-    pub sees_data: Option<bool>,
-}
-
-/// By what it is known who signs in.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Proof {
-    /// The password was right that has this hash.
-    Password(Hidden),
-    /// A link, by its hash. It is used up.
-    Link(String),
-    /// The provider says so. `role`: that of a person who is not known yet; `None`: nobody new is let in.
-    OpenId { subject: String, role: Option<PersonRole> },
-}
-
-/// Raft names these by their number: new ones come last. Random values and hashes come with them.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum PeopleChange {
-    /// Adds a person, or changes one. With another password all sessions of the person end except `keeps`: that of the person who
-    /// asks for it, which must be open.
-    Set {
-        name: String,
-        change: PersonChange,
-        keeps: Option<String>,
-    },
-    Remove {
-        name: String,
-    },
-    SignIn {
-        session: String,
-        person: String,
-        csrf: Hidden,
-        from: String,
-        proof: Proof,
-    },
-    /// The session is in use.
-    UseSession {
-        session: String,
-    },
-    EndSession {
-        session: String,
-    },
-    AddLink {
-        hash: String,
-        link: SignInLink,
-    },
-    AddToken {
-        id: String,
-        token: TokenState,
-    },
-    RemoveToken {
-        id: String,
-    },
-    SetProvider {
-        provider: Option<Provider>,
-    },
-    OpenReading {
-        is_open: bool,
-    },
-}
 
 impl PersonState {
     fn new(role: PersonRole, at: UnixMs) -> PersonState {
@@ -499,12 +347,13 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::{Command, OperationChange, Proposal};
+    use crate::state::{AdministrationChange, Command, Proposal};
+    use crate::users::model::Hidden;
 
     const HOUR: u64 = 3_600_000;
 
     fn apply(state: &mut State, at: u64, change: PeopleChange) -> Result<(), Rejected> {
-        let command = Command::ChangeOperation(OperationChange::People(change));
+        let command = Command::ChangeAdministration(AdministrationChange::People(change));
         state.apply(&Proposal { at: UnixMs(at), command }).map(drop)
     }
 

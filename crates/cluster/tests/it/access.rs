@@ -4,11 +4,12 @@ use std::net::IpAddr;
 
 use api::{AccessRules, ChangeAccess, ChangeGroup};
 use base::{ShardId, Tick};
+use cluster::access::model::AccessChange;
 use cluster::access::{AccessNews, change, for_agent, group_change, group_list, shown};
+use cluster::backups::model::BackupChange;
 use cluster::observed::Observed;
-use cluster::state::{
-    AccessChange, BackupChange, Command, Keep, OperationChange, State, Undeletion,
-};
+use cluster::restore::model::{Keep, Undeletion};
+use cluster::state::{AdministrationChange, Command, State};
 
 use crate::state::{apply, create, world};
 
@@ -17,7 +18,7 @@ fn texts(words: &str) -> Vec<String> {
 }
 
 fn commit(state: &mut State, change: AccessChange) -> Result<(), String> {
-    let command = Command::ChangeOperation(OperationChange::Access(change));
+    let command = Command::ChangeAdministration(AdministrationChange::Access(change));
     apply(state, command).map(drop).map_err(|rejected| rejected.to_string())
 }
 

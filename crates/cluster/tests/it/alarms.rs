@@ -20,11 +20,12 @@ use api::{
     LatestMetrics, MemberStatus, MoveRecord, ProcessId,
 };
 use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
+use cluster::alarms::model::{AlarmChange, RuleChange};
 use cluster::alarms::{Facts, Gap, RULES, Watch};
+use cluster::backups::model::Backups;
+use cluster::drills::model::Drill;
 use cluster::observed::Observed;
-use cluster::state::{
-    AlarmChange, Backups, Command, Drill, Mismatch, OperationChange, Proposal, RuleChange, State,
-};
+use cluster::state::{AdministrationChange, Command, Mismatch, Proposal, State};
 use cluster::status::health::report;
 use cluster::status::status;
 
@@ -183,7 +184,7 @@ impl Scene {
     /// Looks, and notes in the state what has changed. Returns the alarms that hold then.
     fn step(&mut self, watch: &mut Watch) -> Vec<String> {
         if let Some(change) = self.look(watch) {
-            let command = Command::ChangeOperation(OperationChange::Alarms(change));
+            let command = Command::ChangeAdministration(AdministrationChange::Alarms(change));
             let proposal = Proposal { at: self.at, command };
             self.world.desired.apply(&proposal).expect("a good change");
         }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
 use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
+use cluster::backups::model::BackupChange;
 use cluster::orders::orders;
+use cluster::resharding::model::SlotChange;
+use cluster::restore::model::{Keep, RecoveryChange, Restoration, SeededShard, Undeletion};
 use cluster::restore::recycle_bin;
-use cluster::state::{
-    Applied, BackupChange, Command, Keep, Mastership, RecoveryChange, Rejected, Restoration,
-    SeededShard, SlotChange, State, Undeletion,
-};
+use cluster::state::{Applied, Command, Mastership, Rejected, State};
 
 use crate::sharded::{self, order, promote};
 use crate::state::{self, apply, create};

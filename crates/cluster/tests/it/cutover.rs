@@ -2,8 +2,9 @@
 
 use api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use base::{NodeId, UnixMs};
+use cluster::import::model::SourceCopy;
 use cluster::reconcile::decide;
-use cluster::state::{Command, SourceCopy};
+use cluster::state::Command;
 use cluster::status::status;
 
 use crate::state::{apply, create, world};

@@ -1,7 +1,7 @@
 //! When a lease that was granted by anybody is certainly over.
 
 use base::{Epoch, ShardId, Tick};
-use cluster::mastership::lease::Leases;
+use cluster::mastership::seen::Leases;
 
 #[test]
 fn a_new_leader_waits_a_whole_lease() {

@@ -4,7 +4,8 @@ use api::{Cause, HostReport, NodePhase, NodeRole, ProcessId, ProcessState, Repor
 use base::{NodeId, ShardId, Tick};
 use cluster::observed::Observed;
 use cluster::reconcile::decide;
-use cluster::state::{Command, Scaling, State};
+use cluster::resharding::model::Scaling;
+use cluster::state::{Command, State};
 use serde_json::{Value, json};
 
 use crate::sharded::{promote, world};

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use api::{Edition, HostReport, NodeRole, ProcessId, ProcessState, Role};
 use base::routes::Routes;
 use base::{Incarnation, NodeId, ProxyId, ShardId, SlotSet, Tick};
+use cluster::edition::model::Conversion;
 use cluster::observed::Observed;
 use cluster::orders::proxy_orders;
 use cluster::reconcile::decide;
 use cluster::resharding::routes::routes;
-use cluster::state::{Command, Conversion, State};
+use cluster::state::{Command, State};
 use serde_json::json;
 
 use crate::sharded::{self, order};

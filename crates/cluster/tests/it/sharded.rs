@@ -6,7 +6,7 @@ use api::{Cause, Edition, NodeOrder, Place, ProcessId, ReportNumber, Role};
 use base::routes::NodeRoute;
 use base::{Epoch, NodeId, ProxyId, ShardId};
 use cluster::orders::{orders, proxy_orders};
-use cluster::placement::ports::tls_clash;
+use cluster::placement::addresses::tls_clash;
 use cluster::resharding::routes::{SlotMaps, routes};
 use cluster::state::{Command, Rejected, State};
 

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use api::{Edition, EventKind, HostReport, MoveTask};
 use base::{Epoch, ShardId, SlotSet, Tick};
+use cluster::edition::model::Conversion;
 use cluster::observed::Observed;
 use cluster::orders::proxy_orders;
 use cluster::reconcile::decide;
+use cluster::resharding::model::{MovePhase, SlotChange};
 use cluster::resharding::routes::routes;
-use cluster::state::{Applied, Command, Conversion, MovePhase, Rejected, SlotChange, State};
+use cluster::state::{Applied, Command, Rejected, State};
 use cluster::status::status;
 use serde_json::json;
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::{Edition, Spec};
+use cluster::instances::model::SpecChange;
 use cluster::orders::{orders, proxy_orders};
-use cluster::state::{Command, Rejected, SlotChange, SpecChange, State};
+use cluster::resharding::model::SlotChange;
+use cluster::state::{Command, Rejected, State};
 
 use crate::state::apply;
 use crate::{sharded, state};

@@ -7,10 +7,9 @@ use api::{
     ProcessState, ReportNumber, Role, Source,
 };
 use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ShardId, UnixMs};
+use cluster::hosts::model::Invite;
 use cluster::orders::{orders, removals};
-use cluster::state::{
-    Applied, Command, Invite, Mastership, Proposal, Rejected, State, SwitchoverPhase,
-};
+use cluster::state::{Applied, Command, Mastership, Proposal, Rejected, State, SwitchoverPhase};
 
 const SHARD: ShardId = ShardId(0);
 

@@ -38,9 +38,11 @@ use api::{
     Vips,
 };
 use base::{ClusterId, Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, Tick};
+use cluster::hosts::model::Host;
 use cluster::observed::{Observed, SeenHost, SeenProxy};
+use cluster::placement::model::Proxy;
 use cluster::state::{
-    Command, Host, Instance, Mastership, Node, Proxy, Shard, State, Switchover, SwitchoverPhase,
+    Command, Instance, Mastership, Node, Shard, State, Switchover, SwitchoverPhase,
 };
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(7);

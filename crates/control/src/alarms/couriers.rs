@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 
 use api::Alarm;
 use base::{Tick, UnixMs, clock};
+use cluster::alarms::model::{AlarmChange, Recipient};
 use cluster::alarms::{News, news};
-use cluster::state::{AlarmChange, Recipient, State};
+use cluster::state::State;
 use tokio::task::JoinSet;
 
 use super::commit;

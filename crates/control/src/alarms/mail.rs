@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use api::MailServer;
 use base::random;
-use cluster::state::{Hidden, Mail, MailSecurity};
+use cluster::alarms::model::{Mail, MailSecurity};
+use cluster::users::model::Hidden;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, MIME_VERSION_1_0};
 use lettre::transport::smtp::authentication::Credentials;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::Alarm;
 use base::ClusterId;
+use cluster::alarms::model::{Address, AlarmState, Mail, Recipient, WebhookOptions};
 use cluster::alarms::{News, subject, text};
-use cluster::state::{Address, AlarmState, Mail, Recipient, WebhookOptions};
 
 use super::{mail, webhook};
 

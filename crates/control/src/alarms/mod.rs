@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use api::ApiError;
 use base::{Tick, clock};
+use cluster::alarms::model::AlarmChange;
 use cluster::alarms::{Facts, Gap, Watch};
-use cluster::state::{AlarmChange, Command};
+use cluster::state::Command;
 use cluster::status::status;
 use couriers::Couriers;
 pub(crate) use mail::{check as check_mail, is_address};

@@ -8,8 +8,9 @@ use std::time::Duration;
 use api::ClusterStatus;
 use api::majority::outlook;
 use base::{Awake, clock};
+use cluster::alarms::model::{NewAlarm, RaisedAlarm};
 use cluster::alarms::{Gap, News, find, setting, shown};
-use cluster::state::{NewAlarm, RaisedAlarm, State};
+use cluster::state::State;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 

@@ -35,7 +35,7 @@ fn of_number(number: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use cluster::state::BackupChange;
+    use cluster::backups::model::BackupChange;
 
     use super::*;
 

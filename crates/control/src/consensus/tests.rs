@@ -196,7 +196,7 @@ async fn leader_with_large_entries(dir: &Path) -> Consensus {
     until_it_leads(&leader).await;
     for id in ["a", "b", "c"] {
         let expires = base::UnixMs(u64::MAX);
-        let invite = cluster::state::Invite { hash: id.repeat(LARGE_BYTES), expires };
+        let invite = cluster::hosts::model::Invite { hash: id.repeat(LARGE_BYTES), expires };
         leader.propose(Command::Invite { id: id.into(), invite }).await.expect("commit");
     }
     leader

@@ -182,7 +182,7 @@ fn help(about: &str) -> String {
 #[cfg(test)]
 mod tests {
     use base::ShardId;
-    use cluster::state::Host;
+    use cluster::hosts::model::Host;
     use serde_json::json;
 
     use super::*;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use api::AuditEntry;
 use base::text::shortened;
 use base::{UnixMs, clock};
-use cluster::state::{Command, OperationChange};
+use cluster::state::{AdministrationChange, Command};
 use reqwest::{Method, Response};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep};
@@ -113,8 +113,8 @@ fn loss(app: &App, count: u64) -> AuditEntry {
 
 /// Returns when the entry is committed, or in the queue of the server that leads.
 async fn deliver(app: &App, entry: &AuditEntry) -> Result<(), String> {
-    let change = OperationChange::Audit(Box::new(entry.clone()));
-    let command = Command::ChangeOperation(change);
+    let change = AdministrationChange::Audit(Box::new(entry.clone()));
+    let command = Command::ChangeAdministration(change);
     let end = Instant::now() + PATIENCE;
     loop {
         let why = match app.controller.commit(&command).await {

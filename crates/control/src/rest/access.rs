@@ -9,7 +9,8 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use cluster::access;
-use cluster::state::{AccessChange, Command, ListChange};
+use cluster::access::model::{AccessChange, ListChange};
+use cluster::state::Command;
 
 use super::actor::Actor;
 use super::app::App;
@@ -74,7 +75,7 @@ async fn change(
 
 async fn groups(State(app): State<App>) -> Result<Json<AccessGroups>, Failure> {
     let state = app.controller.with(|state, _, _| state.access.clone())?;
-    let texts = |networks: &cluster::state::Networks| {
+    let texts = |networks: &cluster::access::model::Networks| {
         networks.iter().map(ToString::to_string).collect::<Vec<String>>()
     };
     Ok(Json(state.groups.iter().map(|(name, group)| (name.clone(), texts(group))).collect()))

@@ -10,11 +10,13 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base::{UnixMs, clock};
-use cluster::alarms::{Rule as AlarmPreset, changed, find, setting, shown, view};
-use cluster::state::{
-    Address, AlarmChange, AlarmState, Command, ContactChange, Hidden, Mail, MailSecurity, NewAlarm,
-    RaisedAlarm, Recipient, WebhookOptions,
+use cluster::alarms::model::{
+    Address, AlarmChange, AlarmState, ContactChange, Mail, MailSecurity, NewAlarm, RaisedAlarm,
+    Recipient, WebhookOptions,
 };
+use cluster::alarms::{Rule as AlarmPreset, changed, find, setting, shown, view};
+use cluster::state::Command;
+use cluster::users::model::Hidden;
 use futures_util::future::join_all;
 
 use super::actor::{Actor, forbidden, hash_of};

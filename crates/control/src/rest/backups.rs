@@ -12,8 +12,8 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use base::ShardId;
+use cluster::backups::model::BackupChange;
 use cluster::backups::{self, Found, Place};
-use cluster::state::BackupChange;
 
 use super::app::App;
 use super::commit::{check_understood, commit};

@@ -3,7 +3,7 @@
 use api::{
     ApiError, ChangeInstance, Edition, ErrorCode, PROXIES, PROXIES_DEFAULT, ValidationError,
 };
-use cluster::placement::ports;
+use cluster::placement::addresses;
 use cluster::state::{Command, Node};
 
 use super::app::App;
@@ -39,7 +39,7 @@ pub(super) async fn plan(
         return Ok(None);
     }
     let has_proxies = instance.edition == Edition::Cluster;
-    if has_proxies && edition != Edition::Cluster && ports::is_tls_only(&instance.params) {
+    if has_proxies && edition != Edition::Cluster && addresses::is_tls_only(&instance.params) {
         let text = format!("{name} serves clients with TLS alone, which needs proxies");
         let hint = format!("`pollux instance set {name} --unset port` lets it serve others, too");
         return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint));

@@ -8,9 +8,11 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use base::ShardId;
+use cluster::backups::model::BackupChange;
 use cluster::observed::Observed;
+use cluster::restore::model::{Keep, Undeletion};
 use cluster::restore::recycle_bin::{self, is_stopped};
-use cluster::state::{BackupChange, Keep, State as Desired, Undeletion};
+use cluster::state::State as Desired;
 
 use super::app::App;
 use super::commit::{check_understood, commit};

@@ -40,7 +40,7 @@ pub(super) async fn drill(
 
 fn describe(
     state: &Desired,
-    drill: &cluster::state::Drill,
+    drill: &cluster::drills::model::Drill,
     voters: &[String],
     name: &str,
 ) -> DrillPlan {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::state::BackupChange;
+use cluster::backups::model::BackupChange;
 use cluster::{backups, restore};
 
 use super::app::App;

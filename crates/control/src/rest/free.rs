@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode};
 use cluster::config_recovery::unknown;
-use cluster::placement::{ports, relocation};
+use cluster::placement::{addresses, ports, relocation};
 use cluster::state::Command;
 
 use super::app::App;
@@ -58,10 +58,10 @@ pub(super) fn check_endpoint(
     endpoint: &str,
     params: &BTreeMap<String, String>,
 ) -> Result<(), ApiError> {
-    let (servers, tls_port) = (app.config_servers(), ports::tls_port(params));
+    let (servers, tls_port) = (app.config_servers(), addresses::tls_port(params));
     let (refusal, clash) = app.controller.with(|state, _, _| {
         let refusal = ports::refusal(state, &servers, endpoint, tls_port);
-        (refusal, ports::tls_clash(state, name, endpoint, tls_port))
+        (refusal, addresses::tls_clash(state, name, endpoint, tls_port))
     })?;
     if let Some(why) = refusal {
         return Err(ApiError::new(ErrorCode::Conflict, why));

@@ -14,10 +14,11 @@ use axum::{Extension, Json};
 use base::endpoint::VIP;
 use base::{Durability, ShardId};
 use cluster::config_recovery::unknown;
+use cluster::instances::model::{Limits, SpecChange};
 use cluster::instances::settings;
 use cluster::mastership::vip;
 use cluster::placement::ports;
-use cluster::state::{Command, Limits, SpecChange};
+use cluster::state::Command;
 use cluster::status::status;
 use serde::Deserialize;
 

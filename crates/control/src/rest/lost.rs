@@ -12,7 +12,8 @@ use axum::extract::{Path, State};
 use base::ShardId;
 use cluster::observed::Observed;
 use cluster::restore::lost;
-use cluster::state::{SeededShard, Shard, State as Desired};
+use cluster::restore::model::SeededShard;
+use cluster::state::{Shard, State as Desired};
 use futures_util::future::join_all;
 
 use super::app::App;

@@ -22,7 +22,7 @@ use axum::{Extension, Json};
 use base::clock;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cluster::state::{Hidden, PeopleChange, Proof, Provider};
+use cluster::users::model::{Hidden, PeopleChange, Proof, Provider};
 use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::clock;
-use cluster::state::{PeopleChange, PersonChange, SignInLink};
+use cluster::users::model::{PeopleChange, PersonChange, SignInLink};
 
 use super::actor::{Actor, forbidden, hash_of};
 use super::app::App;

@@ -19,16 +19,16 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use base::calendar::DateTime;
 use base::{ClusterId, ShardId, Tick, UnixMs};
+use cluster::access::model::InstanceAccess;
 use cluster::backups;
+use cluster::backups::model::{BackupChange, Backups};
 use cluster::instances::fit;
 use cluster::observed::Observed;
 use cluster::placement::ports;
+use cluster::restore::model::{KeysRestored, RecoveryChange, Undeletion};
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, inheritance};
-use cluster::state::{
-    BackupChange, Backups, Command, InstanceAccess, KeysRestored, RecoveryChange, State as Desired,
-    Undeletion,
-};
+use cluster::state::{Command, State as Desired};
 use serde::Deserialize;
 
 use super::app::App;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use api::{ApiError, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use base::{ShardId, SlotSet, clock};
 use cluster::restore::misfit;
+use cluster::restore::model::{KeysRestored, RecoveryChange};
 use cluster::restore::recovery::{self, Joined};
-use cluster::state::{Command, KeysRestored, RecoveryChange, Shard};
+use cluster::state::{Command, Shard};
 
 use super::app::App;
 use super::commit::commit;

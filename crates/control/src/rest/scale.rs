@@ -4,8 +4,10 @@ use api::{ApiError, ErrorCode, ScalePlan, ScaleRequest};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use cluster::resharding::model::SlotChange;
 use cluster::resharding::scaling::{self, Plan, moves};
-use cluster::state::{Command, Shard, ShardChange, SlotChange};
+use cluster::restore::model::ShardChange;
+use cluster::state::{Command, Shard};
 
 use super::app::App;
 use super::commit::not_proposed;

@@ -19,7 +19,7 @@ use axum::http::header::SET_COOKIE;
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use axum::{Extension, Json};
 use base::{clock, random};
-use cluster::state::{Hidden, PeopleChange, Proof};
+use cluster::users::model::{Hidden, PeopleChange, Proof};
 
 use super::actor::{Actor, forbidden, hash_of, session_cookie};
 use super::app::App;

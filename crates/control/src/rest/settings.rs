@@ -8,7 +8,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
-use cluster::state::{Command, Node, Proxy, Rejected};
+use cluster::placement::model::Proxy;
+use cluster::state::{Command, Node, Rejected};
 
 use super::app::App;
 use super::commit::{UPGRADE_HINT, check_understood, not_proposed};

@@ -6,7 +6,8 @@ use api::{
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use cluster::state::{Command, Limits, SpecChange};
+use cluster::instances::model::{Limits, SpecChange};
+use cluster::state::Command;
 
 use super::app::App;
 use super::commit::commit;

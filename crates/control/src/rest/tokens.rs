@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::clock;
-use cluster::state::{PeopleChange, TokenState};
+use cluster::users::model::{PeopleChange, TokenState};
 
 use super::actor::{Actor, TOKEN_ID_BYTES, hash_of};
 use super::app::App;

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::EventKind;
 use base::{Epoch, NodeId, UnixMs};
 
+use crate::config_recovery::model::REVISIONS_MAX;
 use crate::state::{Command, Mastership, Rejected, Shard, State};
 
 /// Nodes, shards and proxies that may have been made after a backup: so many of each.
@@ -20,8 +21,6 @@ const EPOCHS_MAX: u64 = 10_000;
 const VERSIONS_MAX: u64 = 1 << 24;
 /// Config servers that may have joined.
 const SERVERS_MAX: u64 = 10;
-/// Changes of the state. Agents refuse orders that are older than those they hold.
-pub const REVISIONS_MAX: u64 = 1 << 36;
 /// The same after the state was put back to an older copy: few enough to tell this from a restored state, also when it happens often.
 const RESUMED_REVISIONS: u64 = 1 << 24;
 

@@ -4,25 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Edition, EventKind, PROXIES_DEFAULT};
-use base::{Epoch, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
-use serde::{Deserialize, Serialize};
+use base::{Epoch, ProxyId, ShardId, SlotSet, UnixMs};
 
-use crate::state::{Mastership, Proxy, Rejected, Scaling, Shard, State};
-
-/// Who has the endpoint of an instance, as its hosts remember it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum EndpointOwner {
-    /// The master of its only shard.
-    Master(ShardId),
-    Proxies {
-        /// Those that run, with their hosts.
-        proxies: BTreeMap<ProxyId, String>,
-        /// Ports at which clients reach nodes.
-        clients: BTreeMap<NodeId, u16>,
-        /// Ports that others have: no further node gets them.
-        taken: BTreeSet<u16>,
-    },
-}
+use crate::config_recovery::model::EndpointOwner;
+use crate::placement::model::Proxy;
+use crate::resharding::model::Scaling;
+use crate::state::{Mastership, Rejected, Shard, State};
 
 impl State {
     /// Any instance may have another edition, and its slots may be elsewhere.

@@ -6,10 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use api::{Edition, EventKind, size_text};
 use base::{Epoch, NodeId, ShardId, SlotSet, UnixMs};
 
-use crate::placement::ports::is_same_place;
-use crate::placement::proxies::region;
-use crate::placement::{Spot, best_for_proxy, spread, spread_shards};
-use crate::state::{Command, Instance, Mastership, Node, Rejected, Settings, Shard, State};
+use crate::instances::model::Settings;
+use crate::placement::addresses::is_same_place;
+use crate::placement::{Spot, best_for_proxy, region, spread, spread_shards};
+use crate::state::{Command, Instance, Mastership, Node, Rejected, Shard, State};
 
 /// The first node of an instance has a port so far above that of the endpoint, or so far below it where there is none above.
 const PORTS_APART: u16 = 10_000;

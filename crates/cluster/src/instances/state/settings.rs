@@ -4,38 +4,12 @@
 //! - `version` grows with each change; a change that was made for another version is refused, so that none is lost.
 //! - Neither events nor the history of changes hold a secret.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use api::{EventKind, SettingsChange};
-use base::UnixMs;
-use serde::{Deserialize, Serialize};
+use api::EventKind;
+use base::{Durability, UnixMs};
 
 use crate::state::{Command, Rejected, State};
-
-/// Changes that are kept of an instance; older ones are dropped.
-pub const CHANGES_COUNT_MAX: usize = 100;
-
-/// What an instance has besides its parameters.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Settings {
-    pub version: u64,
-    /// Rules by name, in the form of a `user` line without its first two words; passwords are hashes.
-    pub users: BTreeMap<String, String>,
-    /// Newest last.
-    pub changes: VecDeque<SettingsChange>,
-}
-
-impl Settings {
-    /// They are others from now on.
-    pub(crate) fn note(&mut self, at: UnixMs, what: &str, by: &str) {
-        self.version += 1;
-        let change = SettingsChange { at_ms: at, what: what.to_owned(), by: by.to_owned() };
-        self.changes.push_back(change);
-        while self.changes.len() > CHANGES_COUNT_MAX {
-            self.changes.pop_front();
-        }
-    }
-}
 
 impl State {
     pub(crate) fn change_settings(
@@ -67,5 +41,30 @@ fn renew(entries: &mut BTreeMap<String, String>, changes: &BTreeMap<String, Opti
             Some(value) => entries.insert(name.clone(), value.clone()),
             None => entries.remove(name),
         };
+    }
+}
+
+impl State {
+    pub(crate) fn set_durability(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        durability: Durability,
+    ) -> Result<Option<u64>, Rejected> {
+        let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
+        let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
+        let before = std::mem::replace(&mut instance.durability, durability);
+        if before == durability {
+            return Err(Rejected::Conflict(format!(
+                "durability of {name} is {durability} already"
+            )));
+        }
+        for id in &instance.shards {
+            if let Some(shard) = self.shards.get_mut(id) {
+                shard.set_version += 1;
+            }
+        }
+        let message = format!("durability of {name}: {durability} (was {before})");
+        Ok(Some(self.leave_instance_event(at, EventKind::DurabilityChanged, name, message)))
     }
 }

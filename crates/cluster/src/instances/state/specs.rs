@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use api::{Edition, EventKind, Spec};
 use base::number::parse_memory;
 use base::{Slot, UnixMs};
-use serde::{Deserialize, Serialize};
 
+use crate::instances::model::{Limits, SpecChange};
 use crate::state::{Command, Instance, Rejected, State};
 
 /// Changes of the table that are kept.
@@ -25,27 +25,6 @@ const CHANGES_COUNT_MAX: usize = 1024;
 const MEMORY: &str = "maxmemory";
 const CONNECTIONS: &str = "maxclients";
 const BANDWIDTH: &str = "client-bytes-per-second";
-
-/// What an instance may take.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Limits {
-    pub spec: Spec,
-    /// Data of each shard, bytes.
-    pub shard_memory: u64,
-}
-
-/// Raft names these by their number: later versions add theirs to [`Command`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum SpecChange {
-    /// The table has this entry.
-    Set { spec: Spec },
-    /// It has none of this name any more. `is_builtin`: it would have one again if that was forgotten.
-    Remove { name: String, is_builtin: bool },
-    /// The limits hold for the instance from now on; `None`: none do.
-    Limit { instance: String, spec: Option<Spec>, by: String },
-    /// A new instance (`CreateInstance`, `CreateCluster` or `CreateFrom`) that has them from the beginning.
-    Create { instance: Box<Command>, spec: Spec },
-}
 
 impl Limits {
     pub fn new(spec: Spec) -> Limits {

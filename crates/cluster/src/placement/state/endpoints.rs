@@ -7,8 +7,10 @@ use api::{Edition, EventKind, HOST_BIND, endpoint};
 use base::endpoint::VIP;
 use base::{Endpoint, UnixMs};
 
-use crate::placement::ports::{self, is_same_place};
-use crate::state::{Command, Instance, Node, Proxy, Rejected, SpecChange, State};
+use crate::instances::model::SpecChange;
+use crate::placement::addresses::{self, TLS_PORT, is_same_place};
+use crate::placement::model::Proxy;
+use crate::state::{Command, Instance, Node, Rejected, State};
 
 impl Instance {
     /// The address of its endpoint, if it goes with the master from host to host.
@@ -26,7 +28,7 @@ impl Instance {
 
     /// Port at which its clients may speak TLS, at the address of the endpoint.
     pub fn tls_port(&self) -> Option<u16> {
-        ports::tls_port(&self.params)
+        addresses::tls_port(&self.params)
     }
 
     /// Its endpoint with another address (see [`check_bind`](api::check_bind)); `None`: it is there already.
@@ -168,13 +170,13 @@ impl State {
     /// Refuses a command after which a `tls-port` would be the port of another instance, or of a node.
     pub(crate) fn check_tls(&self, command: &Command) -> Result<(), Rejected> {
         let Some((name, endpoint, tls_port)) = self.served_after(command) else { return Ok(()) };
-        if let Some(clash) = ports::tls_clash(self, name, endpoint, tls_port) {
+        if let Some(clash) = addresses::tls_clash(self, name, endpoint, tls_port) {
             return Err(clash);
         }
         let Some(tls_port) = tls_port else { return Ok(()) };
         let at = |node: &Node| {
             let own = self.own_port(node).filter(|own| own.port() == tls_port)?;
-            let served = ports::place(endpoint, self.hosts.get(&node.host)?)?;
+            let served = addresses::place(endpoint, self.hosts.get(&node.host)?)?;
             is_same_place(own, SocketAddr::new(served.ip(), tls_port)).then_some((own, node.shard))
         };
         let Some((at, shard)) = self.nodes.values().find_map(at) else { return Ok(()) };
@@ -187,7 +189,7 @@ impl State {
     fn served_after<'a>(&'a self, command: &'a Command) -> Option<(&'a str, &'a str, Option<u16>)> {
         match command {
             Command::CreateInstance { name, endpoint, params, .. } => {
-                Some((name.as_str(), endpoint.as_str(), ports::tls_port(params)))
+                Some((name.as_str(), endpoint.as_str(), addresses::tls_port(params)))
             }
             Command::CreateCluster { instance, .. }
             | Command::CreateFrom { instance, .. }
@@ -198,7 +200,7 @@ impl State {
                 Some((name.as_str(), endpoint.as_str(), self.instances.get(name)?.tls_port()))
             }
             Command::ChangeSettings { name, params, .. } => {
-                let port = params.get(ports::TLS_PORT)?.as_ref().and_then(|port| ports::port(port));
+                let port = params.get(TLS_PORT)?.as_ref().and_then(|port| addresses::port(port));
                 Some((name.as_str(), self.instances.get(name)?.endpoint.as_str(), port))
             }
             _ => None,

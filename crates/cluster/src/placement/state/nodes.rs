@@ -53,7 +53,7 @@ impl State {
     pub(crate) fn is_one_machine(&self) -> bool {
         let mut hosts = self.hosts.values();
         let is_alone =
-            |host: &crate::state::Host| host.place.address.is_none_or(|ip| ip.is_loopback());
+            |host: &crate::hosts::model::Host| host.place.address.is_none_or(|ip| ip.is_loopback());
         hosts.next().is_some_and(is_alone) && hosts.next().is_none()
     }
 

@@ -6,20 +6,9 @@
 
 use api::{Edition, EventKind};
 use base::{ProxyId, UnixMs};
-use serde::{Deserialize, Serialize};
 
+use crate::placement::model::Proxy;
 use crate::state::{Command, Rejected, State};
-
-/// A process that serves clients of an instance, and knows in which shard each key is.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Proxy {
-    pub id: ProxyId,
-    pub instance: String,
-    pub host: String,
-    /// Clients found it there when it was last looked at: others are named to them only where none does.
-    #[serde(default)]
-    pub serves: bool,
-}
 
 impl State {
     pub(crate) fn insert_proxy(&mut self, instance: &str, host: String) -> ProxyId {

@@ -10,19 +10,20 @@
 //! - Epochs go on after those of the data.
 //! - An instance serves at its endpoint until the one that replaces it is as safe as it was.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use api::{AccessRules, BackupPolicy, Edition, EventKind, Removal, Seed, Spec};
+use api::{AccessRules, Edition, EventKind};
 use base::calendar::DateTime;
 use base::{Epoch, ShardId, SlotSet, UnixMs};
-use serde::{Deserialize, Serialize};
 
+use crate::access::model::InstanceAccess;
+use crate::backups::model::Backups;
+use crate::instances::model::{Limits, Settings};
 use crate::instances::state::creation::{Ports, Seat, hosts_for_proxies};
 use crate::placement::{Spot, spread_to_homes};
-use crate::restore::state::recycle_bin::{Deleted, Keep};
-use crate::state::{
-    Backups, Command, Instance, InstanceAccess, Leftover, Limits, Rejected, Settings, Shard, State,
-};
+use crate::resharding::model::Leftover;
+use crate::restore::model::{Deleted, Keep, RecoveryChange, Restoration, SeededShard};
+use crate::state::{Command, Instance, Rejected, Shard, State};
 
 /// For so long the state before a restore in place can be brought back, ms.
 const UNDO_MS: u64 = 86_400_000;
@@ -30,62 +31,6 @@ const UNDO_MS: u64 = 86_400_000;
 pub(crate) const EARLIER_COUNT_MAX: usize = 16;
 /// The longest allow-list that a description holds. Descriptions are part of the orders of each host, ten times a second.
 const DESCRIBED_NETWORKS_COUNT_MAX: usize = 1_000;
-
-/// Raft names these by their number: later versions add theirs to [`Command`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum RecoveryChange {
-    /// A new instance with data of a store, and with this allow-list from its first moment on.
-    Restore { restoration: Box<Restoration>, access: InstanceAccess },
-    /// Keys of the running instance are about to be restored.
-    NoteKeys { instance: String, restored: KeysRestored },
-    /// One command removed many keys, of these shards. The event names the timeline, and the op of each shard.
-    NoteRemovals { instance: String, removals: BTreeMap<ShardId, Removal> },
-}
-
-/// A restore of keys into a running instance.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct KeysRestored {
-    /// Nothing was written before this time.
-    pub at: UnixMs,
-    pub pattern: String,
-    pub db: Option<u16>,
-}
-
-impl From<RecoveryChange> for Command {
-    fn from(change: RecoveryChange) -> Command {
-        Command::ChangeRecovery(change)
-    }
-}
-
-/// A new instance that begins with data of a store.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Restoration {
-    /// `CreateInstance`
-    pub instance: Command,
-    /// At least one.
-    pub shards: Vec<SeededShard>,
-    pub proxies: u16,
-    pub users: BTreeMap<String, String>,
-    pub spec: Option<Spec>,
-    pub policy: BackupPolicy,
-    /// Ports that other programs have on one host or another: no node gets them.
-    pub taken: BTreeSet<u16>,
-    /// It takes the place of this instance as soon as it is complete.
-    pub replaces: Option<String>,
-    /// Whose data it gets, and of which time, for the event.
-    pub what: String,
-    /// Whoever may connect to this instance may connect to the new one.
-    #[serde(default)]
-    pub access_of: String,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SeededShard {
-    pub seed: Seed,
-    pub slots: SlotSet,
-    /// Hosts that have the data; empty: all reach it.
-    pub hosts: BTreeSet<String>,
-}
 
 impl State {
     /// Nobody has been master of the shard since it was made.

@@ -15,84 +15,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Cause, Edition, EventKind, FormerName};
 use base::calendar::DateTime;
 use base::{NodeId, ShardId, UnixMs};
-use serde::{Deserialize, Serialize};
 
-use crate::state::{
-    Backups, Conversion, Instance, InstanceAccess, Leftover, Limits, Mastership, Node, Rejected,
-    Shard, State,
-};
+use crate::backups::model::Backups;
+use crate::edition::model::Conversion;
+use crate::resharding::model::Leftover;
+use crate::restore::model::{Deleted, Keep, Undeletion};
+use crate::state::{Instance, Mastership, Node, Rejected, Shard, State};
 
 /// Former names of an instance that are remembered.
 const FORMER_COUNT_MAX: usize = 16;
 
 /// Deleted instances that can come back; the oldest go for good before there are more.
 const RECYCLED_COUNT_MAX: usize = 256;
-
-/// With all that belongs to it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Deleted {
-    pub instance: Instance,
-    pub shards: Vec<Shard>,
-    pub nodes: Vec<Node>,
-    #[serde(default)]
-    pub limits: Option<Limits>,
-    /// Who may connect.
-    #[serde(default)]
-    pub access: Option<InstanceAccess>,
-    #[serde(default)]
-    pub backups: Backups,
-    #[serde(default)]
-    pub leftovers: Vec<Leftover>,
-    /// It had proxies once.
-    #[serde(default)]
-    pub had_proxies: bool,
-    pub at: UnixMs,
-    /// Its data is removed then.
-    pub until: UnixMs,
-    pub why: String,
-    /// Another one has taken its place, name and endpoint.
-    #[serde(default)]
-    pub is_replaced: bool,
-}
-
-/// For how long, and why, an instance is kept in the recycle bin.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Keep {
-    pub ms: u64,
-    /// For people who look into the recycle bin.
-    pub why: String,
-}
-
-/// A deleted instance comes back.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Undeletion {
-    /// Of the entry in the recycle bin.
-    pub number: u64,
-    pub name: String,
-    pub endpoint: String,
-    /// Ports that other programs have: no node gets them.
-    pub taken: BTreeSet<u16>,
-    /// The processes that were masters of these shards are certainly gone.
-    pub ended: BTreeSet<ShardId>,
-    /// It takes the place of this instance as soon as it is complete.
-    pub replaces: Option<String>,
-}
-
-impl Deleted {
-    /// Its folder in a store.
-    pub fn timeline(&self) -> Option<ShardId> {
-        self.backups.timeline.or(self.instance.shards.first().copied())
-    }
-
-    /// See [`State::id_of`].
-    pub fn id(&self) -> Option<ShardId> {
-        self.backups.id.or(self.timeline())
-    }
-
-    fn has_data_on(&self, host: &str) -> bool {
-        self.nodes.iter().any(|node| node.host == host)
-    }
-}
 
 impl State {
     /// Deleted instances that can come back and have data on the host.

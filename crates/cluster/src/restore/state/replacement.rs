@@ -10,53 +10,15 @@
 //! - Replacing a shard with slots begins a new timeline. Earlier times are restored from the timeline before.
 //! - A shard with slots is replaced only while its mastership is vacant.
 
-use std::collections::BTreeSet;
-
 use api::{Edition, EventKind};
 use base::{Epoch, ShardId, SlotSet, UnixMs};
-use serde::{Deserialize, Serialize};
 
 use crate::instances::state::creation::{Ports, Seat};
 use crate::placement::spread_to_homes;
+use crate::resharding::model::Leftover;
+use crate::restore::model::{Replacement, SeededShard, ShardChange};
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
-use crate::state::{Command, Leftover, Mastership, Rejected, SeededShard, Shard, State};
-
-/// Raft names these by their number: later versions add theirs to [`Command`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum ShardChange {
-    Replace(Box<Replacement>),
-    /// The scaling goes on even if the data is not expected to fit.
-    ForceScaling {
-        name: String,
-    },
-    /// The scaling to this number of shards ends where it is.
-    GiveUpScaling {
-        name: String,
-        shards: usize,
-        reason: String,
-    },
-}
-
-/// A new shard in the place of a lost one.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Replacement {
-    pub shard: ShardId,
-    pub epoch: Epoch,
-    /// The data that the new shard begins with; `None`: it begins empty.
-    pub data: Option<SeededShard>,
-    /// Hosts that get no node.
-    pub avoided: BTreeSet<String>,
-    /// Ports of other programs.
-    pub taken: BTreeSet<u16>,
-    /// For the event.
-    pub reason: String,
-}
-
-impl From<ShardChange> for Command {
-    fn from(change: ShardChange) -> Command {
-        Command::ChangeShards(change)
-    }
-}
+use crate::state::{Mastership, Rejected, Shard, State};
 
 impl State {
     pub(crate) fn change_shards(

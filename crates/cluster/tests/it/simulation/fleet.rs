@@ -15,8 +15,9 @@ use cluster::mastership::lease;
 use cluster::observed::Observed;
 use cluster::orders::{orders, removals};
 use cluster::reconcile::decide;
+use cluster::resharding::model::{MovePhase, SlotChange};
 use cluster::resharding::routes::routes;
-use cluster::state::{Applied, Command, MovePhase, Proposal, Rejected, SlotChange, State};
+use cluster::state::{Applied, Command, Proposal, Rejected, State};
 
 use super::host::Host;
 use super::node::{Disk, NOBODY, SLOTS, Write, keys, slot};

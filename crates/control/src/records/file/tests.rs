@@ -1,5 +1,5 @@
 use api::EventKind;
-use cluster::state::AuditState;
+use cluster::users::model::AuditState;
 use tempfile::TempDir;
 
 use super::*;

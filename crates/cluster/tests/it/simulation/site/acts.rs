@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use base::{Epoch, NodeId};
+use cluster::backups::model::BackupChange;
+use cluster::restore::model::{Keep, Undeletion};
 use cluster::restore::recycle_bin;
-use cluster::state::{BackupChange, Command, Instance, Keep, Shard, Undeletion};
+use cluster::state::{Command, Instance, Shard};
 
 use super::{SHARD, Site};
 use crate::simulation::node::Disk;

@@ -1,0 +1,226 @@
+//! Alarms, contacts and silences as they are stored, and their commands.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use api::{Severity, Silence, WebhookFormat};
+use base::UnixMs;
+use serde::{Deserialize, Serialize};
+
+use crate::users::model::Hidden;
+
+/// Alarms that can be raised at the same time. The worst come first.
+pub const RAISED_COUNT_MAX: usize = 256;
+
+/// Alarms that are over and still known.
+pub const OVER_COUNT_MAX: usize = 256;
+
+/// Webhooks and addresses together.
+pub const RECIPIENTS_COUNT_MAX: usize = 32;
+
+/// Silences at the same time.
+pub const SILENCES_COUNT_MAX: usize = 128;
+
+/// Longest message of an alarm, bytes.
+const MESSAGE_BYTES_MAX: usize = 1024;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AlarmState {
+    /// Rules that people have changed, by name.
+    pub rules: BTreeMap<String, RuleChange>,
+    /// Who is told, by number.
+    pub recipients: BTreeMap<u64, Recipient>,
+    pub mail: Option<Mail>,
+    /// The name for EHLO; empty: that of the host. It is not in [`Mail`], whose form in the Raft log is fixed.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ehlo_name: String,
+    pub silences: BTreeMap<u64, Silence>,
+    /// Numbers of recipients and silences handed out so far.
+    pub made: u64,
+    /// By number.
+    pub raised: BTreeMap<u64, RaisedAlarm>,
+    /// Newest last.
+    pub over: VecDeque<RaisedAlarm>,
+}
+
+/// What is otherwise than preset. Numbers are whole: `threshold` is in thousandths.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RuleChange {
+    pub on: Option<bool>,
+    pub threshold: Option<u64>,
+    pub seconds: Option<u64>,
+    pub severity: Option<Severity>,
+}
+
+/// Where a recipient is reached.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Address {
+    /// A URL, which may hold a password or a token.
+    Webhook(Hidden),
+    Email(String),
+}
+
+/// Somebody who is told of alarms.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Recipient {
+    pub address: Address,
+    /// The address as people see it.
+    pub shown: String,
+    /// Alarms below it are not told.
+    pub severity: Severity,
+    /// Alarms that it knows as raised, and not yet as over.
+    #[serde(default)]
+    pub told: BTreeSet<u64>,
+    /// Ended alarms up to this number are no news: the recipient was told of them, or was added later.
+    #[serde(default)]
+    pub heard: u64,
+    /// Why the newest message did not arrive.
+    #[serde(default)]
+    pub trouble: Option<String>,
+    /// What people call it; may be empty.
+    #[serde(default)]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "WebhookOptions::is_empty")]
+    pub options: WebhookOptions,
+}
+
+/// The server that sends email.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Mail {
+    /// `host:port`
+    pub server: String,
+    pub security: MailSecurity,
+    /// Empty: it wants no name.
+    pub user: String,
+    pub password: Hidden,
+    /// Address of the sender.
+    pub from: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum MailSecurity {
+    /// The connection begins plain, and nothing is said before it is encrypted.
+    StartTls,
+    Tls,
+    /// To this machine only.
+    Plain,
+}
+
+/// An alarm that is raised, or was. What it means and what to do is said by its rule.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RaisedAlarm {
+    pub number: u64,
+    pub what: NewAlarm,
+    pub since: UnixMs,
+    pub until: Option<UnixMs>,
+    /// Of one that is over: the silence by which nobody was told.
+    pub silenced: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NewAlarm {
+    pub rule: String,
+    pub severity: Severity,
+    pub instance: Option<String>,
+    pub subject: String,
+    /// Tells two alarms of one subject apart, if it can have several: the number of an event, say.
+    pub occasion: u64,
+    /// It tells of something that has happened. Nobody wants to hear that this is over.
+    pub is_moment: bool,
+    pub message: String,
+}
+
+impl NewAlarm {
+    pub fn is_same(&self, other: &NewAlarm) -> bool {
+        (&self.rule, &self.subject, self.occasion) == (&other.rule, &other.subject, other.occasion)
+    }
+}
+
+/// Raft names these by their number: later versions add theirs to [`Command`](crate::state::Command).
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum AlarmChange {
+    /// Nothing in it: the rule is as it was preset.
+    SetRule {
+        rule: String,
+        change: RuleChange,
+    },
+    AddRecipient {
+        address: Address,
+        shown: String,
+        severity: Severity,
+    },
+    RemoveRecipient {
+        id: u64,
+    },
+    /// `None`: no email is sent.
+    SetMail {
+        mail: Option<Mail>,
+    },
+    /// Its number is given when this is applied.
+    Silence {
+        silence: Silence,
+    },
+    Unsilence {
+        id: u64,
+    },
+    /// What the leader has seen since its last look.
+    Note {
+        raised: Vec<NewAlarm>,
+        over: Vec<u64>,
+        /// More is known of these now.
+        renewed: Vec<(u64, String)>,
+    },
+    /// A recipient has heard of these. No ended alarm with a smaller number is left to tell.
+    Tell {
+        id: u64,
+        raised: Vec<u64>,
+        over: Vec<u64>,
+    },
+    /// A message did not arrive.
+    NoteTrouble {
+        id: u64,
+        why: String,
+    },
+    /// As `AddRecipient`, with a name that no other one has.
+    AddNamed {
+        name: String,
+        address: Address,
+        shown: String,
+        severity: Severity,
+    },
+}
+
+/// As the state keeps it.
+pub(crate) fn shortened(text: &str) -> String {
+    base::text::shortened(text, MESSAGE_BYTES_MAX)
+}
+
+/// How requests to a webhook are made.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct WebhookOptions {
+    /// `None`: the host of the URL decides.
+    pub format: Option<WebhookFormat>,
+    /// By name. The values often hold a token.
+    pub headers: BTreeMap<String, Hidden>,
+}
+
+impl WebhookOptions {
+    pub fn is_empty(&self) -> bool {
+        *self == WebhookOptions::default()
+    }
+}
+
+/// Raft names these by their number: new ones come last.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ContactChange {
+    AddWebhook {
+        /// May be empty.
+        name: String,
+        url: Hidden,
+        shown: String,
+        severity: Severity,
+        options: WebhookOptions,
+    },
+    /// Sets the mail server, and the name for EHLO.
+    SetMail { mail: Mail, ehlo_name: String },
+}

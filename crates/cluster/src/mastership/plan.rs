@@ -1,0 +1,234 @@
+//! Decides whether the master of a shard stays, is suspected or is replaced. Pure.
+
+use api::{Cause, MoveRecord};
+use base::{NodeId, Tick};
+
+use crate::mastership::failover::{self, Rule, Verdict, choose, timing};
+use crate::mastership::in_sync::{tend_emptied, tend_in_sync};
+use crate::mastership::seen::MARGIN_MS;
+use crate::mastership::{disk, preference, switchover};
+use crate::observed::{Observed, SeenNode};
+use crate::placement::relocation;
+use crate::state::{Command, Mastership, Shard, State};
+
+/// The last phase in the record of a promotion. It is added when the new master serves.
+const SERVES: &str = "promote and bind the endpoint";
+
+/// Adds the next commands for the mastership of `shard` to `plan`.
+pub(crate) fn look_after(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+    plan: &mut Vec<Command>,
+) {
+    match shard.mastership {
+        Mastership::Vacant => {
+            let cause = match desired.is_new(shard) {
+                true => Cause::First,
+                false => Cause::ProcessDied,
+            };
+            replace(desired, observed, shard, cause, "nobody is master", now, plan);
+        }
+        Mastership::Ending { node, process, cause } => {
+            let seen = observed.nodes.get(&node);
+            if seen.is_some_and(|seen| seen.process.proves_death_of(process)) {
+                let proof = seen.map(|seen| seen.end_of(process)).unwrap_or_default();
+                replace(desired, observed, shard, cause, &proof, now, plan);
+            } else if observed.leases.have_ended(shard.id, desired.timing.lease_ms, now) {
+                // Whoever is chosen waits until its promises are over.
+                replace(desired, observed, shard, cause, "its lease has ended", now, plan);
+            }
+        }
+        Mastership::Held { node, process } => {
+            let seen = observed.nodes.get(&node);
+            if let Some(seen) = seen.filter(|seen| seen.process.proves_death_of(process)) {
+                let proof = seen.end_of(process);
+                replace(desired, observed, shard, Cause::ProcessDied, &proof, now, plan);
+            } else if let Some((cause, why)) = why_suspect(desired, observed, shard, now) {
+                suspect(desired, observed, shard, (cause, why), now, plan);
+            } else {
+                tend(desired, observed, shard, now, plan);
+            }
+        }
+    }
+}
+
+/// The master is certainly gone: names its successor, or says once why there is none.
+fn replace(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    cause: Cause,
+    proof: &str,
+    now: Tick,
+    plan: &mut Vec<Command>,
+) {
+    let choice = choose(desired, observed, shard, now, Rule::InSync);
+    let mut record = failover::record(observed, shard, cause, String::new(), now);
+    record.candidates = choice.candidates;
+    if let Some(since) = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since) {
+        record.timings.push(timing("choose", now.ms_since(since)));
+    }
+    match choice.verdict {
+        Verdict::Wait(_) => {}
+        Verdict::Chosen { node, process } => {
+            let chosen = record.candidates.iter().find(|candidate| candidate.node == node);
+            let why = match chosen {
+                Some(chosen) if chosen.reason == failover::FOLLOWED => "that followed to the end",
+                Some(_) | None => "in sync",
+            };
+            record.decision = format!("{proof}; {node} holds the newest history of those {why}");
+            let report = observed.newest_report(desired, node);
+            let (shard, from_epoch) = (shard.id, shard.epoch);
+            plan.push(Command::Promote { shard, from_epoch, node, process, report, record });
+        }
+        Verdict::Refused(why) => {
+            // Before anything was heard there is nothing to refuse, and a refusal is said once, not every tick.
+            let new = desired.is_new(shard);
+            let said = shard.mastership == Mastership::Vacant && shard.problem.is_some();
+            let is_over = !may_be_kept(desired, observed, shard, now)
+                && !may_return(desired, observed, shard, now);
+            if !new && !said && is_over && all_heard(desired, observed, shard, now) {
+                record.decision = format!("{proof}; {why}");
+                plan.push(Command::Vacate { shard: shard.id, epoch: shard.epoch, record });
+            }
+        }
+    }
+}
+
+/// Whether a master that may be alive can keep its mastership by the promises of others, although it gets no lease here. As
+/// long as that is so the shard is not vacant, and nobody who has not promised may be made master, even by a person.
+fn may_be_kept(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
+    let Some((master, process)) = shard.mastership.holder() else { return false };
+    let seen = |id: &NodeId| observed.nodes.get(id);
+    if seen(&master).is_some_and(|seen| seen.process.proves_death_of(process)) {
+        return false;
+    }
+    let lease_ms = desired.timing.lease_ms + MARGIN_MS;
+    let is_long_dead = |seen: &SeenNode| {
+        seen.process.running().is_none() && now.ms_since(seen.answered_at) >= lease_ms
+    };
+    let mut others = shard.in_sync.iter().filter(|id| **id != master).peekable();
+    others.peek().is_none() || !others.all(|id| seen(id).is_some_and(is_long_dead))
+}
+
+/// Whether a member of the in-sync set is only being started again, as after a restart of the cluster or when a deleted instance
+/// comes back. Nothing has failed then, unless it takes too long.
+fn may_return(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
+    let since = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since);
+    let is_early = now.ms_since(since.unwrap_or(now)) < desired.timing.gather_ms;
+    let is_paused = |id: &NodeId| observed.nodes.get(id).is_none_or(SeenNode::is_paused);
+    is_early && shard.in_sync.iter().any(is_paused)
+}
+
+/// Each host of the shard has reported to this leader, or had the time to.
+fn all_heard(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
+    let heard = shard.nodes.iter().all(|id| observed.nodes.contains_key(id));
+    heard || now.ms_since(observed.leading_since) >= desired.timing.gather_ms
+}
+
+/// Signs that the master does not serve although its death is not proven.
+fn why_suspect(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+) -> Option<(Cause, String)> {
+    let master = shard.master()?;
+    let host = &desired.nodes.get(&master)?.host;
+    let silent_ms = observed.host_silent_ms(host, now);
+    let timing = &desired.timing;
+    let (limit_ms, others) = match observed.is_master_heard(desired, shard, now) {
+        Some(true) => (timing.host_vouched_ms, ", though its replicas hear their master"),
+        Some(false) => (timing.host_lost_ms, ", nor do its replicas hear their master"),
+        None => (timing.host_silent_ms, ""),
+    };
+    if silent_ms >= limit_ms {
+        let why = format!("nothing was heard of host {host} for {silent_ms} ms{others}");
+        return Some((Cause::HostSilent, why));
+    }
+    let seen = observed.nodes.get(&master)?;
+    let unwilling = observed.shards.get(&shard.id).and_then(|seen| seen.unwilling_since);
+    if let Some(since) = unwilling.filter(|since| now.ms_since(*since) >= desired.timing.hung_ms) {
+        let error = seen.state.as_ref().and_then(|state| state.error.as_deref());
+        let ms = now.ms_since(since);
+        let why = format!("it has not become master in {ms} ms: {}", error.unwrap_or_default());
+        return Some((Cause::MasterHung, why));
+    }
+    (seen.silent_ms >= desired.timing.hung_ms << failed_starts(desired, observed, shard)).then(
+        || (Cause::MasterHung, format!("it has not answered its agent for {} ms", seen.silent_ms)),
+    )
+}
+
+/// How many masters in a row were replaced for their silence before this one, which has not served yet either; 4 at most. Each
+/// doubles the time that a new master gets: where all disks are slow, masters would else replace each other for ever.
+fn failed_starts(desired: &State, observed: &Observed, shard: &Shard) -> usize {
+    if observed.shards.get(&shard.id).is_none_or(|seen| seen.moving.is_none()) {
+        return 0;
+    }
+    let events = desired.events.iter().rev().filter(|event| event.shard == Some(shard.id));
+    let promotions = events.filter_map(|event| event.record.as_ref()).filter(|it| it.to.is_some());
+    let has_failed = |record: &&MoveRecord| {
+        record.cause == Cause::MasterHung && record.timings.iter().all(|it| it.phase != SERVES)
+    };
+    promotions.take_while(has_failed).take(4).count()
+}
+
+/// A master that may be alive is given up only for someone who can take over.
+fn suspect(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    (cause, why): (Cause, String),
+    now: Tick,
+    plan: &mut Vec<Command>,
+) {
+    let mut others = shard.clone();
+    if let Some((node, process)) = shard.mastership.holder() {
+        others.mastership = Mastership::Ending { node, process, cause };
+    }
+    let choice = choose(desired, observed, &others, now, Rule::InSync);
+    if !matches!(choice.verdict, Verdict::Refused(_)) {
+        let mut record = failover::record(observed, shard, cause, why, now);
+        record.candidates = choice.candidates;
+        plan.push(Command::Suspect { shard: shard.id, epoch: shard.epoch, cause, record });
+    }
+}
+
+/// The master is in good standing: keep the in-sync set true, and take the switchover a step further.
+fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &mut Vec<Command>) {
+    if observed.live_master(desired, shard, now).is_some() {
+        tend_emptied(desired, observed, shard, plan);
+        tend_in_sync(desired, observed, shard, now, plan);
+        complete_move(desired, observed, shard, now, plan);
+        let moves = disk::make_way(desired, observed, shard, now)
+            .or_else(|| preference::hand_over(desired, observed, shard, now))
+            .or_else(|| relocation::step(desired, observed, shard, now));
+        plan.extend(moves);
+    }
+    if let Some(switchover) = &shard.switchover {
+        plan.extend(switchover::step(desired, observed, shard, switchover, now));
+    }
+}
+
+/// The new master serves: completes the record of how it became master.
+fn complete_move(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+    plan: &mut Vec<Command>,
+) {
+    let Some(moving) = observed.shards.get(&shard.id).and_then(|seen| seen.moving) else {
+        return;
+    };
+    let state = shard.master().and_then(|node| observed.nodes.get(&node)?.state.as_ref());
+    if state.is_some_and(|state| observed.is_open(desired, state)) {
+        let timings = vec![
+            timing("commit", moving.committed.ms_since(moving.decided)),
+            timing(SERVES, now.ms_since(moving.committed)),
+        ];
+        plan.push(Command::CompleteMove { event: moving.event, timings });
+    }
+}

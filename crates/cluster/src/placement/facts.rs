@@ -1,0 +1,73 @@
+//! Turns the reports of nodes into facts for the state, so that the next leader knows these facts too. Pure.
+
+use api::{NodeRole, NodeState};
+
+use crate::observed::{Observed, SeenNode};
+use crate::state::{Command, Mismatch, Node, NotedSync, Shard, State};
+
+/// Facts that must outlive this leader.
+pub(crate) fn note_facts(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    plan: &mut Vec<Command>,
+) {
+    for id in &shard.nodes {
+        let (Some(node), Some(seen)) = (desired.nodes.get(id), observed.nodes.get(id)) else {
+            continue;
+        };
+        if let Some(address) = &seen.address
+            && node.address.as_ref() != Some(address)
+        {
+            plan.push(Command::SetAddress { node: *id, address: address.clone() });
+        }
+        let Some(state) = &seen.state else { continue };
+        // A replica that serves nobody at the moment keeps its port, and is not in sync.
+        if let Some(address) = &state.readable
+            && node.readable.as_ref() != Some(address)
+        {
+            plan.push(Command::SetReadable { node: *id, address: address.clone() });
+        }
+        if state.opid > 0 && !node.had_data {
+            plan.push(Command::NoteData { node: *id });
+        }
+        if state.discarded_ops > node.discarded_ops {
+            let (total, last) = (state.discarded_ops, state.last_discarded_ops);
+            plan.push(Command::NoteDiscarded { node: *id, total, last });
+        }
+        note_full_sync(node, seen, state, plan);
+        note_scrub(shard, node, state, plan);
+    }
+}
+
+/// A replica needed all of its master's data although it had some. That of an empty one was foreseen, and is told already.
+fn note_full_sync(node: &Node, seen: &SeenNode, state: &NodeState, plan: &mut Vec<Command>) {
+    let (Some(process), Some(full)) = (seen.process.running(), &state.full_sync) else { return };
+    let known = node.full_sync.filter(|known| known.process == process);
+    if full.reason != "empty" && known.is_none_or(|known| known.number < full.number) {
+        let noted = NotedSync { process, number: full.number };
+        plan.push(Command::NoteFullSync { node: node.id, noted, why: full.why.clone() });
+    }
+}
+
+/// What a node has found when it compared its data with its master's. It forgets that when it is started anew.
+fn note_scrub(shard: &Shard, node: &Node, state: &NodeState, plan: &mut Vec<Command>) {
+    let (scrub, order) = (&state.scrub, state.scrub.order);
+    // A report from before the promotion names an order that the node has only read.
+    let is_master = shard.master() == Some(node.id) && state.role == NodeRole::Master;
+    if shard.is_verifying && is_master && order >= shard.verify_order {
+        plan.push(Command::NoteVerified { shard: shard.id, order });
+    }
+    if scrub.at_ms == 0 {
+        return;
+    }
+    let found = scrub.is_different().then(|| Mismatch {
+        op: scrub.op,
+        differing: scrub.differing,
+        slots: scrub.differing_slots.clone(),
+        libraries: scrub.libraries_differ,
+    });
+    if found != node.mismatch {
+        plan.push(Command::NoteMismatch { node: node.id, mismatch: found });
+    }
+}

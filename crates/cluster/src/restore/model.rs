@@ -1,0 +1,160 @@
+//! The recycle bin as it is stored, and the commands that restore an instance or replace a shard.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{BackupPolicy, Removal, Seed, Spec};
+use base::{Epoch, ShardId, SlotSet, UnixMs};
+use serde::{Deserialize, Serialize};
+
+use crate::access::model::InstanceAccess;
+use crate::backups::model::Backups;
+use crate::instances::model::Limits;
+use crate::resharding::model::Leftover;
+use crate::state::{Command, Instance, Node, Shard};
+
+/// Raft names these by their number: later versions add theirs to [`Command`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RecoveryChange {
+    /// A new instance with data of a store, and with this allow-list from its first moment on.
+    Restore { restoration: Box<Restoration>, access: InstanceAccess },
+    /// Keys of the running instance are about to be restored.
+    NoteKeys { instance: String, restored: KeysRestored },
+    /// One command removed many keys, of these shards. The event names the timeline, and the op of each shard.
+    NoteRemovals { instance: String, removals: BTreeMap<ShardId, Removal> },
+}
+
+/// A restore of keys into a running instance.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KeysRestored {
+    /// Nothing was written before this time.
+    pub at: UnixMs,
+    pub pattern: String,
+    pub db: Option<u16>,
+}
+
+/// A new instance that begins with data of a store.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Restoration {
+    /// `CreateInstance`
+    pub instance: Command,
+    /// At least one.
+    pub shards: Vec<SeededShard>,
+    pub proxies: u16,
+    pub users: BTreeMap<String, String>,
+    pub spec: Option<Spec>,
+    pub policy: BackupPolicy,
+    /// Ports that other programs have on one host or another: no node gets them.
+    pub taken: BTreeSet<u16>,
+    /// It takes the place of this instance as soon as it is complete.
+    pub replaces: Option<String>,
+    /// Whose data it gets, and of which time, for the event.
+    pub what: String,
+    /// Whoever may connect to this instance may connect to the new one.
+    #[serde(default)]
+    pub access_of: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SeededShard {
+    pub seed: Seed,
+    pub slots: SlotSet,
+    /// Hosts that have the data; empty: all reach it.
+    pub hosts: BTreeSet<String>,
+}
+
+/// With all that belongs to it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Deleted {
+    pub instance: Instance,
+    pub shards: Vec<Shard>,
+    pub nodes: Vec<Node>,
+    #[serde(default)]
+    pub limits: Option<Limits>,
+    /// Who may connect.
+    #[serde(default)]
+    pub access: Option<InstanceAccess>,
+    #[serde(default)]
+    pub backups: Backups,
+    #[serde(default)]
+    pub leftovers: Vec<Leftover>,
+    /// It had proxies once.
+    #[serde(default)]
+    pub had_proxies: bool,
+    pub at: UnixMs,
+    /// Its data is removed then.
+    pub until: UnixMs,
+    pub why: String,
+    /// Another one has taken its place, name and endpoint.
+    #[serde(default)]
+    pub is_replaced: bool,
+}
+
+/// For how long, and why, an instance is kept in the recycle bin.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Keep {
+    pub ms: u64,
+    /// For people who look into the recycle bin.
+    pub why: String,
+}
+
+/// A deleted instance comes back.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Undeletion {
+    /// Of the entry in the recycle bin.
+    pub number: u64,
+    pub name: String,
+    pub endpoint: String,
+    /// Ports that other programs have: no node gets them.
+    pub taken: BTreeSet<u16>,
+    /// The processes that were masters of these shards are certainly gone.
+    pub ended: BTreeSet<ShardId>,
+    /// It takes the place of this instance as soon as it is complete.
+    pub replaces: Option<String>,
+}
+
+impl Deleted {
+    /// Its folder in a store.
+    pub fn timeline(&self) -> Option<ShardId> {
+        self.backups.timeline.or(self.instance.shards.first().copied())
+    }
+
+    /// See [`State::id_of`].
+    pub fn id(&self) -> Option<ShardId> {
+        self.backups.id.or(self.timeline())
+    }
+
+    pub(super) fn has_data_on(&self, host: &str) -> bool {
+        self.nodes.iter().any(|node| node.host == host)
+    }
+}
+
+/// Raft names these by their number: later versions add theirs to [`Command`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ShardChange {
+    Replace(Box<Replacement>),
+    /// The scaling goes on even if the data is not expected to fit.
+    ForceScaling {
+        name: String,
+    },
+    /// The scaling to this number of shards ends where it is.
+    GiveUpScaling {
+        name: String,
+        shards: usize,
+        reason: String,
+    },
+}
+
+/// A new shard in the place of a lost one.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Replacement {
+    pub shard: ShardId,
+    pub epoch: Epoch,
+    /// The data that the new shard begins with; `None`: it begins empty.
+    pub data: Option<SeededShard>,
+    /// Hosts that get no node.
+    pub avoided: BTreeSet<String>,
+    /// Ports of other programs.
+    pub taken: BTreeSet<u16>,
+    /// For the event.
+    pub reason: String,
+}

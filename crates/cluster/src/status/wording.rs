@@ -1,0 +1,16 @@
+//! Puts the name of an instance or shard before a message.
+
+use base::ShardId;
+
+/// How the warning of an instance is told among those of the cluster.
+pub(crate) fn of_instance(name: &str, text: &str) -> String {
+    format!("instance {name}: {text}")
+}
+
+/// Names the shard in a message, unless the instance has only one.
+pub(crate) fn of_shard(shards: usize, id: ShardId, text: &str) -> String {
+    match shards {
+        1 => text.to_owned(),
+        _ => format!("{id}: {text}"),
+    }
+}
