@@ -34,7 +34,7 @@ pub struct InstanceAccess {
     pub version: u64,
 }
 
-/// Raft names these by their number: new ones come last.
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AccessChange {
     Instance {

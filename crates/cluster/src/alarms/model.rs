@@ -136,7 +136,7 @@ impl NewAlarm {
     }
 }
 
-/// Raft names these by their number: later versions add theirs to [`Command`](crate::state::Command).
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AlarmChange {
     /// Nothing in it: the rule is as it was preset.
@@ -210,7 +210,7 @@ impl WebhookOptions {
     }
 }
 
-/// Raft names these by their number: new ones come last.
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ContactChange {
     AddWebhook {

@@ -8,7 +8,7 @@
 //! Invariants
 //! - The number of an alarm is that of the event that tells of it.
 //! - Of a rule, a subject and an occasion there is one raised alarm at most.
-//! - Addresses of webhooks and passwords are never shown: see [`Hidden`].
+//! - Addresses of webhooks and passwords are never shown: see [`Hidden`](crate::users::model::Hidden).
 
 use std::collections::BTreeSet;
 

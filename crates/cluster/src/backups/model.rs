@@ -44,7 +44,7 @@ pub struct OrderedBackup {
     pub attempts: u32,
 }
 
-/// Raft names these by their number: later versions add theirs to [`Command`](crate::state::Command).
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum BackupChange {
     SetPolicy {

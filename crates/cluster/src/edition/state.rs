@@ -16,7 +16,7 @@ use api::{Edition, EventKind, PROXIES};
 use base::{NodeId, UnixMs};
 
 use crate::edition::model::Conversion;
-use crate::placement::{Spot, best_for_proxy, region};
+use crate::placement::choice::{Spot, best_for_proxy, region};
 use crate::state::{Command, Instance, Rejected, Shard, State};
 
 impl State {

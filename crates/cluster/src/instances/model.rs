@@ -41,7 +41,7 @@ pub struct Limits {
     pub shard_memory: u64,
 }
 
-/// Raft names these by their number: later versions add theirs to [`Command`].
+/// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SpecChange {
     /// The table has this entry.

@@ -19,28 +19,28 @@ use crate::state::{Instance, Node, State};
 
 /// A host as a place for nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Spot<'a> {
-    pub host: &'a str,
-    pub zone: &'a str,
-    pub region: &'a str,
+pub(crate) struct Spot<'a> {
+    pub(crate) host: &'a str,
+    pub(crate) zone: &'a str,
+    pub(crate) region: &'a str,
     /// Nodes that it has, of any instance.
-    pub nodes: usize,
+    pub(crate) nodes: usize,
 }
 
 /// How badly nodes stand together; the smaller the better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Crowding {
+pub(crate) struct Crowding {
     /// Pairs on one host.
-    pub on_host: usize,
+    pub(crate) on_host: usize,
     /// Nodes that are not in the region of the first.
-    pub abroad: usize,
+    pub(crate) abroad: usize,
     /// Pairs in one zone.
-    pub in_zone: usize,
+    pub(crate) in_zone: usize,
 }
 
 impl<'a> Spot<'a> {
     /// The host `name`, with the number of nodes that it has to keep.
-    pub fn of(state: &'a State, name: &'a str) -> Spot<'a> {
+    pub(crate) fn of(state: &'a State, name: &'a str) -> Spot<'a> {
         let place = state.hosts.get(name).map(|host| &host.place);
         Spot {
             host: name,
@@ -51,7 +51,7 @@ impl<'a> Spot<'a> {
     }
 
     /// Of the host of a node.
-    pub fn under(state: &'a State, node: &'a Node) -> Spot<'a> {
+    pub(crate) fn under(state: &'a State, node: &'a Node) -> Spot<'a> {
         Spot::of(state, &node.host)
     }
 
@@ -61,7 +61,7 @@ impl<'a> Spot<'a> {
 }
 
 /// How nodes on these hosts stand together. The first is the one that the others should be near to: the master.
-pub fn crowding(spots: &[Spot<'_>]) -> Crowding {
+pub(crate) fn crowding(spots: &[Spot<'_>]) -> Crowding {
     let mut found = Crowding::default();
     for (at, spot) in spots.iter().enumerate() {
         let added = added(spot, &spots[..at]);
@@ -83,12 +83,12 @@ fn added(spot: &Spot<'_>, others: &[Spot<'_>]) -> Crowding {
 }
 
 /// The best host for one more node beside `others`.
-pub fn best<'a>(free: &[Spot<'a>], others: &[Spot<'_>]) -> Option<Spot<'a>> {
+pub(crate) fn best<'a>(free: &[Spot<'a>], others: &[Spot<'_>]) -> Option<Spot<'a>> {
     free.iter().min_by_key(|spot| (added(spot, others), spot.nodes, spot.host)).copied()
 }
 
 /// The best host for one more proxy beside those on `others`. `region`: where the masters are.
-pub fn best_for_proxy<'a>(
+pub(crate) fn best_for_proxy<'a>(
     free: &[Spot<'a>],
     others: &[Spot<'_>],
     region: &str,
@@ -101,7 +101,7 @@ pub fn best_for_proxy<'a>(
 }
 
 /// Hosts for the nodes of a new shard, the first master's first. Empty only if there is no host.
-pub fn spread<'a>(free: &[Spot<'a>], count: usize) -> Vec<Spot<'a>> {
+pub(crate) fn spread<'a>(free: &[Spot<'a>], count: usize) -> Vec<Spot<'a>> {
     let mut free = free.to_vec();
     // In a region that is too small the others would have to stand abroad.
     let size = |region: &str| free.iter().filter(|spot| spot.region == region).count();
@@ -110,13 +110,17 @@ pub fn spread<'a>(free: &[Spot<'a>], count: usize) -> Vec<Spot<'a>> {
 }
 
 /// The same for several new shards, one after another.
-pub fn spread_shards<'a>(free: &[Spot<'a>], shards: usize, count: usize) -> Vec<Vec<Spot<'a>>> {
+pub(crate) fn spread_shards<'a>(
+    free: &[Spot<'a>],
+    shards: usize,
+    count: usize,
+) -> Vec<Vec<Spot<'a>>> {
     spread_to_homes(free, &vec![&BTreeSet::new(); shards], count)
 }
 
 /// The same where the first node of each shard needs one of certain hosts; without names any will do. Ends with the first shard for
 /// which there is none.
-pub fn spread_to_homes<'a>(
+pub(crate) fn spread_to_homes<'a>(
     free: &[Spot<'a>],
     homes: &[&BTreeSet<String>],
     count: usize,
@@ -154,7 +158,7 @@ fn spread_from<'a>(free: &mut [Spot<'a>], first: Spot<'a>, count: usize) -> Vec<
 }
 
 /// What a person should know of how the nodes of a shard stand, if it is not well.
-pub fn concern(spots: &[Spot<'_>]) -> Option<String> {
+pub(crate) fn concern(spots: &[Spot<'_>]) -> Option<String> {
     let shared = |same: &dyn Fn(&Spot<'_>, &Spot<'_>) -> bool| {
         let pairs = spots.iter().enumerate();
         let mut pairs = pairs.flat_map(|(at, a)| spots[..at].iter().map(move |b| (a, b)));

@@ -1,7 +1,7 @@
 //! Which hosts and ports nodes and proxies get, and when they move.
 
 pub mod addresses;
-mod choice;
+pub(crate) mod choice;
 pub(crate) mod facts;
 pub mod model;
 pub mod ports;
@@ -11,8 +11,3 @@ pub mod relocation;
 pub mod resources;
 pub mod seen;
 pub(crate) mod state;
-
-pub(crate) use choice::region;
-pub use choice::{
-    Crowding, Spot, best, best_for_proxy, concern, crowding, spread, spread_shards, spread_to_homes,
-};

@@ -14,9 +14,10 @@ use base::{ProxyId, Tick};
 
 use crate::edition::model::Conversion;
 use crate::observed::{FRESH_MS, Observed};
+use crate::placement::choice::{Spot, best_for_proxy, region};
 use crate::placement::model::Proxy;
+use crate::placement::ports;
 use crate::placement::resources::{open_hosts, why_leave};
-use crate::placement::{Spot, best_for_proxy, ports, region};
 use crate::restore;
 use crate::state::{Command, Instance, State};
 

@@ -9,7 +9,8 @@ use base::Tick;
 use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
-use crate::placement::{Spot, crowding, ports, relocation, resources};
+use crate::placement::choice::{Spot, crowding};
+use crate::placement::{ports, relocation, resources};
 use crate::state::{Command, Node, Shard, State};
 
 /// Between two attempts to hand a mastership over, ms.

@@ -17,8 +17,9 @@ use api::{Edition, NodePhase, ProcessState};
 use base::{NodeId, Tick};
 
 use crate::observed::Observed;
+use crate::placement::choice::{self, Crowding, Spot, best, crowding};
 use crate::placement::resources::{self, open_hosts, why_leave};
-use crate::placement::{self, Crowding, Spot, best, crowding, ports, refill};
+use crate::placement::{ports, refill};
 use crate::state::{Command, Instance, Node, Shard, State};
 
 /// A node of the shard on its host.
@@ -125,7 +126,7 @@ pub(crate) fn concern(
     now: Tick,
 ) -> Option<String> {
     shortage(desired, observed, shard, now)
-        .or_else(|| placement::concern(&spots_of(&kept(desired, observed, shard, now))))
+        .or_else(|| choice::concern(&spots_of(&kept(desired, observed, shard, now))))
 }
 
 /// Says so if the shard needs a node for which there is no host.

@@ -54,7 +54,7 @@ pub struct Leftover {
     pub slots: SlotSet,
 }
 
-/// Raft names these by their number, and the level of a server is that of the commands: later versions add theirs to [`Command`](crate::state::Command).
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SlotChange {
     /// The instance is to have so many shards with equal parts of the slots.

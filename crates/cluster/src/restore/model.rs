@@ -12,7 +12,7 @@ use crate::instances::model::Limits;
 use crate::resharding::model::Leftover;
 use crate::state::{Command, Instance, Node, Shard};
 
-/// Raft names these by their number: later versions add theirs to [`Command`].
+/// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecoveryChange {
     /// A new instance with data of a store, and with this allow-list from its first moment on.
@@ -118,7 +118,7 @@ impl Deleted {
         self.backups.timeline.or(self.instance.shards.first().copied())
     }
 
-    /// See [`State::id_of`].
+    /// See [`State::id_of`](crate::state::State::id_of).
     pub fn id(&self) -> Option<ShardId> {
         self.backups.id.or(self.timeline())
     }
@@ -128,7 +128,7 @@ impl Deleted {
     }
 }
 
-/// Raft names these by their number: later versions add theirs to [`Command`].
+/// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ShardChange {
     Replace(Box<Replacement>),

@@ -113,7 +113,7 @@ pub enum Proof {
     OpenId { subject: String, role: Option<PersonRole> },
 }
 
-/// Raft names these by their number: new ones come last. Random values and hashes come with them.
+/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command). Random values and hashes come with them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PeopleChange {
     /// Adds a person, or changes one. With another password all sessions of the person end except `keeps`: that of the person who

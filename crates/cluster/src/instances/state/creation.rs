@@ -8,7 +8,7 @@ use base::{Epoch, NodeId, ShardId, SlotSet, UnixMs};
 
 use crate::instances::model::Settings;
 use crate::placement::addresses::is_same_place;
-use crate::placement::{Spot, best_for_proxy, region, spread, spread_shards};
+use crate::placement::choice::{Spot, best_for_proxy, region, spread, spread_shards};
 use crate::state::{Command, Instance, Mastership, Node, Rejected, Shard, State};
 
 /// The first node of an instance has a port so far above that of the endpoint, or so far below it where there is none above.

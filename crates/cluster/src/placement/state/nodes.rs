@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{EventKind, ReportNumber};
 use base::{Epoch, Incarnation, NodeId, ShardId, UnixMs};
 
-use crate::placement::Spot;
+use crate::placement::choice::Spot;
 use crate::state::{Command, Mastership, Node, Rejected, State};
 
 /// Priority of a node unless someone sets another.

@@ -20,7 +20,7 @@ use crate::access::model::InstanceAccess;
 use crate::backups::model::Backups;
 use crate::instances::model::{Limits, Settings};
 use crate::instances::state::creation::{Ports, Seat, hosts_for_proxies};
-use crate::placement::{Spot, spread_to_homes};
+use crate::placement::choice::{Spot, spread_to_homes};
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Deleted, Keep, RecoveryChange, Restoration, SeededShard};
 use crate::state::{Command, Instance, Rejected, Shard, State};

@@ -14,7 +14,7 @@ use api::{Edition, EventKind};
 use base::{Epoch, ShardId, SlotSet, UnixMs};
 
 use crate::instances::state::creation::{Ports, Seat};
-use crate::placement::spread_to_homes;
+use crate::placement::choice::spread_to_homes;
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Replacement, SeededShard, ShardChange};
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
