@@ -20,8 +20,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::consensus::{Consensus, GroupId, Identity, OpenError};
 use crate::directory::{Directory, DirectoryError};
+use crate::options::Options;
 use crate::peers::Peers;
-use crate::server::Options;
 use crate::signer::{self, SignerError};
 
 /// The first words of the file; the number is the version of its form.

@@ -38,7 +38,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Controller {
     pub(crate) consensus: Consensus,
-    cluster: ClusterId,
+    pub(crate) cluster: ClusterId,
     leading: Mutex<Option<Leading>>,
     /// One step at a time: two would commit the same decision twice.
     stepping: tokio::sync::Mutex<()>,

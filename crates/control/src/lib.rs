@@ -12,32 +12,31 @@
 //! a network.
 
 mod absence;
-mod alarms;
+mod adapters;
+mod alarm_watch;
 pub mod backup;
-mod browse;
 mod callers;
 mod consensus;
 mod controller;
 mod directory;
 mod metrics;
-mod outside;
+mod options;
 mod peers;
 pub mod probe;
 mod records;
+mod rediscovery;
 mod rest;
 mod roster;
-mod sentinel;
 mod server;
 mod servers;
 mod signer;
-mod signpost;
-mod strangers;
-mod summons;
+mod superseded;
 
 pub use callers::calling_cluster;
 pub use consensus::{GroupId, Members, OpenError, ServerId};
 pub use directory::{DirectoryError, join};
+pub use discovery::{DnsOptions, SentinelOptions};
+pub use options::{Options, StartError};
 pub use rest::rights;
-pub use sentinel::{DnsOptions, SentinelOptions};
-pub use server::{Options, Server, StartError, run};
+pub use server::{Server, run};
 pub use signer::{AUTHORITIES_FILE, CERTIFICATES_FILE, SignerError, hold};

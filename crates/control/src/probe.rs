@@ -1,41 +1,23 @@
 //! Asks processes on silent hosts whether they still serve: see [`cluster::hosts::silent`].
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::time::Duration;
 
 use base::access::Refusal;
 use base::clock;
 use cluster::hosts::silent::addresses;
+use discovery::ping;
 use futures_util::{StreamExt as _, stream};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, ToSocketAddrs};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use wire::resp::reply::refusal_line;
 
-use crate::rest::App;
+use crate::controller::Controller;
 
-/// A process that does not answer within this does not serve.
-const ANSWER: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(500);
 /// Connections at the same time.
 const PROBES_COUNT_MAX: usize = 128;
 /// The first byte of an alert of TLS (RFC 8446, section 5.1): the answer of a port with TLS to plain text.
 const TLS_ALERT: u8 = 21;
-
-/// The start of the answer to PING; empty if the other side has hung up. `None`: no process answers there.
-pub(crate) async fn ping(address: impl ToSocketAddrs) -> Option<Vec<u8>> {
-    let ask = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
-        stream.write_all(b"PING\r\n").await.ok()?;
-        let mut answer = [0; 64];
-        match stream.read(&mut answer).await {
-            Ok(length) => Some(answer[..length].to_vec()),
-            Err(error) => (error.kind() == ErrorKind::ConnectionReset).then(Vec::new),
-        }
-    };
-    timeout(ANSWER, ask).await.ok()?
-}
 
 /// Whether clients are served at this address, even if they need a password or TLS.
 pub async fn serves(address: &str) -> bool {
@@ -46,10 +28,10 @@ pub async fn serves(address: &str) -> bool {
 }
 
 /// Asks while this config server leads, until it is dropped.
-pub(crate) async fn run(app: App) {
+pub(crate) async fn run(controller: &Controller) {
     loop {
         sleep(PAUSE).await;
-        let wanted = app.controller.with(|desired, observed, now| {
+        let wanted = controller.with(|desired, observed, now| {
             let wanted = addresses(desired, observed, now);
             observed.answers.retain(|address, _| wanted.contains(address));
             let internal = desired.nodes.values().filter_map(|node| node.address.as_ref());
@@ -57,7 +39,6 @@ pub(crate) async fn run(app: App) {
             wanted.into_iter().map(|address| (internal.contains(&address), address)).collect()
         });
         let wanted: Vec<(bool, String)> = wanted.unwrap_or_default();
-        let app = &app;
         let ask = |(is_internal, address): (bool, String)| async move {
             // At its internal address a node hangs up on plain text, which shows that it runs.
             let answers = if is_internal {
@@ -67,7 +48,7 @@ pub(crate) async fn run(app: App) {
             };
             if answers {
                 // Another server may lead by now, and asks for itself.
-                drop(app.controller.with(|_, seen, _| seen.answers.insert(address, clock::tick())));
+                drop(controller.with(|_, seen, _| seen.answers.insert(address, clock::tick())));
             }
         };
         stream::iter(wanted).for_each_concurrent(PROBES_COUNT_MAX, ask).await;
@@ -76,6 +57,7 @@ pub(crate) async fn run(app: App) {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     use super::*;

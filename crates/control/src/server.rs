@@ -3,102 +3,29 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::ClusterId;
-use cluster::instances::settings::Rules;
+use browser::Browser;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use trust::Name;
 
 use crate::absence::Absences;
-use crate::alarms;
-use crate::browse::Browser;
-use crate::consensus::{Consensus, Identity, Members, OpenError, ServerId};
+use crate::adapters::ForDiscovery;
+use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
+use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
 use crate::rest::{self, App, Routes};
-use crate::sentinel::{self, SentinelOptions};
-use crate::servers;
-use crate::signer::{Signer, SignerError};
-use crate::signpost;
-use crate::summons;
+use crate::signer::Signer;
+use crate::{alarm_watch, rediscovery, servers, superseded};
 
 /// How long requests that are being answered may take after the order to stop.
 const DRAIN: Duration = Duration::from_millis(500);
-
-/// How to run a config server.
-#[derive(Clone)]
-pub struct Options {
-    /// Its own directory.
-    pub dir: PathBuf,
-    /// Address of REST and Raft; port 0 takes a free one (with a single server only).
-    pub listen: SocketAddr,
-    pub server_id: ServerId,
-    pub members: Members,
-    pub cluster: ClusterId,
-    /// Known to the processes of this cluster only.
-    pub secret: String,
-    /// File with the authority that the first `pollux up` has made (JSON of [`trust::Authority`]): it counts until the config
-    /// servers have one in their state. `None`: links inside of the cluster are plain.
-    pub authority: Option<PathBuf>,
-    /// Where clients that speak the protocol of Redis Sentinel are served.
-    pub sentinel: SentinelOptions,
-    /// What nodes know of parameters and users.
-    pub rules: &'static dyn Rules,
-    /// Whether processes on silent hosts are asked if they still serve. Tests with made-up addresses say no.
-    pub probes: bool,
-}
-
-impl std::fmt::Debug for Options {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Options")
-            .field("dir", &self.dir)
-            .field("listen", &self.listen)
-            .field("server_id", &self.server_id)
-            .field("members", &self.members)
-            .field("cluster", &self.cluster)
-            .field("sentinel", &self.sentinel)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Options {
-    /// `None` where links are plain.
-    pub(crate) fn signer(&self) -> Result<Option<Arc<Signer>>, SignerError> {
-        let name = Name::config(self.cluster, self.server_id);
-        let open = |first: &PathBuf| Signer::open(&self.dir, first, name, self.listen.ip());
-        self.authority.as_ref().map(open).transpose()
-    }
-}
-
-/// Why a config server does not run.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error("server {server} is not one of the members {members:?}")]
-    NotAMember { server: ServerId, members: Vec<ServerId> },
-    #[error("the secret is empty")]
-    NoSecret,
-    #[error(transparent)]
-    Signer(#[from] SignerError),
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    #[error("cannot listen on {address}: {source}")]
-    Listen { address: SocketAddr, source: io::Error },
-    #[error(transparent)]
-    Consensus(#[from] OpenError),
-    #[error("serving ended: {0}")]
-    Serve(io::Error),
-    /// Most likely the disk: nothing that was confirmed is lost, and nothing more is confirmed.
-    #[error("this server can take part no more: {0}")]
-    Failed(String),
-}
 
 /// A config server that runs in this process.
 #[derive(Debug)]
@@ -110,9 +37,9 @@ pub struct Server {
     serving: JoinHandle<io::Result<()>>,
     sentinel: JoinHandle<()>,
     tending: JoinHandle<()>,
-    summoning: JoinHandle<()>,
+    rediscovery: JoinHandle<()>,
     calling: JoinHandle<()>,
-    /// Figures, records, alarms.
+    /// Metrics, records, alarms.
     operating: [JoinHandle<()>; 3],
     metrics: Arc<Metrics>,
     records: Arc<Records>,
@@ -123,17 +50,7 @@ pub struct Server {
 }
 
 impl Options {
-    /// Whether a server can start with them at all.
-    fn check(&self) -> Result<(), StartError> {
-        let members = self.members.addresses();
-        if matches!(self.members, Members::Founders(_)) && !members.contains_key(&self.server_id) {
-            let members = members.keys().copied().collect();
-            return Err(StartError::NotAMember { server: self.server_id, members });
-        }
-        if self.secret.is_empty() { Err(StartError::NoSecret) } else { Ok(()) }
-    }
-
-    /// What requests need. Opens the figures.
+    /// Builds the state of the handlers, and opens the store of metrics.
     fn app(
         &self,
         controller: &Arc<Controller>,
@@ -148,7 +65,14 @@ impl Options {
             secret: self.secret.as_str().into(),
             rules: self.rules,
             sentinel_password: self.sentinel.password.as_deref().map(Into::into),
-            browser: Browser::of(self, credentials),
+            browser: Browser::new(
+                controller.clone(),
+                self.cluster,
+                self.server_id,
+                &self.secret,
+                credentials.cloned(),
+                self.rules,
+            ),
             signer,
             peers,
             successors,
@@ -203,16 +127,24 @@ impl Server {
         let app = options.app(&controller, known, successors, routes).map_err(group)?;
         let (metrics, records) = (Arc::clone(&app.metrics), Arc::clone(&app.records));
         let operating = [
-            tokio::spawn(Arc::clone(&metrics).run(app.clone())),
-            tokio::spawn(Arc::clone(&records).run(app.clone())),
-            tokio::spawn(alarms::run(app.clone(), options.probes)),
+            tokio::spawn(Arc::clone(&metrics).run(controller.clone(), peers.clone())),
+            tokio::spawn(Arc::clone(&records).run(controller.clone(), peers.clone())),
+            tokio::spawn(alarm_watch::run(
+                controller.clone(),
+                Arc::clone(&metrics),
+                options.probes,
+            )),
         ];
         let calling = Arc::clone(consensus.roster()).call(consensus.clone());
         let tending = servers::tend(controller.clone(), options.sentinel.addresses.clone());
         let secret = options.secret.clone();
-        let summoning = summons::summon(controller.clone(), options.cluster, secret, peers.clone());
-        let sentinel =
-            sentinel::serve(controller.clone(), options.cluster, options.sentinel, peers);
+        let rediscovery =
+            rediscovery::run(controller.clone(), options.cluster, secret, peers.clone());
+        let sentinel = discovery::serve(
+            Arc::new(ForDiscovery { controller: controller.clone(), peers }),
+            options.cluster,
+            options.sentinel,
+        );
         let (stop, mut stopped) = watch::channel(false);
         let until = async move {
             // A dropped sender means the same.
@@ -231,7 +163,7 @@ impl Server {
             serving: tokio::spawn(serve.into_future()),
             sentinel: tokio::spawn(sentinel),
             tending: tokio::spawn(tending),
-            summoning: tokio::spawn(summoning),
+            rediscovery: tokio::spawn(rediscovery),
             calling: tokio::spawn(calling),
             operating,
             metrics,
@@ -266,7 +198,7 @@ impl Server {
         self.signing.iter().for_each(JoinHandle::abort);
         self.sentinel.abort();
         self.tending.abort();
-        self.summoning.abort();
+        self.rediscovery.abort();
         self.calling.abort();
         self.operating.iter().for_each(JoinHandle::abort);
         self.stop.send_replace(true);
@@ -284,10 +216,10 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
     let mut stop = std::pin::pin!(stop);
     let mut absences = Absences::default();
     loop {
-        if let Some(servers) = signpost::read(&options.dir) {
+        if let Some(servers) = superseded::read(&options.dir) {
             return tokio::select! {
                 () = &mut stop => Ok(()),
-                served = signpost::serve(&options, servers) => served,
+                served = superseded::serve(&options, servers) => served,
             };
         }
         let mut server = Server::start(options.clone()).await?;
@@ -302,7 +234,7 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
             absence = absences.next(state, options.listen.ip()) => absence,
             told = successors.wait_for(|servers| !servers.is_empty()) => {
                 let servers = told.map(|servers| servers.clone()).unwrap_or_default();
-                signpost::write(&options.dir, &servers).map_err(StartError::Serve)?;
+                superseded::write(&options.dir, &servers).map_err(StartError::Serve)?;
                 server.stop().await;
                 continue;
             }

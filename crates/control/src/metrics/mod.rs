@@ -43,8 +43,9 @@ use row::Subject;
 use tokio::sync::mpsc;
 use whole::Rows;
 
-use crate::consensus::ServerId;
-use crate::rest::App;
+use crate::consensus::{Consensus, ServerId};
+use crate::controller::Controller;
+use crate::peers::Peers;
 
 /// Directory of the figures, in that of the config server.
 const DIR: &str = "metrics";
@@ -216,18 +217,18 @@ impl Metrics {
     }
 
     /// Looks after the files, and measures this process, until it is dropped.
-    pub(crate) async fn run(self: Arc<Metrics>, app: App) {
-        tokio::join!(self.finish_seconds(&app), self.measure(&app));
+    pub(crate) async fn run(self: Arc<Metrics>, controller: Arc<Controller>, peers: Peers) {
+        tokio::join!(self.finish_seconds(&controller), self.measure(&controller, &peers));
     }
 
-    async fn finish_seconds(self: &Arc<Metrics>, app: &App) {
+    async fn finish_seconds(self: &Arc<Metrics>, controller: &Controller) {
         let (to_disk, seconds) = mpsc::channel(SECONDS_WAITING_MAX);
         let metrics = Arc::clone(self);
         // Ends with this function, which drops the other end.
         tokio::task::spawn_blocking(move || metrics.write_all(seconds));
         loop {
             // The state is not held longer than that: a change would have to copy it.
-            let finished = self.live().finish(&app.controller.consensus.state(), clock::unix_ms());
+            let finished = self.live().finish(&controller.consensus.state(), clock::unix_ms());
             for second in finished {
                 // A disk that hangs for longer leaves a gap in the charts.
                 let _ = to_disk.try_send(second);
@@ -237,20 +238,20 @@ impl Metrics {
     }
 
     /// Reports of this process, to itself and to the other config servers.
-    async fn measure(&self, app: &App) {
+    async fn measure(&self, controller: &Controller, peers: &Peers) {
         let process = clock::unix_ms().0;
-        let consensus = &app.controller.consensus;
+        let consensus = &controller.consensus;
         for count in 0_u32.. {
             if count.is_multiple_of(LOOK_AT_ARCHIVES) {
-                self.look_at_archives(app);
+                self.look_at_archives(controller);
             }
             let servers = consensus.servers();
-            let subject = own_name(app);
+            let subject = own_name(consensus);
             let counted = [("requests", &self.requests), ("state_bytes", &self.bytes)];
             let counted = counted.map(|(name, number)| (name, number.load(Ordering::Relaxed)));
             let values = own::measure(counted, consensus);
             let report = MetricsReport {
-                cluster: app.cluster,
+                cluster: controller.cluster,
                 host: subject.clone(),
                 at_ms: clock::unix_ms(),
                 samples: vec![MetricsSample { subject, process, values }],
@@ -258,7 +259,7 @@ impl Metrics {
             self.hear_server(&report);
             let others = servers.members.iter().filter(|(id, _)| **id != servers.own_id);
             let tell = |(_, address): (&ServerId, &String)| {
-                let request = app.peers.call(Method::POST, address, "/v1/raft/metrics");
+                let request = peers.call(Method::POST, address, "/v1/raft/metrics");
                 let request = request.json(&report).timeout(TELL);
                 // A connection is used again when its answer was read.
                 async move { request.send().await?.bytes().await }
@@ -268,8 +269,8 @@ impl Metrics {
         }
     }
 
-    fn look_at_archives(&self, app: &App) {
-        let known = app.controller.with(|state, observed, now| {
+    fn look_at_archives(&self, controller: &Controller) {
+        let known = controller.with(|state, observed, now| {
             let instances = status(state, observed, now).instances.into_iter();
             instances.filter_map(|it| Some((it.name, it.recovery?))).collect()
         });
@@ -307,6 +308,6 @@ impl Metrics {
 }
 
 /// The subject that this config server is.
-pub(crate) fn own_name(app: &App) -> String {
-    format!("config-{}", app.controller.consensus.servers().own_id)
+pub(crate) fn own_name(consensus: &Consensus) -> String {
+    format!("config-{}", consensus.servers().own_id)
 }

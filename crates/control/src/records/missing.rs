@@ -18,9 +18,8 @@ use reqwest::{Method, StatusCode};
 use tokio::time::sleep;
 
 use super::{Kind, Record, Records, Span};
-use crate::consensus::ServerId;
+use crate::consensus::{Consensus, ServerId};
 use crate::peers::Peers;
-use crate::rest::App;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Another server gives a page within this, or is asked again later.
@@ -38,16 +37,16 @@ struct Gap {
 
 impl Records {
     /// Looks for gaps, and asks others, until it is dropped.
-    pub(super) async fn fetch_missing(self: &Arc<Records>, app: &App) {
+    pub(super) async fn fetch_missing(self: &Arc<Records>, consensus: &Consensus, peers: &Peers) {
         let mut gaps = Vec::new();
         loop {
-            match self.new_gaps(app).await {
+            match self.new_gaps(consensus).await {
                 Ok(Some(found)) => gaps = found,
                 Ok(None) => {}
                 // Whoever writes to the file says it louder.
                 Err(error) => tracing::debug!(%error, "not known what is missing"),
             }
-            gaps = self.fill(app, gaps).await;
+            gaps = self.fill(consensus, peers, gaps).await;
             self.is_fetching.store(gaps.iter().any(|gap| gap.asked.is_empty()), Ordering::SeqCst);
             sleep(LOOK_EVERY).await;
         }
@@ -69,8 +68,8 @@ impl Records {
     }
 
     /// All gaps, if there may be others than before.
-    async fn new_gaps(self: &Arc<Records>, app: &App) -> io::Result<Option<Vec<Gap>>> {
-        let state = app.controller.consensus.state();
+    async fn new_gaps(self: &Arc<Records>, consensus: &Consensus) -> io::Result<Option<Vec<Gap>>> {
+        let state = consensus.state();
         let newest = [(Kind::Events, state.events_made), (Kind::Audit, state.audit.made)];
         drop(state);
         let records = Arc::clone(self);
@@ -90,11 +89,16 @@ impl Records {
     }
 
     /// Asks others for what is missing. Returns the gaps of which not all of them could be asked.
-    async fn fill(self: &Arc<Records>, app: &App, mut gaps: Vec<Gap>) -> Vec<Gap> {
+    async fn fill(
+        self: &Arc<Records>,
+        consensus: &Consensus,
+        peers: &Peers,
+        mut gaps: Vec<Gap>,
+    ) -> Vec<Gap> {
         if gaps.is_empty() {
             return gaps;
         }
-        let servers = app.controller.consensus.servers();
+        let servers = consensus.servers();
         let mut others = servers.members;
         others.remove(&servers.own_id);
         let (mut silent, mut left) = (BTreeSet::new(), Vec::new());
@@ -112,7 +116,7 @@ impl Records {
                 left.push(gap);
                 continue;
             };
-            match self.ask(&app.peers, (id, address), &gap).await {
+            match self.ask(peers, (id, address), &gap).await {
                 Ok(rest) => gaps.extend(rest),
                 Err(why) => {
                     tracing::debug!(why, address, "it does not give its events and audit entries");
@@ -173,12 +177,12 @@ impl Records {
     /// For another server: its records with these numbers, the oldest first, as far as one page takes them.
     pub(crate) async fn numbered(
         self: &Arc<Records>,
-        app: &App,
+        consensus: &Consensus,
         kind: Kind,
         first: (u64, u64),
         last: u64,
     ) -> io::Result<Vec<Record>> {
-        let state = app.controller.consensus.state();
+        let state = consensus.state();
         self.with(move |file| {
             file.take_in(state, clock::unix_ms())?;
             file.page(&mut Span::numbers(kind, first, last))

@@ -24,18 +24,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use api::AuditEntry;
 use base::clock;
 use cluster::state::State;
+use file::File;
+pub(crate) use file::{Kind, Record, Span, Wanted};
+use perimeter::throttle::ThrottledWarning;
+use queue::Queue;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::rest::App;
-use crate::strangers::Tally;
-use file::File;
-pub(crate) use file::{Kind, Record, Span, Wanted};
-use queue::Queue;
-pub(crate) use queue::{audit, relay};
+use crate::consensus::Consensus;
+use crate::controller::Controller;
+use crate::peers::Peers;
 
 const FILE_NAME: &str = "records.redb";
 /// A crash of the machine undoes no more than this. What is lost by it is found in the state, or at other config servers.
@@ -71,14 +73,30 @@ impl Records {
         })
     }
 
-    /// Copies what is new, fetches what is missing, and brings audit entries to the leader, until it is dropped.
-    pub(crate) async fn run(self: Arc<Records>, app: App) {
-        tokio::join!(self.copy(&app), self.fetch_missing(&app), self.queue.run(&app));
+    /// Writes an entry to the audit log in the background. The entry gets its number and its time when it is applied.
+    pub(crate) fn audit(&self, entry: AuditEntry) {
+        self.queue.admit(entry);
     }
 
-    async fn copy(self: &Arc<Records>, app: &App) {
-        static FAILED: Tally = Tally::new("events and audit entries cannot be written to the disk");
-        let mut states = app.controller.consensus.watch();
+    /// Passes on an entry that another config server has admitted to the audit log.
+    pub(crate) fn relay(&self, entry: AuditEntry) {
+        self.queue.relay(entry);
+    }
+
+    /// Copies what is new, fetches what is missing, and brings audit entries to the leader, until it is dropped.
+    pub(crate) async fn run(self: Arc<Records>, controller: Arc<Controller>, peers: Peers) {
+        let consensus = &controller.consensus;
+        tokio::join!(
+            self.copy(consensus),
+            self.fetch_missing(consensus, &peers),
+            self.queue.run(&controller, &peers)
+        );
+    }
+
+    async fn copy(self: &Arc<Records>, consensus: &Consensus) {
+        static FAILED: ThrottledWarning =
+            ThrottledWarning::new("events and audit entries cannot be written to the disk");
+        let mut states = consensus.watch();
         let mut synced = Instant::now();
         loop {
             let state = Arc::clone(&states.borrow_and_update());

@@ -16,14 +16,15 @@ use api::AuditEntry;
 use base::text::shortened;
 use base::{UnixMs, clock};
 use cluster::state::{AdministrationChange, Command};
+use perimeter::throttle::ThrottledWarning;
 use reqwest::{Method, Response};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep};
 
 use super::quota::Quotas;
 use crate::consensus::ProposeError;
-use crate::rest::App;
-use crate::strangers::Tally;
+use crate::controller::Controller;
+use crate::peers::Peers;
 
 /// Entries that wait. More of them come only if the disks of the config servers are slower than their callers.
 const WAITING_COUNT_MAX: usize = 1024;
@@ -45,25 +46,24 @@ pub(super) struct Queue {
     quotas: std::sync::Mutex<Quotas>,
 }
 
-/// Writes an entry to the audit log, in the background. It gets its number and its time there.
-pub(crate) fn audit(app: &App, entry: AuditEntry) {
-    let queue = &app.records.queue;
-    let mut quotas = queue.quotas.lock().unwrap_or_else(PoisonError::into_inner);
-    for entry in quotas.admit(bounded(entry), clock::tick()) {
-        queue.add(entry);
-    }
-}
-
-/// Passes on what another config server has admitted to the log.
-pub(crate) fn relay(app: &App, entry: AuditEntry) {
-    app.records.queue.add(bounded(entry));
-}
-
 impl Queue {
     pub(super) fn new() -> Queue {
         let (entries, waiting) = mpsc::channel(WAITING_COUNT_MAX);
         let (waiting, quotas) = (Mutex::new(waiting), Default::default());
         Queue { entries, waiting, lost: AtomicU64::new(0), quotas }
+    }
+
+    /// Queues an entry, unless its caller is over the quota.
+    pub(super) fn admit(&self, entry: AuditEntry) {
+        let mut quotas = self.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        for entry in quotas.admit(bounded(entry), clock::tick()) {
+            self.add(entry);
+        }
+    }
+
+    /// Queues an entry without a look at the quota.
+    pub(super) fn relay(&self, entry: AuditEntry) {
+        self.add(bounded(entry));
     }
 
     fn add(&self, entry: AuditEntry) {
@@ -73,22 +73,22 @@ impl Queue {
     }
 
     fn lose(&self, count: u64, why: &str) {
-        static LOST: Tally = Tally::new("entries of the audit log are lost");
+        static LOST: ThrottledWarning = ThrottledWarning::new("entries of the audit log are lost");
         self.lost.fetch_add(count, Ordering::Relaxed);
         LOST.note(why);
     }
 
     /// Brings entries to the leader, until it is dropped.
-    pub(super) async fn run(&self, app: &App) {
+    pub(super) async fn run(&self, controller: &Controller, peers: &Peers) {
         let mut waiting = self.waiting.lock().await;
         while let Some(entry) = waiting.recv().await {
-            if let Err(why) = deliver(app, &entry).await {
+            if let Err(why) = deliver(controller, peers, &entry).await {
                 self.lose(1, &why);
                 continue;
             }
             let lost = self.lost.swap(0, Ordering::Relaxed);
             if lost > 0
-                && let Err(why) = deliver(app, &loss(app, lost)).await
+                && let Err(why) = deliver(controller, peers, &loss(controller, lost)).await
             {
                 self.lose(lost, &why);
             }
@@ -97,8 +97,8 @@ impl Queue {
 }
 
 /// What the log says of entries that it does not have.
-fn loss(app: &App, count: u64) -> AuditEntry {
-    let server = app.controller.consensus.servers().own_id;
+fn loss(controller: &Controller, count: u64) -> AuditEntry {
+    let server = controller.consensus.servers().own_id;
     AuditEntry {
         number: 0,
         at_ms: UnixMs(0),
@@ -112,15 +112,15 @@ fn loss(app: &App, count: u64) -> AuditEntry {
 }
 
 /// Returns when the entry is committed, or in the queue of the server that leads.
-async fn deliver(app: &App, entry: &AuditEntry) -> Result<(), String> {
+async fn deliver(controller: &Controller, peers: &Peers, entry: &AuditEntry) -> Result<(), String> {
     let change = AdministrationChange::Audit(Box::new(entry.clone()));
     let command = Command::ChangeAdministration(change);
     let end = Instant::now() + PATIENCE;
     loop {
-        let why = match app.controller.commit(&command).await {
+        let why = match controller.commit(&command).await {
             Ok(_) => return Ok(()),
             Err(ProposeError::NotLeader(Some(leader))) => {
-                match hand_on(app, &leader, entry).await {
+                match hand_on(peers, &leader, entry).await {
                     Ok(()) => return Ok(()),
                     Err(error) => format!("config server {leader} does not take it: {error}"),
                 }
@@ -128,15 +128,15 @@ async fn deliver(app: &App, entry: &AuditEntry) -> Result<(), String> {
             Err(error) => error.to_string(),
         };
         // That may last as long as somebody needs to upgrade the last one.
-        if Instant::now() >= end || app.controller.consensus.is_foreign_to_some(&command) {
+        if Instant::now() >= end || controller.consensus.is_foreign_to_some(&command) {
             return Err(why);
         }
         sleep(RETRY).await;
     }
 }
 
-async fn hand_on(app: &App, leader: &str, entry: &AuditEntry) -> Result<(), reqwest::Error> {
-    let request = app.peers.call(Method::POST, leader, "/v1/raft/audit");
+async fn hand_on(peers: &Peers, leader: &str, entry: &AuditEntry) -> Result<(), reqwest::Error> {
+    let request = peers.call(Method::POST, leader, "/v1/raft/audit");
     let answer = request.timeout(ANSWER).json(entry).send().await;
     answer.and_then(Response::error_for_status).map(drop)
 }

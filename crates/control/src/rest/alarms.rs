@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use alarms::mail::is_address;
+use alarms::{Destination, Message, mail, webhook};
 use api::{
     AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
     NewSilence, Silence, routes,
@@ -24,10 +26,6 @@ use super::app::App;
 use super::commit::commit;
 use super::failure::{Failure, parse};
 use super::table::Table;
-use crate::alarms::{
-    Destination, Message, check_mail, check_webhook, format_of, is_address,
-    shown_webhook as shown_url,
-};
 
 /// Longest silence, ms.
 const SILENCE_MS_MAX: u64 = 365 * 86_400_000;
@@ -174,7 +172,7 @@ async fn send_test(
 
 fn contact(id: u64, recipient: &Recipient) -> Contact {
     let (kind, format) = match &recipient.address {
-        Address::Webhook(url) => ("webhook", Some(format_of(&url.0, &recipient.options))),
+        Address::Webhook(url) => ("webhook", Some(webhook::format_of(&url.0, &recipient.options))),
         Address::Email(_) => ("email", None),
     };
     Contact {
@@ -216,8 +214,8 @@ async fn add_contact(State(app): State<App>, body: Bytes) -> Result<Json<Contact
     }
     let (address, shown, options) = match (webhook, email) {
         (Some(url), None) => {
-            let options = check_webhook(&url, format, headers).map_err(invalid)?;
-            let shown = shown_url(&url);
+            let options = webhook::check(&url, format, headers).map_err(invalid)?;
+            let shown = webhook::shown(&url);
             (Address::Webhook(Hidden(url)), shown, options)
         }
         (None, Some(_)) if format.is_some() || !headers.is_empty() => {
@@ -281,7 +279,7 @@ async fn mail(State(app): State<App>) -> Result<Json<MailServer>, Failure> {
 
 async fn set_mail(State(app): State<App>, body: Bytes) -> Result<Json<MailServer>, Failure> {
     let request: MailServer = parse(&body)?;
-    let wanted = look(&app, |state, _| check_mail(&request, state.mail.as_ref()))?;
+    let wanted = look(&app, |state, _| mail::check(&request, state.mail.as_ref()))?;
     let mail = wanted.map_err(invalid)?;
     if mail.as_ref().is_some_and(|mail| mail.security == MailSecurity::Plain) {
         tracing::warn!(server = request.server, "email goes to this machine without encryption");

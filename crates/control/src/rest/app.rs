@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use base::ClusterId;
+use browser::Browser;
 use cluster::instances::settings::Rules;
 use tokio::sync::watch;
 
 use super::join::Admissions;
 use super::session::SignIns;
 use super::table::Routes;
-use crate::browse::Browser;
 use crate::controller::Controller;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
@@ -32,13 +32,13 @@ pub(crate) struct App {
     /// Gets the addresses of others that were founded in the place of this one.
     pub(crate) successors: watch::Sender<Vec<String>>,
     pub(crate) routes: Routes,
-    /// Figures of the last 30 days.
+    /// Metrics of the last 30 days.
     pub(crate) metrics: Arc<Metrics>,
     /// Events and audit entries of the last 90 days.
     pub(crate) records: Arc<Records>,
     pub(crate) sign_ins: Arc<SignIns>,
     pub(crate) admissions: Arc<Admissions>,
-    /// Asks nodes for people.
+    /// Reads keys and values at nodes.
     pub(crate) browser: Arc<Browser>,
 }
 

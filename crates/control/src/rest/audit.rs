@@ -19,7 +19,7 @@ use super::actor::Actor;
 use super::app::App;
 use super::failure::Failure;
 use super::table::Table;
-use crate::records::{Kind, Record, Wanted, relay};
+use crate::records::{Kind, Record, Wanted};
 
 /// What one answer has unless its `limit` says something else.
 const LIMIT_DEFAULT: usize = 100;
@@ -237,7 +237,7 @@ async fn export(app: &App, sight: Sight) -> Result<Response, Failure> {
 
 /// From a config server that does not lead.
 async fn hear(State(app): State<App>, Json(entry): Json<AuditEntry>) -> Json<()> {
-    relay(&app, entry);
+    app.records.relay(entry);
     Json(())
 }
 
@@ -258,7 +258,8 @@ pub(super) async fn records(
     Query(numbers): Query<Numbers>,
 ) -> Result<Json<Vec<Record>>, Failure> {
     let Numbers { kind, first, first_ms, last } = numbers;
-    let found = app.records.numbered(&app, kind, (first, first_ms), last).await;
+    let found =
+        app.records.numbered(&app.controller.consensus, kind, (first, first_ms), last).await;
     Ok(Json(found.map_err(|error| unreadable(&error))?))
 }
 

@@ -10,7 +10,7 @@ use base::clock;
 use super::app::App;
 use super::failure::{Failure, parse};
 use crate::backup::Backup;
-use crate::signpost::Successors;
+use crate::rediscovery::Successors;
 
 /// By the leader; without one any server gives what it has.
 pub(super) async fn backup(State(app): State<App>) -> Result<Json<String>, Failure> {

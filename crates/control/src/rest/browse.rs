@@ -1,20 +1,21 @@
 //! Keys and values of instances, for people.
 
 use api::{
-    ApiError, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, DeleteKeys,
-    ErrorCode, FindPrefixes, KeyPage, SlowCommand, ValuePage, routes,
+    ApiError, AuditEntry, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest,
+    DeleteKeys, ErrorCode, FindPrefixes, KeyPage, SlowCommand, ValuePage, routes,
 };
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
+use browser::{Asker, Kind, Part, Search, Typed};
 
 use super::actor::Actor;
 use super::app::App;
 use super::backups::JobAnswer;
 use super::failure::{Failure, parse};
-use super::jobs;
+use super::query::Query;
 use super::table::Table;
-use crate::browse::{self, Asker, By, Kind, Part, Query, Search, Typed};
+use super::{jobs, trail};
 
 /// Elements of a page, unless the request says how many; and clients.
 const LIMIT_DEFAULT: usize = 100;
@@ -34,8 +35,9 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::PREFIXES, prefixes)
 }
 
-fn by(actor: &Actor) -> By<'_> {
-    By { who: &actor.who, from: actor.from }
+/// An audit entry that names only the caller and the instance.
+fn entry(actor: &Actor, instance: &str) -> AuditEntry {
+    AuditEntry { instance: Some(instance.to_owned()), ..trail::entry(actor, actor.who.clone()) }
 }
 
 async fn keys(
@@ -52,8 +54,8 @@ async fn keys(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app, &name, Kind::Look).await?;
-    Ok(Json(browse::find(&asker, &search).await?))
+    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    Ok(Json(browser::find(&asker, &search).await?))
 }
 
 async fn value(
@@ -68,8 +70,8 @@ async fn value(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app, &name, Kind::Look).await?;
-    Ok(Json(browse::page(&asker, &part).await?))
+    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    Ok(Json(browser::page(&asker, &part).await?))
 }
 
 /// What is more than a look goes into the audit log, also if it was refused.
@@ -84,7 +86,10 @@ async fn command(
     // In a task of its own: what was sent is carried out, also when nobody waits for the answer any more, and the log must say so.
     let work = async move {
         let outcome = carry_out(&app, &actor, &name, &request, &typed).await;
-        by(&actor).note_command(&app, &name, &typed, &outcome);
+        if let Some(entry) = browser::audit_entry(entry(&actor, &name), &typed, &outcome, app.rules)
+        {
+            app.records.audit(entry);
+        }
         outcome
     };
     match tokio::spawn(work).await {
@@ -101,12 +106,12 @@ async fn carry_out(
     typed: &Typed,
 ) -> Result<CommandAnswer, ApiError> {
     typed.check(actor.role, name, &request.confirm)?;
-    let asker = Asker::begin(app, name, Kind::Command).await?;
-    browse::carry_out(&asker, typed, actor.role).await
+    let asker = Asker::begin(&app.browser, name, Kind::Command).await?;
+    browser::carry_out(&asker, typed, actor.role).await
 }
 
 async fn commands(Extension(actor): Extension<Actor>) -> Json<Vec<CommandHelp>> {
-    Json(actor.role.map(browse::help).unwrap_or_default())
+    Json(actor.role.map(browser::help).unwrap_or_default())
 }
 
 async fn delete(
@@ -116,8 +121,8 @@ async fn delete(
     body: Bytes,
 ) -> JobAnswer {
     let request: DeleteKeys = parse(&body)?;
-    browse::check_removal(&name, &request)?;
-    let asker = Asker::begin(&app, &name, Kind::Job).await?;
+    browser::check_removal(&name, &request)?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
     let doing = if request.dry_run { "counts keys" } else { "removes keys" };
     jobs::begin(&app, doing, |job| {
         job.hide();
@@ -126,14 +131,14 @@ async fn delete(
         }
         async move {
             let tell = |percent: u8, text: &str| job.tell(percent, text);
-            let removed = browse::remove(&asker, &request, tell).await;
+            let removed = browser::remove(&asker, &request, tell).await;
             if !request.dry_run {
                 let result = match &removed {
                     Ok(done) => format!("ok: {} keys", done.keys),
                     Err(error) => error.to_string(),
                 };
                 let what = format!("remove keys {:?} of database {}", request.pattern, request.db);
-                by(&actor).note(&job.app, &name, what, String::new(), result);
+                job.app.records.audit(AuditEntry { what, result, ..entry(&actor, &name) });
             }
             removed
         }
@@ -153,12 +158,12 @@ async fn stop_removals(
 
 async fn prefixes(State(app): State<App>, Path(name): Path<String>, body: Bytes) -> JobAnswer {
     let request: FindPrefixes = parse(&body)?;
-    let asker = Asker::begin(&app, &name, Kind::Job).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
     jobs::begin(&app, "looks at a sample of the keys", |job| {
         job.hide();
         async move {
             let tell = |percent: u8, text: &str| job.tell(percent, text);
-            browse::find_prefixes(&asker, &request, tell).await
+            browser::find_prefixes(&asker, &request, tell).await
         }
     })
 }
@@ -174,8 +179,8 @@ async fn slow_log(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<SlowCommand>>, Failure> {
     let limit = limit(query.as_deref(), LIMIT_DEFAULT)?;
-    let asker = Asker::begin(&app, &name, Kind::Look).await?;
-    Ok(Json(browse::slow_commands(&asker, limit).await?))
+    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    Ok(Json(browser::slow_commands(&asker, limit).await?))
 }
 
 async fn clients(
@@ -184,8 +189,8 @@ async fn clients(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<ClientInfo>>, Failure> {
     let limit = limit(query.as_deref(), CLIENTS_DEFAULT)?;
-    let asker = Asker::begin(&app, &name, Kind::Look).await?;
-    Ok(Json(browse::clients(&asker, limit).await?))
+    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    Ok(Json(browser::clients(&asker, limit).await?))
 }
 
 async fn close(
@@ -194,7 +199,7 @@ async fn close(
     body: Bytes,
 ) -> Result<Json<()>, Failure> {
     let request: CloseClient = parse(&body)?;
-    let asker = Asker::begin(&app, &name, Kind::Look).await?;
-    browse::close_client(&asker, &request).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    browser::close_client(&asker, &request).await?;
     Ok(Json(()))
 }

@@ -58,7 +58,7 @@ pub(super) async fn guard(
         // The leader decides who it is. What this server knows is enough to bound what strangers cost.
         let is_known = claim.identify(&app).is_ok_and(|actor| actor.role.is_some());
         if is_known {
-            caller.stay.prove();
+            caller.admission.authenticate();
         }
         let (parts, body) = read(request, route, is_known).await?;
         if let Some(response) = forward::to_leader(&app, &claim, &parts, &body).await? {
@@ -69,7 +69,7 @@ pub(super) async fn guard(
     let actor = claim.identify(&app)?;
     let is_known = actor.role.is_some() || claim.is_forwarded;
     if is_known {
-        caller.stay.prove();
+        caller.admission.authenticate();
     }
     let share = match admit(&app, &actor, (route, rule), is_safe, request.uri()) {
         Ok(share) => share,

@@ -5,8 +5,8 @@
 //!                 `- no: one line of HTTP that says how to call
 //! ```
 //!
-//! Strangers may begin as many connections as they like, and say nothing: each has a deadline, and the oldest makes room for
-//! the next ([`crate::strangers`]).
+//! Unauthenticated clients may open any number of silent connections. Each has a deadline, and at the limit the oldest
+//! is closed ([`perimeter::inbound`]).
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::IncomingStream;
+use perimeter::inbound::{Admission, ConnectionLimit, LimitedStream, TaskLimit};
+use perimeter::throttle::ThrottledWarning;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -23,13 +25,11 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use trust::{Credentials, Name, Peers};
 
-use crate::strangers::{Crowd, Room, Stay, Tally, Visited};
-
 /// Connections whose handshake is not done.
 const HANDSHAKES_COUNT_MAX: usize = 256;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// Connections whose callers have shown neither a certificate nor the secret.
-const STRANGERS_COUNT_MAX: usize = 256;
+const UNAUTHENTICATED_COUNT_MAX: usize = 256;
 /// Pause after a connection that the system would not give.
 const RETRY: Duration = Duration::from_millis(50);
 /// First byte of a handshake.
@@ -45,8 +45,8 @@ pub(crate) struct Caller {
     pub(crate) name: Option<Name>,
     /// Where the connection comes from.
     pub(crate) peer: Option<SocketAddr>,
-    /// Proven when the caller shows the secret.
-    pub(crate) stay: Arc<Stay>,
+    /// Authenticated when the caller shows the secret.
+    pub(crate) admission: Arc<Admission>,
 }
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -90,7 +90,7 @@ impl axum::serve::Listener for Listener {
     }
 
     fn local_addr(&self) -> io::Result<Caller> {
-        Ok(Caller { name: None, peer: None, stay: Arc::default() })
+        Ok(Caller { name: None, peer: None, admission: Arc::default() })
     }
 }
 
@@ -101,9 +101,9 @@ impl Connected<IncomingStream<'_, Listener>> for Caller {
 }
 
 async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, sender: mpsc::Sender<Arrival>) {
-    static REFUSED: Tally = Tally::new("no connection could be taken");
-    let (mut greetings, mut strangers) =
-        (Crowd::new(HANDSHAKES_COUNT_MAX), Room::new(STRANGERS_COUNT_MAX));
+    static REFUSED: ThrottledWarning = ThrottledWarning::new("no connection could be taken");
+    let (mut greetings, mut unauthenticated) =
+        (TaskLimit::new(HANDSHAKES_COUNT_MAX), ConnectionLimit::new(UNAUTHENTICATED_COUNT_MAX));
     loop {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -115,15 +115,15 @@ async fn accept(listener: TcpListener, tls: Option<TlsAcceptor>, sender: mpsc::S
         };
         // It only makes answers later.
         let _ = stream.set_nodelay(true);
-        let (tls, sender, stay) = (tls.clone(), sender.clone(), strangers.enter());
+        let (tls, sender, admission) = (tls.clone(), sender.clone(), unauthenticated.admit());
         let Some(tls) = tls else {
-            let stream = Box::new(Visited::new(stream, Arc::clone(&stay)));
+            let stream = Box::new(LimitedStream::new(stream, Arc::clone(&admission)));
             // Nobody takes it any more when the server stops.
-            let _ = sender.send((stream, Caller { name: None, peer: Some(peer), stay })).await;
+            let _ = sender.send((stream, Caller { name: None, peer: Some(peer), admission })).await;
             continue;
         };
         let greeting = tokio::spawn(async move {
-            let arrival = timeout(HANDSHAKE_MAX, greet(stream, peer, &tls, stay));
+            let arrival = timeout(HANDSHAKE_MAX, greet(stream, peer, &tls, admission));
             if let Some(arrival) = arrival.await.ok().flatten() {
                 let _ = sender.send(arrival).await;
             }
@@ -136,7 +136,7 @@ async fn greet(
     mut stream: TcpStream,
     peer: SocketAddr,
     tls: &TlsAcceptor,
-    stay: Arc<Stay>,
+    admission: Arc<Admission>,
 ) -> Option<Arrival> {
     let mut first = [0];
     if stream.peek(&mut first).await.ok()? == 0 {
@@ -158,10 +158,10 @@ async fn greet(
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let name = shown.and_then(|certificate| Name::of(certificate).ok());
             if name.is_some() {
-                stay.prove();
+                admission.authenticate();
             }
-            let caller = Caller { name, peer: Some(peer), stay: Arc::clone(&stay) };
-            Some((Box::new(Visited::new(stream, stay)), caller))
+            let caller = Caller { name, peer: Some(peer), admission: Arc::clone(&admission) };
+            Some((Box::new(LimitedStream::new(stream, admission)), caller))
         }
         Err(error) => {
             let why = trust::why_failed(&error);

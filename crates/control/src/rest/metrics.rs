@@ -62,7 +62,7 @@ async fn exposition(State(app): State<App>, Query(whole): Query<Whole>) -> Respo
     let servers = app.controller.consensus.servers();
     let is_whole = whole.all.is_some() || servers.leader == Some(servers.own_id);
     let state = app.controller.consensus.state();
-    let text = app.metrics.exposition(&state, &own_name(&app), is_whole);
+    let text = app.metrics.exposition(&state, &own_name(&app.controller.consensus), is_whole);
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response()
 }
 

@@ -45,6 +45,7 @@ mod openid;
 mod pages;
 mod passwords;
 mod people;
+mod query;
 mod raft;
 mod recovery;
 mod restore_keys;
@@ -63,7 +64,6 @@ mod top_keys;
 mod trail;
 mod trust;
 
-pub(crate) use actor::is_same_secret;
 use api::routes::Rule;
 use api::{ApiError, ErrorCode};
 pub(crate) use app::App;

@@ -23,6 +23,7 @@ use base::clock;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster::users::model::{Hidden, PeopleChange, Proof, Provider};
+use perimeter::outbound;
 use reqwest::{RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -37,7 +38,6 @@ use super::failure::{Failure, parse};
 use super::id_token::{Claims, Expected};
 use super::session::{attempt, begin};
 use super::{session, trail};
-use crate::outside;
 
 const RETURN_PATH: &str = api::routes::OPENID_RETURN.route.path;
 /// Holds `STATE.NONCE.VERIFIER` while the browser is at the provider.
@@ -145,10 +145,10 @@ async fn discover(issuer: &str) -> Result<Discovered, String> {
     let issuer = issuer.trim().trim_end_matches('/');
     let url = format!("{issuer}/.well-known/openid-configuration");
     let url = Url::parse(&url).map_err(|error| format!("issuer {issuer:?}: {error}"))?;
-    if !outside::is_private(&url) {
+    if !outbound::is_private(&url) {
         return Err(format!("issuer {issuer:?}: it has to begin with https://"));
     }
-    let call = outside::client(&url)?.get(url.clone());
+    let call = outbound::client(&url)?.get(url.clone());
     let mut found: Discovered =
         ask(call).await.map_err(|why| format!("cannot read {url}: {why}"))?;
     if found.issuer.trim_end_matches('/') != issuer {
@@ -157,8 +157,8 @@ async fn discover(issuer: &str) -> Result<Discovered, String> {
     let is_good = |endpoint: &String| {
         // A provider elsewhere has no business with what runs on this machine.
         Url::parse(endpoint).is_ok_and(|endpoint| {
-            outside::is_private(&endpoint)
-                && outside::is_loopback(&endpoint) == outside::is_loopback(&url)
+            outbound::is_private(&endpoint)
+                && outbound::is_loopback(&endpoint) == outbound::is_loopback(&url)
         })
     };
     for endpoint in [&found.authorization_endpoint, &found.token_endpoint] {
@@ -200,7 +200,7 @@ impl Discovery {
 }
 
 async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let why = |error: reqwest::Error| outside::why_unanswered(&error);
+    let why = |error: reqwest::Error| outbound::why_unanswered(&error);
     let mut response = request.send().await.map_err(why)?;
     let (status, mut body) = (response.status(), Vec::new());
     while let Some(part) = response.chunk().await.map_err(why)? {
@@ -225,7 +225,7 @@ async fn redeem(
     return_url: &str,
 ) -> Result<Tokens, String> {
     let url = Url::parse(&found.token_endpoint).map_err(|error| error.to_string())?;
-    let call = outside::client(&url)?.post(url);
+    let call = outbound::client(&url)?.post(url);
     let mut fields = vec![
         ("grant_type", "authorization_code"),
         ("code", answer.code.as_str()),
@@ -257,7 +257,7 @@ async fn redeem(
 /// The claims that the UserInfo endpoint has about the owner of the access token.
 async fn user_info(endpoint: &str, access_token: &str) -> Result<Map<String, Value>, String> {
     let url = Url::parse(endpoint).map_err(|error| error.to_string())?;
-    let call = outside::client(&url)?.get(url).bearer_auth(access_token);
+    let call = outbound::client(&url)?.get(url).bearer_auth(access_token);
     ask(call.header("accept", "application/json")).await
 }
 

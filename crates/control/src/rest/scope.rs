@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::actor::{Actor, forbidden};
 use super::app::App;
 use super::failure::{Failure, parse};
-use crate::browse::decoded_part;
+use super::query::decoded_part;
 
 /// Largest answer that is cut down.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

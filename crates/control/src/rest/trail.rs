@@ -15,7 +15,6 @@ use serde_json::Value;
 use super::actor::Actor;
 use super::app::App;
 use super::scope::instance_of;
-use crate::records;
 
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
@@ -99,7 +98,7 @@ impl Draft {
 
     fn note(mut self, app: &App, result: String) {
         self.entry.result = without_quoted(result, &self.hidden);
-        records::audit(app, self.entry);
+        app.records.audit(self.entry);
     }
 }
 
@@ -108,10 +107,10 @@ pub(super) fn signed_in(app: &App, actor: &Actor, who: &str, how: &str, result: 
     let mut entry = entry(actor, who.to_owned());
     entry.what = format!("sign in {how}");
     result.clone_into(&mut entry.result);
-    records::audit(app, entry);
+    app.records.audit(entry);
 }
 
-fn entry(actor: &Actor, who: String) -> AuditEntry {
+pub(super) fn entry(actor: &Actor, who: String) -> AuditEntry {
     AuditEntry {
         // Both are filled in when it is applied.
         number: 0,

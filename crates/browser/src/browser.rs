@@ -1,0 +1,78 @@
+//! What all requests to the data browser share: open links, rate limits, and cached key counts.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use api::ApiError;
+use base::{ClusterId, Tick};
+use cluster::instances::settings::Rules;
+use cluster::observed::Observed;
+use cluster::state::State;
+use trust::Credentials;
+
+use crate::link::Own;
+use crate::links::Links;
+use crate::pace::Pace;
+use crate::server::ConfigServer;
+
+/// How long the key count of a database is cached.
+const TOTAL_KEPT: Duration = Duration::from_secs(30);
+
+/// The data browser of one config server.
+#[derive(Debug)]
+pub struct Browser {
+    server: Arc<dyn ConfigServer>,
+    /// Knows which parameters are secret.
+    pub(crate) rules: &'static dyn Rules,
+    pub(crate) links: Arc<Links>,
+    /// By instance.
+    paces: Mutex<HashMap<String, Arc<Pace>>>,
+    /// Keys by instance and database, and when they were counted.
+    totals: Mutex<HashMap<(String, u16), (Instant, u64)>>,
+}
+
+impl Browser {
+    /// `server_id`, `secret` and `credentials` identify this config server to nodes. Without credentials links are plain.
+    pub fn new(
+        server: Arc<dyn ConfigServer>,
+        cluster: ClusterId,
+        server_id: u64,
+        secret: &str,
+        credentials: Option<Arc<Credentials>>,
+        rules: &'static dyn Rules,
+    ) -> Arc<Browser> {
+        let links =
+            Links::new(Own { cluster, server: server_id, secret: secret.into(), credentials });
+        let (paces, totals) = (Mutex::default(), Mutex::default());
+        Arc::new(Browser { server, rules, links, paces, totals })
+    }
+
+    /// Runs `look` on the leader's view of the cluster. Fails if this config server does not lead.
+    pub(crate) fn with<T>(
+        &self,
+        look: impl Fn(&State, &Observed, Tick) -> T,
+    ) -> Result<T, ApiError> {
+        let mut result = None;
+        self.server
+            .inspect(&mut |state, observed, now| result = Some(look(state, observed, now)))?;
+        Ok(result.expect("`inspect` calls its argument unless it fails"))
+    }
+
+    pub(crate) fn pace(&self, instance: &str) -> Arc<Pace> {
+        let mut paces = self.paces.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(paces.entry(instance.to_owned()).or_default())
+    }
+
+    pub(crate) fn total(&self, instance: &str, db: u16) -> Option<u64> {
+        let totals = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, total) = totals.get(&(instance.to_owned(), db))?;
+        (at.elapsed() < TOTAL_KEPT).then_some(*total)
+    }
+
+    pub(crate) fn note_total(&self, instance: &str, db: u16, total: u64) {
+        let mut totals = self.totals.lock().unwrap_or_else(PoisonError::into_inner);
+        totals.retain(|_, (at, _)| at.elapsed() < TOTAL_KEPT);
+        totals.insert((instance.to_owned(), db), (Instant::now(), total));
+    }
+}

@@ -1,0 +1,140 @@
+//! What people's requests may cost the nodes of one instance.
+//!
+//! ```text
+//!   requests --8 at once--> steps --one at a time for each node, and a pause after it--> node
+//! ```
+//!
+//! The pause is a multiple of the time until the answer is here, of which the node works for a part only. So whoever looks at data slows down
+//! others who do so, and not the clients of the node.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use api::{ApiError, ErrorCode};
+use base::NodeId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// Requests that are carried out at the same time.
+const REQUESTS_MAX: usize = 8;
+/// The same of commands that people type: one may wait for an event.
+const COMMANDS_MAX: usize = 16;
+/// Searches through all keys: removals and samples.
+const JOBS_MAX: usize = 2;
+/// How long further requests wait.
+const QUEUE: Duration = Duration::from_secs(5);
+/// The pause after a step, as a multiple of its time: at a replica, and at a master.
+const REPLICA_REST: u32 = 4;
+const MASTER_REST: u32 = 9;
+/// No pause is longer: a node that is slow for another reason would keep everybody waiting.
+const REST_MAX: Duration = Duration::from_millis(100);
+/// Pauses are taken together once they add up to this: timers are no finer than a millisecond.
+const REST_MIN: Duration = Duration::from_millis(3);
+
+/// Which of them a request counts among.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// Looks at keys and values.
+    Look,
+    Command,
+    Job,
+}
+
+#[derive(Debug)]
+pub(super) struct Pace {
+    looks: Arc<Semaphore>,
+    commands: Arc<Semaphore>,
+    jobs: Arc<Semaphore>,
+    /// When each node may be asked again.
+    nodes: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<Instant>>>>,
+}
+
+impl Default for Pace {
+    fn default() -> Pace {
+        let permits = |count| Arc::new(Semaphore::new(count));
+        Pace {
+            looks: permits(REQUESTS_MAX),
+            commands: permits(COMMANDS_MAX),
+            jobs: permits(JOBS_MAX),
+            nodes: Mutex::default(),
+        }
+    }
+}
+
+impl Pace {
+    /// Waits until the request may begin; it counts as long as the permit lives.
+    pub(super) async fn enter(&self, kind: Kind) -> Result<OwnedSemaphorePermit, ApiError> {
+        let all = match kind {
+            Kind::Look => &self.looks,
+            Kind::Command => &self.commands,
+            Kind::Job => &self.jobs,
+        };
+        let entered = timeout(QUEUE, Arc::clone(all).acquire_owned()).await;
+        let permit = entered.ok().and_then(Result::ok);
+        permit.ok_or_else(|| {
+            let text = "too many people look at the data of this instance at the same time";
+            ApiError::new(ErrorCode::Timeout, text).hint("ask again in a moment")
+        })
+    }
+
+    fn turn_of(&self, node: NodeId) -> Arc<tokio::sync::Mutex<Instant>> {
+        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let begin = || Arc::new(tokio::sync::Mutex::new(Instant::now()));
+        Arc::clone(nodes.entry(node).or_insert_with(begin))
+    }
+
+    /// Asks a node when it has had its pause from the step before.
+    pub(super) async fn step<T>(
+        &self,
+        node: NodeId,
+        is_master: bool,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let turn = self.turn_of(node);
+        let mut free_at = turn.lock().await;
+        if *free_at > Instant::now() + REST_MIN {
+            sleep_until(*free_at).await;
+        }
+        let begun = Instant::now();
+        let done = work.await;
+        let rest = begun.elapsed() * if is_master { MASTER_REST } else { REPLICA_REST };
+        *free_at = (*free_at).max(Instant::now()) + rest.min(REST_MAX);
+        done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_rests_longer_than_it_works() {
+        let pace = Pace::default();
+        let begun = Instant::now();
+        for _ in 0..10 {
+            // It begins when it is waited for, not before the pause.
+            let work = async { tokio::time::sleep(Duration::from_millis(10)).await };
+            pace.step(NodeId(1), true, work).await;
+        }
+        let took = begun.elapsed();
+        assert!(took >= Duration::from_millis(800), "{took:?}");
+        // Another one has nothing to do with it.
+        let begun = Instant::now();
+        pace.step(NodeId(2), true, async {}).await;
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_wait_for_others_and_not_for_ever() {
+        let pace = Pace::default();
+        let mut held = Vec::new();
+        for _ in 0..JOBS_MAX {
+            held.push(pace.enter(Kind::Job).await.unwrap());
+        }
+        assert_eq!(pace.enter(Kind::Job).await.unwrap_err().code, ErrorCode::Timeout);
+        assert!(pace.enter(Kind::Look).await.is_ok());
+        held.pop();
+        assert!(pace.enter(Kind::Job).await.is_ok());
+    }
+}

@@ -1,0 +1,170 @@
+//! What nodes say of their clients: who is connected, and which commands took long.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
+use base::NodeId;
+use wire::resp::response::Response;
+
+use super::asker::{Asker, Terms};
+use super::link::Batch;
+use super::reply::{number, text};
+use super::target::{Access, Whom};
+
+/// CLIENT LIST has a line of some hundred bytes for each client.
+const CLIENTS_BYTES_MAX: usize = 16 << 20;
+const LIMIT_MAX: usize = 10_000;
+
+/// Asks every node of the instance. Those that do not answer are left out, unless none does.
+async fn of_all_nodes(asker: &Asker, words: &[&[u8]]) -> Result<Vec<(NodeId, Response)>, ApiError> {
+    let terms = Terms { bytes_max: CLIENTS_BYTES_MAX, ..Terms::new(0, Access::Read) };
+    let (batch, mut found, mut trouble) = (Batch::of(words), Vec::new(), None);
+    for node in asker.nodes()? {
+        match asker.ask(Whom::Node(node), terms, &batch).await {
+            Ok(heard) => found.push((node, heard.first())),
+            Err(error) => trouble = Some(error),
+        }
+    }
+    match trouble.filter(|_| found.is_empty()) {
+        Some(error) => Err(error),
+        None => Ok(found),
+    }
+}
+
+fn check_limit(limit: usize) -> Result<(), ApiError> {
+    let is_good = (1..=LIMIT_MAX).contains(&limit);
+    let error = || ApiError::new(ErrorCode::Invalid, format!("limit: 1 to {LIMIT_MAX}"));
+    is_good.then_some(()).ok_or_else(error)
+}
+
+/// The newest slow commands of all nodes, the newest first.
+pub async fn slow_commands(asker: &Asker, limit: usize) -> Result<Vec<SlowCommand>, ApiError> {
+    check_limit(limit)?;
+    let count = limit.to_string();
+    let heard = of_all_nodes(asker, &[b"SLOWLOG", b"GET", count.as_bytes()]).await?;
+    let mut all: Vec<SlowCommand> = heard.iter().flat_map(|(node, log)| slow(*node, log)).collect();
+    all.sort_by_key(|command| Reverse((command.at_ms, command.id)));
+    all.truncate(limit);
+    Ok(all)
+}
+
+fn slow(node: NodeId, log: &Response) -> Vec<SlowCommand> {
+    let Response::Array(entries) = log else { return Vec::new() };
+    let command = |entry: &Response| {
+        let Response::Array(parts) = entry else { return None };
+        let [id, seconds, micros, Response::Array(words), client, name] = parts.as_slice() else {
+            return None;
+        };
+        Some(SlowCommand {
+            node: node.to_string(),
+            id: number(id),
+            at_ms: number(seconds).saturating_mul(1000),
+            took_us: number(micros),
+            words: words.iter().filter_map(Response::as_bytes).map(Bytes::of).collect(),
+            client: text(client),
+            client_name: text(name),
+        })
+    };
+    entries.iter().filter_map(command).collect()
+}
+
+/// Clients of all nodes, those that came last first.
+pub async fn clients(asker: &Asker, limit: usize) -> Result<Vec<ClientInfo>, ApiError> {
+    check_limit(limit)?;
+    let heard = of_all_nodes(asker, &[b"CLIENT", b"LIST"]).await?;
+    let mut all = Vec::new();
+    for (node, list) in &heard {
+        // A list that is too long is there in part.
+        let lines = match list {
+            Response::Array(parts) => parts.first().map(text).unwrap_or_default(),
+            list => text(list),
+        };
+        all.extend(lines.lines().filter_map(|line| client(*node, line)));
+    }
+    all.sort_by_key(|client| client.age_seconds);
+    all.truncate(limit);
+    Ok(all)
+}
+
+/// A line of CLIENT LIST: `id=7 addr=10.0.0.9:4711 name= ...`.
+fn client(node: NodeId, line: &str) -> Option<ClientInfo> {
+    let fields: HashMap<&str, &str> =
+        line.split(' ').filter_map(|field| field.split_once('=')).collect();
+    let text = |name: &str| (*fields.get(name).unwrap_or(&"")).to_owned();
+    let number =
+        |name: &str| -> u64 { fields.get(name).and_then(|value| value.parse().ok()).unwrap_or(0) };
+    Some(ClientInfo {
+        node: node.to_string(),
+        id: fields.get("id")?.parse().ok()?,
+        address: text("addr"),
+        name: text("name"),
+        user: text("user"),
+        db: u16::try_from(number("db")).unwrap_or(0),
+        age_seconds: number("age"),
+        idle_seconds: number("idle"),
+        command: text("cmd").replace('|', " "),
+        memory_bytes: number("tot-mem"),
+        library: format!("{} {}", text("lib-name"), text("lib-ver")).trim().to_owned(),
+    })
+}
+
+/// Ends the connection of a client.
+pub async fn close_client(asker: &Asker, request: &CloseClient) -> Result<(), ApiError> {
+    if request.node.starts_with("proxy-") {
+        let text = "only clients of nodes can be closed here";
+        return Err(ApiError::new(ErrorCode::Invalid, text)
+            .hint("connect to the endpoint with redis-cli, and use CLIENT KILL there"));
+    }
+    let node: NodeId = request
+        .node
+        .parse()
+        .map_err(|_| ApiError::new(ErrorCode::Invalid, "node: a name like node-3"))?;
+    let id = request.id.to_string();
+    let kill = Batch::of(&[b"CLIENT", b"KILL", b"ID", id.as_bytes()]);
+    let heard = asker.ask(Whom::Node(node), Terms::new(0, Access::Write), &kill).await?;
+    match heard.first() {
+        Response::Integer(1..) => Ok(()),
+        _ => {
+            let text = format!("{node} has no client {id} (any more)");
+            Err(ApiError::new(ErrorCode::NotFound, text))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_clients_are_read() {
+        let line = "id=7 addr=10.0.0.9:4711 laddr=10.0.0.1:6379 fd=8 name=cart age=90 idle=3 flags=N db=2 cmd=client|list \
+                    user=default tot-mem=2048 resp=2 lib-name=redis-py lib-ver=5.0.1";
+        let found = client(NodeId(3), line).unwrap();
+        assert_eq!((found.node.as_str(), found.id, found.db), ("node-3", 7, 2));
+        assert_eq!((found.address.as_str(), found.name.as_str()), ("10.0.0.9:4711", "cart"));
+        assert_eq!((found.age_seconds, found.idle_seconds, found.memory_bytes), (90, 3, 2048));
+        assert_eq!(
+            (found.command.as_str(), found.library.as_str()),
+            ("client list", "redis-py 5.0.1")
+        );
+        assert_eq!(client(NodeId(3), ""), None);
+        assert_eq!(client(NodeId(3), "id=1").unwrap().library, "");
+    }
+
+    #[test]
+    fn slow_commands_are_read() {
+        let bulk = |text: &str| Response::Bulk(text.into());
+        let numbers = [4, 1_700_000_000, 12_000].map(Response::Integer);
+        let rest =
+            [Response::Array(vec![bulk("GET"), bulk("a")]), bulk("10.0.0.9:1"), bulk("cart")];
+        let entry = Response::Array(numbers.into_iter().chain(rest).collect());
+        let log = Response::Array(vec![entry, Response::Cut(3)]);
+        let all = slow(NodeId(1), &log);
+        let found = &all[0];
+        assert_eq!(all.len(), 1);
+        assert_eq!((found.id, found.at_ms, found.took_us), (4, 1_700_000_000_000, 12_000));
+        assert_eq!(found.words, [Bytes::of(b"GET"), Bytes::of(b"a")]);
+        assert_eq!((found.client.as_str(), found.client_name.as_str()), ("10.0.0.9:1", "cart"));
+    }
+}

@@ -1,0 +1,104 @@
+//! Evaluates the alarm rules while this config server leads, and has the crate `alarms` deliver the result.
+//!
+//! ```text
+//!   once a second:  Facts --Watch (cluster, pure)--> AlarmChange --Raft--> AlarmState --> alarms: webhooks, email
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::{ConfigServer as _, Couriers, Outage};
+use api::ApiError;
+use base::{Tick, clock};
+use cluster::alarms::model::AlarmChange;
+use cluster::alarms::{Facts, Gap, Watch};
+use cluster::status::status;
+use tokio::time::{MissedTickBehavior, timeout};
+
+use crate::consensus::Consensus;
+use crate::controller::Controller;
+use crate::metrics::Metrics;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A leader usually knows at once whether it still leads. After its machine was suspended it has to ask the others.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The memory of one leadership.
+struct Leading {
+    since: Tick,
+    watch: Watch,
+    couriers: Couriers,
+}
+
+/// Runs until the future is dropped. `probes`: see [`Options::probes`](crate::Options::probes).
+pub(crate) async fn run(controller: Arc<Controller>, metrics: Arc<Metrics>, probes: bool) {
+    tokio::select! {
+        () = watch(&controller, &metrics) => {}
+        () = crate::probe::run(&controller), if probes => {}
+    }
+}
+
+async fn watch(controller: &Controller, metrics: &Metrics) {
+    let mut looks = tokio::time::interval(LOOK_EVERY);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut leading, mut outage) = (None, Outage::default());
+    loop {
+        looks.tick().await;
+        let gap = outage.look(controller, has_leader(&controller.consensus).await);
+        // A server that has given up leaves the alarms to its successors.
+        let change = match controller.given_up() {
+            None => look(controller, metrics, &mut leading, gap),
+            Some(_) => return,
+        };
+        let Ok(change) = change else {
+            // Aborts the deliveries in progress: the next leader sends these messages.
+            leading = None;
+            continue;
+        };
+        if let Some(change) = change {
+            controller.record(change).await;
+        }
+        if let Some(leading) = &mut leading {
+            leading.couriers.step(controller).await;
+        }
+    }
+}
+
+/// The change since the last evaluation; an error if this server does not lead.
+fn look(
+    controller: &Controller,
+    metrics: &Metrics,
+    leading: &mut Option<Leading>,
+    gap: Option<Gap>,
+) -> Result<Option<AlarmChange>, ApiError> {
+    let servers = controller.servers();
+    let latest = metrics.latest_for_alarms();
+    controller.with(|desired, observed, now| {
+        let since = observed.leading_since;
+        let known = leading.take().filter(|known| known.since == since);
+        let begin = || Leading { since, watch: Watch::new(now), couriers: Couriers::default() };
+        let known = leading.insert(known.unwrap_or_else(begin));
+        let (status, at) = (status(desired, observed, now), clock::unix_ms());
+        known.watch.look(&Facts {
+            desired,
+            observed,
+            status: &status,
+            servers: &servers,
+            latest: &latest,
+            gap,
+            now,
+            at,
+        })
+    })
+}
+
+/// Whether a majority has a leader, as far as this server knows. An isolated leader still names itself, so it has to confirm.
+async fn has_leader(consensus: &Consensus) -> bool {
+    let servers = consensus.servers();
+    match servers.leader {
+        Some(leader) if leader == servers.own_id => {
+            timeout(CONFIRM_TIMEOUT, consensus.certainly_leads()).await.unwrap_or(false)
+        }
+        leader => leader.is_some(),
+    }
+}

@@ -1,0 +1,92 @@
+//! The options of a config server, and the errors that keep it from running.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use base::ClusterId;
+use cluster::instances::settings::Rules;
+use discovery::SentinelOptions;
+use trust::Name;
+
+use crate::consensus::{Members, OpenError, ServerId};
+use crate::directory::DirectoryError;
+use crate::signer::{Signer, SignerError};
+
+/// How to run a config server.
+#[derive(Clone)]
+pub struct Options {
+    /// Its own directory.
+    pub dir: PathBuf,
+    /// Address of REST and Raft; port 0 takes a free one (with a single server only).
+    pub listen: SocketAddr,
+    pub server_id: ServerId,
+    pub members: Members,
+    pub cluster: ClusterId,
+    /// Known to the processes of this cluster only.
+    pub secret: String,
+    /// File with the authority that the first `pollux up` has made (JSON of [`trust::Authority`]): it counts until the config
+    /// servers have one in their state. `None`: links inside of the cluster are plain.
+    pub authority: Option<PathBuf>,
+    /// Where clients that speak the protocol of Redis Sentinel are served.
+    pub sentinel: SentinelOptions,
+    /// What nodes know of parameters and users.
+    pub rules: &'static dyn Rules,
+    /// Whether processes on silent hosts are asked if they still serve. Tests with made-up addresses say no.
+    pub probes: bool,
+}
+
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Options")
+            .field("dir", &self.dir)
+            .field("listen", &self.listen)
+            .field("server_id", &self.server_id)
+            .field("members", &self.members)
+            .field("cluster", &self.cluster)
+            .field("sentinel", &self.sentinel)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Options {
+    /// Refuses options with which no server can start.
+    pub(crate) fn check(&self) -> Result<(), StartError> {
+        let members = self.members.addresses();
+        if matches!(self.members, Members::Founders(_)) && !members.contains_key(&self.server_id) {
+            let members = members.keys().copied().collect();
+            return Err(StartError::NotAMember { server: self.server_id, members });
+        }
+        if self.secret.is_empty() { Err(StartError::NoSecret) } else { Ok(()) }
+    }
+
+    /// `None` where links are plain.
+    pub(crate) fn signer(&self) -> Result<Option<Arc<Signer>>, SignerError> {
+        let name = Name::config(self.cluster, self.server_id);
+        let open = |first: &PathBuf| Signer::open(&self.dir, first, name, self.listen.ip());
+        self.authority.as_ref().map(open).transpose()
+    }
+}
+
+/// Why a config server does not run.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("server {server} is not one of the members {members:?}")]
+    NotAMember { server: ServerId, members: Vec<ServerId> },
+    #[error("the secret is empty")]
+    NoSecret,
+    #[error(transparent)]
+    Signer(#[from] SignerError),
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error("cannot listen on {address}: {source}")]
+    Listen { address: SocketAddr, source: io::Error },
+    #[error(transparent)]
+    Consensus(#[from] OpenError),
+    #[error("serving ended: {0}")]
+    Serve(io::Error),
+    /// Most likely the disk: nothing that was confirmed is lost, and nothing more is confirmed.
+    #[error("this server can take part no more: {0}")]
+    Failed(String),
+}

@@ -1,0 +1,100 @@
+//! Reconnects agents that still call the config servers of a lost group: the leader sends them the new addresses.
+//!
+//! The config servers of the lost group are notified too, in case one of them comes back (see `superseded`).
+//! Only hosts that have never reported to this leader are called, so the calls end when all hosts have reported.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::Summons;
+use base::ClusterId;
+use futures_util::future::join_all;
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::controller::Controller;
+use crate::peers::Peers;
+
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A process that is alive answers at once.
+const ANSWER: Duration = Duration::from_millis(500);
+/// Hosts that are called at the same time. The other hosts are called when these have reported.
+const CALLS_MAX: usize = 64;
+
+/// The message of a restored group to the config servers that it replaces.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Successors {
+    /// The revision of the restored group's state.
+    pub(crate) revision: u64,
+    /// `ip:port`
+    pub(crate) config_servers: Vec<String>,
+}
+
+/// Runs until the future is dropped; does nothing while this server does not lead.
+pub(crate) async fn run(
+    controller: Arc<Controller>,
+    cluster: ClusterId,
+    secret: String,
+    peers: Peers,
+) {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let known = controller.with(|state, observed, _| {
+            let missing =
+                state.hosts.iter().filter(|(name, _)| !observed.hosts.contains_key(*name));
+            let address = |host: &cluster::hosts::model::Host| {
+                Some(SocketAddr::new(host.place.address?, host.place.port?))
+            };
+            let missing = missing.filter_map(|(_, host)| address(host)).take(CALLS_MAX);
+            (state.revision, state.former_servers.clone(), missing.collect::<Vec<SocketAddr>>())
+        });
+        let Ok((revision, former, missing)) = known else { continue };
+        let servers: Vec<String> = controller.consensus.servers().members.into_values().collect();
+        let former = former.iter().filter(|address| !servers.contains(address));
+        let successors = Successors { revision, config_servers: servers.clone() };
+        let notify_server = |address: &String| {
+            let request = peers.call(Method::POST, address, "/v1/raft/superseded");
+            let request = request.timeout(ANSWER).json(&successors);
+            let address = address.clone();
+            async move {
+                if request.send().await.is_ok_and(|answer| answer.status().is_success()) {
+                    tracing::warn!(
+                        address,
+                        "a config server of the lost group was alive; it gives up"
+                    );
+                }
+            }
+        };
+        let summons = Summons::new(cluster, &secret, servers.clone());
+        let line =
+            serde_json::to_string(&summons).expect("plain data always has a JSON form") + "\n";
+        let notify_agent = |address: SocketAddr| {
+            let call = call(address, line.as_bytes());
+            async move {
+                match tokio::time::timeout(ANSWER, call).await {
+                    Ok(Ok(())) => tracing::info!(%address, "told where the config servers are"),
+                    Ok(Err(error)) => tracing::debug!(%address, %error, "not told"),
+                    Err(_) => tracing::debug!(%address, "does not answer"),
+                }
+            }
+        };
+        tokio::join!(
+            join_all(former.map(notify_server)),
+            join_all(missing.into_iter().map(notify_agent)),
+        );
+    }
+}
+
+async fn call(address: SocketAddr, line: &[u8]) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(line).await?;
+    let mut answer = [0; 3];
+    stream.read_exact(&mut answer).await?;
+    match &answer {
+        b"ok\n" => Ok(()),
+        _ => Err(std::io::Error::other("something else listens there")),
+    }
+}

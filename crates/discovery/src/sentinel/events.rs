@@ -1,0 +1,221 @@
+//! What subscribers hear: the channels and texts of Redis Sentinel, made of what changed in the replicated state.
+//!
+//! Every config server applies the same log, so each tells the same story, in order, whoever leads.
+
+use std::collections::BTreeMap;
+
+use api::{Event, EventKind};
+use base::NodeId;
+use cluster::state::State;
+
+use crate::view::{Address, Master, Replica, endpoint, masters};
+
+/// Stands in a text for the address at which its reader reached this server.
+pub(super) const HERE: &str = "\0";
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Message {
+    pub(super) channel: &'static str,
+    text: String,
+}
+
+impl Message {
+    pub(super) fn new(channel: &'static str, text: impl Into<String>) -> Message {
+        Message { channel, text: text.into() }
+    }
+
+    /// The text for somebody who reached this server at `here`.
+    pub(super) fn text(&self, here: &str) -> String {
+        self.text.replace(HERE, here)
+    }
+}
+
+/// What to tell when `old` has become `new`; any number of steps may lie between them.
+pub(super) fn messages_between(old: &State, new: &State, quorum: usize) -> Vec<Message> {
+    let mut all = Vec::new();
+    let mut before: BTreeMap<String, Master> = by_name(masters(old, HERE));
+    for master in masters(new, HERE) {
+        let mut instance = InstanceEvents {
+            state: new,
+            master: &master,
+            quorum,
+            is_down: false,
+            messages: &mut all,
+        };
+        let known = before.remove(&master.name);
+        match &known {
+            // Before it has its first master, nobody misses one.
+            Some(known) => instance.is_down = known.node.is_none() && known.epoch > 0,
+            None => instance.publish("+monitor", format!("{} quorum {quorum}", master.title())),
+        }
+        if !master.proxies.is_empty() {
+            let known = known.filter(|known| !master.proxies.contains(&known.address));
+            if let Some(Master { name, address, .. }) = known {
+                instance.publish("+switch-master", format!("{name} {address} {}", master.address));
+            }
+            continue;
+        }
+        let mut has_moved = false;
+        let events = new.events.iter().filter(|event| event.id > old.events_made);
+        for event in events.filter(|event| event.instance.as_ref() == Some(&master.name)) {
+            has_moved |= instance.event(event);
+        }
+        instance.replicas(known.as_ref().filter(|_| !has_moved).map(|known| &known.replicas));
+    }
+    for gone in before.values() {
+        all.push(Message::new("-monitor", gone.title()));
+    }
+    all
+}
+
+fn by_name(masters: Vec<Master>) -> BTreeMap<String, Master> {
+    masters.into_iter().map(|master| (master.name.clone(), master)).collect()
+}
+
+/// The news of one instance.
+struct InstanceEvents<'a> {
+    state: &'a State,
+    master: &'a Master,
+    quorum: usize,
+    /// Subscribers know that the master is down.
+    is_down: bool,
+    messages: &'a mut Vec<Message>,
+}
+
+impl InstanceEvents<'_> {
+    fn publish(&mut self, channel: &'static str, text: String) {
+        self.messages.push(Message::new(channel, text));
+    }
+
+    /// Tells an event; whether another node is master since.
+    fn event(&mut self, event: &Event) -> bool {
+        let title = self.master.title();
+        match event.kind {
+            EventKind::MasterSuspected => {
+                self.down();
+                self.publish("+try-failover", title);
+            }
+            EventKind::FailoverRefused => {
+                self.down();
+                self.publish("-failover-abort-no-good-slave", title);
+            }
+            EventKind::SwitchoverStarted => self.publish("+try-failover", title),
+            EventKind::SwitchoverAborted => {
+                self.publish("-failover-abort-slave-timeout", title);
+            }
+            EventKind::Failover | EventKind::Switchover => return self.moved(event),
+            EventKind::AuthorityChanged
+            | EventKind::InstanceCreated
+            | EventKind::InstanceDeleted
+            | EventKind::HostJoined
+            | EventKind::HostInvited
+            | EventKind::HostDraining
+            | EventKind::HostRemoved
+            | EventKind::ServerAdded
+            | EventKind::ServerRemoved
+            | EventKind::NodeAdded
+            | EventKind::NodeRetired
+            | EventKind::Preferred
+            | EventKind::MasterNamed
+            | EventKind::InSyncAdded
+            | EventKind::InSyncRemoved
+            | EventKind::OpsDiscarded
+            | EventKind::DataLost
+            | EventKind::FullSync
+            | EventKind::DataDiffers
+            | EventKind::DataAgrees
+            | EventKind::DurabilityChanged
+            | EventKind::StateRestored
+            | EventKind::ShardSettled
+            | EventKind::DrillStarted
+            | EventKind::DrillEnded
+            | EventKind::DrillOverdue
+            | EventKind::ScalingStarted
+            | EventKind::ScalingEnded
+            | EventKind::MoveGivenUp
+            | EventKind::ConversionStarted
+            | EventKind::ConversionEnded
+            | EventKind::BackupMade
+            | EventKind::BackupTrouble
+            | EventKind::KeysRemoved
+            | EventKind::InstanceRestored
+            | EventKind::AlarmRaised
+            | EventKind::AlarmOver => {}
+        }
+        false
+    }
+
+    fn down(&mut self) {
+        if !self.is_down {
+            self.is_down = true;
+            let (title, quorum) = (self.master.title(), self.quorum);
+            self.publish("+sdown", title.clone());
+            self.publish("+odown", format!("{title} #quorum {quorum}/{quorum}"));
+        }
+    }
+
+    /// A node was promoted.
+    fn moved(&mut self, event: &Event) -> bool {
+        let Some(record) = &event.record else { return false };
+        let title = self.master.title();
+        if event.kind == EventKind::Failover {
+            self.down();
+        }
+        let epoch = record.to_epoch.map_or(self.master.epoch, |epoch| epoch.0);
+        self.publish("+new-epoch", epoch.to_string());
+        if record.from.is_some() && record.from == record.to {
+            // Its process is another one; the node and its address are the same.
+            self.publish("+reboot", title);
+            self.up();
+            return false;
+        }
+        self.publish("+elected-leader", title);
+        let (from, to) = (self.address_under(record.from), self.address_under(record.to));
+        let name = &self.master.name;
+        let end = format!("master {name} {from}");
+        let switch = format!("{name} {from} {to}");
+        self.up();
+        self.publish("+failover-end", end);
+        self.publish("+switch-master", switch);
+        true
+    }
+
+    fn up(&mut self) {
+        if self.is_down {
+            self.is_down = false;
+            self.publish("-sdown", self.master.title());
+            self.publish("-odown", self.master.title());
+        }
+    }
+
+    /// Where clients found the instance while `node` was its master.
+    fn address_under(&self, node: Option<NodeId>) -> Address {
+        let instance = self.state.instances.get(&self.master.name);
+        let address = instance.and_then(|instance| endpoint(self.state, instance, node, HERE));
+        address.unwrap_or_else(|| self.master.address.clone())
+    }
+
+    /// Tells how the replicas differ from those that are `known`; `None`: nobody knows any.
+    fn replicas(&mut self, known: Option<&Vec<Replica>>) {
+        let known = known.map(Vec::as_slice).unwrap_or_default();
+        for replica in &self.master.replicas {
+            let title = replica.title(self.master);
+            let before = known.iter().find(|before| before.address == replica.address);
+            if before.is_none() {
+                self.publish("+slave", title.clone());
+            }
+            match (before.is_some_and(|before| before.is_down), replica.is_down) {
+                (false, true) => self.publish("+sdown", title),
+                (true, false) => self.publish("-sdown", title),
+                (false, false) | (true, true) => {}
+            }
+        }
+        let is_gone = |before: &&Replica| {
+            !before.is_down
+                && !self.master.replicas.iter().any(|replica| replica.address == before.address)
+        };
+        for gone in known.iter().filter(is_gone).collect::<Vec<_>>() {
+            self.publish("+sdown", gone.title(self.master));
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! One connection: requests in, replies and news out.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base::glob;
+use perimeter::inbound::FIRST_REQUEST;
+use rustix::net::sockopt;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::task::AbortHandle;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::request::{Progress, RequestLimits, RequestParser, Span};
+
+use super::events::Message;
+use super::{Sentinel, command};
+use crate::view::plain;
+
+/// Bytes and arguments of one request: names and addresses are all that anybody has to say here.
+const REQUEST_BYTES_MAX: usize = 32 << 10;
+const ARGS_COUNT_MAX: usize = 256;
+/// Replies are sent once they have this many bytes, whatever else is in a pipeline.
+const OUTPUT_BYTES_MIN: usize = 64 << 10;
+/// A client that takes nothing for this long is gone.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client that says nothing for this long, and waits for no news, is gone: clients of Sentinel ask and leave.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+const KEEPALIVE: Duration = Duration::from_secs(300);
+/// What CLIENT LIST shows before the first command.
+pub(super) const NO_COMMAND: &str = "NULL";
+
+/// What CLIENT LIST shows of a connection.
+#[derive(Clone, Debug)]
+pub(super) struct ClientInfo {
+    pub(super) peer: SocketAddr,
+    pub(super) local: SocketAddr,
+    pub(super) name: String,
+    pub(super) since: Instant,
+    pub(super) last_command_at: Instant,
+    pub(super) command: &'static str,
+    pub(super) channels: usize,
+    pub(super) patterns: usize,
+    pub(super) protocol: Protocol,
+    /// The connection's task, until its first command.
+    pub(super) silent: Option<AbortHandle>,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) id: u64,
+    pub(super) peer: SocketAddr,
+    /// At this address the client reached the server.
+    pub(super) here: String,
+    pub(super) protocol: Protocol,
+    pub(super) is_authenticated: bool,
+    /// It has asked something, and was allowed to.
+    is_known: bool,
+    pub(super) name: String,
+    pub(super) channels: BTreeSet<Vec<u8>>,
+    pub(super) patterns: BTreeSet<Vec<u8>>,
+    /// The connection ends when its replies are sent.
+    pub(super) is_over: bool,
+    /// From the first subscription on.
+    messages: Option<Receiver<Arc<Message>>>,
+    registration: Registration,
+}
+
+/// Takes the connection out of the list, however it ends.
+#[derive(Debug)]
+struct Registration {
+    sentinel: Arc<Sentinel>,
+    id: u64,
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.sentinel.clients().remove(&self.id);
+    }
+}
+
+impl Session {
+    pub(super) fn begin(
+        sentinel: &Arc<Sentinel>,
+        id: u64,
+        stream: &TcpStream,
+        peer: SocketAddr,
+    ) -> io::Result<Session> {
+        stream.set_nodelay(true)?;
+        // A subscriber says nothing for days; one whose host is gone shall not keep its place.
+        sockopt::set_socket_keepalive(stream, true)?;
+        sockopt::set_tcp_keepidle(stream, KEEPALIVE)?;
+        let (local, now) = (stream.local_addr()?, Instant::now());
+        let info = ClientInfo {
+            peer,
+            local,
+            name: String::new(),
+            since: now,
+            last_command_at: now,
+            command: NO_COMMAND,
+            channels: 0,
+            patterns: 0,
+            protocol: Protocol::Resp2,
+            silent: None,
+        };
+        sentinel.clients().insert(id, info);
+        Ok(Session {
+            id,
+            peer,
+            here: plain(local.ip()),
+            protocol: Protocol::Resp2,
+            is_authenticated: sentinel.options.password.is_none(),
+            is_known: false,
+            name: String::new(),
+            channels: BTreeSet::new(),
+            patterns: BTreeSet::new(),
+            is_over: false,
+            messages: None,
+            registration: Registration { sentinel: Arc::clone(sentinel), id },
+        })
+    }
+
+    /// Until one of the two has enough.
+    pub(super) async fn run(mut self, sentinel: Arc<Sentinel>, mut stream: TcpStream) {
+        if let Err(error) = self.serve(&sentinel, &mut stream).await {
+            tracing::debug!(peer = %self.peer, %error, "connection to the Sentinel port ended");
+        }
+    }
+
+    async fn serve(&mut self, sentinel: &Sentinel, stream: &mut TcpStream) -> io::Result<()> {
+        let (mut input, mut output) = (Vec::new(), Vec::new());
+        let mut parser = RequestParser::new();
+        let first_request = tokio::time::sleep(FIRST_REQUEST);
+        tokio::pin!(first_request);
+        loop {
+            let is_all = self.answer(sentinel, &mut parser, &mut input, &mut output).await;
+            if !output.is_empty() {
+                tokio::time::timeout(SEND_TIMEOUT, stream.write_all(&output)).await??;
+                output.clear();
+                output.shrink_to(OUTPUT_BYTES_MIN);
+            }
+            if self.is_over {
+                return stream.shutdown().await;
+            }
+            if !is_all {
+                continue;
+            }
+            let is_waiting = self.is_subscribed();
+            let is_unauthenticated = !self.is_known;
+            tokio::select! {
+                read = stream.read_buf(&mut input) => {
+                    if read? == 0 {
+                        return Ok(());
+                    }
+                }
+                message = next(&mut self.messages) => match message {
+                    Ok(message) => self.pass_on(&message, &mut output),
+                    Err(error) => return Err(io::Error::other(error)),
+                },
+                () = &mut first_request, if is_unauthenticated => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                () = tokio::time::sleep(IDLE_TIMEOUT), if !is_waiting => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+            }
+        }
+    }
+
+    /// Answers what has arrived; `false` when replies should leave before the rest.
+    async fn answer(
+        &mut self,
+        sentinel: &Sentinel,
+        parser: &mut RequestParser,
+        input: &mut Vec<u8>,
+        output: &mut Vec<u8>,
+    ) -> bool {
+        while !self.is_over {
+            if output.len() >= OUTPUT_BYTES_MIN {
+                return false;
+            }
+            let limits = RequestLimits {
+                bulk_bytes_max: REQUEST_BYTES_MAX,
+                args_count_max: ARGS_COUNT_MAX,
+                unauthenticated: !self.is_authenticated,
+            };
+            let refusal = match parser.parse(input, &limits) {
+                Ok(Progress::Incomplete) if input.len() <= REQUEST_BYTES_MAX => return true,
+                Ok(Progress::Incomplete) => {
+                    ErrorReply::new("ERR Protocol error: the request is too long for a Sentinel")
+                }
+                Ok(Progress::Request { consumed }) => {
+                    let args: Vec<&[u8]> =
+                        parser.args().iter().map(|arg: &Span| arg.of(input)).collect();
+                    if !args.is_empty() {
+                        command::execute(self, sentinel, &args, output).await;
+                        self.is_known |= self.is_authenticated;
+                    }
+                    input.drain(..consumed);
+                    continue;
+                }
+                Err(error) => error.into(),
+            };
+            ReplyWriter::new(output, self.protocol).error(&refusal);
+            self.is_over = true;
+        }
+        true
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        !self.channels.is_empty() || !self.patterns.is_empty()
+    }
+
+    /// From now on news are kept for this client.
+    pub(super) fn listen(&mut self, sentinel: &Sentinel) {
+        self.messages.get_or_insert_with(|| sentinel.messages.subscribe());
+    }
+
+    /// After a change of the subscriptions.
+    pub(super) fn settle(&mut self) {
+        if !self.is_subscribed() {
+            self.messages = None;
+        }
+    }
+
+    /// Shows in CLIENT LIST what this client is and does.
+    pub(super) fn show(&self, command: &'static str) {
+        if let Some(info) = self.registration.sentinel.clients().get_mut(&self.id) {
+            info.command = command;
+            info.silent = None;
+            info.last_command_at = Instant::now();
+            info.name.clone_from(&self.name);
+            (info.channels, info.patterns) = (self.channels.len(), self.patterns.len());
+            info.protocol = self.protocol;
+        }
+    }
+
+    fn pass_on(&self, message: &Message, output: &mut Vec<u8>) {
+        let channel = message.channel.as_bytes();
+        let mut reply = ReplyWriter::new(output, self.protocol);
+        if self.channels.contains(channel) {
+            reply.push(3);
+            reply.bulk(b"message");
+            reply.bulk(channel);
+            reply.bulk(message.text(&self.here).as_bytes());
+        }
+        let patterns = self.patterns.iter();
+        for pattern in patterns.filter(|pattern| glob::matches(pattern, channel, false)) {
+            reply.push(4);
+            reply.bulk(b"pmessage");
+            reply.bulk(pattern);
+            reply.bulk(channel);
+            reply.bulk(message.text(&self.here).as_bytes());
+        }
+    }
+}
+
+/// The next piece of news; never, for somebody who did not ask for any.
+async fn next(messages: &mut Option<Receiver<Arc<Message>>>) -> Result<Arc<Message>, RecvError> {
+    match messages {
+        Some(messages) => messages.recv().await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,206 @@
+//! The desired state as Sentinel would see it: an instance is a *master*, told by the address at which clients find it.
+//!
+//! Pure, and made of the replicated state alone, so that every config server tells the same.
+
+use std::net::{IpAddr, SocketAddr};
+
+use api::{Edition, EventKind};
+use base::NodeId;
+use cluster::state::{Instance, Mastership, Shard, State};
+
+/// An address for clients, in the form in which Sentinel tells it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Address {
+    pub(crate) ip: String,
+    pub(crate) port: u16,
+}
+
+impl std::fmt::Display for Address {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.ip, self.port)
+    }
+}
+
+/// One instance.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Master {
+    pub(crate) name: String,
+    /// The instance's endpoint: whoever connects there reaches the master, whichever node that is.
+    pub(crate) address: Address,
+    /// Of the cluster edition: where its proxies are. Clients may use any of them; `address` is the first.
+    pub(crate) proxies: Vec<Address>,
+    /// The node that is master in good standing.
+    pub(crate) node: Option<NodeId>,
+    pub(crate) epoch: u64,
+    /// A planned or unplanned change of the master is under way.
+    pub(crate) is_moving: bool,
+    /// Since when there has been no master (unix ms), if there is none and that is known.
+    pub(crate) down_since: Option<u64>,
+    /// Replicas that clients can read from.
+    pub(crate) replicas: Vec<Replica>,
+}
+
+impl Master {
+    /// Everywhere where clients find it.
+    pub(crate) fn addresses(&self) -> &[Address] {
+        match self.proxies.as_slice() {
+            [] => std::slice::from_ref(&self.address),
+            proxies => proxies,
+        }
+    }
+
+    /// How Sentinel names it in messages.
+    pub(crate) fn title(&self) -> String {
+        format!("master {} {}", self.name, self.address)
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Replica {
+    pub(crate) node: NodeId,
+    pub(crate) address: Address,
+    /// It is not in the in-sync set: dead, cut off, or too far behind to be read from.
+    pub(crate) is_down: bool,
+    pub(crate) priority: u32,
+}
+
+impl Replica {
+    /// `ip:port`, the name of a replica.
+    pub(crate) fn name(&self) -> String {
+        match self.address.ip.contains(':') {
+            true => format!("[{}]:{}", self.address.ip, self.address.port),
+            false => format!("{}:{}", self.address.ip, self.address.port),
+        }
+    }
+
+    pub(crate) fn title(&self, master: &Master) -> String {
+        format!("slave {} {} @ {} {}", self.name(), self.address, master.name, master.address)
+    }
+}
+
+/// All instances, by name. `here` is the address at which the asker reached this server.
+pub(crate) fn masters(state: &State, here: &str) -> Vec<Master> {
+    state.instances.values().filter_map(|instance| master_of(state, instance, here)).collect()
+}
+
+pub(crate) fn master(state: &State, name: &str, here: &str) -> Option<Master> {
+    master_of(state, state.instances.get(name)?, here)
+}
+
+fn master_of(state: &State, instance: &Instance, here: &str) -> Option<Master> {
+    // One that is to take the place of another has no name of its own yet.
+    if instance.deleting || state.replacing.contains_key(&instance.name) {
+        return None;
+    }
+    if instance.edition == Edition::Cluster {
+        return behind_proxies(state, instance, here);
+    }
+    let shard = state.shards.get(instance.shards.first()?)?;
+    let node = shard.master();
+    let holder = shard.mastership.holder().map(|(node, _)| node);
+    let is_ending = matches!(shard.mastership, Mastership::Ending { .. });
+    Some(Master {
+        name: instance.name.clone(),
+        address: endpoint(state, instance, holder, here)?,
+        proxies: Vec::new(),
+        node,
+        epoch: shard.epoch.0,
+        is_moving: is_ending || shard.switchover.is_some(),
+        down_since: if node.is_none() { down_since(state, shard) } else { None },
+        replicas: replicas(state, shard, holder, here),
+    })
+}
+
+/// To clients that know Sentinel a proxy is the master. What happens to the shards is no matter to them.
+fn behind_proxies(state: &State, instance: &Instance, here: &str) -> Option<Master> {
+    let endpoints = state.proxy_endpoints(instance);
+    let proxies: Vec<Address> =
+        endpoints.iter().filter_map(|endpoint| reachable(endpoint, None, here)).collect();
+    let is_served = state.proxies_of(&instance.name).any(|proxy| proxy.serves);
+    let shards = || instance.shards.iter().filter_map(|id| state.shards.get(id));
+    Some(Master {
+        name: instance.name.clone(),
+        address: proxies.first()?.clone(),
+        proxies,
+        node: shards().find_map(Shard::master).filter(|_| is_served),
+        epoch: shards().map(|shard| shard.epoch.0).max().unwrap_or(0),
+        is_moving: false,
+        down_since: None,
+        replicas: Vec::new(),
+    })
+}
+
+/// Where clients find the instance while `node` is its master.
+pub(crate) fn endpoint(
+    state: &State,
+    instance: &Instance,
+    node: Option<NodeId>,
+    here: &str,
+) -> Option<Address> {
+    let node = node.and_then(|node| state.nodes.get(&node));
+    let bound = match node {
+        Some(node) => state.endpoint_on(instance, &node.host),
+        None => state.endpoints(instance).into_iter().next()?,
+    };
+    reachable(&bound, node.and_then(|node| node.address.as_deref()), here)
+}
+
+fn replicas(state: &State, shard: &Shard, holder: Option<NodeId>, here: &str) -> Vec<Replica> {
+    let others = shard.nodes.iter().filter(|id| Some(**id) != holder);
+    let replica = |id: &NodeId| {
+        let node = state.nodes.get(id)?;
+        Some(Replica {
+            node: *id,
+            address: reachable(node.readable.as_ref()?, node.address.as_deref(), here)?,
+            is_down: !shard.in_sync.contains(id),
+            priority: node.priority,
+        })
+    };
+    others.filter_map(replica).collect()
+}
+
+/// What a client should connect to for something that listens at `bound`. A listener on all addresses of its host is
+/// reached at the host's own, which its node address tells; where that is loopback, the host is this one, and the client
+/// has already found a way to it: `here`.
+fn reachable(bound: &str, node_address: Option<&str>, here: &str) -> Option<Address> {
+    let bound: SocketAddr = bound.parse().ok()?;
+    let ip = |address: &str| address.parse::<SocketAddr>().ok().map(|address| address.ip());
+    let host = node_address.and_then(ip).filter(|ip| !ip.is_loopback() && !ip.is_unspecified());
+    let ip = match (bound.ip().is_unspecified(), host) {
+        (false, _) => plain(bound.ip()),
+        (true, Some(host)) => plain(host),
+        (true, None) => here.to_owned(),
+    };
+    Some(Address { ip, port: bound.port() })
+}
+
+/// IPv4 in its own form, also where it came over a socket of IPv6.
+pub(crate) fn plain(ip: IpAddr) -> String {
+    ip.to_canonical().to_string()
+}
+
+/// The newest event by which the shard lost its master.
+fn down_since(state: &State, shard: &Shard) -> Option<u64> {
+    let lost = |kind| matches!(kind, EventKind::MasterSuspected | EventKind::FailoverRefused);
+    let mut events = state.events.iter().rev().filter(|event| event.shard == Some(shard.id));
+    events.find(|event| lost(event.kind)).map(|event| event.at_ms.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_one_that_the_client_can_reach() {
+        let check = |bound: &str, node: Option<&str>, expect: &str| {
+            let address = reachable(bound, node, "192.0.2.9").expect("an address");
+            assert_eq!(address.to_string(), expect, "{bound} {node:?}");
+        };
+        check("127.0.0.1:6379", Some("10.0.0.1:40000"), "127.0.0.1 6379");
+        check("0.0.0.0:6379", Some("127.0.0.1:40000"), "192.0.2.9 6379");
+        check("0.0.0.0:6379", Some("10.0.0.1:40000"), "10.0.0.1 6379");
+        check("[::]:6379", None, "192.0.2.9 6379");
+        check("[2001:db8::1]:6379", None, "2001:db8::1 6379");
+        assert_eq!(reachable("nonsense", None, ""), None);
+    }
+}
