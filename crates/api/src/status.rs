@@ -11,7 +11,7 @@ use super::backup::{RecoveryStatus, Restoring};
 use super::instance::Edition;
 use super::join::Place;
 use super::node::{ScrubState, SyncState};
-use super::proxy::ProxyStatus;
+use super::proxy::{ProxyStatus, ProxyWord};
 use super::scaling::ScalingStatus;
 use super::source::SourceState;
 
@@ -77,6 +77,25 @@ pub struct InstanceStatus {
     /// It gets its data from a store, and serves nobody yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<Restoring>,
+}
+
+impl InstanceStatus {
+    /// Whether clients are served at the endpoint.
+    pub fn is_served(&self) -> bool {
+        let is_cluster = self.edition == Edition::Cluster;
+        let has_master = |shard: &ShardStatus| {
+            if shard.slots.is_empty() {
+                // No client needs this shard: it is being added or removed.
+                return true;
+            }
+            let mut nodes = shard.nodes.iter().filter(|node| Some(node.id) == shard.master);
+            // The process of the master holds the endpoint, unless proxies do.
+            nodes.any(|node| node.endpoint_bound || (is_cluster && node.state == StateWord::InSync))
+        };
+        let mut proxies = self.proxies.iter();
+        self.shards.iter().all(has_master)
+            && (!is_cluster || proxies.any(|proxy| proxy.state == ProxyWord::Serving))
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -301,4 +320,33 @@ pub struct MemberStatus {
 
 fn yes() -> bool {
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_served_when_a_proxy_and_every_master_are() {
+        let check = |master: &str, proxy: &str, expect: bool| {
+            let instance: Result<InstanceStatus, _> = serde_json::from_value(serde_json::json!({
+                "name": "default", "edition": "cluster", "endpoint": "127.0.0.1:6379",
+                "shards": [{
+                    "id": "shard-1", "epoch": 3, "master": "node-1",
+                    "nodes": [{
+                        "id": "node-1", "role": "master", "pid": 9, "address": null, "opid": 12,
+                        "lag_ops": 0, "lag_ms": 0, "in_sync": true, "state": master
+                    }]
+                }],
+                "proxies": [{
+                    "id": "proxy-1", "host": "a", "pid": 10, "address": "127.0.0.1:6379",
+                    "clients": 0, "state": proxy
+                }]
+            }));
+            assert_eq!(instance.unwrap().is_served(), expect, "{master} {proxy}");
+        };
+        check("in-sync", "serving", true);
+        check("loading", "serving", false);
+        check("in-sync", "starting", false);
+    }
 }

@@ -9,11 +9,12 @@ mod documented;
 pub(crate) mod drill;
 mod health;
 mod instance;
+mod log_point;
 mod recover;
 mod spec;
 pub(crate) mod top;
 pub(crate) mod user;
-mod value;
+pub(crate) mod value;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -27,18 +28,20 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use instance::{
-    CloneInstance, Create, Delete, Erase, Failover, Instance, Scale, Set, TopKeys, Undelete, User,
-    Verify,
+    CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, Scale, Set, TopKeys,
+    Undelete, User, Verify,
 };
+pub(crate) use log_point::LogPoint;
 pub(crate) use recover::Recover;
 pub(crate) use spec::Spec;
 pub(crate) use top::Top;
 pub(crate) use user::Person;
-use value::{address, name, on_or_off, one_or_three, own_address, port, seconds, size, timeout};
-pub(crate) use value::{keyword, number};
+use value::{
+    address, duration, keyword, name, number, on_or_off, one_or_three, own_address, port, seconds,
+    size, timeout,
+};
 
 use crate::dns::Zone;
-use crate::log::Place;
 use crate::shape::ShapeArgs;
 
 #[derive(Debug, Parser)]
@@ -415,10 +418,10 @@ pub(crate) struct Dump {
     pub(crate) path: PathBuf,
     /// First record: an OpID, a time (2026-11-21T12:00:00Z, '10m ago'), or unix milliseconds (1795262400000ms)
     #[arg(long, value_name = "PLACE")]
-    pub(crate) from: Option<Place>,
+    pub(crate) from: Option<LogPoint>,
     /// Last record, in the same forms
     #[arg(long, value_name = "PLACE")]
-    pub(crate) to: Option<Place>,
+    pub(crate) to: Option<LogPoint>,
     /// Only records of this database
     #[arg(long, value_name = "N", value_parser = number::<u16>(.., 0))]
     pub(crate) db: Option<u16>,
@@ -448,7 +451,7 @@ pub(crate) struct Prune {
     pub(crate) dir: PathBuf,
     /// Remove segments whose records are all before this OpID, or older than this time
     #[arg(long, value_name = "PLACE", group = "bound")]
-    pub(crate) before: Option<Place>,
+    pub(crate) before: Option<LogPoint>,
     /// Remove the oldest segments until the log takes no more than this
     #[arg(long, value_name = "SIZE", value_parser = size, group = "bound")]
     pub(crate) keep_bytes: Option<u64>,

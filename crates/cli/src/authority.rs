@@ -5,40 +5,32 @@
 //!   <dir>/trust/authorities.pem    the certificates of those that are believed now: for the command line, curl and the like
 //! ```
 
-use std::env;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use api::client::Client;
 use base::clock;
-use rustix::process::getuid;
-use trust::{Authority, Credentials};
+use trust::Authority;
 
-use crate::config_server;
-use crate::layout::{self, Layout};
-use crate::membership::{Membership, host_name};
+use crate::layout::{self, Layout, TRUST_FOLDER};
 
-/// Below the directory of a host.
-pub(crate) const FOLDER: &str = "trust";
-
-/// Whom the commands on this host believe.
-fn known_file(dir: &Path) -> Option<PathBuf> {
+/// The file with the authorities that commands on this host trust.
+pub(crate) fn known_file(dir: &Path) -> Option<PathBuf> {
     // There is no agent where a config server has joined and nothing else.
-    let own = config_server::raft_dir(dir).join(control::CERTIFICATES_FILE);
+    let own = layout::raft_dir(dir).join(control::CERTIFICATES_FILE);
     [public_file(dir), own].into_iter().find(|file| file.exists())
 }
 
 /// The first authority, for config servers that have none yet.
 pub(crate) fn first_file(dir: &Path) -> PathBuf {
-    dir.join(FOLDER).join("authority.json")
+    dir.join(TRUST_FOLDER).join("authority.json")
 }
 
 /// What others may know of the authorities; the agent keeps it up to date.
 pub(crate) fn public_file(dir: &Path) -> PathBuf {
-    dir.join(FOLDER).join("authorities.pem")
+    dir.join(TRUST_FOLDER).join("authorities.pem")
 }
 
 /// Makes the authority of a cluster that has none. What others may know of it is brought back if it is gone.
@@ -59,40 +51,10 @@ pub(crate) fn provide(dir: &Path, layout: &Layout) -> Result<()> {
 
 /// Writes down whom the processes of this host believe at first (PEM).
 pub(crate) fn believe(dir: &Path, authorities: &str) -> Result<()> {
-    let folder = dir.join(FOLDER);
+    let folder = dir.join(TRUST_FOLDER);
     let failed = || format!("cannot write to {}", folder.display());
     DirBuilder::new().recursive(true).mode(0o700).create(&folder).with_context(failed)?;
     base::file::replace(&public_file(dir), authorities.as_bytes()).with_context(failed)
-}
-
-/// For calls to the config servers of the cluster that `host` belongs to, whose directory is `dir`; follows a change of the
-/// authorities.
-///
-/// # Errors
-/// Links are encrypted, and nothing here says whom to believe: the secret is not said in the clear instead.
-pub(crate) fn client(dir: &Path, host: Membership) -> Result<Client> {
-    let Membership { cluster, secret, config_servers: addresses, encrypted, .. } = host;
-    let by = caller();
-    if !encrypted {
-        return Ok(Client::new(addresses, cluster, &secret).called_by(&by));
-    }
-    let file =
-        known_file(dir).with_context(|| format!("{} is gone", public_file(dir).display()))?;
-    let credentials = Credentials::stranger(cluster, &file)?;
-    credentials.keep_fresh(|news| {
-        if let Err(error) = news {
-            tracing::warn!(%error, "the authorities cannot be read again");
-        }
-    })?;
-    Ok(Client::with(addresses, cluster, &secret, Some(&credentials)).called_by(&by))
-}
-
-/// Who runs this program, for the audit log: `user@host`.
-fn caller() -> String {
-    let told = |name: &str| env::var(name).ok().filter(|user| !user.is_empty());
-    let user = ["SUDO_USER", "LOGNAME", "USER"].into_iter().find_map(told);
-    let user = user.unwrap_or_else(|| format!("uid-{}", getuid().as_raw()));
-    format!("{user}@{}", host_name().unwrap_or_else(|_| "localhost".to_owned()))
 }
 
 /// Removes the file of the first authority when nobody needs it any more: its key lies with the config servers.

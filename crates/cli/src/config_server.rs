@@ -8,7 +8,7 @@
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use agent::directory::create_private;
@@ -20,8 +20,8 @@ use tokio::time::sleep;
 use trust::{Credentials, Identity};
 
 use crate::args;
-use crate::authority;
 use crate::dns::Zone;
+use crate::layout::raft_dir;
 use crate::membership::{self, CONFIG_FILE as FILE, CONFIG_PORT, Membership};
 use crate::out::Trouble;
 use crate::rules::NodeRules;
@@ -156,10 +156,6 @@ impl ConfigServer {
     }
 }
 
-pub(crate) fn raft_dir(dir: &Path) -> PathBuf {
-    dir.join("config")
-}
-
 /// How the config server of `dir` is run, if it joined or is to join now; `None` where `pollux up` founded the cluster.
 pub(crate) async fn options(args: &args::Config) -> Result<Option<control::Options>> {
     if let Some(mut known) = ConfigServer::find(&args.dir)? {
@@ -168,7 +164,7 @@ pub(crate) async fn options(args: &args::Config) -> Result<Option<control::Optio
             known.save(&args.dir)?;
         }
         known.ignored(args).iter().for_each(|line| tracing::warn!("{line}"));
-        match authority::client(&args.dir, known.membership.clone()) {
+        match known.membership.client(&args.dir) {
             Ok(client) => drop(tokio::spawn(tell_if_removed(client, known.server))),
             Err(error) => tracing::debug!(%error, "the other config servers are not asked"),
         }

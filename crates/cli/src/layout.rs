@@ -26,10 +26,13 @@ use crate::out::Trouble;
 use crate::ports;
 use crate::shape::Shape;
 
-use crate::authority;
-
 /// Where everything is kept unless `--dir` says otherwise.
 pub(crate) const DEFAULT_DIR: &str = "pollux-data";
+
+/// Name of the instance that `pollux up` creates.
+pub(crate) const INSTANCE: &str = "default";
+/// The folder with the certificates of the cluster's authorities.
+pub(crate) const TRUST_FOLDER: &str = "trust";
 
 const FILE: &str = "pollux.json";
 const FORMAT: u32 = 1;
@@ -172,7 +175,7 @@ impl Layout {
         for entry in entries {
             let entry = entry.map_err(|cause| LayoutError::Read { path: dir.to_owned(), cause })?;
             // Left by an `up` that ended before it had written the identity, or by a host that was about to join.
-            let ours = [UP_LOCK_FILE, "pollux.json.tmp", authority::FOLDER, LOST_AND_FOUND];
+            let ours = [UP_LOCK_FILE, "pollux.json.tmp", TRUST_FOLDER, LOST_AND_FOUND];
             if !ours.iter().any(|name| entry.file_name() == *name) {
                 return Ok(Found::Foreign { example: entry.path() });
             }
@@ -251,6 +254,11 @@ pub(crate) fn transfer_dir(dir: &Path) -> PathBuf {
 /// Of config server `id`, 1..
 pub(crate) fn config_dir(dir: &Path, id: u8) -> PathBuf {
     dir.join(format!("config-{id}"))
+}
+
+/// The directory of a config server that joined, or was restored.
+pub(crate) fn raft_dir(dir: &Path) -> PathBuf {
+    dir.join("config")
 }
 
 pub(crate) fn agent_dir(dir: &Path) -> PathBuf {

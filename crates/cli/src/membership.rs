@@ -8,6 +8,7 @@
 //! The list of config servers in both is where the search begins. The agent is told of every change of it and keeps what it
 //! heard, so that a host finds its cluster again when none of the first servers is left.
 
+use std::env;
 use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
@@ -18,8 +19,10 @@ use anyhow::{Context as _, Result, bail};
 use api::client::{Client, ClientError};
 use api::{JoinAnswer, JoinRequest, JoiningHost, Place, Token};
 use base::ClusterId;
+use rustix::process::getuid;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
+use trust::Credentials;
 
 use crate::args;
 use crate::authority;
@@ -110,6 +113,26 @@ impl Membership {
         }
     }
 
+    /// A client for the config servers of this cluster. The client follows changes of the authorities in `dir`.
+    ///
+    /// # Errors
+    /// Links are encrypted, and `dir` has no authority to trust. The secret is never sent unencrypted instead.
+    pub(crate) fn client(&self, dir: &Path) -> Result<Client> {
+        let (addresses, by) = (self.config_servers.clone(), caller());
+        if !self.encrypted {
+            return Ok(Client::new(addresses, self.cluster, &self.secret).called_by(&by));
+        }
+        let file = authority::known_file(dir)
+            .with_context(|| format!("{} is gone", authority::public_file(dir).display()))?;
+        let credentials = Credentials::stranger(self.cluster, &file)?;
+        credentials.keep_fresh(|news| {
+            if let Err(error) = news {
+                tracing::warn!(%error, "the authorities cannot be read again");
+            }
+        })?;
+        Ok(Client::with(addresses, self.cluster, &self.secret, Some(&credentials)).called_by(&by))
+    }
+
     fn read(dir: &Path, file: &str) -> Result<Option<Membership>> {
         let path = dir.join(file);
         let bytes = match fs::read(&path) {
@@ -136,6 +159,14 @@ impl Membership {
         base::file::replace(&dir.join(FILE), &json)
             .with_context(|| format!("cannot write {}", dir.join(FILE).display()))
     }
+}
+
+/// Who runs this program, for the audit log: `user@host`.
+fn caller() -> String {
+    let variable = |name: &str| env::var(name).ok().filter(|user| !user.is_empty());
+    let user = ["SUDO_USER", "LOGNAME", "USER"].into_iter().find_map(variable);
+    let user = user.unwrap_or_else(|| format!("uid-{}", getuid().as_raw()));
+    format!("{user}@{}", host_name().unwrap_or_else(|_| "localhost".to_owned()))
 }
 
 /// The membership of the host whose agent is started with `args`: an existing one, or a new one by `--join`.
@@ -225,7 +256,7 @@ async fn join(args: &args::Agent, server: &str, token: Token) -> Result<Membersh
 }
 
 /// Files that a host or a config server which joined has in its directory.
-const OURS: [&str; 6] = [FILE, CONFIG_FILE, authority::FOLDER, "agent", "nodes", "config"];
+const OURS: [&str; 6] = [FILE, CONFIG_FILE, layout::TRUST_FOLDER, "agent", "nodes", "config"];
 
 /// A directory in which somebody else keeps things is left alone.
 pub(crate) fn check_own(dir: &Path) -> Result<()> {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::UnixMs;
 use base::calendar::DateTime;
 use base::text::printable;
-use comfy_table::Table;
 use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, Table};
 use serde::Serialize;
 
 /// Standard output is for JSON alone.
@@ -87,6 +87,18 @@ pub(crate) fn table(header: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_style(NOTHING).set_header(header.iter().copied());
     table
+}
+
+pub(crate) fn align_right(table: &mut Table, columns: &[usize]) {
+    for column in columns {
+        let column = table.column_mut(*column).expect("the header has this column");
+        column.set_cell_alignment(CellAlignment::Right);
+    }
+}
+
+/// The text of a table cell that may have no value.
+pub(crate) fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
 }
 
 /// Without the spaces that a borderless table leaves at the ends of its lines.

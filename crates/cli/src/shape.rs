@@ -4,7 +4,7 @@ use api::Edition;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::args::number;
+use crate::args::value::{keyword, number};
 use crate::out::Trouble;
 
 /// Of the cluster edition, unless something else is said.
@@ -80,7 +80,7 @@ impl ShapeArgs {
 }
 
 pub(crate) fn edition(text: &str) -> Result<Edition, String> {
-    match crate::args::keyword(text).as_str() {
+    match keyword(text).as_str() {
         "standard" => Ok(Edition::Standard),
         "single" => Ok(Edition::Single),
         "cluster" => Ok(Edition::Cluster),

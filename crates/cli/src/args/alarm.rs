@@ -1,10 +1,9 @@
 //! `pollux alarm` and `pollux notify`
 
 use api::{Severity, WebhookFormat};
-use base::duration::parse_seconds;
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, seconds};
+use super::{At, duration, seconds};
 
 /// Longest time that something must be so before an alarm is raised, seconds.
 const LASTS_MAX: u64 = 86_400;
@@ -79,7 +78,7 @@ pub(crate) struct SetAlarm {
     #[arg(long, value_name = "N", value_parser = threshold, group = "change")]
     pub(crate) threshold: Option<f64>,
     /// How long the value must last before the alarm is raised: 0s, 90s, 10m
-    #[arg(long = "for", value_name = "TIME", value_parser = lasts, group = "change")]
+    #[arg(long = "for", value_name = "TIME", value_parser = duration(0..=LASTS_MAX), group = "change")]
     pub(crate) lasts: Option<u64>,
     /// info, warning or critical
     #[arg(long, value_name = "SEVERITY", group = "change")]
@@ -244,11 +243,6 @@ fn contact(text: &str) -> Result<u64, String> {
 fn threshold(text: &str) -> Result<f64, String> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     number.ok_or_else(|| "a threshold is a number, such as 80 or 0.5".to_owned())
-}
-
-fn lasts(text: &str) -> Result<u64, String> {
-    let seconds = parse_seconds(text).filter(|seconds| *seconds <= LASTS_MAX);
-    seconds.ok_or_else(|| "a time is written 0s, 90s, 10m or 1h; at most 1d".to_owned())
 }
 
 #[cfg(test)]

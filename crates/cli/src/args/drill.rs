@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use cluster::drills::{SECONDS_MAX, SECONDS_MIN};
 
-use super::{At, seconds};
+use super::{At, duration};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Drill {
@@ -55,14 +55,6 @@ pub(crate) struct Target {
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Time {
     /// How long the hosts are offline: 10s to 10m
-    #[arg(long = "for", default_value = "20s", value_name = "TIME", value_parser = absence)]
+    #[arg(long = "for", default_value = "20s", value_name = "TIME", value_parser = duration(SECONDS_MIN..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-}
-
-fn absence(text: &str) -> Result<u64, String> {
-    let found = seconds(text)?;
-    match (SECONDS_MIN..=SECONDS_MAX).contains(&found) {
-        true => Ok(found),
-        false => Err(format!("a time from {SECONDS_MIN}s to {}m, such as 30s", SECONDS_MAX / 60)),
-    }
 }

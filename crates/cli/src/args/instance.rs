@@ -9,7 +9,6 @@ use clap::{Args, Subcommand};
 
 use super::{At, address, keyword, name, number, on_or_off, port, timeout};
 use crate::moment::Moment;
-use crate::operate::Cutover;
 use crate::shape::{ShapeArgs, edition};
 
 #[derive(Debug, Subcommand)]
@@ -403,6 +402,29 @@ pub(crate) struct CloneInstance {
     /// Port of the new instance [default: the next free one]
     #[arg(long, value_parser = port)]
     pub(crate) port: Option<u16>,
+    /// Print the outcome as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Cutover {
+    /// Name of the instance
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) at: At,
+    /// The old server gets no writes any more, so it need not refuse them
+    #[arg(long)]
+    pub(crate) writers_stopped: bool,
+    /// The old server is gone for good, and no replica took its place: accept writes with the data that has arrived
+    #[arg(long, conflicts_with = "writers_stopped")]
+    pub(crate) source_lost: bool,
+    /// Cut over although the data is above maxmemory, or values differ from those of the old server
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// How long the last writes may take to arrive, in seconds
+    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = timeout(1..=3600, 30))]
+    pub(crate) timeout: u64,
     /// Print the outcome as JSON
     #[arg(long)]
     pub(crate) json: bool,

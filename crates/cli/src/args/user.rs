@@ -1,10 +1,9 @@
 //! `pollux user`: people, and tokens of programs.
 
 use api::PersonRole;
-use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
 
-use super::{At, on_or_off};
+use super::{At, duration, on_or_off};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Person {
@@ -52,7 +51,7 @@ pub(crate) enum Person {
         #[command(flatten)]
         at: At,
         /// How long the link is valid: 90s, 30m, 1h, 7d
-        #[arg(long, default_value = "1h", value_name = "TIME", value_parser = link_seconds)]
+        #[arg(long, default_value = "1h", value_name = "TIME", value_parser = duration(60..=7 * 86_400))]
         expires: u64,
         /// Print JSON
         #[arg(long)]
@@ -182,7 +181,7 @@ pub(crate) struct CreateToken {
     #[arg(long)]
     pub(crate) data: bool,
     /// How long the token is valid: 1h, 90d, 3650d
-    #[arg(long, default_value = "90d", value_name = "TIME", value_parser = token_seconds)]
+    #[arg(long, default_value = "90d", value_name = "TIME", value_parser = duration(60..=3660 * 86_400))]
     pub(crate) expires: u64,
     /// Print JSON
     #[arg(long)]
@@ -193,16 +192,6 @@ fn role(text: &str) -> Result<PersonRole, String> {
     let all = [PersonRole::Viewer, PersonRole::Operator, PersonRole::Administrator];
     let role = all.into_iter().find(|role| role.to_string() == super::keyword(text));
     role.ok_or_else(|| "viewer, operator or administrator".to_owned())
-}
-
-fn link_seconds(text: &str) -> Result<u64, String> {
-    let seconds = parse_seconds(text).filter(|seconds| (60..=7 * 86_400).contains(seconds));
-    seconds.ok_or_else(|| "a time is written 90s, 30m, 1h or 7d; 1m to 7d".to_owned())
-}
-
-fn token_seconds(text: &str) -> Result<u64, String> {
-    let seconds = parse_seconds(text).filter(|seconds| (60..=3660 * 86_400).contains(seconds));
-    seconds.ok_or_else(|| "a time is written 30m, 1h or 90d; 1m to 3660d".to_owned())
 }
 
 #[cfg(test)]

@@ -3,13 +3,15 @@
 use std::any::TypeId;
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use api::{INVITE_SECONDS_MAX, is_name};
 use base::duration::parse_seconds;
 use clap::Command;
+
+use crate::moment::span;
 
 /// Passes negative numbers to the parsers of options, which say what is wanted. Otherwise clap takes the `-1` of `--port -1` for an
 /// option that does not exist. Options for texts and paths are left out: their parsers would accept it.
@@ -88,11 +90,25 @@ pub(super) fn own_address(text: &str) -> Result<IpAddr, String> {
     }
 }
 
+/// A parser of durations with a unit. The result and `range` are in seconds.
+pub(super) fn duration(
+    range: RangeInclusive<u64>,
+) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
+    move |text: &str| {
+        let seconds = parse_seconds(text).filter(|seconds| range.contains(seconds));
+        seconds.ok_or_else(|| {
+            format!(
+                "a duration with a unit, from {} to {}",
+                span(*range.start()),
+                span(*range.end())
+            )
+        })
+    }
+}
+
 /// A duration from one second to 30 days.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let seconds = parse_seconds(text);
-    let seconds = seconds.filter(|seconds| (1..=INVITE_SECONDS_MAX).contains(seconds));
-    seconds.ok_or_else(|| "a time is written 90s, 30m, 1h or 7d; at most 30d".to_owned())
+    duration(1..=INVITE_SECONDS_MAX)(text)
 }
 
 pub(super) fn one_or_three(text: &str) -> Result<u8, String> {
@@ -129,6 +145,15 @@ mod tests {
             assert_eq!(port(wrong), Err("a number from 1 to 65535, such as 6379".to_owned()));
         }
         assert_eq!(number::<usize>(.., 20)("x"), Err("a number, such as 20".to_owned()));
+    }
+
+    #[test]
+    fn a_refusal_says_which_duration_is_wanted() {
+        let parse = duration(60..=7 * 86_400);
+        assert_eq!(["1m", "10min", "1 week"].map(&parse), [Ok(60), Ok(600), Ok(604_800)]);
+        for wrong in ["59s", "8d", "90", "soon"] {
+            assert_eq!(parse(wrong), Err("a duration with a unit, from 1m to 7d".to_owned()));
+        }
     }
 
     #[test]

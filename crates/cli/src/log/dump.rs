@@ -13,8 +13,8 @@ use wire::effect::Effect;
 use wire::record::{Flags, Record};
 
 use super::effect::{self, Word};
-use super::{Place, list};
-use crate::args::{Dump, DumpFormat};
+use super::list;
+use crate::args::{Dump, DumpFormat, LogPoint};
 use crate::out::utc;
 
 /// Bytes of a value that are shown, unless all are asked for.
@@ -46,7 +46,7 @@ pub(super) fn run(args: &Dump) -> Result<()> {
 }
 
 /// Says what the log holds, if that is not what was asked for. `has_met`: a record lies in the range.
-fn tell_range(from: Option<Place>, files: &[RecordFile], has_met: bool) -> Result<()> {
+fn tell_range(from: Option<LogPoint>, files: &[RecordFile], has_met: bool) -> Result<()> {
     if has_met && from.is_none() {
         return Ok(());
     }
@@ -64,9 +64,9 @@ fn tell_range(from: Option<Place>, files: &[RecordFile], has_met: bool) -> Resul
         return Ok(());
     }
     let is_earlier = match from {
-        Some(Place::OpId(from)) => from.max(1) < first.get(),
+        Some(LogPoint::OpId(from)) => from.max(1) < first.get(),
         // In front of the very first op there was nothing.
-        Some(Place::Time(from)) => first > OpId::FIRST && from < begin,
+        Some(LogPoint::Time(from)) => first > OpId::FIRST && from < begin,
         None => false,
     };
     if is_earlier {
@@ -108,10 +108,10 @@ impl<W: Write> Printer<'_, W> {
         for (at, file) in files.iter().enumerate() {
             let is_before = |place| match place {
                 // Whatever is in it lies in front of the next one's first record.
-                Some(Place::OpId(from)) => {
+                Some(LogPoint::OpId(from)) => {
                     files.get(at + 1).is_some_and(|next| next.first.get() <= from)
                 }
-                Some(Place::Time(_)) | None => false,
+                Some(LogPoint::Time(_)) | None => false,
             };
             if is_before(self.args.from) {
                 continue;
@@ -140,29 +140,29 @@ impl<W: Write> Printer<'_, W> {
     fn file(&mut self, file: &RecordFile) -> Result<Visited, ReadError> {
         let mut walk = file.walk()?;
         match self.args.from {
-            Some(Place::OpId(from)) => {
+            Some(LogPoint::OpId(from)) => {
                 if let Some(from) = OpId::new(from) {
                     walk.skip_to(from);
                 }
             }
-            Some(Place::Time(from)) if self.newest < from => {
+            Some(LogPoint::Time(from)) if self.newest < from => {
                 self.newest = self.newest.max(walk.skip_older(from).unwrap_or_default());
             }
-            Some(Place::Time(_)) | None => {}
+            Some(LogPoint::Time(_)) | None => {}
         }
         walk.run(&mut |record, _| self.record(record))
     }
 
     fn record(&mut self, record: &Record<'_>) -> ControlFlow<()> {
         let head = record.head;
-        if matches!(self.args.from, Some(Place::OpId(from)) if head.opid.get() < from) {
+        if matches!(self.args.from, Some(LogPoint::OpId(from)) if head.opid.get() < from) {
             return ControlFlow::Continue(());
         }
         self.newest = self.newest.max(head.time);
-        let is_older = matches!(self.args.from, Some(Place::Time(from)) if self.newest < from);
-        let is_behind = |place: Place| match place {
-            Place::OpId(opid) => head.opid.get() > opid,
-            Place::Time(time) => self.newest > time,
+        let is_older = matches!(self.args.from, Some(LogPoint::Time(from)) if self.newest < from);
+        let is_behind = |point: LogPoint| match point {
+            LogPoint::OpId(opid) => head.opid.get() > opid,
+            LogPoint::Time(time) => self.newest > time,
         };
         if self.args.to.is_some_and(is_behind) {
             return ControlFlow::Break(());

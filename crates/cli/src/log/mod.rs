@@ -8,7 +8,6 @@
 mod dump;
 mod effect;
 mod list;
-mod place;
 
 use std::path::{Path, PathBuf};
 
@@ -17,9 +16,7 @@ use base::OpId;
 use base::text::size;
 use binlog::{Directory, OpenError, Prune, Survey};
 
-pub(crate) use place::Place;
-
-use crate::args;
+use crate::args::{self, LogPoint};
 use crate::out::{Trouble, say};
 
 /// Where a node keeps its log in its own directory.
@@ -78,8 +75,8 @@ fn verify(survey: &Survey) -> Result<()> {
 fn prune(args: &args::Prune) -> Result<()> {
     let (before, before_time) = match args.before {
         None => (None, None),
-        Some(Place::OpId(opid)) => (OpId::new(opid), None),
-        Some(Place::Time(time)) => (None, Some(time)),
+        Some(LogPoint::OpId(opid)) => (OpId::new(opid), None),
+        Some(LogPoint::Time(time)) => (None, Some(time)),
     };
     let prune = Prune { before, before_time, keep_bytes: args.keep_bytes };
     let path = survey(&args.dir)?.path;

@@ -10,7 +10,7 @@ use base::Network;
 use base::text_file::{self, lines};
 use comfy_table::CellAlignment;
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args::access::{Entries, GroupAction, SetLimits};
 use crate::args::{self, At};
 use crate::out::{Trouble, say, say_json, table, trimmed};

@@ -9,11 +9,11 @@ use api::{
 use base::text::lasted;
 use base::{UnixMs, clock};
 
-use super::{connect, or_dash, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::args::alarm::{ContactKind, Mail, SetAlarm, SilenceAlarms};
 use crate::moment::Moment;
-use crate::out::{Trouble, say, say_json, table, trimmed};
+use crate::out::{Trouble, or_dash, say, say_json, table, trimmed};
 use crate::secrets;
 
 /// Alarms that are over and shown to a person.

@@ -1,11 +1,11 @@
 //! `pollux events` and `pollux audit`: what happened, and who did it. The newest comes last.
 
 use anyhow::Result;
-use api::AuditEntry;
 use api::client::audit::Search;
+use api::{AuditEntry, Event};
 use cluster::state::EVENTS_COUNT_MAX;
 
-use super::{connect, event_text, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::moment::Moment;
 use crate::out::{say, say_json, utc};
@@ -88,6 +88,28 @@ fn entry_text(entry: &AuditEntry) -> String {
     if !details.is_empty() {
         text.push_str("\n    ");
         text.push_str(details);
+    }
+    text
+}
+
+/// Time and headline of an event. For a change of master, also the decision and its timings.
+pub(super) fn event_text(event: &Event) -> String {
+    let mut text = format!("#{} {} {}", event.id, utc(event.at_ms.0), event.headline());
+    if let Some(record) = &event.record {
+        if !event.message.ends_with(&record.decision) {
+            text.push_str(&format!("\n    decision: {}", record.decision));
+        }
+        let timings: Vec<String> = record
+            .timings
+            .iter()
+            .map(|timing| format!("{} {} ms", timing.phase, timing.ms))
+            .collect();
+        if !timings.is_empty() {
+            text.push_str(&format!("\n    timings: {}", timings.join(", ")));
+        }
+        if let Some(ops) = record.discarded_ops {
+            text.push_str(&format!("\n    discarded ops: {ops}"));
+        }
     }
     text
 }

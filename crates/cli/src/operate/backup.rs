@@ -12,12 +12,13 @@ use api::{
 use base::text::size;
 use serde::Serialize;
 
-use super::{absolute, connect, jobs, or_dash, unreachable};
+use super::connection::{absolute, connect, unreachable};
+use super::jobs;
 use crate::args;
 use crate::args::backup::{One, Policy};
 use crate::membership::Membership;
 use crate::moment::span;
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, align_right, or_dash, say, say_json, table, trimmed, utc};
 
 /// The name of the store that each host has in its own directory, where a name is needed.
 const OWN_STORE: &str = "own";
@@ -249,7 +250,7 @@ fn text_of_all(backups: &[Backup]) -> String {
     let mut titles = vec!["BACKUP", "INSTANCE", "TIME", "SIZE", "KEYS", "STATE", "HOST"];
     titles.extend(backups.iter().find_map(|backup| backup.cluster).map(|_| "CLUSTER"));
     let mut table = table(&titles);
-    super::sharded::align_right(&mut table, &[3, 4]);
+    align_right(&mut table, &[3, 4]);
     for backup in backups {
         let cells = [
             backup.id.clone(),

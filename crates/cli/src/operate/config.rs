@@ -4,7 +4,8 @@ use anyhow::Result;
 use api::ClusterStatus;
 use api::majority;
 
-use super::{connect, restore, unreachable};
+use super::connection::{connect, unreachable};
+use super::restore;
 use crate::args;
 use crate::out::{say, say_json, table, trimmed};
 

@@ -11,7 +11,7 @@ use api::{ClusterStatus, Health, HealthWord};
 use cluster::status::health::report;
 use control::probe::serves;
 
-use super::{DIAGNOSIS_WAIT, connect, unreachable};
+use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, with_causes};
 

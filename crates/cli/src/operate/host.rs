@@ -8,7 +8,7 @@ use api::{
 };
 use base::NodeId;
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 

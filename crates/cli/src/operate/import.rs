@@ -21,10 +21,13 @@ use api::{
 use cluster::import::cutover::remedy_of_stop;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::connection::{connect, unreachable};
 use super::loader::FileServer;
-use super::origin::{Cutover, Origin, origin};
+use super::origin::{Origin, origin};
 use super::recycle_bin::delete;
-use super::{connect, sentinel, unreachable, warn_if_closed};
+use super::sentinel;
+use super::settings::warn_if_closed;
+use crate::args::Cutover;
 use crate::membership::{Membership, own_address};
 use crate::out::{Trouble, say, say_json};
 

@@ -8,7 +8,7 @@ use api::client::{Client, ClientError};
 use api::{JobResult, JobStatus};
 use serde::de::DeserializeOwned;
 
-use super::unreachable;
+use super::connection::unreachable;
 use crate::out::{Trouble, say};
 
 /// Between two looks at a job.

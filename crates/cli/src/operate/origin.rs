@@ -1,12 +1,9 @@
-//! What `pollux instance create --from` and `pollux instance cutover` are told.
+//! Parses the source of `pollux instance create --from`: a server or a file.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use api::{Ending, Source};
-use clap::Args;
-
-use crate::args::{At, number};
 
 const PORT_DEFAULT: u16 = 6379;
 
@@ -16,29 +13,6 @@ pub(crate) enum Origin {
     Server(Source),
     /// A `dump.rdb`, an `appendonlydir`, or an AOF of one file.
     File(PathBuf),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Cutover {
-    /// Name of the instance
-    pub(crate) name: String,
-    #[command(flatten)]
-    pub(crate) at: At,
-    /// The old server gets no writes any more, so it need not refuse them
-    #[arg(long)]
-    pub(crate) writers_stopped: bool,
-    /// The old server is gone for good, and no replica took its place: accept writes with the data that has arrived
-    #[arg(long, conflicts_with = "writers_stopped")]
-    pub(crate) source_lost: bool,
-    /// Cut over although the data is above maxmemory, or values differ from those of the old server
-    #[arg(long)]
-    pub(crate) force: bool,
-    /// How long the last writes may take to arrive, in seconds
-    #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = number::<u64>(1..=3600, 30))]
-    pub(crate) timeout: u64,
-    /// Print the outcome as JSON
-    #[arg(long)]
-    pub(crate) json: bool,
 }
 
 /// `redis://[user:password@]host:port`, or a path.

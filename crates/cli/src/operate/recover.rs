@@ -15,7 +15,9 @@ use base::text::size;
 use base::{Durability, UnixMs};
 
 use super::backup::store_name;
-use super::{connect, import, jobs, unreachable, warn_if_closed};
+use super::connection::{connect, unreachable};
+use super::settings::warn_if_closed;
+use super::{import, jobs};
 use crate::args::{CloneInstance, Recover};
 use crate::moment::Moment;
 use crate::out::{Trouble, keep_for_json, say, say_json};

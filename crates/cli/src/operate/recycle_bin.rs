@@ -8,8 +8,9 @@ use api::{DeletedInstance, EraseRequest, Erased, Undelete};
 use base::text::size;
 
 use super::backup::store_name;
+use super::connection::{connect, unreachable};
+use super::jobs;
 use super::set::tell_when_served;
-use super::{connect, jobs, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 

@@ -11,7 +11,7 @@ use api::client::{Client, ClientError};
 use control::backup::Backup;
 use trust::{Credentials, Identity};
 
-use super::{absolute, connect, unreachable};
+use super::connection::{absolute, connect, unreachable};
 use crate::args;
 use crate::config_server::{self, ConfigServer};
 use crate::layout::{self, Found, Layout};

@@ -7,7 +7,9 @@ use api::client::Client;
 use api::client::audit::Search;
 use api::{EventKind, InstanceStatus, ProxyWord, ScaleRequest, StateWord, size_text};
 
-use super::{connect, slots, state_text, unreachable, watch};
+use super::connection::{connect, unreachable};
+use super::status::state_text;
+use super::{slots, watch};
 use crate::args;
 use crate::out::{Trouble, say};
 

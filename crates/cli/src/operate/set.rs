@@ -10,12 +10,12 @@ use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use base::Durability;
 use kernel::config::instance::is_without_effect;
 
-use super::{access, connect, is_served, settings, unreachable, watch};
+use super::connection::{connect, unreachable};
+use super::{access, settings, watch};
 use crate::args;
-use crate::layout::{Found, Layout};
+use crate::layout::{Found, INSTANCE, Layout};
 use crate::out::{Trouble, keep_for_json, say, say_json};
 use crate::rules::without_effect;
-use crate::up::INSTANCE;
 
 /// Between two looks at the instance.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -211,7 +211,7 @@ async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
     let deadline = Instant::now() + ENDPOINT_PATIENCE;
     loop {
         let instance = watch::look(client, &args.name).await?;
-        if is_served(&instance) {
+        if instance.is_served() {
             say(format_args!("endpoint of {}: {}", args.name, instance.endpoint));
             return Ok(());
         }
@@ -242,7 +242,7 @@ async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
 /// Says when clients of a new instance are served. A large one may load its data for longer than anybody wants to wait here.
 pub(super) async fn tell_when_served(client: &Client, name: &str) {
     let deadline = Instant::now() + ENDPOINT_PATIENCE;
-    while !client.instance(name).await.is_ok_and(|instance| is_served(&instance)) {
+    while !client.instance(name).await.is_ok_and(|instance| instance.is_served()) {
         if Instant::now() >= deadline {
             return say("it does not serve yet; see `pollux status` for when it does");
         }

@@ -12,7 +12,8 @@ use cluster::access::has_password;
 use cluster::placement::addresses;
 use kernel::config::instance::is_without_effect;
 
-use super::{access, connect, unreachable};
+use super::access;
+use super::connection::{connect, unreachable};
 use crate::args::{self, At};
 use crate::membership::host_name;
 use crate::out::{say, say_json, table, trimmed, utc};

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use api::{InstanceStatus, NodeStatus, ProxyStatus, ShardStatus, StateWord};
 use base::SlotSet;
-use comfy_table::CellAlignment::Right;
 use comfy_table::Table;
 
-use super::{or_dash, set, slots, state_text};
-use crate::out::{table, trimmed};
+use super::status::state_text;
+use super::{set, slots};
+use crate::out::{align_right, or_dash, table, trimmed};
 
 /// More nodes than this are not listed one by one.
 const NODES_LISTED_MAX: usize = 24;
@@ -132,13 +132,6 @@ fn slots_text(slots: &SlotSet) -> String {
     } else {
         let ranges: Vec<&str> = text.split(',').take(RANGES_SHOWN_MAX).collect();
         format!("{},... ({} slots)", ranges.join(","), slots.len())
-    }
-}
-
-pub(super) fn align_right(table: &mut Table, columns: &[usize]) {
-    for column in columns {
-        let column = table.column_mut(*column).expect("the header has this column");
-        column.set_cell_alignment(Right);
     }
 }
 

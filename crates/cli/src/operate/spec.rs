@@ -5,7 +5,7 @@ use api::{ChangeSpec, Spec};
 use base::text::size;
 use comfy_table::CellAlignment::Right;
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::out::{say, say_json, table, trimmed};
 

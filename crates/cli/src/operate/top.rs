@@ -12,7 +12,7 @@ use load::Loads;
 use screen::Screen;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, time_of_day};
 

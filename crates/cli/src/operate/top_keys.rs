@@ -6,10 +6,9 @@ use base::text::size;
 use base::{NodeId, ShardId};
 use comfy_table::Table;
 
-use super::sharded::align_right;
-use super::{connect, or_dash, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
-use crate::out::{say, say_json, table, trimmed};
+use crate::out::{align_right, or_dash, say, say_json, table, trimmed};
 
 pub(super) async fn hot(args: &args::TopKeys) -> Result<()> {
     let asked = connect(&args.at.dir)?.hot_keys(&args.name, args.limit).await;

@@ -9,7 +9,7 @@ use api::{ErrorCode, TrustStatus};
 use base::{UnixMs, clock};
 use tokio::time::{Instant, sleep};
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 

@@ -8,7 +8,7 @@ use api::{
     ApiToken, ChangePerson, CreateLink, CreateToken, ErrorCode, Link, OpenSession, Person, Settings,
 };
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args::{self, user as options};
 use crate::membership::Membership;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};

@@ -10,9 +10,9 @@ use api::{NodeStatus, ShardStatus};
 use base::{NodeId, ShardId};
 use serde::Serialize;
 
-use super::{connect, table, trimmed, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
-use crate::out::{Trouble, say, say_json};
+use crate::out::{Trouble, say, say_json, table, trimmed};
 
 /// Between two looks at the status.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -9,10 +9,10 @@ use agent::directory::{DirectoryLock, LockError};
 use anyhow::{Context as _, Result, bail};
 use api::Edition;
 
-use super::{INSTANCE, first};
+use super::first;
 use crate::args;
 use crate::authority;
-use crate::layout::{self, ConfigPorts, Found, Layout, LayoutError, UP_LOCK};
+use crate::layout::{self, ConfigPorts, Found, INSTANCE, Layout, LayoutError, UP_LOCK};
 use crate::membership::{CONFIG_PORT, host_name};
 use crate::out::Trouble;
 use crate::ports::{self, Holder, Port};

@@ -9,8 +9,7 @@ use cluster::instances::settings::first_params;
 use cluster::placement::{addresses, ports};
 use cluster::state::State;
 
-use super::INSTANCE;
-use crate::layout::Layout;
+use crate::layout::{INSTANCE, Layout};
 use crate::out::Trouble;
 use crate::rules::NodeRules;
 use crate::shape::Shape;

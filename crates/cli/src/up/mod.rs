@@ -34,14 +34,12 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::args;
 use crate::authority;
-use crate::layout::{self, Layout};
+use crate::layout::{self, INSTANCE, Layout};
 use crate::membership::Membership;
 use crate::operate;
 use crate::out::{Trouble, say, time_of_day};
 use crate::rules::without_effect;
 
-/// The first instance.
-pub(crate) const INSTANCE: &str = "default";
 /// Stands for `--requirepass`.
 const PASSWORD_VARIABLE: &str = "POLLUX_REQUIREPASS";
 /// Who signs in first, unless there is an administrator already.
@@ -179,7 +177,7 @@ impl Site {
         servers.extend(told.into_iter().filter(|told| !layout.config_addresses().contains(told)));
         let mut own = Membership::of(&layout);
         own.config_servers.clone_from(&servers);
-        let client = authority::client(&dir, own)?;
+        let client = own.client(&dir)?;
         let failures = BTreeMap::new();
         Ok(Site { dir, binary, layout, servers, client, config_servers, agent, news, failures })
     }

@@ -7,9 +7,7 @@ use std::time::Duration;
 use api::{Edition, InstanceStatus, NodeStatus, ProxyWord, StateWord, Status};
 use base::NodeId;
 
-use super::INSTANCE;
-use crate::layout;
-use crate::operate::is_served;
+use crate::layout::{self, INSTANCE};
 use crate::out::say;
 
 /// Of more nodes and proxies than these a person is told how many are in their place, not what each of them does.
@@ -72,7 +70,7 @@ impl Progress {
                 self.say_once(&proxy.id.to_string(), proxy.state.to_string());
             }
         }
-        match (is_served(instance), done == total) {
+        match (instance.is_served(), done == total) {
             (true, true) => Ready::Complete,
             (true, false) => Ready::MasterServes,
             (false, _) => Ready::No,
@@ -202,7 +200,7 @@ pub(crate) fn summary(
     }
     for instance in &status.instances {
         let (done, total) = in_place(instance);
-        let word = match (is_served(instance), done == total) {
+        let word = match (instance.is_served(), done == total) {
             (true, true) => "ready",
             (true, false) if instance.edition == Edition::Cluster => {
                 "serving, not all nodes and proxies are there yet"

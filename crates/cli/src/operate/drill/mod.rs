@@ -18,7 +18,7 @@ use api::{DrillKind, DrillPlan, DrillRequest, Event, EventKind};
 use prober::{Access, Prober, login_remedy};
 use report::Report;
 
-use super::{connect, unreachable};
+use super::connection::{connect, unreachable};
 use crate::args;
 use crate::args::drill::Target;
 use crate::out::{Trouble, say, say_json, time_of_day};

@@ -1,0 +1,70 @@
+//! The client with which a command reaches the config servers, and the advice when no server answers.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use api::client::{Client, ClientError, LEADER_WAIT};
+
+use crate::layout;
+use crate::membership::Membership;
+use crate::out::Trouble;
+
+/// How long `status` and `health` wait for a leader: long enough for an election, and short enough for a user who wants
+/// to know what is wrong.
+pub(super) const DIAGNOSIS_WAIT: Duration = Duration::from_secs(3);
+
+/// A client for the cluster in `dir`. The client waits for an election to end.
+pub(super) fn connect(dir: &Path) -> Result<Client> {
+    match Membership::of_people(dir)? {
+        Some(host) => {
+            let client = host.client(dir).map_err(|error| {
+                let remedy = "it holds no secret: copy it from another host of the cluster";
+                Trouble::new(format!("it is not known whom to believe: {error:#}"), remedy)
+            })?;
+            Ok(client.searching().patient(LEADER_WAIT).telling(report_wait))
+        }
+        None => bail!(Trouble::new(
+            format!(
+                "{} is not a directory of `pollux up`, nor of a host that joined",
+                dir.display()
+            ),
+            "name the directory with --dir, or start one with `pollux up`",
+        )),
+    }
+}
+
+/// Tells a user at a terminal at once that no server answers, so that the user can press Ctrl-C. Scripts get no message.
+fn report_wait(why: &ClientError, wait: Duration) {
+    if io::stderr().is_terminal() {
+        // A terminal that is gone is no reason to stop.
+        let _ = writeln!(io::stderr(), "{why}; trying again for {} s", wait.as_secs());
+    }
+}
+
+pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
+    match error {
+        ClientError::Refused(refusal) => refusal.into(),
+        ClientError::Leaderless { .. } => Trouble::new(
+            error.to_string(),
+            "nothing was changed; most of them must be alive: see `pollux config list`",
+        )
+        .into(),
+        ClientError::Unreachable { .. } | ClientError::Stranger { .. } => Trouble::new(
+            error.to_string(),
+            format!(
+                "is it running? start it with `pollux up{}`",
+                layout::dir_option(&absolute(dir))
+            ),
+        )
+        .into(),
+        ClientError::Unknown { .. } => {
+            Trouble::new(error.to_string(), "see `pollux status` before you ask again").into()
+        }
+    }
+}
+
+pub(super) fn absolute(dir: &Path) -> PathBuf {
+    std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned())
+}

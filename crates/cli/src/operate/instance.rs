@@ -1,0 +1,136 @@
+//! `pollux instance`: lists, creates and fails over instances. The other subcommands have files of their own.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use api::{CreateInstance, Edition, FailoverRequest, HOST_BIND};
+
+use super::audit::event_text;
+use super::connection::{connect, unreachable};
+use super::settings::warn_if_closed;
+use super::{import, recover, recycle_bin, scale, set, settings, top_keys, verify};
+use crate::args;
+use crate::out::{Trouble, say, say_json, table, trimmed};
+use crate::rules::without_effect;
+use crate::shape::Shape;
+
+/// If a new instance has more nodes than this, only their number is printed.
+const NODES_NAMED_MAX: usize = 12;
+
+pub(crate) async fn instance(command: args::Instance) -> Result<()> {
+    match command {
+        args::Instance::List { at, deleted: true, json } => recycle_bin::list(&at, json).await,
+        args::Instance::List { at, deleted: false, json } => {
+            let client = connect(&at.dir)?;
+            let status = client.status().await.map_err(|error| unreachable(&at.dir, error))?;
+            if json {
+                say_json(&status.instances);
+                return Ok(());
+            }
+            let mut table =
+                table(&["INSTANCE", "EDITION", "ENDPOINT", "SHARDS", "NODES", "PROXIES"]);
+            for instance in &status.instances {
+                let nodes: usize = instance.shards.iter().map(|shard| shard.nodes.len()).sum();
+                table.add_row([
+                    instance.name.clone(),
+                    instance.edition.to_string(),
+                    instance.endpoint.clone(),
+                    instance.shards.len().to_string(),
+                    nodes.to_string(),
+                    instance.proxies.len().to_string(),
+                ]);
+            }
+            say(trimmed(&table));
+            Ok(())
+        }
+        args::Instance::Create(args) => create(args).await,
+        args::Instance::Delete(args) => recycle_bin::delete_as_asked(&args).await,
+        args::Instance::Undelete(args) => recycle_bin::undelete(&args).await,
+        args::Instance::Erase(args) => recycle_bin::erase(&args).await,
+        args::Instance::Clone(args) => recover::clone(&args).await,
+        args::Instance::Hotkeys(args) => top_keys::hot(&args).await,
+        args::Instance::Bigkeys(args) => top_keys::big(&args).await,
+        args::Instance::Cutover(args) => import::cutover(&args).await,
+        args::Instance::Failover(args) => failover(&args).await,
+        args::Instance::Scale(args) => scale::scale(&args).await,
+        args::Instance::Set(args) => set::set(&args).await,
+        args::Instance::Show { name, at, json } => settings::show(&name, &at, json).await,
+        args::Instance::User(command) => settings::user(command).await,
+        args::Instance::Verify(args) => verify::verify(&args).await,
+    }
+}
+
+async fn create(args: args::Create) -> Result<()> {
+    let Shape { edition, replicas, shards, proxies } = args.shape.complete()?;
+    if args.from.is_some() && edition == Edition::Cluster {
+        bail!(Trouble::usage(
+            "--from fills an instance with one shard, not one of the cluster edition",
+            "leave out --from, or --edition cluster",
+        ));
+    }
+    let request = CreateInstance {
+        name: args.name.clone(),
+        edition,
+        replicas: args.spec.is_none().then_some(replicas),
+        shards,
+        proxies,
+        port: args.port,
+        bind: args
+            .vip
+            .clone()
+            .or(args.bind.map(|bind| bind.to_string()))
+            .unwrap_or_else(|| HOST_BIND.to_owned()),
+        params: args.all_params().into_iter().collect::<BTreeMap<_, _>>(),
+        durability: args.durability,
+        share_hosts: args.share_hosts,
+        spec: args.spec.clone(),
+    };
+    request.validate()?;
+    if let Some(told) = without_effect(request.params.keys().map(String::as_str)) {
+        say(told);
+    }
+    if let Some(from) = &args.from {
+        return import::create(&args.at.dir, request, from, args.force).await;
+    }
+    let client = connect(&args.at.dir)?;
+    let made =
+        client.create_instance(&request).await.map_err(|error| unreachable(&args.at.dir, error))?;
+    let nodes: Vec<String> = made.nodes.iter().map(ToString::to_string).collect();
+    let nodes = match nodes.len() {
+        0..=NODES_NAMED_MAX => nodes.join(", "),
+        count => format!("{count} nodes"),
+    };
+    say(format_args!("instance {}: {nodes} starting; endpoint {}", made.name, made.endpoint));
+    set::tell_when_served(&client, &made.name).await;
+    warn_if_closed(&client, &made.name, &made.endpoint).await;
+    Ok(())
+}
+
+async fn failover(args: &args::Failover) -> Result<()> {
+    let client = connect(&args.at.dir)?;
+    if !args.json {
+        say(format_args!("moving the master of {} (at most {} s) ...", args.name, args.timeout));
+    }
+    let request = FailoverRequest {
+        target: args.target,
+        timeout_ms: Some(args.timeout.saturating_mul(1000)),
+        accept_data_loss: args.accept_data_loss,
+    };
+    let outcome = client
+        .failover(&args.name, &request)
+        .await
+        .map_err(|error| unreachable(&args.at.dir, error))?;
+    if args.json {
+        say_json(&outcome);
+        return Ok(());
+    }
+    say(event_text(&outcome.event));
+    match outcome.master {
+        Some(master) => say(format_args!(
+            "{} is master of {} in epoch {}",
+            master, outcome.shard, outcome.epoch
+        )),
+        None => say(format_args!("{} has no master", outcome.shard)),
+    }
+    Ok(())
+}

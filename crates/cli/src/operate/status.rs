@@ -1,0 +1,244 @@
+//! `pollux status`: what is wrong, then each instance with its nodes.
+
+use anyhow::{Result, bail};
+use api::{
+    Edition, HealthWord, InstanceStatus, NodeStatus, Restoring, ShardStatus, StateWord, Status,
+};
+use cluster::status::health::{Finding, findings, keep_instances};
+
+use super::connection::{DIAGNOSIS_WAIT, connect};
+use super::{alarm, backup, health, set, sharded};
+use crate::args;
+use crate::out::{align_right, or_dash, say, say_json, table, trimmed};
+
+pub(crate) async fn status(args: &args::Status) -> Result<()> {
+    let client = connect(&args.at.dir)?.patient(DIAGNOSIS_WAIT);
+    let mut status = match client.status().await {
+        Ok(status) => status,
+        Err(error) => return Err(health::why_unknown(&client, &args.at.dir, error).await),
+    };
+    if let Some(name) = &args.name {
+        keep_instances(&mut status, |other| other == name);
+        if status.instances.is_empty() {
+            bail!(health::no_instance(name));
+        }
+    }
+    if args.json {
+        say_json(&status);
+        return Ok(());
+    }
+    say(status_text(&status));
+    Ok(())
+}
+
+fn status_text(status: &Status) -> String {
+    let mut text = findings_text(status);
+    if status.instances.is_empty() {
+        text.push("no instances; create one with `pollux instance create NAME --port PORT`".into());
+        return text.join("\n");
+    }
+    for instance in &status.instances {
+        text.push(instance_text(instance));
+    }
+    let hosts: Vec<String> = status
+        .hosts
+        .iter()
+        .map(|host| match (host.silent_ms, host.agent_pid) {
+            (Some(ms), Some(pid)) if ms < 2_000 => {
+                let version = Some(&host.version).filter(|version| !version.is_empty());
+                let version = version.map_or(String::new(), |version| format!("{version}, "));
+                format!("{} ({version}agent pid {pid})", host.name)
+            }
+            (Some(ms), _) => format!("{} (silent for {} s)", host.name, ms / 1000),
+            (None, _) => format!("{} (not heard of)", host.name),
+        })
+        .collect();
+    text.push(format!("hosts: {}", hosts.join(", ")));
+    if !status.sentinels.is_empty() {
+        text.push(format!("sentinels: {}", status.sentinels.join(", ")));
+    }
+    text.join("\n")
+}
+
+/// What is wrong comes first, the worst above all, with what to do.
+fn findings_text(status: &Status) -> Vec<String> {
+    let line = |finding: &Finding| match finding.state {
+        HealthWord::Down => format!("PROBLEM: {finding}"),
+        HealthWord::Look | HealthWord::Well => format!("warning: {finding}"),
+    };
+    let mut lines: Vec<String> = findings(status).iter().map(line).collect();
+    lines.extend(alarm::summary(&status.alarms));
+    if !lines.is_empty() {
+        lines.push(String::new());
+    }
+    lines
+}
+
+fn instance_text(instance: &InstanceStatus) -> String {
+    let deleting = match &instance.restoring {
+        _ if instance.deleting => ", being deleted".to_owned(),
+        None => String::new(),
+        Some(Restoring { replaces: None }) => ", being restored".to_owned(),
+        Some(Restoring { replaces: Some(other) }) => format!(", to take the place of {other}"),
+    };
+    let becomes = instance.becomes.map_or(String::new(), |other| format!(", becomes {other}"));
+    let mut text = format!(
+        "{} ({}{deleting}{becomes})  endpoint {}  durability {}\n",
+        instance.name, instance.edition, instance.endpoint, instance.durability
+    );
+    if let Some(source) = &instance.source {
+        text.push_str(&format!("  {source}\n"));
+    }
+    if let Some(recovery) = &instance.recovery {
+        text.push_str(&format!("  {}\n", backup::recovery_text(recovery)));
+    }
+    if instance.edition == Edition::Cluster {
+        return text + &sharded::text(instance);
+    }
+    for shard in &instance.shards {
+        let master = shard.master.map_or("no master".to_owned(), |node| format!("master {node}"));
+        text.push_str(&format!("{}  epoch {}  {master}\n", shard.id, shard.epoch));
+        if let Some(placement) = &shard.placement {
+            text.push_str(&format!("  placement: {placement}\n"));
+        }
+        if let Some(switchover) = &shard.switchover {
+            text.push_str(&format!("  switchover: {switchover}\n"));
+        }
+        if let Some(durability) = set::durability_text(instance.durability, shard) {
+            text.push_str(&format!("  {durability}\n"));
+        }
+        text.push_str(&nodes_table(shard));
+        text.push('\n');
+    }
+    text
+}
+
+fn nodes_table(shard: &ShardStatus) -> String {
+    let mut table = table(&[
+        "NODE",
+        "HOST",
+        "ROLE",
+        "STATE",
+        "EPOCH",
+        "PID",
+        "ADDRESS",
+        "OPID",
+        "LAG OPS",
+        "LAG MS",
+        "IN SYNC",
+        "DISCARDED",
+    ]);
+    align_right(&mut table, &[4, 5, 7, 8, 9, 11]);
+    for node in &shard.nodes {
+        table.add_row(node_row(node));
+    }
+    trimmed(&table)
+}
+
+/// What a node does, and how far it is.
+pub(super) fn state_text(node: &NodeStatus) -> String {
+    let state = match node.state {
+        StateWord::Loading => match node.phase_seconds_left {
+            Some(left) => format!("{} {} %, about {left} s", node.state, node.phase_percent),
+            None => format!("{} {} %", node.state, node.phase_percent),
+        },
+        StateWord::Syncing => syncing(node),
+        _ => node.state.to_string(),
+    };
+    match node.checkpoint_percent {
+        Some(percent) => format!("{state}, checkpoint {percent} %"),
+        None => state,
+    }
+}
+
+fn node_row(node: &NodeStatus) -> [String; 12] {
+    [
+        node.id.to_string(),
+        node.host.clone(),
+        node.role.clone(),
+        state_text(node),
+        node.epoch.to_string(),
+        or_dash(node.pid.map(|pid| pid.to_string())),
+        or_dash(node.address.clone()),
+        node.opid.to_string(),
+        node.lag_ops.to_string(),
+        node.lag_ms.to_string(),
+        if node.in_sync { "yes" } else { "no" }.to_owned(),
+        node.discarded_ops.to_string(),
+    ]
+}
+
+/// How far a full synchronization is: the stage, or the place of who waits for others.
+fn syncing(node: &NodeStatus) -> String {
+    let percent = format!("{} {} %", node.state, node.phase_percent);
+    match &node.sync {
+        None => percent,
+        Some(sync) if sync.place > 0 => {
+            format!("{}: place {}, about {} s", node.state, sync.place, sync.eta_ms.div_ceil(1000))
+        }
+        Some(sync) => format!("{percent} {}", sync.stage),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_sync_says_how_far_it_is() {
+        let check = |sync: serde_json::Value, expect: &str| {
+            let node = serde_json::from_value(serde_json::json!({
+                "id": "node-1", "role": "replica", "pid": null, "address": null, "opid": 7,
+                "lag_ops": 5, "lag_ms": 40, "in_sync": false, "state": "syncing",
+                "phase_percent": 40, "sync": sync
+            }));
+            assert_eq!(node_row(&node.unwrap())[3], expect);
+        };
+        check(serde_json::json!(null), "full sync 40 %");
+        check(serde_json::json!({"stage": "receiving"}), "full sync 40 % receiving");
+        let waiting = serde_json::json!({"stage": "waiting", "place": 2, "eta_ms": 1200});
+        check(waiting, "full sync: place 2, about 2 s");
+    }
+
+    #[test]
+    fn a_status_shows_every_node_with_its_lag() {
+        let status: Status = serde_json::from_value(serde_json::json!({
+            "instances": [{
+                "name": "default", "edition": "standard", "endpoint": "127.0.0.1:6379",
+                "shards": [{
+                    "id": "shard-1", "epoch": 3, "master": "node-2", "problem": "replica is late",
+                    "nodes": [
+                        {"id": "node-1", "host": "a", "role": "replica", "pid": null, "address": null, "opid": 7,
+                         "lag_ops": 5, "lag_ms": 40, "in_sync": false, "state": "loading",
+                         "phase_percent": 40, "phase_seconds_left": 7, "epoch": 2, "discarded_ops": 2,
+                         "error": "why"},
+                        {"id": "node-2", "host": "b", "role": "master", "pid": 9, "address": "127.0.0.1:1", "opid": 12,
+                         "lag_ops": 0, "lag_ms": 0, "in_sync": true, "state": "in-sync", "epoch": 3}
+                    ]
+                }]
+            }],
+            "hosts": [{"name": "local", "silent_ms": 20, "agent_pid": 4}],
+            "alarms": [{
+                "number": 1, "rule": "memory-full", "severity": "critical", "instance": "default", "subject": "default",
+                "message": "writes are refused", "means": "", "advice": "", "since_ms": 0, "silenced": 1
+            }]
+        }))
+        .unwrap();
+        let text = status_text(&status);
+        let row = |node: &str| {
+            let line = text.lines().find(|line| line.trim_start().starts_with(node)).unwrap();
+            line.split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(row("node-1 "), "node-1 a replica loading 40 %, about 7 s 2 - - 7 5 40 no 2");
+        assert_eq!(row("node-2"), "node-2 b master in-sync 3 9 127.0.0.1:1 12 0 0 yes 0");
+        for part in [
+            "epoch 3",
+            "PROBLEM: instance default: replica is late",
+            "node-1: why",
+            "alarms: memory-full (silenced); see `pollux alarm list`",
+            "local (agent pid 4)",
+        ] {
+            assert!(text.contains(part), "{part} is missing in\n{text}");
+        }
+    }
+}
