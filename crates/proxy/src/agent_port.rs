@@ -29,10 +29,9 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 
 use crate::conf::Conf;
-use crate::metrics;
+use crate::hub::{Hub, Phase};
 use crate::order::{ProxyOrder, ProxyState};
 use crate::settings::Settings;
-use crate::shared::{Phase, Shared};
 
 const VERSION: &[u8] = b"1";
 /// Connections at once: there is one agent, and one that it has forgotten perhaps.
@@ -52,7 +51,7 @@ const FOREIGN: ErrorReply = ErrorReply::new("ERR this address is for the agent o
 pub(crate) struct AgentPort {
     net: Driver,
     conf: Arc<Conf>,
-    shared: Arc<Shared>,
+    hub: Arc<Hub>,
     peers: HashMap<Token, Peer>,
     /// As many as there can be descriptors for.
     clients_max: u64,
@@ -70,14 +69,9 @@ struct Peer {
 
 impl AgentPort {
     /// `net` listens already. No more than `clients_max` are taken, whatever is ordered.
-    pub(crate) fn new(
-        net: Driver,
-        conf: Arc<Conf>,
-        shared: Arc<Shared>,
-        clients_max: u64,
-    ) -> AgentPort {
+    pub(crate) fn new(net: Driver, conf: Arc<Conf>, hub: Arc<Hub>, clients_max: u64) -> AgentPort {
         let (peers, unread, draining_since) = (HashMap::new(), None, None);
-        AgentPort { net, conf, shared, peers, clients_max, unread, draining_since }
+        AgentPort { net, conf, hub, peers, clients_max, unread, draining_since }
     }
 
     /// Hears the agent for a while. `false`: the proxy is to end.
@@ -103,12 +97,12 @@ impl AgentPort {
         self.net.flush();
         self.read_certificates_again();
         if let Some(since) = self.draining_since {
-            let are_all_gone = self.shared.clients.load(Ordering::Relaxed) == 0;
+            let are_all_gone = self.hub.clients.load(Ordering::Relaxed) == 0;
             if are_all_gone || since.elapsed() >= DRAIN_MAX {
                 return Ok(false);
             }
         }
-        Ok(self.shared.view().phase != Phase::Ended)
+        Ok(self.hub.view().phase != Phase::Ended)
     }
 
     fn hear(&mut self, token: Token) {
@@ -198,23 +192,23 @@ impl AgentPort {
                 return Ok(());
             }
             b"METRICS" => {
-                let figures = metrics::figures(&self.shared);
-                reply.bulk(&serde_json::to_vec(&figures).expect("figures are plain data"));
+                let metrics = self.hub.metrics();
+                reply.bulk(&serde_json::to_vec(&metrics).expect("figures are plain data"));
                 return Ok(());
             }
             b"SETTINGS" => self.take_settings(json(args)?)?,
             b"ROUTES" => {
                 let routes: Arc<Routes> = Arc::new(json(args)?);
                 info!(version = routes.version, shards = routes.shards.len(), "new routes");
-                self.shared.change(|view| view.routes = routes);
+                self.hub.change(|view| view.routes = routes);
             }
             b"ACCESS" => self.take_access(&json(args)?),
             b"DRAIN" => {
                 info!("takes no new clients, and ends with the last one");
                 self.draining_since.get_or_insert_with(Instant::now);
-                self.shared.change(|view| view.phase = Phase::Draining);
+                self.hub.change(|view| view.phase = Phase::Draining);
             }
-            b"SHUTDOWN" => self.shared.change(|view| view.phase = Phase::Ended),
+            b"SHUTDOWN" => self.hub.change(|view| view.phase = Phase::Ended),
             other => {
                 let name = String::from_utf8_lossy(other);
                 return Err(format!("ERR unknown order '{name}'").into());
@@ -252,7 +246,7 @@ impl AgentPort {
         info!(version = settings.version, listen = %settings.listen, "new settings");
         self.unread = None;
         if let Some(tls) = settings.tls.as_mut().filter(|tls| tls.trouble.is_some()) {
-            let former = self.shared.view();
+            let former = self.hub.view();
             tls.acceptor = former.settings.tls.as_ref().and_then(|tls| tls.acceptor.clone());
             self.unread = Some((order, Instant::now() + CERTIFICATES_RETRY));
         }
@@ -268,9 +262,9 @@ impl AgentPort {
 
     /// The list is sorted here, so that no client waits for that.
     fn take_access(&self, rules: &AccessRules) {
-        let access = Arc::new(self.shared.view().access.renewed(rules));
+        let access = Arc::new(self.hub.view().access.renewed(rules));
         info!(version = rules.version, networks = rules.networks.len(), "new access rules");
-        self.shared.change(|view| view.access = access);
+        self.hub.change(|view| view.access = access);
     }
 
     fn adopt(&self, mut settings: Settings) {
@@ -278,7 +272,7 @@ impl AgentPort {
             warn!(fit = self.clients_max, "the system has too few descriptors for maxclients");
             settings.maxclients = self.clients_max;
         }
-        self.shared.change(|view| view.settings = Arc::new(settings));
+        self.hub.change(|view| view.settings = Arc::new(settings));
     }
 
     /// Somebody may have put the right files there.
@@ -295,10 +289,10 @@ impl AgentPort {
     }
 
     fn state(&self) -> ProxyState {
-        let (view, report) = (self.shared.view(), self.shared.reports());
+        let (view, report) = (self.hub.view(), self.hub.reports());
         ProxyState {
             listens: report.listens,
-            clients: self.shared.clients.load(Ordering::Relaxed),
+            clients: self.hub.clients.load(Ordering::Relaxed),
             routes: view.routes.version,
             settings: view.settings.version,
             access: view.access.version(),

@@ -8,14 +8,14 @@
 //! ```
 //!
 //! A shard is asked by its place in `shards`. One that gives slots away has a second place behind all of these: that of the links for
-//! what it may hold (`worker::giving`).
+//! what it may hold (see `routing`).
 
 use std::net::{IpAddr, SocketAddr};
 
 use base::routes::{NodeRoute, Routes, ShardRoute};
-use base::{NodeId, ShardId, Slot, SlotSet};
+use base::{Incarnation, NodeId, ShardId, Slot, SlotSet};
 
-use crate::split::Shards;
+use crate::split::{Raw, Shards};
 
 /// In place of a shard: nobody has the slot at present.
 const NOBODY: u16 = u16::MAX;
@@ -147,10 +147,24 @@ pub(crate) fn parse_moved(error: &str) -> Option<(Slot, SocketAddr)> {
     Some((slot.parse().ok().and_then(Slot::new)?, SocketAddr::new(ip, port.parse().ok()?)))
 }
 
+/// The shards of some routes, each with its master.
+pub(crate) type Layout = Vec<(ShardId, Option<(NodeId, Incarnation)>)>;
+
+/// Version and layout in the reply to POLLUX MAP or POLLUX PROBE. `None`: the node has no newer routes, or is of Pollux 0.2.0.
+pub(crate) fn parse_layout(reply: &[u8]) -> Option<(u64, Layout)> {
+    let mut raw = Raw(reply);
+    let shards = raw.group().ok()? / 3;
+    let version = raw.integer().ok()?.cast_unsigned();
+    let shard = |_| {
+        let shard = ShardId(u32::try_from(raw.integer().ok()?).ok()?);
+        let (node, incarnation) = (raw.integer().ok()?, raw.integer().ok()?.cast_unsigned());
+        Some((shard, u32::try_from(node).ok().map(|node| (NodeId(node), Incarnation(incarnation)))))
+    };
+    Some((version, (0..shards).map(shard).collect::<Option<Layout>>()?))
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
-    use base::{Incarnation, SlotSet};
-
     use super::*;
 
     fn node(number: u32) -> NodeRoute {

@@ -2,18 +2,15 @@
 //!
 //! ```text
 //!   request --Begun { class, time }--> its recipient --> reply: one subtraction, and one more in a bucket
-//!   Counts of a worker --a copy in each beat--> Shared --sum--> agent's port
+//!   Counts of a worker --a copy in each beat--> Hub --sum--> agent's port
 //! ```
 //!
 //! Times are those of turns: what a worker itself takes for a request within a turn does not count.
 
 use std::num::NonZeroU32;
-use std::sync::atomic::Ordering;
 
 use base::metric::{Class, Durations, Figures};
 use catalog::{CommandSpec, Flag};
-
-use crate::shared::Shared;
 
 /// What is remembered of a request until its reply is there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,47 +104,39 @@ impl Counts {
             *sum += count;
         }
     }
-}
 
-/// All that the proxy knows now.
-pub(crate) fn figures(shared: &Shared) -> Figures {
-    let counts = shared.counts();
-    let mut figures = Figures::default();
-    for class in Class::ALL {
-        let durations = &counts.durations[class.index()];
-        figures.put(class.commands(), durations.count() + counts.untimed[class.index()]);
-        figures.put_durations(class.latency(), durations);
+    /// The counters by name, together with the number of clients and its limit.
+    pub(crate) fn metrics(&self, clients: u64, clients_limit: u64) -> Figures {
+        let mut metrics = Figures::default();
+        for class in Class::ALL {
+            let durations = &self.durations[class.index()];
+            metrics.put(class.commands(), durations.count() + self.untimed[class.index()]);
+            metrics.put_durations(class.latency(), durations);
+        }
+        for (name, value) in [
+            ("errors", self.errors),
+            ("clients", clients),
+            ("clients_limit", clients_limit),
+            ("clients_blocked", self.walked.blocked),
+            ("clients_memory_bytes", self.walked.bytes),
+            ("connections", self.connections),
+            ("connections_rejected", self.connections_rejected),
+            ("connections_denied", self.connections_denied),
+            ("authentication_failures", self.authentication_failures),
+            ("bytes_in", self.bytes_in),
+            ("bytes_out", self.bytes_out),
+        ] {
+            metrics.put(name, value);
+        }
+        metrics
     }
-    for (name, value) in [
-        ("errors", counts.errors),
-        ("clients", shared.clients.load(Ordering::Relaxed)),
-        ("clients_limit", shared.view().settings.maxclients),
-        ("clients_blocked", counts.walked.blocked),
-        ("clients_memory_bytes", counts.walked.bytes),
-        ("connections", counts.connections),
-        ("connections_rejected", counts.connections_rejected),
-        ("connections_denied", counts.connections_denied),
-        ("authentication_failures", counts.authentication_failures),
-        ("bytes_in", counts.bytes_in),
-        ("bytes_out", counts.bytes_out),
-    ] {
-        figures.put(name, value);
-    }
-    figures
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use base::access::AccessRules;
     use base::metric::{Kind, METRICS};
-    use net::Admission;
-    use wire::resp::reply::refusal_line;
 
     use super::*;
-    use crate::settings::Settings;
-    use crate::shared::{Phase, View};
 
     fn begun(name: &str, now_us: u32) -> Begun {
         Begun::new(catalog::find(name.as_bytes()), now_us)
@@ -172,20 +161,12 @@ mod tests {
 
     #[test]
     fn the_figures_are_those_of_proxies() {
-        let view = View {
-            outlook: Arc::default(),
-            routes: Arc::default(),
-            settings: Arc::new(Settings::none()),
-            phase: Phase::Serving,
-            pause: None,
-            access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
-        };
-        let figures = figures(&Shared::new(view));
+        let metrics = Counts::default().metrics(0, 0);
         // The agent of the host adds these.
         let from_outside = ["memory_resident_bytes", "cpu_us", "open_files", "open_files_limit"];
         for metric in METRICS.iter().filter(|metric| metric.of.contains('p')) {
             let is_own = metric.kind != Kind::Histogram && !from_outside.contains(&metric.name);
-            assert_eq!(figures.by_name().contains_key(metric.name), is_own, "{}", metric.name);
+            assert_eq!(metrics.by_name().contains_key(metric.name), is_own, "{}", metric.name);
         }
     }
 }

@@ -16,9 +16,9 @@ use wire::resp::reply::refusal_line;
 
 use crate::agent_port::AgentPort;
 use crate::conf::Conf;
-use crate::lookout::Lookout;
+use crate::hub::{Hub, Phase, View};
+use crate::prober::Prober;
 use crate::settings::Settings;
-use crate::shared::{Phase, Shared, View};
 use crate::worker::Worker;
 
 /// How often the proxy looks whether its workers live, and whether it may end.
@@ -43,7 +43,7 @@ pub struct Proxy {
     conf: Arc<Conf>,
     port: AgentPort,
     address: SocketAddr,
-    shared: Arc<Shared>,
+    hub: Arc<Hub>,
     wake: Wake,
     workers: Vec<JoinHandle<io::Result<()>>>,
 }
@@ -51,13 +51,13 @@ pub struct Proxy {
 /// Ends a running proxy from another thread: a signal's, for example.
 #[derive(Clone, Debug)]
 pub struct Stopper {
-    shared: Arc<Shared>,
+    hub: Arc<Hub>,
     wake: Wake,
 }
 
 impl Stopper {
     pub fn stop(&self) {
-        self.shared.change(|view| view.phase = Phase::Ended);
+        self.hub.change(|view| view.phase = Phase::Ended);
         if let Err(error) = self.wake.wake() {
             // It looks again soon.
             warn!(%error, "the proxy could not be woken");
@@ -84,15 +84,15 @@ impl Proxy {
             routes: Arc::new(Routes::default()),
             settings: Arc::new(Settings::none()),
             access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
-            outlook: Arc::default(),
+            health: Arc::default(),
             phase: Phase::Serving,
             pause: None,
         };
-        let shared = Arc::new(Shared::new(view).of(conf.proxy));
+        let hub = Arc::new(Hub::new(view).of(conf.proxy));
         let conf = Arc::new(conf);
         let wake = net.wake_handle();
-        let port = AgentPort::new(net, Arc::clone(&conf), Arc::clone(&shared), clients_max);
-        Ok(Proxy { conf, port, address, shared, wake, workers: Vec::new() })
+        let port = AgentPort::new(net, Arc::clone(&conf), Arc::clone(&hub), clients_max);
+        Ok(Proxy { conf, port, address, hub, wake, workers: Vec::new() })
     }
 
     /// Where the agent is heard.
@@ -101,23 +101,23 @@ impl Proxy {
     }
 
     pub fn stopper(&self) -> Stopper {
-        Stopper { shared: Arc::clone(&self.shared), wake: self.wake.clone() }
+        Stopper { hub: Arc::clone(&self.hub), wake: self.wake.clone() }
     }
 
     /// Does as ordered until `POLLUX SHUTDOWN`, the end of a drain, or a [`Stopper`].
     pub fn run(mut self) -> Result<(), ProxyError> {
-        let mut lookout = Lookout::new(Arc::clone(&self.conf), Arc::clone(&self.shared))?;
+        let mut prober = Prober::new(Arc::clone(&self.conf), Arc::clone(&self.hub))?;
         while self.port.turn(LOOK)? {
-            lookout.turn()?;
-            let settings = Arc::clone(&self.shared.view().settings);
+            prober.turn()?;
+            let settings = Arc::clone(&self.hub.view().settings);
             if settings.is_told {
-                self.employ(&settings)?;
+                self.start_workers(&settings)?;
             }
             if self.workers.iter().any(JoinHandle::is_finished) {
                 break;
             }
         }
-        self.shared.change(|view| view.phase = Phase::Ended);
+        self.hub.change(|view| view.phase = Phase::Ended);
         for worker in self.workers {
             worker.join().map_err(|_| ProxyError::Panic)?.map_err(ProxyError::Worker)?;
         }
@@ -126,15 +126,15 @@ impl Proxy {
     }
 
     /// Starts workers until there are as many as wanted. Those that are too many stay for the clients that they have.
-    fn employ(&mut self, settings: &Settings) -> Result<(), ProxyError> {
+    fn start_workers(&mut self, settings: &Settings) -> Result<(), ProxyError> {
         while self.workers.len() < settings.threads {
             let mut net = Driver::with(settings.backend)?;
             if let Some(why) = net.take_refusal().filter(|_| self.workers.is_empty()) {
                 info!(%why, "no io_uring: epoll moves the bytes of clients");
             }
-            let number = self.shared.employ(net.wake_handle());
-            let (conf, shared) = (Arc::clone(&self.conf), Arc::clone(&self.shared));
-            let work = move || Worker::new(net, number, conf, shared).run();
+            let number = self.hub.add_worker(net.wake_handle());
+            let (conf, hub) = (Arc::clone(&self.conf), Arc::clone(&self.hub));
+            let work = move || Worker::new(net, number, conf, hub).run();
             let thread = thread::Builder::new().name(format!("worker-{number}")).spawn(work)?;
             self.workers.push(thread);
         }

@@ -8,7 +8,7 @@
 use base::Slot;
 use wire::resp::reply::ErrorReply;
 
-use super::{NOT_SERVED, Part, Round, Shards, Step};
+use super::{Combiner, NOT_SERVED, Part, Round, Shards};
 
 /// Words in one SADD or ZADD; even, so that a score stays with its member.
 const WORDS_MAX: usize = 4096;
@@ -81,6 +81,6 @@ impl Target {
             part.add(&command);
         }
         part.add(&[b"EXEC"]);
-        (Step::Confirm(format!(":{members}\r\n").into_bytes()), vec![part])
+        (Combiner::Confirm(format!(":{members}\r\n").into_bytes()), vec![part])
     }
 }

@@ -7,7 +7,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::merge::Merge;
 use super::reports::Report;
-use super::{NOT_SERVED, Part, Round, Shards, Step, scan};
+use super::{Combiner, NOT_SERVED, Part, Round, Shards, scan};
 
 /// Entries that SLOWLOG GET and ACL LOG show when they are not told how many.
 const ENTRIES_DEFAULT: usize = 10;
@@ -18,40 +18,40 @@ pub(super) fn begin(
     shards: &dyn Shards,
     protocol: Protocol,
 ) -> Result<Round, ErrorReply> {
-    let step = match spec.name {
+    let combiner = match spec.name {
         "scan" => return Ok(scan::begin(args, shards)),
         "randomkey" => return Ok(scan::begin_random_key(shards)),
         "info" if args.len() == 3 && args.is(1, "KEY") => {
             return info_key(args, shards, protocol);
         }
-        "info" => Step::Info(String::new()),
-        "memory|stats" => Step::MemoryStats,
-        "keys" => Step::Merge(Merge::Join),
-        "pubsub|channels" | "pubsub|shardchannels" => Step::Merge(Merge::Distinct),
-        "dbsize" | "latency|reset" | "slowlog|len" => Step::Merge(Merge::Sum),
-        "pubsub|numsub" | "pubsub|shardnumsub" => Step::Merge(Merge::Subscribers),
+        "info" => Combiner::Info(String::new()),
+        "memory|stats" => Combiner::MemoryStats,
+        "keys" => Combiner::Merge(Merge::Join),
+        "pubsub|channels" | "pubsub|shardchannels" => Combiner::Merge(Merge::Distinct),
+        "dbsize" | "latency|reset" | "slowlog|len" => Combiner::Merge(Merge::Sum),
+        "pubsub|numsub" | "pubsub|shardnumsub" => Combiner::Merge(Merge::Subscribers),
         // Clients listen to a pattern at every shard.
-        "pubsub|numpat" => Step::Merge(Merge::Greatest),
+        "pubsub|numpat" => Combiner::Merge(Merge::Greatest),
         // A script that one shard has comes to the others when they need it.
-        "script|exists" => Step::Merge(Merge::Greatest),
-        "lastsave" | "wait" | "waitaof" => Step::Merge(Merge::Least),
-        "function|kill" | "script|kill" => Step::Merge(Merge::OneSuccess),
+        "script|exists" => Combiner::Merge(Merge::Greatest),
+        "lastsave" | "wait" | "waitaof" => Combiner::Merge(Merge::Least),
+        "function|kill" | "script|kill" => Combiner::Merge(Merge::OneSuccess),
         "acl|log" if args.get(2).is_none_or(|word| !word.eq_ignore_ascii_case(b"RESET")) => {
-            Step::Report(Report::Denials { count: entries(args) })
+            Combiner::Report(Report::Denials { count: entries(args) })
         }
-        "slowlog|get" => Step::Report(Report::SlowCommands { count: entries(args) }),
-        "function|stats" => Step::Report(Report::Running),
-        "latency|histogram" => Step::Report(Report::Histograms),
-        "latency|history" => Step::Report(Report::History),
-        "latency|latest" => Step::Report(Report::Latest),
+        "slowlog|get" => Combiner::Report(Report::SlowCommands { count: entries(args) }),
+        "function|stats" => Combiner::Report(Report::Running),
+        "latency|histogram" => Combiner::Report(Report::Histograms),
+        "latency|history" => Combiner::Report(Report::History),
+        "latency|latest" => Combiner::Report(Report::Latest),
         "latency|doctor" | "latency|graph" | "memory|doctor" | "memory|malloc-stats" => {
-            Step::Report(Report::Texts)
+            Combiner::Report(Report::Texts)
         }
         // FLUSHALL, SCRIPT LOAD, CONFIG RESETSTAT, BGSAVE: all do the same, or one has failed.
-        _ => Step::Merge(Merge::First),
+        _ => Combiner::Merge(Merge::First),
     };
     let words = args.from(0);
-    Ok((step, (0..shards.count()).map(|shard| Part::of(shard, &words)).collect()))
+    Ok((combiner, (0..shards.count()).map(|shard| Part::of(shard, &words)).collect()))
 }
 
 /// How many entries are asked for; -1 is all. The shards refuse what is no number.
@@ -70,5 +70,5 @@ fn info_key(args: &Args<'_>, shards: &dyn Shards, protocol: Protocol) -> Result<
     let text = format!("slot:{}\r\nnode_index:{shard}\r\n", slot.get());
     let mut reply = Vec::new();
     ReplyWriter::new(&mut reply, protocol).verbatim("txt", text.as_bytes());
-    Ok((Step::Confirm(reply), vec![Part::of(shard, &args.from(0))]))
+    Ok((Combiner::Confirm(reply), vec![Part::of(shard, &args.from(0))]))
 }

@@ -6,7 +6,7 @@ use catalog::{Args, CommandSpec};
 use wire::resp::reply::ErrorReply;
 
 use super::merge::Merge;
-use super::{NOT_SERVED, Part, Round, Shards, Step, pass, scored, sets, sketches};
+use super::{Combiner, NOT_SERVED, Part, Round, Shards, pass, scored, sets, sketches};
 
 const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");
@@ -80,12 +80,12 @@ pub(super) fn begin(
     match spec.name {
         "mget" => {
             let parts = places.grouped(b"MGET", keys.iter().map(|key| [*key]));
-            Ok((Step::Merge(Merge::Pick(places.of_keys)), parts))
+            Ok((Combiner::Merge(Merge::Pick(places.of_keys)), parts))
         }
         "mset" if args.len().is_multiple_of(2) => Err(ErrorReply::wrong_arity("mset")),
         "mset" => {
             let pairs = positions.iter().map(|at| [args.key(*at), args.key(at + 1)]);
-            Ok((Step::Merge(Merge::First), places.grouped(b"MSET", pairs)))
+            Ok((Combiner::Merge(Merge::First), places.grouped(b"MSET", pairs)))
         }
         // Another client could create a key between the check at one shard and the write at the other.
         "msetnx" => Err(CROSS_SLOT),
@@ -95,7 +95,7 @@ pub(super) fn begin(
         // DEL, EXISTS, TOUCH, UNLINK
         name => {
             let parts = places.grouped(name.as_bytes(), keys.iter().map(|key| [*key]));
-            Ok((Step::Merge(Merge::Sum), parts))
+            Ok((Combiner::Merge(Merge::Sum), parts))
         }
     }
 }

@@ -33,9 +33,6 @@ mod tests;
 use base::Slot;
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec};
-use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
-use wire::resp::response::encode_command;
-
 use merge::Merge;
 use reports::Report;
 use scan::RandomKey;
@@ -43,6 +40,8 @@ use scored::Scored;
 use sets::Sets;
 use sketches::Sketches;
 use streams::Streams;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::response::encode_command;
 
 /// No shard has a slot that is needed. While slots move that lasts for a moment, and the command can begin again.
 pub(crate) const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot not served");
@@ -109,16 +108,16 @@ pub(crate) enum Next {
 
 /// A command between its parts and its reply.
 #[derive(Debug)]
-pub(crate) struct Course {
+pub(crate) struct SplitCommand {
     /// Replicas may carry out its parts.
     pub(crate) may_lag: bool,
     protocol: Protocol,
-    step: Step,
+    combiner: Combiner,
 }
 
 /// What becomes of the replies to the parts that were asked last.
 #[derive(Debug)]
-enum Step {
+enum Combiner {
     /// One shard did everything, and its reply is the answer.
     Pass,
     /// The reply, once no command of any part has failed.
@@ -138,7 +137,7 @@ enum Step {
 }
 
 /// The parts of a round, and what becomes of their replies.
-type Round = (Step, Vec<Part>);
+type Round = (Combiner, Vec<Part>);
 
 /// `None`: the reply is written.
 type Answered = Result<Option<Round>, ErrorReply>;
@@ -149,61 +148,61 @@ pub(crate) fn begin(
     args: &Args<'_>,
     shards: &dyn Shards,
     protocol: Protocol,
-) -> Result<(Course, Vec<Part>), ErrorReply> {
+) -> Result<(SplitCommand, Vec<Part>), ErrorReply> {
     if shards.count() == 0 {
         return Err(NOT_SERVED);
     }
-    let (step, parts) = if reads_streams(spec) {
+    let (combiner, parts) = if reads_streams(spec) {
         streams::begin(spec, args, shards)?
     } else if routing(spec) == Routing::Split {
         keys::begin(spec, args, shards)?
     } else {
         everywhere::begin(spec, args, shards, protocol)?
     };
-    Ok((Course { may_lag: false, protocol, step }, parts))
+    Ok((SplitCommand { may_lag: false, protocol, combiner }, parts))
 }
 
 /// The whole command for one shard.
 fn pass(shard: usize, args: &Args<'_>) -> Round {
-    (Step::Pass, vec![Part::of(shard, &args.from(0))])
+    (Combiner::Pass, vec![Part::of(shard, &args.from(0))])
 }
 
-impl Course {
+impl SplitCommand {
     /// Adds what the proxy says itself to INFO.
     pub(crate) fn add_page(&mut self, text: String) {
-        if let Step::Info(page) = &mut self.step {
+        if let Combiner::Info(page) = &mut self.combiner {
             *page = text;
         }
     }
 
     /// Whether a command of the class `AllShards` needs an answer of each shard. SCAN and INFO KEY ask one.
     pub(crate) fn needs_each_shard(&self) -> bool {
-        !matches!(self.step, Step::Pass | Step::Scan | Step::Confirm(_))
+        !matches!(self.combiner, Combiner::Pass | Combiner::Scan | Combiner::Confirm(_))
     }
 
     /// Whether a shard has answered INFO before it had all of its data.
     pub(crate) fn is_premature(&self, reply: &[u8]) -> bool {
-        matches!(self.step, Step::Info(_)) && info::is_loading(reply)
+        matches!(self.combiner, Combiner::Info(_)) && info::is_loading(reply)
     }
 
     /// Whether the client waits for no other shard when one of them has answered this.
     pub(crate) fn is_enough(&self, reply: &[u8]) -> bool {
-        matches!(self.step, Step::Streams(_)) && !is_nothing(reply)
+        matches!(self.combiner, Combiner::Streams(_)) && !is_nothing(reply)
     }
 
     /// Takes the replies to the parts that were asked last: for each part the bytes of all of its replies, in the order of
     /// the parts. Where a shard says MOVED, the part has to be asked again elsewhere first.
     pub(crate) fn next(&mut self, replies: Vec<Vec<u8>>) -> Next {
-        let step = std::mem::replace(&mut self.step, Step::Pass);
-        if let Step::Pass = step {
+        let combiner = std::mem::replace(&mut self.combiner, Combiner::Pass);
+        if let Combiner::Pass = combiner {
             return Next::Reply(replies.into_iter().next().unwrap_or_default());
         }
         let mut out = Vec::new();
-        let answered = step.answer(&replies, &mut ReplyWriter::new(&mut out, self.protocol));
+        let answered = combiner.answer(&replies, &mut ReplyWriter::new(&mut out, self.protocol));
         match answered {
             Ok(None) => {}
-            Ok(Some((step, parts))) => {
-                self.step = step;
+            Ok(Some((combiner, parts))) => {
+                self.combiner = combiner;
                 return Next::Ask(parts);
             }
             Err(error) => {
@@ -215,24 +214,24 @@ impl Course {
     }
 }
 
-impl Step {
+impl Combiner {
     fn answer(self, replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Answered {
         match self {
-            Step::Pass => unreachable!("the reply of one shard is passed on as it is"),
-            Step::Confirm(text) => {
+            Combiner::Pass => unreachable!("the reply of one shard is passed on as it is"),
+            Combiner::Confirm(text) => {
                 raw::check_all(replies)?;
                 reply.buffer().extend_from_slice(&text);
             }
-            Step::Merge(merge) => merge.write(replies, reply)?,
-            Step::Sets(sets) => return sets.answer(replies, reply),
-            Step::Scored(sets) => return sets.answer(replies, reply),
-            Step::Sketches(sketches) => return sketches.answer(replies, reply),
-            Step::Scan => scan::write(replies, reply)?,
-            Step::RandomKey(draw) => draw.write(replies, reply)?,
-            Step::Info(page) => info::write(replies, &page, reply)?,
-            Step::MemoryStats => memory::write(replies, reply)?,
-            Step::Report(report) => report.write(replies, reply)?,
-            Step::Streams(streams) => streams.write(replies, reply)?,
+            Combiner::Merge(merge) => merge.write(replies, reply)?,
+            Combiner::Sets(sets) => return sets.answer(replies, reply),
+            Combiner::Scored(sets) => return sets.answer(replies, reply),
+            Combiner::Sketches(sketches) => return sketches.answer(replies, reply),
+            Combiner::Scan => scan::write(replies, reply)?,
+            Combiner::RandomKey(draw) => draw.write(replies, reply)?,
+            Combiner::Info(page) => info::write(replies, &page, reply)?,
+            Combiner::MemoryStats => memory::write(replies, reply)?,
+            Combiner::Report(report) => report.write(replies, reply)?,
+            Combiner::Streams(streams) => streams.write(replies, reply)?,
         }
         Ok(None)
     }

@@ -15,7 +15,7 @@ use catalog::routing::{ACROSS_SHARDS, full_cursor, short_cursor};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::raw::{Piece, Raw, UNEXPECTED};
-use super::{Part, Round, Shards, Step, pass};
+use super::{Combiner, Part, Round, Shards, pass};
 
 pub(super) fn begin(args: &Args<'_>, shards: &dyn Shards) -> Round {
     let cursor = parse_cursor(args.key(1)).map(full_cursor);
@@ -29,7 +29,7 @@ pub(super) fn begin(args: &Args<'_>, shards: &dyn Shards) -> Round {
     let mut words = vec![args.key(0), cursor.as_bytes()];
     words.extend(ACROSS_SHARDS);
     words.extend(args.from(2));
-    (Step::Scan, vec![Part::of(shard, &words)])
+    (Combiner::Scan, vec![Part::of(shard, &words)])
 }
 
 pub(super) fn write(replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Result<(), ErrorReply> {
@@ -55,7 +55,7 @@ pub(super) fn begin_random_key(shards: &dyn Shards) -> Round {
         part
     };
     let parts = (0..shards.count()).map(ask).collect();
-    (Step::RandomKey(RandomKey { number: shards.random() }), parts)
+    (Combiner::RandomKey(RandomKey { number: shards.random() }), parts)
 }
 
 impl RandomKey {

@@ -14,7 +14,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use super::algebra::{Answer, Combine, Target};
 use super::keys::Places;
 use super::raw::{Piece, Raw, UNEXPECTED};
-use super::{Answered, Round, Shards, Step};
+use super::{Answered, Combiner, Round, Shards};
 
 /// Members with their scores.
 type Members<'a> = Vec<(f64, &'a [u8])>;
@@ -53,7 +53,7 @@ pub(super) fn begin(
     let requests = sources.iter().map(|key| [read, b"1", *key, b"WITHSCORES"]);
     let parts = places.one_by_one(requests);
     let options = Options::parse(args, combine, &answer, sources.len());
-    Ok((Step::Scored(Scored { combine, places: places.of_keys, options, answer }), parts))
+    Ok((Combiner::Scored(Scored { combine, places: places.of_keys, options, answer }), parts))
 }
 
 impl Options {

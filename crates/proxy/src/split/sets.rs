@@ -11,7 +11,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use super::algebra::{Answer, Combine};
 use super::keys::Places;
 use super::raw::Raw;
-use super::{Answered, Part, Round, Shards, Step};
+use super::{Answered, Combiner, Part, Round, Shards};
 
 #[derive(Debug)]
 pub(super) struct Sets {
@@ -41,7 +41,7 @@ pub(super) fn begin(
         Combine::Intersection => places.grouped(b"SINTER", words),
         Combine::Difference => difference(&places, sources),
     };
-    Ok((Step::Sets(Sets { combine, limit, answer }), parts))
+    Ok((Combiner::Sets(Sets { combine, limit, answer }), parts))
 }
 
 /// The shard of the first set takes away what it has itself; the sets of the others come one by one.

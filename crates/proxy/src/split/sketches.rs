@@ -13,7 +13,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use super::algebra::Target;
 use super::keys::Places;
 use super::raw::{Piece, Raw, UNEXPECTED};
-use super::{Answered, Part, Round, Shards, Step};
+use super::{Answered, Combiner, Part, Round, Shards};
 
 #[derive(Debug)]
 pub(super) struct Sketches {
@@ -30,7 +30,7 @@ pub(super) fn begin(name: &str, keys: &[&[u8]], shards: &dyn Shards) -> Result<R
     };
     let requests = sources.iter().map(|key| [b"GET".as_slice(), *key]);
     let parts = Places::find(sources, shards)?.one_by_one(requests);
-    Ok((Step::Sketches(Sketches { target }), parts))
+    Ok((Combiner::Sketches(Sketches { target }), parts))
 }
 
 impl Sketches {
@@ -56,7 +56,7 @@ impl Sketches {
             set.map(|(index, rank)| element(index, (*rank).min(RANK_MAX))).collect();
         let mut command: Vec<&[u8]> = vec![b"PFADD", &target.key];
         command.extend(elements.iter().map(|element| element.as_slice()));
-        Ok(Some((Step::Confirm(b"+OK\r\n".to_vec()), vec![Part::of(target.shard, &command)])))
+        Ok(Some((Combiner::Confirm(b"+OK\r\n".to_vec()), vec![Part::of(target.shard, &command)])))
     }
 }
 

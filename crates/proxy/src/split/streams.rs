@@ -15,7 +15,7 @@ use catalog::{Args, CommandSpec};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::raw::{Piece, Raw, UNEXPECTED};
-use super::{NOT_SERVED, Part, Round, Shards, Step};
+use super::{Combiner, NOT_SERVED, Part, Round, Shards};
 
 /// A stream as a shard names it, with the bytes of its entries.
 type Found<'a> = (&'a [u8], &'a [u8]);
@@ -72,7 +72,7 @@ pub(super) fn begin(
     };
     let parts = groups.iter().map(part).collect();
     let is_delivered = spec.name == "xreadgroup";
-    Ok((Step::Streams(Streams { streams, is_delivered }), parts))
+    Ok((Combiner::Streams(Streams { streams, is_delivered }), parts))
 }
 
 impl Streams {
@@ -147,21 +147,21 @@ mod tests {
     use super::*;
     use crate::map::Map;
     use crate::map::tests::routes;
-    use crate::split::{Course, Next, begin, is_nothing};
+    use crate::split::{Next, SplitCommand, begin, is_nothing};
 
     /// Slots of a, b and c are in shards 2, 0 and 1.
-    fn ask(line: &str, protocol: Protocol) -> (Course, Vec<String>) {
+    fn ask(line: &str, protocol: Protocol) -> (SplitCommand, Vec<String>) {
         let (mut text, mut spans) = (line.as_bytes().to_vec(), Vec::new());
         split_line(&mut text, &mut spans).unwrap();
         let args = Args::new(&text, &spans);
         let spec = catalog::find(args.key(0)).unwrap();
-        let (course, parts) = begin(spec, &args, &Map::new(&routes(3)), protocol).unwrap();
+        let (split, parts) = begin(spec, &args, &Map::new(&routes(3)), protocol).unwrap();
         let words = |part: &Part| {
             let request = String::from_utf8(part.request.clone()).unwrap();
             let words = request.split("\r\n").filter(|line| !line.starts_with(['*', '$']));
             format!("{} {}", part.shard, words.collect::<Vec<_>>().join(" ").trim_end())
         };
-        (course, parts.iter().map(words).collect())
+        (split, parts.iter().map(words).collect())
     }
 
     fn check(line: &str, protocol: Protocol, replies: &[&str], expect: &str) {

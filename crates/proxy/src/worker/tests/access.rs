@@ -18,7 +18,7 @@ fn clients_that_are_not_allowed_any_more_are_closed() {
     client.send(&["GET a"]);
     bench.expect(&mut client, "+OK\r\n");
     bench.change_access(&rules("192.0.2.0/24", AccessLimits::default()));
-    bench.until("it is closed", |bench| bench.worker.ends.clients().count() == 0);
+    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
     let mut next = bench.connect();
     bench.expect(&mut next, "-ERR illegal address\r\n");
     assert_eq!(bench.heard(2).len(), 2, "shards are asked nothing by it");

@@ -16,11 +16,11 @@ use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
 
 use crate::conf::Conf;
-use crate::lookout::Lookout;
+use crate::hub::{Hub, Phase, View};
 use crate::map::tests::routes;
 use crate::order::ProxyOrder;
+use crate::prober::Prober;
 use crate::settings::Settings;
-use crate::shared::{Phase, Shared, View};
 use crate::worker::Worker;
 
 /// No test that passes waits this long.
@@ -193,7 +193,7 @@ impl Client {
 fn connect(worker: &Worker) -> Client {
     let [listener, _] = worker.endpoint.listeners();
     let listener = listener.unwrap();
-    let stream = TcpStream::connect(worker.net.local_address(listener).unwrap()).unwrap();
+    let stream = TcpStream::connect(worker.relay.net.local_address(listener).unwrap()).unwrap();
     stream.set_nonblocking(true).unwrap();
     Client { stream, input: Vec::new() }
 }
@@ -217,11 +217,11 @@ pub(super) struct Bench {
     pub(super) worker: Worker,
     /// More threads of the same proxy.
     pub(super) others: Vec<Worker>,
-    pub(super) shared: Arc<Shared>,
+    pub(super) hub: Arc<Hub>,
     pub(super) shards: Vec<Shard>,
     pub(super) routes: Routes,
     /// It acts only in [`Bench::pass_seconds_until`].
-    lookout: Lookout,
+    prober: Prober,
 }
 
 impl Bench {
@@ -238,11 +238,11 @@ impl Bench {
             route.master.as_mut().unwrap().address = shards[number].address();
             route.replicas[0].address = shards[number + 3].address();
         }
-        let shared = Arc::new(Shared::new(View {
+        let hub = Arc::new(Hub::new(View {
             routes: Arc::new(routes.clone()),
             settings: settings(params, threads),
             access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
-            outlook: Arc::default(),
+            health: Arc::default(),
             phase: Phase::Serving,
             pause: None,
         }));
@@ -255,18 +255,18 @@ impl Bench {
             credentials: None,
         };
         let conf = Arc::new(conf);
-        let employ = |_| {
+        let add_worker = |_| {
             let net = Driver::new().unwrap();
-            let number = shared.employ(net.wake_handle());
-            let mut worker = Worker::new(net, number, Arc::clone(&conf), Arc::clone(&shared));
+            let number = hub.add_worker(net.wake_handle());
+            let mut worker = Worker::new(net, number, Arc::clone(&conf), Arc::clone(&hub));
             worker.turn().unwrap();
             worker
         };
-        let mut workers: Vec<Worker> = (0..threads).map(employ).collect();
+        let mut workers: Vec<Worker> = (0..threads).map(add_worker).collect();
         let others = workers.split_off(1);
         let worker = workers.remove(0);
-        let lookout = Lookout::new(conf, Arc::clone(&shared)).unwrap();
-        Bench { worker, others, shared, shards, routes, lookout }
+        let prober = Prober::new(conf, Arc::clone(&hub)).unwrap();
+        Bench { worker, others, hub, shards, routes, prober }
     }
 
     pub(super) fn connect(&self) -> Client {
@@ -283,16 +283,21 @@ impl Bench {
         self.shards.iter_mut().for_each(Shard::serve);
         if !self.others.is_empty() {
             // No thread waits while another one has something to do.
-            self.shared.change(|_| {});
+            self.hub.change(|_| {});
         }
         self.worker.turn().unwrap();
         self.others.iter_mut().for_each(|worker| worker.turn().unwrap());
         self.shards.iter_mut().for_each(Shard::serve);
     }
 
+    /// The address that the worker reports to the agent.
+    pub(super) fn listens(&self) -> Option<std::net::SocketAddr> {
+        self.worker.endpoint.address(&self.worker.relay.net, &self.worker.relay.env)
+    }
+
     /// Puts the clock of the worker forward.
     pub(super) fn skip(&self, ms: u64) {
-        self.shared.skipped_ms.fetch_add(ms, Ordering::Relaxed);
+        self.hub.skipped_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
     pub(super) fn until(&mut self, what: &str, mut is_so: impl FnMut(&mut Bench) -> bool) {
@@ -308,7 +313,7 @@ impl Bench {
         self.until(what, |bench| {
             is_so(bench) || {
                 bench.skip(1000);
-                bench.lookout.turn().unwrap();
+                bench.prober.turn().unwrap();
                 false
             }
         });
@@ -367,13 +372,13 @@ impl Bench {
     /// Tells the workers new settings.
     pub(super) fn change_settings(&mut self, params: &[(&str, &str)], threads: usize) {
         let settings = settings(params, threads);
-        self.shared.change(|view| view.settings = settings);
+        self.hub.change(|view| view.settings = settings);
     }
 
     /// Tells the workers new access rules.
     pub(super) fn change_access(&mut self, rules: &AccessRules) {
-        let access = Arc::new(self.shared.view().access.renewed(rules));
-        self.shared.change(|view| view.access = access);
+        let access = Arc::new(self.hub.view().access.renewed(rules));
+        self.hub.change(|view| view.access = access);
     }
 
     /// Tells the workers new routes.
@@ -381,6 +386,6 @@ impl Bench {
         self.routes.version += 1;
         change(&mut self.routes);
         let routes = Arc::new(self.routes.clone());
-        self.shared.change(|view| view.routes = routes);
+        self.hub.change(|view| view.routes = routes);
     }
 }

@@ -59,7 +59,7 @@ fn a_change_is_told_behind_the_reply_that_it_makes_outdated() {
     client.send(&["CLIENT TRACKING ON", "GET b", "GET a"]);
     bench.expect(&mut client, "+OK\r\n");
     bench.until("the reply to the second is here", |bench| {
-        bench.worker.ends.clients().any(|client| client.replies.has_early())
+        bench.worker.relay.clients.iter().any(|client| client.replies.has_early())
     });
     bench.shards[2].say(&changed("a"));
     bench.expect(&mut client, &changed("a"));
@@ -123,7 +123,7 @@ fn another_client_can_be_told() {
     bench.until("it is gone", |bench| bench.others[0].ends.clients().count() == 0);
     bench.shards[2].say(&changed("a"));
     bench.until("the reader knows", |bench| {
-        let mut clients = bench.worker.ends.clients();
+        let mut clients = bench.worker.relay.clients.iter();
         clients.any(|client| client.tracked().is_some_and(|it| it.is_redirect_broken))
     });
 }

@@ -164,7 +164,7 @@ fn a_subscription_ends_while_its_shard_has_no_master() {
         bench.change_routes(|routes| routes.shards[2].master = None);
         bench.shards[2].hang_up();
         bench.until("the link is lost", |bench| {
-            bench.worker.links.iter().all(|(_, link)| link.connection.is_none())
+            bench.worker.relay.links.iter().all(|(_, link)| link.connection.is_none())
         });
         client.send(&[command, "GET b"]);
         bench.expect(&mut client, &format!("{reply}+OK\r\n"));

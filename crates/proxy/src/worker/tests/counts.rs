@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::bench::Bench;
-use crate::metrics::figures;
 
 fn told(bench: &Bench) -> BTreeMap<String, u64> {
-    figures(&bench.shared).by_name().clone()
+    bench.hub.metrics().by_name().clone()
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn forget_a_shard(bench: &mut Bench) -> Vec<base::routes::ShardRoute> {
 }
 
 fn listens(bench: &Bench) -> bool {
-    bench.worker.listens().is_some()
+    bench.listens().is_some()
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
     let all = forget_a_shard(&mut bench);
     let mut client = bench.connect();
     client.send(&["DBSIZE"]);
-    bench.until("it waits for routes", |bench| !bench.worker.unrouted.is_empty());
+    bench.until("it waits for routes", |bench| !bench.worker.relay.gathers.unrouted.is_empty());
     bench.change_routes(|routes| routes.shards = all);
     bench.expect(&mut client, ":3\r\n");
     assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
@@ -51,7 +51,7 @@ fn info_waits_for_a_loading_shard_but_not_for_ever() {
     for ends in [true, false] {
         (0..3).for_each(|shard| bench.answers(shard, page([LOADED, LOADING, LOADED][shard])));
         client.send(&["INFO keyspace"]);
-        bench.until("INFO waits", |bench| !bench.worker.unrouted.is_empty());
+        bench.until("INFO waits", |bench| !bench.worker.relay.gathers.unrouted.is_empty());
         if ends {
             bench.answers(1, page(LOADED));
         }
@@ -68,7 +68,7 @@ fn without_these_routes_it_fails() {
     forget_a_shard(&mut bench);
     let mut client = bench.connect();
     client.send(&["FLUSHALL"]);
-    bench.until("it waits for routes", |bench| !bench.worker.unrouted.is_empty());
+    bench.until("it waits for routes", |bench| !bench.worker.relay.gathers.unrouted.is_empty());
     bench.skip(11_000);
     let reply = bench.read(&mut client, |text| text.ends_with('\n'));
     assert!(reply.starts_with("-CLUSTERDOWN this proxy does not know all shards"), "{reply}");
@@ -82,15 +82,15 @@ fn a_proxy_with_old_routes_has_no_clients_until_it_gets_new_ones() {
     client.send(&["PING"]);
     bench.expect(&mut client, "+PONG\r\n");
     bench.pass_seconds_until("it stops listening", |bench| !listens(bench));
-    assert!(bench.shared.now_ms() >= 10_000);
+    assert!(bench.hub.now_ms() >= 10_000);
     bench.expect_end(&mut client);
-    assert!(bench.shared.reports().trouble.is_some_and(|text| text.contains("newer routes")));
+    assert!(bench.hub.reports().trouble.is_some_and(|text| text.contains("newer routes")));
     bench.change_routes(|routes| routes.shards = all);
     bench.pass_seconds_until("it listens again", listens);
     // A newer version that says the same is no reason.
-    let until_ms = bench.shared.now_ms() + 15_000;
-    bench.pass_seconds_until("time passes", |bench| bench.shared.now_ms() > until_ms);
-    assert!(listens(&bench) && bench.shared.view().outlook.confirmed == 9);
+    let until_ms = bench.hub.now_ms() + 15_000;
+    bench.pass_seconds_until("time passes", |bench| bench.hub.now_ms() > until_ms);
+    assert!(listens(&bench) && bench.hub.view().health.confirmed == 9);
 }
 
 #[test]
@@ -102,7 +102,9 @@ fn requests_for_a_silent_master_fail_and_others_go_on() {
     bench.until("both are asked", |bench| bench.heard(0).len() == 2);
     bench.shards[0].is_frozen = true;
     bench.skip(1000);
-    bench.pass_seconds_until("it is silent", |bench| !bench.worker.view.outlook.silent.is_empty());
+    bench.pass_seconds_until("it is silent", |bench| {
+        !bench.worker.relay.env.view.health.silent.is_empty()
+    });
     client.send(&["GET a"]);
     let text = "shard-0 has had no master for 10 s: the command was not carried out";
     bench.expect(&mut client, &format!("{UNKNOWN}-CLUSTERDOWN {text}\r\n+OK\r\n"));

@@ -79,8 +79,8 @@ fn without_a_port_there_is_only_tls() {
     let mut bench = Bench::new(&pairs);
     let [plain, encrypted] = bench.worker.endpoint.listeners();
     assert!(plain.is_none() && encrypted.is_some());
-    let endpoint = bench.worker.view.settings.listen;
-    assert_eq!(bench.worker.listens(), Some(endpoint), "the agent is content");
+    let endpoint = bench.worker.relay.env.view.settings.listen;
+    assert_eq!(bench.listens(), Some(endpoint), "the agent is content");
     ask_with_tls(&mut bench, address, dir.path(), &authority);
 }
 

@@ -88,7 +88,7 @@ fn later_requests_do_not_overtake_one_that_was_refused() {
     });
     let mut client = bench.connect();
     client.send(&["SET b 1"]);
-    bench.until("it was refused", |bench| bench.worker.errands.next_ms().is_some());
+    bench.until("it was refused", |bench| bench.worker.relay.retries.next_ms().is_some());
     client.send(&["SET b 2"]);
     bench.expect(&mut client, "+OK\r\n+OK\r\n");
     assert_eq!(bench.heard(0), ["SET b 1", "SET b 1", "SET b 2"]);
@@ -169,7 +169,7 @@ fn requests_wait_for_a_master() {
     bench.change_routes(|_| {});
     let mut client = bench.connect();
     client.send(&["SET b 1", "PING"]);
-    bench.until("it waits", |bench| !bench.worker.to_send.is_empty());
+    bench.until("it waits", |bench| !bench.worker.relay.links.to_send.is_empty());
     assert!(bench.heard(0).is_empty());
     bench.change_routes(|routes| routes.shards[0].master = master);
     bench.expect(&mut client, "+OK\r\n+PONG\r\n");
@@ -225,7 +225,7 @@ fn a_lost_watch_counts_as_a_change() {
     bench.expect(&mut client, "+OK\r\n");
     bench.shards[2].hang_up();
     bench.until("the link is lost", |bench| {
-        let mut clients = bench.worker.ends.clients();
+        let mut clients = bench.worker.relay.clients.iter();
         clients.any(|client| client.watch.is_some_and(|watch| watch.link.is_none()))
     });
     client.send(&["MULTI", "SET a 1", "EXEC", "GET a"]);
@@ -263,7 +263,7 @@ fn who_has_blocked_for_long_waits_for_the_next_master_too() {
     const HOUR_MS: u64 = 3_600_000;
     const POPPED: &str = "*2\r\n$1\r\na\r\n$1\r\nx\r\n";
     let are_ready = |bench: &Bench| {
-        let mut links = bench.worker.links.iter().map(|(_, link)| &link.connection);
+        let mut links = bench.worker.relay.links.iter().map(|(_, link)| &link.connection);
         links.all(|connection| connection.as_ref().is_some_and(|node| node.greetings == 0))
     };
     let mut bench = Bench::new(&[]);
@@ -328,8 +328,8 @@ fn messages_do_not_pile_up_before_a_confirmation() {
     });
     let mut client = bench.connect();
     client.send(&["SUBSCRIBE a b"]);
-    bench.until("a client", |bench| bench.worker.ends.clients().count() == 1);
-    bench.until("it is closed", |bench| bench.worker.ends.clients().count() == 0);
+    bench.until("a client", |bench| bench.worker.relay.clients.iter().count() == 1);
+    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
     bench.expect(&mut client, "");
 }
 
@@ -403,7 +403,7 @@ fn a_client_that_has_said_everything_hears_everything() {
     let mut client = bench.connect();
     client.send(&["GET a", "GET b", "QUIT", "GET c"]);
     bench.expect(&mut client, "+OK\r\n+OK\r\n+OK\r\n");
-    bench.until("it is closed", |bench| bench.worker.ends.clients().count() == 0);
+    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
     assert!(bench.heard(1).is_empty(), "nothing behind QUIT is looked at");
 }
 
@@ -427,7 +427,7 @@ fn clients_are_listed_and_killed() {
     assert!(list.contains(" name=other ") && list.contains(" cmd=client|list "), "{list}");
     one.send(&["CLIENT KILL TYPE normal", "PING"]);
     bench.expect(&mut one, ":1\r\n+PONG\r\n");
-    assert_eq!(bench.worker.ends.clients().count(), 1);
+    assert_eq!(bench.worker.relay.clients.iter().count(), 1);
 }
 
 #[test]
@@ -436,9 +436,9 @@ fn lists_of_clients_do_not_pile_up() {
     let mut client = bench.connect();
     bench.send_all(&mut client, &[&format!("CLIENT SETNAME {}", "x".repeat(100_000))]);
     bench.expect(&mut client, "+OK\r\n");
-    let token = bench.worker.ends.clients().next().unwrap().token;
+    let token = bench.worker.relay.clients.iter().next().unwrap().token;
     client.send(&["CLIENT LIST"; 1000]);
-    let unread = |bench: &Bench| bench.worker.net.output_pending(token);
+    let unread = |bench: &Bench| bench.worker.relay.net.output_pending(token);
     // The system may take some at any moment; below half of the bound the proxy goes on.
     bench.until("it leaves much unread", |bench| unread(bench) > 1 << 19);
     assert!(unread(&bench) < 2 << 20);

@@ -22,7 +22,7 @@ fn the_output_limit_bounds_such_a_client() {
     bench.send_all(&mut client, &[&format!("CLIENT SETNAME {}", "x".repeat(100_000))]);
     bench.expect(&mut client, "+OK\r\n");
     client.send(&["CLIENT LIST"; 1000]);
-    bench.until("it is closed", |bench| bench.worker.ends.clients().count() == 0);
+    bench.until("it is closed", |bench| bench.worker.relay.clients.iter().count() == 0);
 }
 
 #[test]
@@ -32,5 +32,5 @@ fn requests_of_a_client_that_has_closed_are_carried_out() {
     client.send(&[vec!["SELECT 1"], vec!["SET a 1"; 1000]].concat());
     drop(client);
     bench.until("all are carried out", |bench| bench.heard(2).len() == 1000);
-    bench.until("it is forgotten", |bench| bench.worker.ends.clients().count() == 0);
+    bench.until("it is forgotten", |bench| bench.worker.relay.clients.iter().count() == 0);
 }

@@ -44,7 +44,7 @@ fn nobody_waits_for_a_shard_without_a_master() {
     bench.change_routes(|routes| routes.shards[2].master = None);
     let (mut one, mut other) = (bench.connect(), bench.connect());
     one.send(&["BLPOP a 0"]);
-    bench.until("it waits", |bench| !bench.worker.to_send.is_empty());
+    bench.until("it waits", |bench| !bench.worker.relay.links.to_send.is_empty());
     other.send(&["CLIENT UNBLOCK 1"]);
     bench.expect(&mut other, ":1\r\n");
     bench.expect(&mut one, NOTHING);
@@ -57,7 +57,7 @@ fn a_client_can_be_unblocked_while_no_shard_has_its_slot() {
     bench.change_routes(|routes| routes.shards[2].slots = SlotSet::default());
     let (mut one, mut other) = (bench.connect(), bench.connect());
     one.send(&["BLPOP a 0"]);
-    bench.until("it waits", |bench| bench.worker.errands.next_ms().is_some());
+    bench.until("it waits", |bench| bench.worker.relay.retries.next_ms().is_some());
     other.send(&["CLIENT UNBLOCK 1 ERROR"]);
     bench.expect(&mut other, ":1\r\n");
     bench.expect(&mut one, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n");
@@ -91,7 +91,7 @@ fn waits_end_in_time_although_nobody_can_be_asked() {
     bench.change_routes(|routes| routes.shards[2].master = None);
     let mut client = bench.connect();
     client.send(&["BLPOP a 5"]);
-    bench.until("it waits", |bench| !bench.worker.to_send.is_empty());
+    bench.until("it waits", |bench| !bench.worker.relay.links.to_send.is_empty());
     bench.skip(5000);
     bench.expect(&mut client, NOTHING);
     client.send(&["WAIT 1 5000"]);
@@ -101,7 +101,7 @@ fn waits_end_in_time_although_nobody_can_be_asked() {
     // Nor does anybody have its slot.
     bench.change_routes(|routes| routes.shards[2].slots = SlotSet::default());
     client.send(&["BLPOP a 5"]);
-    bench.until("it waits", |bench| bench.worker.errands.next_ms().is_some());
+    bench.until("it waits", |bench| bench.worker.relay.retries.next_ms().is_some());
     bench.skip(5000);
     bench.expect(&mut client, NOTHING);
 }
@@ -222,7 +222,7 @@ fn an_idle_worker_waits_for_the_next_master_however_long_that_takes() {
     let master = bench.routes.shards[2].master.take();
     bench.change_routes(|_| {});
     bench.shards[2].hang_up();
-    bench.until("it has no master", |bench| !bench.worker.to_send.is_empty());
+    bench.until("it has no master", |bench| !bench.worker.relay.links.to_send.is_empty());
     bench.skip(60_000);
     bench.turn();
     bench.answers(2, |_| Some(POPPED.to_owned()));
@@ -238,7 +238,7 @@ fn a_worker_whose_pop_may_have_happened_loses_its_connection() {
     client.send(&["BRPOP a 0"]);
     bench.until("it is asked", |bench| bench.heard(2).len() == 1);
     // However slow this test runs, the command was sent just now.
-    bench.worker.ends.clients_mut().for_each(|client| client.flow.waits_since_ms = u64::MAX);
+    bench.worker.relay.clients.iter_mut().for_each(|client| client.flow.waits_since_ms = u64::MAX);
     bench.shards[2].hang_up();
     bench.expect_end(&mut client);
     assert_eq!(bench.heard(2).len(), 1);

@@ -1,0 +1,196 @@
+//! All clients of a worker, and the lists of clients that need attention.
+
+use std::collections::VecDeque;
+
+use catalog::{Args, CommandSpec, Group, wait_ms};
+use net::Token;
+
+use super::Client;
+use crate::link::profile::ProfileId;
+use crate::link::queue::Due;
+use crate::link::{Link, Purpose};
+use crate::request::Request;
+use crate::routing::dispatch::only_reads;
+
+/// A command without a reply after this long has found nothing to pop, ms.
+const PARKED_MS: u64 = 200;
+
+#[derive(Debug, Default)]
+pub(crate) struct Clients {
+    /// Each client is at the index of its token.
+    table: Vec<Option<Box<Client>>>,
+    /// Clients whose input is processed in the next pass.
+    pub(crate) ready: Vec<Token>,
+    /// Clients that have left too much output unread.
+    pub(crate) unread: VecDeque<Token>,
+    /// Clients with CLIENT TRACKING ON BCAST.
+    pub(crate) broadcast_trackers: Vec<Token>,
+}
+
+impl Clients {
+    #[inline]
+    pub(crate) fn get(&self, token: Token) -> Option<&Client> {
+        self.at(token.index()).filter(|client| client.token == token)
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, token: Token) -> Option<&mut Client> {
+        self.table.get_mut(token.index())?.as_deref_mut().filter(|client| client.token == token)
+    }
+
+    pub(crate) fn insert(&mut self, client: Client) {
+        let index = client.token.index();
+        if index >= self.table.len() {
+            self.table.resize_with(index + 1, || None);
+        }
+        self.table[index] = Some(Box::new(client));
+    }
+
+    pub(crate) fn remove(&mut self, token: Token) -> Option<Client> {
+        let entry = self.table.get_mut(token.index())?;
+        entry.take_if(|client| client.token == token).map(|client| *client)
+    }
+
+    /// The length of the table, for a walk in slices with [`Clients::at`].
+    pub(crate) fn places(&self) -> usize {
+        self.table.len()
+    }
+
+    #[inline]
+    pub(crate) fn at(&self, place: usize) -> Option<&Client> {
+        self.table.get(place)?.as_deref()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Client> {
+        self.table.iter().filter_map(Option::as_deref)
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+        self.table.iter_mut().filter_map(Option::as_deref_mut)
+    }
+
+    /// Has a client looked at in the next [`Worker::hear`].
+    #[inline]
+    pub(crate) fn list(&mut self, token: Token) {
+        if let Some(client) = self.get_mut(token)
+            && !client.flow.is_listed
+        {
+            client.flow.is_listed = true;
+            self.ready.push(token);
+        }
+    }
+
+    /// Closes a client when it has the replies to what it has asked so far.
+    pub(crate) fn dismiss(&mut self, token: Token, now_ms: u64) {
+        if let Some(client) = self.get_mut(token) {
+            client.flow.leaving_ms.get_or_insert(now_ms);
+            client.flow.is_stopped = true;
+            self.list(token);
+        }
+    }
+
+    pub(crate) fn end_wait_for_link(&mut self, token: Token) {
+        if let Some(client) = self.get_mut(token) {
+            client.flow.waits_for_link = false;
+            self.list(token);
+        }
+    }
+
+    pub(crate) fn note_end(&mut self, token: Token) {
+        if let Some(client) = self.get_mut(token) {
+            client.flow.has_ended = true;
+            self.list(token);
+        }
+    }
+
+    /// Takes a new request of a client.
+    #[inline]
+    pub(crate) fn begin_request(
+        &mut self,
+        token: Token,
+        spec: &CommandSpec,
+        request: &[u8],
+        now_ms: u64,
+    ) -> Option<(ProfileId, Due)> {
+        let client = self.get_mut(token)?;
+        let due = Due {
+            to: client.begin(),
+            length: request.len(),
+            replies: 1,
+            only_reads: only_reads(spec),
+            may_call_scripts: spec.group == Group::Scripting,
+            refusals: 0,
+            since_ms: now_ms,
+        };
+        Some((client.profile, due))
+    }
+
+    /// Whether a request may begin that must be the only one of its client until it is answered. If not, it is deferred.
+    pub(crate) fn begins_alone(&mut self, token: Token, request: &Request<'_>) -> bool {
+        let Some(client) = self.get_mut(token) else { return false };
+        let is_alone = client.replies.due() == 0;
+        if is_alone {
+            client.flow.must_settle = true;
+        } else {
+            client.deferred = Some(request.bytes.to_vec());
+        }
+        is_alone
+    }
+
+    /// As [`Worker::begins_alone`], for a command that may wait: notes until when.
+    pub(crate) fn begins_to_wait(
+        &mut self,
+        token: Token,
+        spec: &CommandSpec,
+        request: &Request<'_>,
+        now_ms: u64,
+    ) -> bool {
+        let begins = self.begins_alone(token, request);
+        if begins {
+            self.note_wait(token, spec, &request.args, now_ms);
+        }
+        begins
+    }
+
+    fn note_wait(&mut self, token: Token, spec: &CommandSpec, args: &Args<'_>, now_ms: u64) {
+        let until_ms = wait_ms(spec, args).map(|ms| now_ms.saturating_add(ms));
+        if let Some(client) = self.get_mut(token) {
+            (client.flow.waits_since_ms, client.flow.waits_until_ms) = (now_ms, until_ms);
+        }
+    }
+
+    /// Whether a client has waited as long as it wanted to.
+    pub(crate) fn is_overdue(&self, token: Token, now_ms: u64) -> bool {
+        self.get(token).is_some_and(|client| {
+            let is_past = |until_ms: u64| until_ms <= now_ms;
+            client.is_waiting() && client.flow.waits_until_ms.is_some_and(is_past)
+        })
+    }
+
+    /// Whether the client waits for an event.
+    pub(crate) fn is_blocked(&self, token: Token) -> bool {
+        self.get(token).is_some_and(|it| it.flow.is_blocked && it.replies.due() > 0)
+    }
+
+    /// The client that waits for an event on this link.
+    pub(crate) fn blocked_on(&self, link: &Link) -> Option<Token> {
+        match link.purpose {
+            Purpose::Once { client } => Some(client).filter(|client| self.is_blocked(*client)),
+            _ => None,
+        }
+    }
+
+    /// Whether the command of a blocked client was parked at its node, and so may be sent to the next master.
+    pub(crate) fn is_parked(&self, token: Token, now_ms: u64) -> bool {
+        let client = self.get(token);
+        client.is_some_and(|client| now_ms.saturating_sub(client.flow.waits_since_ms) >= PARKED_MS)
+    }
+
+    /// A command was refused: if the client is queueing a transaction, that will not be carried out.
+    pub(crate) fn doom_transaction(&mut self, token: Token) {
+        let client = self.get_mut(token);
+        if let Some(transaction) = client.and_then(|client| client.transaction.as_mut()) {
+            transaction.is_doomed = true;
+        }
+    }
+}

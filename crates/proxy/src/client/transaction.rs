@@ -1,0 +1,49 @@
+//! The commands that a client has queued since MULTI, and the keys that it watches.
+
+use base::Slot;
+use catalog::CommandSpec;
+use wire::resp::response::encode_command;
+
+use crate::link::LinkId;
+
+/// Commands queued since MULTI.
+#[derive(Debug, Default)]
+pub(crate) struct Transaction {
+    pub(crate) queue: Vec<Queued>,
+    /// Length of their requests.
+    pub(crate) bytes: usize,
+    /// That of all keys so far.
+    pub(crate) slot: Option<Slot>,
+    /// A command was refused while queueing: EXEC will abort.
+    pub(crate) is_doomed: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) spec: &'static CommandSpec,
+    pub(crate) request: Vec<u8>,
+    /// That of its keys, or of its channel; `None`: any shard will do.
+    pub(crate) slot: Option<Slot>,
+}
+
+/// Keys that a client watches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Watch {
+    pub(crate) slot: Slot,
+    /// `None`: it is lost, which counts as a change.
+    pub(crate) link: Option<LinkId>,
+}
+
+/// `PUBLISH` belongs to the shard of its channel, whatever the keys of the transaction are.
+pub(crate) fn is_message(spec: &CommandSpec) -> bool {
+    matches!(spec.name, "publish" | "spublish")
+}
+
+/// The requests of a transaction, as one shard carries it out.
+pub(crate) fn write_transaction<'a>(requests: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_command(&mut bytes, &[b"MULTI"]);
+    requests.for_each(|request| bytes.extend_from_slice(request));
+    encode_command(&mut bytes, &[b"EXEC"]);
+    bytes
+}

@@ -1,0 +1,153 @@
+//! Commands that wait for an event, and CLIENT UNBLOCK. Each wait has a dedicated link, so that no other request waits for it.
+//!
+//! The node usually ends a wait. But a node counts the timeout from zero when a command arrives late or as a retry, so the proxy also
+//! ends overdue waits.
+//!
+//! ```text
+//!   BLPOP a 5 --> node --2 s--> MOVED
+//!       5 s later at most         `--> BLPOP a 5 --> other node --3 s--> POLLUX UNBLOCK --> null, as after a timeout
+//! ```
+
+use catalog::{Args, CommandSpec};
+use net::Token;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+
+use super::forward;
+use crate::hub::Message;
+use crate::link::{Link, LinkId, Purpose};
+use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::pending::rounds::Rounds;
+use crate::relay::Relay;
+use crate::request::{CROSS_SLOT, Request, may_wait};
+use crate::routing::dispatch::Keys;
+use crate::split::reads_streams;
+
+pub(super) fn block(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) {
+    let keys = Keys::of(spec, &request.args, &relay.router.map);
+    if let (Keys::OneSlot(slot), false) = (keys, may_wait(spec, &request.args)) {
+        return forward::to_owner(relay, token, spec, slot, request.bytes);
+    }
+    if reads_streams(spec) && !matches!(keys, Keys::None | Keys::OneSlot(_)) {
+        return read_streams(relay, token, spec, request);
+    }
+    let rounds = match keys {
+        Keys::None | Keys::OneSlot(_) => Ok(None),
+        Keys::OneShard(_) | Keys::Scattered => {
+            let rounds = Rounds::new(spec, &request.args, &relay.router.map);
+            rounds.and_then(|rounds| rounds.map(Some).ok_or(CROSS_SLOT))
+        }
+    };
+    let rounds = match rounds {
+        Ok(rounds) => rounds,
+        Err(error) => return relay.answer(token, |reply| reply.error(&error)),
+    };
+    if !relay.clients.begins_to_wait(token, spec, request, relay.env.now_ms) {
+        return;
+    }
+    if let Some(client) = relay.clients.get_mut(token) {
+        client.flow.is_blocked = true;
+    }
+    let Some((profile, due)) =
+        relay.clients.begin_request(token, spec, request.bytes, relay.env.now_ms)
+    else {
+        return;
+    };
+    let place = match keys {
+        Keys::OneSlot(slot) => relay.router.map.owner(slot),
+        Keys::OneShard(place) => Some(place),
+        Keys::None | Keys::Scattered => Some(relay.router.map.any()),
+    };
+    match (rounds, place) {
+        (Some(rounds), _) if keys == Keys::Scattered => {
+            relay.send_in_rounds(Some(token), profile, due, rounds);
+        }
+        (_, Some(place)) => relay.send_dedicated(token, profile, place, due, request.bytes),
+        (_, None) => relay.postpone(profile, Some(token), due, request.bytes),
+    }
+}
+
+/// Reads streams in several slots: all shards are asked at once, as none takes anything away.
+fn read_streams(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) {
+    if may_wait(spec, &request.args) {
+        if !relay.clients.begins_to_wait(token, spec, request, relay.env.now_ms) {
+            return;
+        }
+        if let Some(client) = relay.clients.get_mut(token) {
+            client.flow.is_blocked = true;
+        }
+    }
+    forward::to_several(relay, token, spec, request);
+}
+
+/// CLIENT UNBLOCK: the worker that has the client does it, and says whether the client waited.
+pub(super) fn client_unblock(relay: &mut Relay, token: Token, args: &Args<'_>) {
+    let (id, with_error) = match parse(args) {
+        Ok(parsed) => parsed,
+        Err(error) => return relay.answer(token, |reply| reply.error(&error)),
+    };
+    let place = u64::try_from(id).ok().and_then(|id| relay.env.hub.find_client(id));
+    let Some((worker, client)) = place else {
+        return relay.answer(token, |reply| reply.integer(0));
+    };
+    let Some(caller) = relay.clients.get_mut(token) else { return };
+    let (to, profile) = (caller.begin(), caller.profile);
+    let (profile, plan) = (relay.profiles.share(profile), Plan::Sequence);
+    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
+    let gather = relay.gathers.insert(Answer { to, profile, options, plan }, 1);
+    let from = relay.env.number;
+    relay.env.hub.post(worker, Message::Unblock { from, gather, client, with_error });
+}
+
+/// Ends the wait of a client. Whether it did wait.
+pub(crate) fn unblock(relay: &mut Relay, token: Token, with_error: bool) -> bool {
+    let Some(client) = relay.clients.get_mut(token).filter(|client| client.is_waiting()) else {
+        return false;
+    };
+    // So that what is on its way to a node now does not wait there.
+    client.flow.waits_until_ms = Some(relay.env.now_ms);
+    if with_error {
+        let text = ErrorReply::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+        let mut error = Vec::new();
+        ReplyWriter::new(&mut error, Protocol::Resp2).error(&text);
+        relay.interpose(token, Plan::InPlaceOfNothing(error));
+    }
+    relay.gathers.end_rounds(token);
+    relay.end_waits(token);
+    true
+}
+
+/// Ends the waits that no node has ended in time.
+pub(crate) fn end_overdue_waits(relay: &mut Relay) {
+    let waiting = |(_, link): (LinkId, &Link)| match link.purpose {
+        Purpose::Once { client } => {
+            Some(client).filter(|client| relay.clients.is_overdue(*client, relay.env.now_ms))
+        }
+        _ => None,
+    };
+    let overdue: Vec<Token> = relay.links.iter().filter_map(waiting).collect();
+    for token in overdue {
+        unblock(relay, token, false);
+    }
+}
+
+/// `CLIENT UNBLOCK id [TIMEOUT | ERROR]`: who, and whether it hears an error.
+fn parse(args: &Args<'_>) -> Result<(i64, bool), ErrorReply> {
+    let with_error = match args.len() {
+        3 => false,
+        4 if args.is(3, "TIMEOUT") => false,
+        4 if args.is(3, "ERROR") => true,
+        4 => return Err(ErrorReply::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+        _ => return Err(ErrorReply::SYNTAX),
+    };
+    Ok((args.int(2)?, with_error))
+}

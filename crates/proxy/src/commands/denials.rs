@@ -1,0 +1,65 @@
+//! What the proxy refuses itself: wrong passwords, and commands that it answers or takes apart. Shards note it in their log, so that
+//! ACL LOG shows the same through every proxy.
+
+use acl::{Context, Denial, Reason};
+use catalog::{Args, CommandSpec};
+use net::Token;
+use wire::resp::reply::ErrorReply;
+use wire::resp::response::encode_command;
+
+use super::client_list;
+use crate::link::queue::Due;
+use crate::relay::Relay;
+
+/// While more than this waits for a shard (bytes), nothing is noted: a client that tries many passwords must not fill the memory.
+const WAITING_BYTES_MAX: usize = 64 << 10;
+/// Of a key or channel no more is noted (bytes).
+const OBJECT_BYTES_MAX: usize = 1 << 10;
+
+/// Notes that a client may not run a command. Returns what it hears.
+#[cold]
+pub(super) fn deny(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    args: &Args<'_>,
+    denial: Denial,
+) -> ErrorReply {
+    let Some(client) = relay.clients.get(token) else { return ErrorReply::NOT_LOGGED_IN };
+    let text = denial.text(&client.session.user, spec);
+    let user = client.session.user.name().to_vec();
+    note_incident(relay, token, Reason::from(denial), denial.object(spec, args), &user);
+    format!("NOPERM {text}").into()
+}
+
+/// Notes a wrong name or password.
+pub(super) fn note_failed_login(relay: &mut Relay, token: Token, user: &[u8], args: &Args<'_>) {
+    relay.counts.authentication_failures += 1;
+    note_incident(relay, token, Reason::Auth, args.key(0), user);
+}
+
+fn note_incident(relay: &mut Relay, token: Token, reason: Reason, object: &[u8], user: &[u8]) {
+    let Some(client) = relay.clients.get(token) else { return };
+    let (profile, place) = (client.profile, relay.router.map.any());
+    let link = relay.profiles.link(profile, place);
+    if link.is_some_and(|id| relay.links[id].queue.length() > WAITING_BYTES_MAX) {
+        return;
+    }
+    let context = match client.transaction {
+        Some(_) => Context::Multi,
+        None => Context::Toplevel,
+    };
+    let line = client_list::client_line(relay, client);
+    let words: [&[u8]; 7] = [
+        b"POLLUX",
+        b"DENIED",
+        reason.name().as_bytes(),
+        context.name().as_bytes(),
+        &object[..object.len().min(OBJECT_BYTES_MAX)],
+        &user[..user.len().min(OBJECT_BYTES_MAX)],
+        line.trim_ascii_end(),
+    ];
+    let mut request = Vec::new();
+    encode_command(&mut request, &words);
+    relay.send_to_shard(profile, place, Due::own(request.len(), relay.env.now_ms), &request);
+}

@@ -1,0 +1,201 @@
+//! Decides for one request of a client whether it may run now, and which module runs it.
+
+use base::Slot;
+use catalog::{CommandSpec, Flag, Group};
+use net::Token;
+use wire::resp::reply::{ErrorReply, Protocol};
+
+use super::{connection, forward, one_shard, scripting, tracking, transaction};
+use crate::hub::Pause;
+use crate::link::positions::RequestKind;
+use crate::relay::Relay;
+use crate::request::{CROSS_SLOT, Request, resolve};
+use crate::routing::dispatch::{Dispatch, Keys, may_take_long, only_reads};
+use crate::routing::{Reach, join};
+
+const NO_CLUSTER: ErrorReply = ErrorReply::new(catalog::routing::NO_CLUSTER);
+
+#[inline]
+pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
+    let spec = match resolve(&request.args) {
+        Ok(spec) => spec,
+        Err(error) => return perform_unknown(relay, token, request, &error),
+    };
+    let Some(client) = relay.clients.get_mut(token) else { return };
+    client.session.last_command = Some(spec);
+    let is_plain = client.is_plain() && relay.env.pause.is_none();
+    if spec.group == Group::Scripting && !scripting::prepare(relay, token, spec, request) {
+        return;
+    }
+    if !is_plain && !admit(relay, token, spec, request) {
+        return;
+    }
+    if relay.replicas.are_read() && !keeps_order(relay, token, spec, request) {
+        return;
+    }
+    if relay.router.map.is_changing() && !may_follow(relay, token, spec, request) {
+        return;
+    }
+    let dispatch = relay.router.dispatch.of(spec);
+    if let Dispatch::Key(at) = dispatch {
+        let slot = Slot::of(request.args.key(usize::from(at)));
+        return forward::to_owner(relay, token, spec, slot, request.bytes);
+    }
+    perform_other(relay, token, spec, dispatch, request);
+}
+
+fn perform_other(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    dispatch: Dispatch,
+    request: &Request<'_>,
+) {
+    let error = match dispatch {
+        Dispatch::Here => return connection::perform_here(relay, token, spec, request),
+        Dispatch::Session => return connection::perform_session(relay, token, spec, request),
+        Dispatch::NoCluster => NO_CLUSTER,
+        Dispatch::Refused(text) => ErrorReply::new(text),
+        Dispatch::Any | Dispatch::All
+            if may_take_long(spec)
+                && !relay.clients.begins_to_wait(token, spec, request, relay.env.now_ms) =>
+        {
+            return;
+        }
+        Dispatch::Any => return forward::to_any(relay, token, spec, request.bytes),
+        Dispatch::All => return forward::to_several(relay, token, spec, request),
+        Dispatch::Key(_) | Dispatch::Keys | Dispatch::Split => {
+            match (Keys::of(spec, &request.args, &relay.router.map), dispatch) {
+                (Keys::None, _) => return forward::to_any(relay, token, spec, request.bytes),
+                (Keys::OneSlot(slot), _) => {
+                    return forward::to_owner(relay, token, spec, slot, request.bytes);
+                }
+                (Keys::OneShard(place), Dispatch::Split) => {
+                    let place = relay.router.place_of_request(place, request.bytes);
+                    return forward::to_shard(relay, token, spec, place, request.bytes);
+                }
+                (Keys::Scattered, Dispatch::Split) => {
+                    return forward::to_several(relay, token, spec, request);
+                }
+                (Keys::OneShard(_) | Keys::Scattered, _) => CROSS_SLOT,
+            }
+        }
+    };
+    relay.answer(token, |reply| reply.error(&error));
+}
+
+/// Whether a client that is in a special state may have the command asked now. If not, it was answered, queued or deferred.
+#[cold]
+fn admit(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) -> bool {
+    tracking::end_caching(relay, token, spec);
+    let Some(client) = relay.clients.get_mut(token) else { return false };
+    let is_listening = client.session.protocol == Protocol::Resp2 && client.is_subscribed();
+    let refusal = if !client.session.is_authenticated && !spec.has(Flag::NoAuth) {
+        Some(ErrorReply::NOT_LOGGED_IN)
+    } else if is_listening {
+        catalog::refuse_subscriber(spec)
+    } else if client.session.wants_debugger && is_eval(spec) {
+        Some(catalog::NOT_DEBUGGED)
+    } else {
+        None
+    };
+    if let Some(error) = refusal {
+        relay.clients.doom_transaction(token);
+        relay.answer(token, |reply| reply.error(&error));
+        return false;
+    }
+    if client.transaction.is_some() && !catalog::is_never_queued(spec.name) {
+        transaction::enqueue(relay, token, spec, request);
+        return false;
+    }
+    let queue = client.transaction.as_ref().map(|transaction| &transaction.queue);
+    let is_held = |pause: Pause| match queue {
+        Some(queue) if spec.name == "exec" => queue.iter().any(|it| pause.holds(it.spec)),
+        _ => pause.holds(spec),
+    };
+    if relay.env.pause.is_some_and(is_held) {
+        client.deferred = Some(request.bytes.to_vec());
+        return false;
+    }
+    true
+}
+
+/// Words that name no command, or a command with the wrong number of arguments.
+#[cold]
+fn perform_unknown(relay: &mut Relay, token: Token, request: &Request<'_>, error: &ErrorReply) {
+    if catalog::is_http(request.args.key(0)) {
+        tracing::warn!("client closed: it has sent a word of HTTP");
+        return relay.close_client(token);
+    }
+    if one_shard::perform(relay, token, request) {
+        return;
+    }
+    relay.clients.doom_transaction(token);
+    relay.answer(token, |reply| reply.error(error));
+}
+
+/// Whether a request may be asked now. If not, it is deferred until the client's reads are answered: replicas might show it what
+/// it is about to change.
+fn keeps_order(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) -> bool {
+    let kind = match () {
+        () if relay.replicas.answer(spec) => RequestKind::Read,
+        () if only_reads(spec) => RequestKind::Query,
+        () => RequestKind::Change,
+    };
+    let Some(client) = relay.clients.get_mut(token) else { return false };
+    let is_first = client.replies.due() == 0;
+    let may_begin = client.reading.begin(kind, is_first, relay.env.now_ms);
+    if !may_begin {
+        client.deferred = Some(request.bytes.to_vec());
+    }
+    may_begin
+}
+
+/// Whether a request may be asked now, while some shard gives slots away. If not, it is deferred until everything before it is
+/// answered.
+#[cold]
+fn may_follow(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) -> bool {
+    let reach = match relay.router.dispatch.of(spec) {
+        // It is about whole databases, or scripts that follow need it.
+        Dispatch::All => return relay.clients.begins_alone(token, request),
+        Dispatch::Session if spec.name == "exec" => reach_of_transaction(relay, token),
+        _ => relay.router.reach_of(spec, &request.args),
+    };
+    let (Some(reach), Some(client)) = (reach, relay.clients.get_mut(token)) else { return true };
+    if client.replies.due() == 0 {
+        client.flow.reach = None;
+    }
+    let under_way = client.flow.reach;
+    let could_overtake = matches!(
+        (under_way, reach),
+        (Some(Reach::All), Reach::Staying) | (Some(Reach::Staying), Reach::All)
+    );
+    if could_overtake {
+        client.deferred = Some(request.bytes.to_vec());
+    } else if reach != Reach::Moving {
+        client.flow.reach = Some(reach);
+    }
+    !could_overtake
+}
+
+/// The same of what a client has queued since MULTI.
+fn reach_of_transaction(relay: &Relay, token: Token) -> Option<Reach> {
+    let transaction = relay.clients.get(token)?.transaction.as_ref()?;
+    let reach = transaction.queue.iter().map(|it| relay.router.reach_on(it.spec, it.slot));
+    reach.fold(None, join)
+}
+
+/// Whether the command brings a script, which may be meant for a debugger.
+fn is_eval(spec: &CommandSpec) -> bool {
+    matches!(spec.name.trim_end_matches("_ro"), "eval" | "evalsha")
+}

@@ -1,0 +1,18 @@
+//! The commands of clients. Each function here takes the [`Relay`](crate::relay::Relay), which never calls back.
+//!
+//! `dispatch` is the entry: it checks whether a request may run now, and passes the request to one of the other modules.
+
+pub(crate) mod blocking;
+pub(crate) mod client_list;
+mod connection;
+mod denials;
+pub(crate) mod dispatch;
+mod forward;
+mod monitor;
+mod one_shard;
+mod pause;
+pub(crate) mod pubsub;
+mod scripting;
+mod session;
+pub(crate) mod tracking;
+mod transaction;

@@ -1,0 +1,58 @@
+//! Moves a client to other links when its user, database, protocol or tracking has changed.
+
+use std::mem;
+
+use net::Token;
+
+use crate::link::profile::ProfileId;
+use crate::relay::Relay;
+
+/// Databases and protocols that a client has had and of which shards still remember what it read. With more it is told to forget
+/// everything.
+const FORMER_KEYS_MAX: usize = 4;
+
+/// Has the client's requests take the links for what it is now.
+pub(super) fn update_profile(relay: &mut Relay, token: Token) {
+    let Some(client) = relay.clients.get_mut(token) else { return };
+    let profile = relay.profiles.hold_key(client.key());
+    let former = mem::replace(&mut client.profile, profile);
+    if !relay.profiles.share_links(former, profile) {
+        leave_tracking(relay, token, former, profile);
+    }
+    relay.profiles.release(former);
+    let watch = relay.clients.get(token).and_then(|client| client.watch);
+    let watched = watch.and_then(|watch| watch.link);
+    // EXEC goes where the keys are watched: that link can change its database, but not its user.
+    if let Some(id) = watched {
+        let (now, then) =
+            (relay.profiles.key(profile), relay.profiles.key(relay.links[id].profile));
+        if (&now.user, now.is_resp3) != (&then.user, then.is_resp3) {
+            relay.break_watch(id);
+        }
+    }
+    // What follows goes by other links, where it could overtake what was asked before.
+    if let Some(client) = relay.clients.get_mut(token) {
+        client.flow.must_settle |= profile != former;
+    }
+}
+
+/// The requests of a client take other links from now on. If only its database or protocol has changed, shards go on telling it
+/// by the former ones what has changed of that which it has read, or of everything until they are heard by the new ones.
+fn leave_tracking(relay: &mut Relay, token: Token, former: ProfileId, now: ProfileId) {
+    let [then, now] = [former, now].map(|profile| relay.profiles.key(profile).without_caching());
+    if then.tracker.is_none() {
+        return;
+    }
+    let Some(client) = relay.clients.get_mut(token) else { return relay.end_tracking(&[then]) };
+    let is_same = (&then.user, then.tracker) == (&now.user, now.tracker);
+    let has_room = client.former_keys.len() < FORMER_KEYS_MAX;
+    if is_same && has_room && client.tracked().is_some() {
+        client.former_keys.retain(|key| *key != now && *key != then);
+        client.former_keys.push(then);
+        return;
+    }
+    let mut ended = mem::take(&mut client.former_keys);
+    ended.push(then);
+    ended.retain(|key| *key != now);
+    relay.end_tracking(&ended);
+}

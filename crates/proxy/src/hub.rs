@@ -1,0 +1,333 @@
+//! What the threads of a proxy share. Workers look at a number at the beginning of each turn, and at the rest only when it
+//! has grown.
+//!
+//! ```text
+//!   agent's port --change--> View { routes, settings, ... }        newest: Arc<View>
+//!                               |                                  version: 1, 2, 3 ...  <-- every worker, every turn
+//!                               '--wake--> workers
+//!   workers --report--> Report { listens, trouble }, clients       --> POLLUX STATE
+//! ```
+
+use std::collections::{BTreeMap, HashMap};
+use std::mem;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+#[cfg(test)]
+use std::time::Duration;
+use std::time::Instant;
+
+use base::metric::Figures;
+use base::routes::Routes;
+use base::{NodeId, ProxyId};
+use catalog::{CommandSpec, Flag};
+use net::{Admission, Token, Wake};
+
+use crate::metrics::Counts;
+use crate::request::client_filter::ClientFilter;
+use crate::scripts::Scripts;
+use crate::settings::{Settings, THREADS_MAX};
+
+/// The number of the proxy comes before these. JavaScript is exact up to 2^53.
+const CLIENT_ID_BITS: u32 = 36;
+
+/// What workers go by. It is replaced as a whole.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    pub(crate) routes: Arc<Routes>,
+    pub(crate) settings: Arc<Settings>,
+    /// Who may connect. What addresses have done is counted for all workers together.
+    pub(crate) access: Arc<Admission>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) phase: Phase,
+    pub(crate) pause: Option<Pause>,
+}
+
+/// What the lookout has found out.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Health {
+    /// Nodes that neither answer nor refuse connections, in order.
+    pub(crate) silent: Vec<NodeId>,
+    /// A version of the routes that names the same shards and masters as the routes of this proxy.
+    pub(crate) confirmed: u64,
+    /// Why the proxy must not have clients.
+    pub(crate) unfit: Option<&'static str>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    Serving,
+    /// No new clients, and the others are closed as soon as they have nothing to wait for.
+    Draining,
+    /// All clients are closed.
+    Ended,
+}
+
+/// CLIENT PAUSE.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Pause {
+    /// On the clock of the workers, ms.
+    pub(crate) until_ms: u64,
+    /// Also commands that only read.
+    pub(crate) is_all: bool,
+}
+
+impl Pause {
+    /// Whether the command has to wait for the end.
+    pub(crate) fn holds(self, spec: &CommandSpec) -> bool {
+        let may_write = spec.has(Flag::Write)
+            || spec.has(Flag::NoMandatoryKeys)
+            || matches!(spec.name, "publish" | "spublish");
+        // As in Redis: PFCOUNT notes what it has counted.
+        self.is_all || may_write && !spec.has(Flag::Readonly) || spec.name == "pfcount"
+    }
+}
+
+/// What a worker tells of itself.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Report {
+    pub(crate) listens: Option<SocketAddr>,
+    /// What keeps it from serving, for a person.
+    pub(crate) trouble: Option<String>,
+    /// Clients that wait for the end of CLIENT PAUSE.
+    pub(crate) paused: u64,
+}
+
+/// What workers say to each other.
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// To be answered as this part of an answer that worker `from` puts together.
+    Filter {
+        from: usize,
+        gather: usize,
+        part: usize,
+        filter: Arc<ClientFilter>,
+    },
+    Reply {
+        gather: usize,
+        part: usize,
+        text: Vec<u8>,
+    },
+    /// CLIENT UNBLOCK, to be answered with a number as the only part of an answer.
+    Unblock {
+        from: usize,
+        gather: usize,
+        client: Token,
+        with_error: bool,
+    },
+    /// Keys that client `from` may have cached have changed, and it redirects to client `to`.
+    Changed {
+        from: (usize, Token),
+        to: Token,
+        keys: Vec<u8>,
+    },
+    /// The client that this one redirects to is gone.
+    RedirectBroken {
+        client: Token,
+    },
+}
+
+/// How others reach a worker.
+#[derive(Debug)]
+struct Mailbox {
+    wake: Wake,
+    messages: Mutex<Vec<Message>>,
+    report: Mutex<Report>,
+    counts: Mutex<Counts>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Hub {
+    /// Zero on the clock of the workers.
+    begun: Instant,
+    /// What tests have put the clock forward by, ms.
+    #[cfg(test)]
+    pub(crate) skipped_ms: AtomicU64,
+    /// Grows with each change of `newest`.
+    version: AtomicU64,
+    newest: Mutex<Arc<View>>,
+    /// A place for each worker that there can be, filled from the front.
+    workers: Vec<OnceLock<Mailbox>>,
+    pub(crate) clients: AtomicU64,
+    last_client_id: AtomicU64,
+    /// How many reads each node has answered, where replicas answer them, too.
+    reads: Mutex<BTreeMap<NodeId, u64>>,
+    /// The worker and the connection of each client, by its CLIENT ID.
+    places: Mutex<HashMap<u64, (usize, Token)>>,
+    scripts: Mutex<Scripts>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Hub {
+    pub(crate) fn new(view: View) -> Hub {
+        Hub {
+            begun: Instant::now(),
+            #[cfg(test)]
+            skipped_ms: AtomicU64::new(0),
+            version: AtomicU64::new(1),
+            newest: Mutex::new(Arc::new(view)),
+            workers: (0..THREADS_MAX).map(|_| OnceLock::new()).collect(),
+            clients: AtomicU64::new(0),
+            last_client_id: AtomicU64::new(0),
+            reads: Mutex::default(),
+            places: Mutex::default(),
+            scripts: Mutex::default(),
+        }
+    }
+
+    /// Clients get numbers that no other proxy gives. Connections to one address end at several proxies: whoever closes a client by its
+    /// number must not meet that of somebody else.
+    #[must_use]
+    pub(crate) fn of(self, proxy: ProxyId) -> Hub {
+        let first = u64::from(proxy.0) << CLIENT_ID_BITS;
+        Hub { last_client_id: AtomicU64::new(first), ..self }
+    }
+
+    /// Milliseconds on the clock of the workers.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.now_us() / 1000
+    }
+
+    /// The same in microseconds.
+    pub(crate) fn now_us(&self) -> u64 {
+        let elapsed = self.begun.elapsed();
+        #[cfg(test)]
+        let elapsed = elapsed + Duration::from_millis(self.skipped_ms.load(Ordering::Relaxed));
+        u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// From now on there is one more worker, which is woken by this. Returns its number.
+    pub(crate) fn add_worker(&self, wake: Wake) -> usize {
+        let number = self.workers();
+        let mailbox = Mailbox {
+            wake,
+            messages: Mutex::default(),
+            report: Mutex::default(),
+            counts: Mutex::default(),
+        };
+        let is_free = self.workers[number].set(mailbox).is_ok();
+        assert!(is_free, "one thread employs all workers");
+        number
+    }
+
+    fn mailboxes(&self) -> impl Iterator<Item = &Mailbox> {
+        self.workers.iter().map_while(OnceLock::get)
+    }
+
+    fn mailbox(&self, worker: usize) -> &Mailbox {
+        self.workers[worker].get().expect("a worker has its number from here")
+    }
+
+    pub(crate) fn workers(&self) -> usize {
+        self.mailboxes().count()
+    }
+
+    /// A number for a new client of this worker: no other client of the instance has it, and later ones have larger numbers.
+    pub(crate) fn number_client(&self, worker: usize, token: Token) -> u64 {
+        let id = self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1;
+        lock(&self.places).insert(id, (worker, token));
+        id
+    }
+
+    /// The worker and the connection of a client.
+    pub(crate) fn find_client(&self, id: u64) -> Option<(usize, Token)> {
+        lock(&self.places).get(&id).copied()
+    }
+
+    pub(crate) fn forget_client(&self, id: u64) {
+        lock(&self.places).remove(&id);
+        self.clients.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn scripts(&self) -> MutexGuard<'_, Scripts> {
+        lock(&self.scripts)
+    }
+
+    pub(crate) fn view(&self) -> Arc<View> {
+        Arc::clone(&lock(&self.newest))
+    }
+
+    /// The newest view and its version, if that is another one than `seen`.
+    #[inline]
+    pub(crate) fn news(&self, seen: u64) -> Option<(u64, Arc<View>)> {
+        // The version is read first: a view that is newer than its version is looked at twice, and none is missed.
+        let version = self.version.load(Ordering::Acquire);
+        (version != seen).then(|| (version, self.view()))
+    }
+
+    /// Changes the view for all workers.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut View)) {
+        let mut newest = lock(&self.newest);
+        let mut view = View::clone(&newest);
+        change(&mut view);
+        *newest = Arc::new(view);
+        drop(newest);
+        self.version.fetch_add(1, Ordering::Release);
+        (0..self.workers()).for_each(|worker| self.wake(worker));
+    }
+
+    fn wake(&self, worker: usize) {
+        if let Err(error) = self.mailbox(worker).wake.wake() {
+            // It looks again at its next beat.
+            tracing::warn!(%error, "a worker could not be woken");
+        }
+    }
+
+    /// Leaves a message for a worker.
+    pub(crate) fn post(&self, worker: usize, message: Message) {
+        lock(&self.mailbox(worker).messages).push(message);
+        self.wake(worker);
+    }
+
+    pub(crate) fn take_messages(&self, worker: usize) -> Vec<Message> {
+        mem::take(&mut *lock(&self.mailbox(worker).messages))
+    }
+
+    pub(crate) fn report(&self, worker: usize, report: Report) {
+        *lock(&self.mailbox(worker).report) = report;
+    }
+
+    /// What a worker has counted so far.
+    pub(crate) fn publish_counts(&self, worker: usize, counts: &Counts) {
+        lock(&self.mailbox(worker).counts).clone_from(counts);
+    }
+
+    /// The metrics of all workers together, as of their last beats.
+    pub(crate) fn metrics(&self) -> Figures {
+        let mut sum = Counts::default();
+        self.mailboxes().for_each(|worker| sum.add(&lock(&worker.counts)));
+        sum.metrics(self.clients.load(Ordering::Relaxed), self.view().settings.maxclients)
+    }
+
+    /// Counts reads that these nodes have answered.
+    pub(crate) fn add_reads(&self, reads: impl Iterator<Item = (NodeId, u64)>) {
+        let mut all = lock(&self.reads);
+        reads.for_each(|(node, count)| *all.entry(node).or_default() += count);
+    }
+
+    /// How many reads each node has answered.
+    pub(crate) fn reads(&self) -> BTreeMap<NodeId, u64> {
+        lock(&self.reads).clone()
+    }
+
+    /// What the workers that take clients say together: where all of them listen, and the first trouble.
+    pub(crate) fn reports(&self) -> Report {
+        let listeners = self.mailboxes().take(self.view().settings.threads);
+        let reports: Vec<Report> = listeners.map(|worker| lock(&worker.report).clone()).collect();
+        let first = reports.first().and_then(|report| report.listens);
+        let are_all_there = reports.iter().all(|report| report.listens == first);
+        Report {
+            listens: first.filter(|_| are_all_there),
+            paused: self.count_paused(),
+            trouble: reports.into_iter().find_map(|report| report.trouble),
+        }
+    }
+
+    /// Clients that wait for the end of CLIENT PAUSE, as of the last beat of each worker.
+    pub(crate) fn count_paused(&self) -> u64 {
+        self.mailboxes().map(|worker| lock(&worker.report).paused).sum()
+    }
+}

@@ -1,0 +1,277 @@
+//! Links: what a shard is asked for clients of one profile, and the connection by which it is asked.
+//!
+//! ```text
+//!   Link { shard, profile, purpose }
+//!     |- queue        requests until they are answered; it outlives the connection
+//!     `- connection   to the master of the moment; made when there is something to ask
+//!          > POLLUX HELLO ..., POLLUX SERVE ..., request, request, ...        without waiting for an answer
+//! ```
+
+pub(crate) mod pool;
+pub(crate) mod positions;
+pub(crate) mod profile;
+pub(crate) mod queue;
+
+use std::collections::HashMap;
+use std::time::Duration;
+use std::{io, mem};
+
+use base::routes::NodeRoute;
+use base::{ClusterId, NodeId, Position, ProxyId, ShardId};
+use net::{Driver, TcpOptions, TlsConnector, Token};
+use positions::LinkPosition;
+use profile::{Key, ProfileId};
+use queue::{Due, Queue};
+use wire::resp::response::encode_command;
+use wire::resp::scan::ReplyScanner;
+
+use crate::conf::Conf;
+use crate::scripts::Sha;
+
+/// How long requests wait for a shard that has no master, ms.
+pub(crate) const PATIENCE_MS: u64 = 10_000;
+/// Between two attempts, ms.
+pub(crate) const RETRY_MS: u64 = 20;
+/// How long a node that is no master any more may answer what it was asked, ms. It says MOVED to what it has not carried out; one
+/// that hangs says nothing.
+pub(crate) const RETIRE_MS: u64 = 1000;
+/// To a node: the command before this one has waited enough. Without such a command it does nothing.
+pub(crate) const UNBLOCK: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$7\r\nUNBLOCK\r\n";
+/// Version of the protocol between the processes of a cluster.
+const VERSION: &[u8] = b"1";
+/// Where a node listens for proxies of its host, in its directory.
+const LINK_SOCKET: &str = "link.sock";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LinkId(pub(crate) usize);
+
+/// For whom a link is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    /// All clients of the profile.
+    Shared,
+    /// The same, for what the shard may hold while it gives slots away.
+    Moving,
+    /// The same, for reads that this replica answers. All others lead to masters.
+    Replica { node: NodeId },
+    /// One request of the client that may take long.
+    Once { client: Token },
+    /// What the client watches, until its EXEC.
+    Watch { client: Token },
+    /// That EXEC.
+    Exec { client: Token },
+    /// Subscriptions of the client.
+    Listen { client: Token },
+    /// MONITOR of the client.
+    Monitor { client: Token },
+    /// All requests of the client, as it tracks keys.
+    Track { client: Token },
+    /// Whoever needs one next.
+    Free,
+}
+
+impl Purpose {
+    /// Whether many clients use it at the same time.
+    #[inline]
+    pub(crate) fn is_for_all(self) -> bool {
+        matches!(self, Purpose::Shared | Purpose::Moving | Purpose::Replica { .. })
+    }
+
+    /// The client that has the link for a time.
+    pub(crate) fn client(self) -> Option<Token> {
+        match self {
+            Purpose::Shared
+            | Purpose::Moving
+            | Purpose::Replica { .. }
+            | Purpose::Track { .. }
+            | Purpose::Free => None,
+            Purpose::Once { client }
+            | Purpose::Watch { client }
+            | Purpose::Exec { client }
+            | Purpose::Listen { client }
+            | Purpose::Monitor { client } => Some(client),
+        }
+    }
+
+    /// The client without which nobody needs the link.
+    pub(crate) fn owner(self) -> Option<Token> {
+        match self {
+            Purpose::Track { client } => Some(client),
+            other => other.client(),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Link {
+    pub(crate) shard: ShardId,
+    pub(crate) profile: ProfileId,
+    pub(crate) purpose: Purpose,
+    pub(crate) queue: Queue,
+    pub(crate) connection: Option<NodeConnection>,
+    /// How new the data at its end is.
+    pub(crate) node_position: LinkPosition,
+    /// Replies to the next due that have come, if it brings several.
+    partial: Vec<u8>,
+    partial_count: u32,
+    /// The shard has another master, or none for good: this one answers what it was asked, until this time on the clock of the
+    /// worker.
+    pub(crate) retired_ms: Option<u64>,
+    /// No connection is tried before this, on the same clock.
+    pub(crate) retry_ms: u64,
+    /// When it was asked something, or had a node that was ready for that, on the same clock.
+    pub(crate) used_ms: u64,
+    /// Listed among the links that have something to send.
+    pub(crate) is_listed: bool,
+    /// Clients that go on when the queue is shorter.
+    pub(crate) waiting: Vec<Token>,
+    /// Scripts that were queued for the present connection, each with its `seen_us` at that time.
+    pub(crate) sent_scripts: HashMap<Sha, u64>,
+}
+
+impl Link {
+    /// Whether no node has answered the greeting of the present connection, or there is no connection.
+    pub(crate) fn is_ungreeted(&self) -> bool {
+        self.connection.as_ref().is_none_or(|connection| connection.greetings > 0)
+    }
+
+    pub(crate) fn new(shard: ShardId, profile: ProfileId, purpose: Purpose, now_ms: u64) -> Link {
+        Link {
+            shard,
+            profile,
+            purpose,
+            queue: Queue::default(),
+            connection: None,
+            node_position: LinkPosition::default(),
+            partial: Vec::new(),
+            partial_count: 0,
+            retired_ms: None,
+            retry_ms: 0,
+            used_ms: now_ms,
+            is_listed: false,
+            waiting: Vec::new(),
+            sent_scripts: HashMap::new(),
+        }
+    }
+
+    /// Takes a reply to a due that brings several. Returns all of them with the last one.
+    pub(crate) fn collect(&mut self, reply: &[u8], count: u32) -> Option<Vec<u8>> {
+        self.partial.extend_from_slice(reply);
+        self.partial_count += 1;
+        (self.partial_count == count).then(|| {
+            self.partial_count = 0;
+            mem::take(&mut self.partial)
+        })
+    }
+
+    /// The node does no more for the request of a client that has the link for itself. It may have had it for hours (BLPOP): only
+    /// from now on the client waits for a node.
+    pub(crate) fn end_service(&mut self, now_ms: u64) {
+        let is_ready = self.connection.as_ref().is_some_and(|connection| connection.greetings == 0);
+        if is_ready && matches!(self.purpose, Purpose::Once { .. }) {
+            self.queue.delay(now_ms - self.used_ms);
+            self.used_ms = now_ms;
+        }
+    }
+
+    /// The connection is gone. Returns the dues whose fate is unknown: none if its command `is_parked` at the node.
+    pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
+        self.end_service(now_ms);
+        (self.partial, self.partial_count) = (Vec::new(), 0);
+        let unsent = self.connection.take().map_or(0, |connection| connection.unsent);
+        self.queue.lose_connection(if is_parked { usize::MAX } else { unsent })
+    }
+}
+
+/// A connection to a node.
+#[derive(Debug)]
+pub(crate) struct NodeConnection {
+    pub(crate) token: Token,
+    /// Where it leads.
+    pub(crate) node: NodeRoute,
+    pub(crate) scanner: ReplyScanner,
+    /// Replies to POLLUX HELLO and POLLUX SERVE that are to come.
+    pub(crate) greetings: u32,
+    /// Bytes that had certainly not left this process when it was looked at last.
+    pub(crate) unsent: usize,
+}
+
+/// Begins a connection to a node: by its socket in the file system if the node is on this host, else over the network.
+pub(crate) fn reach(
+    net: &mut Driver,
+    conf: &Conf,
+    connector: Option<&TlsConnector>,
+    node: &NodeRoute,
+    patience: Duration,
+) -> io::Result<Token> {
+    let name = node.node.to_string();
+    if node.host == conf.host
+        && let Ok(token) = net.connect_unix(&conf.nodes.join(&name).join(LINK_SOCKET))
+    {
+        return Ok(token);
+    }
+    let options = TcpOptions::default();
+    match connector {
+        None => net.connect(node.address, &options, patience),
+        Some(tls) => net.connect_tls(node.address, &options, patience, tls, &name),
+    }
+}
+
+/// What a proxy says first: who it is, and whom it expects.
+pub(crate) fn write_hello(
+    out: &mut Vec<u8>,
+    own: (ClusterId, ProxyId, &[u8]),
+    shard: ShardId,
+    node: &NodeRoute,
+) {
+    let (cluster, proxy, secret) = own;
+    let facts = [cluster.to_string(), shard.to_string(), proxy.to_string()];
+    let incarnation = node.incarnation.to_string();
+    let [cluster, shard, proxy] = facts.each_ref().map(|fact| fact.as_bytes());
+    let words: [&[u8]; 9] =
+        [b"POLLUX", b"HELLO", VERSION, cluster, shard, proxy, incarnation.as_bytes(), b"0", secret];
+    encode_command(out, &words);
+}
+
+/// Makes the connection that of a client with this profile, which tracks keys if there are `options`.
+pub(crate) fn write_serve(out: &mut Vec<u8>, profile: &Key, options: &[&[u8]]) {
+    let db = profile.db.to_string();
+    let protocol: &[u8] = if profile.is_resp3 { b"3" } else { b"2" };
+    let words: [&[u8]; 5] = [b"POLLUX", b"SERVE", &profile.user, db.as_bytes(), protocol];
+    encode_command(out, &[words.as_slice(), options].concat());
+}
+
+/// Has a replica answer reads from here on, if it has everything up to `position`, and what its master had `lag_ms_max` ago.
+pub(crate) fn write_read(out: &mut Vec<u8>, position: Position, lag_ms_max: u64) {
+    let (position, lag) = (position.to_string(), lag_ms_max.to_string());
+    encode_command(out, &[b"POLLUX", b"READ", position.as_bytes(), lag.as_bytes()]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::map::tests::routes;
+
+    #[test]
+    fn the_words_between_proxy_and_node() {
+        let mut out = Vec::new();
+        let routes = routes(1);
+        let own = (ClusterId(0xc1), ProxyId(2), b"secret".as_slice());
+        let node = routes.shards[0].master.as_ref().unwrap();
+        write_hello(&mut out, own, ShardId(7), node);
+        let key = Key {
+            user: b"a b".as_slice().into(),
+            db: 3,
+            is_resp3: true,
+            tracker: None,
+            is_caching_said: false,
+        };
+        write_serve(&mut out, &key, &[b"ON"]);
+        let text = String::from_utf8(out).unwrap();
+        let words = text.split("\r\n").filter(|line| !line.starts_with(['*', '$']));
+        let cluster = "000000000000000000000000000000c1";
+        let expect =
+            format!("POLLUX HELLO 1 {cluster} shard-7 proxy-2 1 0 secret POLLUX SERVE a b 3 3 ON ");
+        assert_eq!(words.collect::<Vec<_>>().join(" "), expect);
+    }
+}

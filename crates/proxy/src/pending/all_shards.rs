@@ -1,0 +1,94 @@
+//! Commands for all shards, while the routes of this proxy may lack one. DBSIZE must not count a part, nor FLUSHALL leave one.
+//!
+//! ```text
+//!   to each known shard:  DBSIZE, POLLUX MAP <version>  -->  a node with newer routes names its shards
+//!   one of them was not asked:  wait for these routes, then ask it too; without them, an error after 10 s
+//!   a node answers INFO while it loads:  ask all shards again; after 10 s, answer with `loading:1`
+//! ```
+
+use std::mem;
+
+use base::ShardId;
+use wire::resp::response::encode_command;
+
+use super::gathers::Plan;
+use crate::env::Env;
+use crate::link::PATIENCE_MS;
+use crate::map::parse_layout;
+use crate::request::last_reply;
+use crate::routing::Router;
+use crate::split::{Next, Part, SplitCommand};
+
+/// A command that each shard must answer.
+#[derive(Debug)]
+pub(crate) struct AllShards {
+    split: SplitCommand,
+    /// What each shard is asked.
+    part: Part,
+    asked: Vec<ShardId>,
+    replies: Vec<Vec<u8>>,
+    /// The newest routes that a node has named: their version and shards.
+    newest: (u64, Vec<ShardId>),
+    /// INFO waits for loading shards until this time, on the clock of the worker.
+    loaded_by_ms: u64,
+}
+
+impl AllShards {
+    /// Takes the replies of shards, each of which ends with that to POLLUX MAP.
+    pub(crate) fn take(&mut self, replies: Vec<Vec<u8>>) {
+        for mut bytes in replies {
+            let last = last_reply(&bytes);
+            if let Some((version, layout)) = parse_layout(last).filter(|it| it.0 > self.newest.0) {
+                self.newest = (version, layout.iter().map(|(shard, _)| *shard).collect());
+            }
+            bytes.truncate(bytes.len() - last.len());
+            self.replies.push(bytes);
+        }
+    }
+
+    pub(crate) fn finish(&mut self) -> Next {
+        self.split.next(mem::take(&mut self.replies))
+    }
+}
+
+/// The plan for `parts`, which are the same request for each shard. Adds the question for newer routes to them.
+pub(crate) fn plan(split: SplitCommand, parts: &mut [Part], env: &Env, router: &Router) -> Plan {
+    let known = env.view.routes.version.max(env.view.health.confirmed).to_string();
+    for part in parts.iter_mut() {
+        encode_command(&mut part.request, &[b"POLLUX", b"MAP", known.as_bytes()]);
+        part.replies += 1;
+    }
+    let asked = router.map.shards().iter().map(|route| route.shard).collect();
+    let (part, replies, newest) = (parts[0].clone(), Vec::new(), (0, Vec::new()));
+    let loaded_by_ms = env.now_ms + PATIENCE_MS;
+    Plan::AllShards(Box::new(AllShards { split, part, asked, replies, newest, loaded_by_ms }))
+}
+
+/// The parts for shards that were left out; none if all have answered. `None`: the command must wait, because the routes
+/// lack a shard or a shard is loading.
+pub(crate) fn missing_parts(
+    command: &mut AllShards,
+    env: &Env,
+    router: &Router,
+) -> Option<Vec<Part>> {
+    let is_premature = command.replies.iter().any(|reply| command.split.is_premature(reply));
+    if is_premature && env.now_ms < command.loaded_by_ms {
+        command.replies.clear();
+        command.asked.clear();
+        return None;
+    }
+    if command.asked.is_empty() {
+        command.asked.extend(router.map.shards().iter().map(|route| route.shard));
+        let all = 0..command.asked.len();
+        return Some(all.map(|shard| Part { shard, ..command.part.clone() }).collect());
+    }
+    let (version, shards) = &command.newest;
+    let missing = shards.iter().filter(|shard| !command.asked.contains(shard));
+    let places: Vec<Option<usize>> = missing.map(|shard| router.map.place_of(*shard)).collect();
+    if places.contains(&None) && env.view.routes.version < *version {
+        return None;
+    }
+    let places = places.into_iter().flatten();
+    command.asked.extend(places.clone().map(|place| router.map.shard(place).shard));
+    Some(places.map(|shard| Part { shard, ..command.part.clone() }).collect())
+}

@@ -1,0 +1,233 @@
+//! Transactions that no single shard can carry out as a whole.
+//!
+//! ```text
+//!   MULTI  SET a  PUBLISH c  GET a  EXEC
+//!            |        |        |
+//!            '--------|--------'--> shard of a: MULTI SET GET EXEC     -> *2  +OK $1
+//!                     '-----------> shard of c: PUBLISH, afterwards    -> :3
+//!                                                      one reply       -> *3  +OK :3 $1
+//! ```
+//!
+//! With `cross-slot-transactions` each shard carries out its commands as one, and the whole is not atomic. The shard with the
+//! watched keys goes first: if they have changed, the others are asked nothing.
+
+use std::mem;
+
+use wire::resp::reply::{Protocol, ReplyWriter};
+use wire::resp::scan::ReplyScanner;
+
+use crate::client::transaction::{Queued, is_message, write_transaction};
+use crate::map::Map;
+use crate::request::last_reply;
+use crate::split::{Next, Part};
+
+#[derive(Debug)]
+pub(crate) struct Pieces {
+    /// The piece that has each command, in the order of the transaction.
+    pieces: Vec<usize>,
+    /// What the pieces have brought so far.
+    results: Vec<Results>,
+    /// Carried out when the watched keys have not changed.
+    others: Vec<Part>,
+    /// Published when the commands are carried out.
+    messages: Vec<Part>,
+    /// They were asked last.
+    are_messages_asked: bool,
+}
+
+/// The replies to the commands of a piece.
+#[derive(Debug)]
+enum Results {
+    /// One behind the other.
+    Each(Vec<u8>),
+    /// This one for all: they were not carried out.
+    All(Vec<u8>),
+}
+
+impl Results {
+    /// Those in the reply to EXEC.
+    fn of_exec(replies: &[u8]) -> Results {
+        let reply = last_reply(replies);
+        let header = reply.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        match reply {
+            [b'*', b'0'..=b'9', ..] => Results::Each(reply[header..].to_vec()),
+            _ => Results::All(reply.to_vec()),
+        }
+    }
+
+    /// Appends the reply to the next command.
+    fn take(&mut self, out: &mut Vec<u8>) {
+        match self {
+            Results::All(reply) => out.extend_from_slice(reply),
+            Results::Each(replies) => {
+                let end = ReplyScanner::default().find_end(replies).ok().flatten();
+                out.extend(replies.drain(..end.unwrap_or(replies.len())));
+            }
+        }
+    }
+}
+
+impl Pieces {
+    /// Cuts a transaction into what each shard can carry out. `None`: the shard at `home` can do all of it. `is_watched`: that
+    /// shard has watched keys.
+    pub(crate) fn cut(
+        queue: &[Queued],
+        map: &Map,
+        home: usize,
+        is_watched: bool,
+    ) -> Option<(Pieces, Vec<Part>)> {
+        let place = |queued: &Queued| queued.slot.and_then(|slot| map.owner(slot)).unwrap_or(home);
+        if queue.iter().all(|queued| place(queued) == home) {
+            return None;
+        }
+        let is_apart = |queued: &Queued| is_message(queued.spec) && place(queued) != home;
+        let mut shards: Vec<usize> = if is_watched { vec![home] } else { Vec::new() };
+        for queued in queue.iter().filter(|queued| !is_apart(queued)) {
+            if !shards.contains(&place(queued)) {
+                shards.push(place(queued));
+            }
+        }
+        let mut parts = Vec::new();
+        for shard in &shards {
+            let is_here = |queued: &&Queued| !is_apart(queued) && place(queued) == *shard;
+            let requests = queue.iter().filter(is_here).map(|queued| &*queued.request);
+            let replies = requests.clone().count() + 2;
+            parts.push(Part { shard: *shard, request: write_transaction(requests), replies });
+        }
+        let (mut pieces, mut messages) = (Vec::new(), Vec::new());
+        for queued in queue {
+            if is_apart(queued) {
+                pieces.push(shards.len() + messages.len());
+                let request = queued.request.clone();
+                messages.push(Part { shard: place(queued), request, replies: 1 });
+            } else {
+                let piece = shards.iter().position(|shard| *shard == place(queued));
+                pieces.push(piece.expect("each shard was noted above"));
+            }
+        }
+        let others = if is_watched { parts.split_off(1) } else { Vec::new() };
+        let results = Vec::new();
+        Some((Pieces { pieces, results, others, messages, are_messages_asked: false }, parts))
+    }
+
+    /// Takes the replies to the pieces that were asked last.
+    pub(crate) fn next(&mut self, replies: &[Vec<u8>]) -> Next {
+        if self.are_messages_asked {
+            self.results.extend(replies.iter().cloned().map(Results::Each));
+        } else {
+            self.results.extend(replies.iter().map(|replies| Results::of_exec(replies)));
+            if let [Results::All(refusal)] = self.results.as_slice() {
+                // What was not carried out publishes nothing.
+                return Next::Reply(refusal.clone());
+            }
+            if !self.others.is_empty() {
+                return Next::Ask(mem::take(&mut self.others));
+            }
+            self.are_messages_asked = true;
+            if !self.messages.is_empty() {
+                return Next::Ask(mem::take(&mut self.messages));
+            }
+        }
+        let mut out = Vec::new();
+        // Headers of arrays are the same in both protocols.
+        ReplyWriter::new(&mut out, Protocol::Resp2).array(self.pieces.len());
+        for piece in &self.pieces {
+            self.results[*piece].take(&mut out);
+        }
+        Next::Reply(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::Slot;
+    use wire::resp::response::encode_command;
+
+    use super::*;
+    use crate::map::tests::routes;
+
+    /// Slots of a, b and c are in shards 2, 0 and 1.
+    fn queue(lines: &[&str]) -> Vec<Queued> {
+        let queued = |line: &&str| {
+            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let mut request = Vec::new();
+            encode_command(&mut request, &words);
+            let slot = words.get(1).map(|key| Slot::of(key));
+            Queued { spec: catalog::find(words[0]).unwrap(), request, slot }
+        };
+        lines.iter().map(queued).collect()
+    }
+
+    fn shards(parts: &[Part]) -> Vec<(usize, usize)> {
+        parts.iter().map(|part| (part.shard, part.replies)).collect()
+    }
+
+    #[test]
+    fn one_shard_gets_the_whole() {
+        let map = Map::new(&routes(3));
+        assert!(Pieces::cut(&queue(&["set a 1", "ping", "publish a x"]), &map, 2, false).is_none());
+    }
+
+    #[test]
+    fn messages_follow_a_transaction_that_was_carried_out() {
+        let map = Map::new(&routes(3));
+        let queue = queue(&["set a 1", "publish c x", "get a"]);
+        let cut = || Pieces::cut(&queue, &map, 2, false).unwrap();
+        let (mut pieces, parts) = cut();
+        assert_eq!(shards(&parts), [(2, 4)]);
+        let done = b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$1\r\n1\r\n".to_vec();
+        let Next::Ask(parts) = pieces.next(&[done]) else { panic!("the message is missing") };
+        assert_eq!(shards(&parts), [(1, 1)]);
+        let reply = pieces.next(&[b":3\r\n".to_vec()]);
+        assert_eq!(reply, Next::Reply(b"*3\r\n+OK\r\n:3\r\n$1\r\n1\r\n".to_vec()));
+
+        let (mut pieces, _) = cut();
+        let refused = b"+OK\r\n-ERR no\r\n+QUEUED\r\n-EXECABORT x\r\n".to_vec();
+        assert_eq!(pieces.next(&[refused]), Next::Reply(b"-EXECABORT x\r\n".to_vec()));
+    }
+
+    #[test]
+    fn each_shard_carries_out_its_part() {
+        let map = Map::new(&routes(3));
+        let queue = queue(&["incr a", "incr b", "incr a"]);
+        let (mut pieces, parts) = Pieces::cut(&queue, &map, 2, false).unwrap();
+        assert_eq!(shards(&parts), [(2, 4), (0, 3)]);
+        let replies = [
+            "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:1\r\n:2\r\n",
+            "+OK\r\n-ERR x\r\n-EXECABORT y\r\n",
+        ];
+        let reply = pieces.next(&replies.map(|replies| replies.as_bytes().to_vec()));
+        assert_eq!(reply, Next::Reply(b"*3\r\n:1\r\n-EXECABORT y\r\n:2\r\n".to_vec()));
+    }
+
+    #[test]
+    fn the_shard_with_the_watched_keys_decides() {
+        let map = Map::new(&routes(3));
+        let queue = queue(&["incr b", "publish c x"]);
+        let cut = || Pieces::cut(&queue, &map, 2, true).unwrap();
+        let (mut pieces, parts) = cut();
+        assert_eq!(shards(&parts), [(2, 2)]);
+        let Next::Ask(parts) = pieces.next(&[b"+OK\r\n*0\r\n".to_vec()]) else { panic!("b") };
+        assert_eq!(shards(&parts), [(0, 3)]);
+        let Next::Ask(parts) = pieces.next(&[b"+OK\r\n+QUEUED\r\n*1\r\n:1\r\n".to_vec()]) else {
+            panic!("the message is missing")
+        };
+        assert_eq!(shards(&parts), [(1, 1)]);
+        let reply = pieces.next(&[b":3\r\n".to_vec()]);
+        assert_eq!(reply, Next::Reply(b"*2\r\n:1\r\n:3\r\n".to_vec()));
+
+        let (mut pieces, _) = cut();
+        let changed = b"+OK\r\n*-1\r\n".to_vec();
+        assert_eq!(pieces.next(&[changed]), Next::Reply(b"*-1\r\n".to_vec()));
+    }
+
+    #[test]
+    fn messages_alone_need_no_transaction() {
+        let map = Map::new(&routes(3));
+        let (mut pieces, parts) = Pieces::cut(&queue(&["publish b x"]), &map, 2, false).unwrap();
+        assert!(parts.is_empty());
+        let Next::Ask(parts) = pieces.next(&[]) else { panic!("the message is missing") };
+        assert_eq!(shards(&parts), [(0, 1)]);
+        assert_eq!(pieces.next(&[b":1\r\n".to_vec()]), Next::Reply(b"*1\r\n:1\r\n".to_vec()));
+    }
+}

@@ -1,0 +1,292 @@
+//! Sends the parts of a command that needs several requests, and completes its answer when all parts have replies.
+
+use std::mem;
+use std::sync::atomic::Ordering;
+
+use base::NodeId;
+use catalog::{Args, CommandSpec};
+use net::Token;
+use wire::resp::reply::ErrorReply;
+
+use super::Relay;
+use crate::link::profile::ProfileId;
+use crate::link::queue::{Due, Recipient};
+use crate::link::{LinkId, PATIENCE_MS, Purpose, UNBLOCK};
+use crate::pending::all_shards;
+use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::pending::rounds::Rounds;
+use crate::request::{Request, parse_commands, timeout_reply};
+use crate::routing::dispatch::Dispatch;
+use crate::split::{self, FromEnd, NOT_SERVED, Next, Part};
+
+const INCOMPLETE: ErrorReply = ErrorReply::new(
+    "CLUSTERDOWN this proxy does not know all shards: only some have carried out the command. Connect again and repeat it",
+);
+
+impl Relay {
+    /// Has the command carried out in parts, and `to` answered.
+    pub(crate) fn divide(
+        &mut self,
+        to: Recipient,
+        profile: ProfileId,
+        options: PartOptions,
+        spec: &'static CommandSpec,
+        request: &Request<'_>,
+    ) {
+        let protocol = self.profiles.protocol(profile);
+        match split::begin(spec, &request.args, &self.router.map, protocol) {
+            Ok((mut split, mut parts)) => {
+                split.may_lag = self.replicas.answer(spec);
+                if spec.name == "info" {
+                    split.add_page(self.own_info(&request.args));
+                }
+                let profile = self.profiles.share(profile);
+                // A question after a command that waits would end the wait.
+                let needs_all = self.router.dispatch.of(spec) == Dispatch::All
+                    && options.dedicated_to.is_none();
+                let plan = match needs_all && split.needs_each_shard() {
+                    true => all_shards::plan(split, &mut parts, &self.env, &self.router),
+                    false => Plan::Split(split),
+                };
+                self.gather(Answer { to, profile, options, plan }, parts);
+            }
+            Err(error) if error == NOT_SERVED => {
+                let PartOptions { only_reads, dedicated_to, since_ms } = options;
+                let due = Due { to, only_reads, ..Due::own(request.bytes.len(), since_ms) };
+                self.postpone(profile, dedicated_to, due, request.bytes);
+            }
+            Err(error) => self.deliver_error(to, 1, &error),
+        }
+    }
+
+    /// Asks these parts, and answers when all of them are.
+    pub(crate) fn gather(&mut self, answer: Answer, parts: Vec<Part>) {
+        self.gather_by(answer, parts, None);
+    }
+
+    /// The same, but if there is a `link` it is asked, and not those of the shards.
+    pub(crate) fn gather_by(&mut self, answer: Answer, parts: Vec<Part>, link: Option<LinkId>) {
+        let (profile, options) = (answer.profile, answer.options);
+        let may_lag = matches!(&answer.plan, Plan::Split(split) if split.may_lag);
+        let reader = if may_lag { self.gathers.client_of(answer.to) } else { None };
+        let may_call_scripts = matches!(answer.plan, Plan::Last | Plan::Pieces(_));
+        let gather = self.gathers.insert(answer, parts.len());
+        if parts.is_empty() {
+            return self.conclude(gather);
+        }
+        for (part, Part { shard, request, replies }) in parts.into_iter().enumerate() {
+            // Shards may have become fewer since the answer was begun: any other one says where the slots are now.
+            let shard =
+                if shard < self.router.map.shards().len() { shard } else { self.router.map.any() };
+            let due = Due {
+                to: Recipient::Part { gather, part },
+                length: request.len(),
+                replies: u32::try_from(replies).expect("fewer than bytes"),
+                only_reads: options.only_reads,
+                may_call_scripts,
+                refusals: 0,
+                since_ms: options.since_ms,
+            };
+            match (link, options.dedicated_to) {
+                (Some(link), _) => self.push(link, due, &request),
+                (None, Some(client)) => self.send_dedicated(client, profile, shard, due, &request),
+                (None, None) => {
+                    let shard = self.router.place_of_request(shard, &request);
+                    match reader {
+                        Some(client) => self.send_read(client, profile, shard, due, &request),
+                        None => self.send_to_shard(profile, shard, due, &request),
+                    };
+                }
+            }
+        }
+    }
+
+    pub(crate) fn send_in_rounds(
+        &mut self,
+        dedicated_to: Option<Token>,
+        profile: ProfileId,
+        due: Due,
+        mut rounds: Rounds,
+    ) {
+        let options = PartOptions { only_reads: false, dedicated_to, since_ms: self.env.now_ms };
+        let part = rounds.ask();
+        let (profile, plan) = (self.profiles.share(profile), Plan::Rounds(rounds));
+        self.gather(Answer { to: due.to, profile, options, plan }, vec![part]);
+    }
+
+    /// Asks the shard at `place` first where its streams end, if a command waits for what comes behind that. `false`: it does not.
+    pub(super) fn resolve_stream_ends(
+        &mut self,
+        client: Token,
+        profile: ProfileId,
+        place: usize,
+        due: Due,
+        request: &[u8],
+    ) -> bool {
+        if self.gathers.plans_above(due.to).any(|plan| matches!(plan, Plan::FromEnd(_))) {
+            // The ends are known. A `+` that is left names an entry that is there.
+            return false;
+        }
+        let commands = parse_commands(request);
+        let [command] = commands.as_slice() else { return false };
+        let Some(spec) = command.spec else { return false };
+        let protocol = self.profiles.protocol(profile);
+        let Some((reading, question)) = FromEnd::begin(spec, &command.args(), place, protocol)
+        else {
+            return false;
+        };
+        let options =
+            PartOptions { only_reads: true, dedicated_to: Some(client), since_ms: due.since_ms };
+        let (profile, plan) = (self.profiles.share(profile), Plan::FromEnd(reading));
+        self.gather(Answer { to: due.to, profile, options, plan }, vec![question]);
+        true
+    }
+
+    /// The replies to one part.
+    pub(crate) fn take_part(&mut self, gather: usize, part: usize, replies: &[u8]) {
+        if self.put_part(gather, part, replies.to_vec()) {
+            self.conclude(gather);
+        }
+    }
+
+    /// Returns whether it was the last part.
+    fn put_part(&mut self, gather: usize, part: usize, replies: Vec<u8>) -> bool {
+        let (is_last, satisfied) = self.gathers.put(gather, part, replies);
+        if let Some(client) = satisfied {
+            self.gathers.end_rounds(client);
+            self.end_waits(client);
+        }
+        is_last
+    }
+
+    /// All parts are answered. This may complete the answers above, however many there are, so it is a loop.
+    fn conclude(&mut self, mut gather: usize) {
+        loop {
+            let (mut answer, mut replies) = self.gathers.remove(gather);
+            let mut more = Vec::new();
+            if let Plan::AllShards(command) = &mut answer.plan {
+                command.take(mem::take(&mut replies));
+                let Some(parts) = all_shards::missing_parts(command, &self.env, &self.router)
+                else {
+                    return self.await_routes(answer);
+                };
+                more = parts;
+            }
+            let next = if more.is_empty() { answer.plan.next(replies) } else { Next::Ask(more) };
+            let reply = match next {
+                Next::Ask(parts) => {
+                    answer.options.since_ms = self.env.now_ms;
+                    return self.gather(answer, parts);
+                }
+                Next::Reply(reply) => reply,
+            };
+            self.profiles.release(answer.profile);
+            let Recipient::Part { gather: above, part } = answer.to else {
+                return self.deliver(answer.to, &reply);
+            };
+            if !self.put_part(above, part, reply) {
+                return;
+            }
+            gather = above;
+        }
+    }
+
+    /// Keeps an answer until the next routes or the next beat.
+    fn await_routes(&mut self, answer: Answer) {
+        if self.env.now_ms - answer.options.since_ms > PATIENCE_MS {
+            self.profiles.release(answer.profile);
+            return self.deliver_error(answer.to, 1, &INCOMPLETE);
+        }
+        let client = self.gathers.client_of(answer.to);
+        if let Some(client) = client.and_then(|token| self.clients.get_mut(token)) {
+            client.flow.must_settle = true;
+        }
+        self.gathers.unrouted.push(answer);
+    }
+
+    /// Goes on with the answers that wait for routes.
+    pub(crate) fn resume_unrouted(&mut self) {
+        for answer in mem::take(&mut self.gathers.unrouted) {
+            self.gather(answer, Vec::new());
+        }
+    }
+
+    /// Has what a client waits for go through another answer first.
+    pub(crate) fn interpose(&mut self, token: Token, plan: Plan) {
+        let Some(client) = self.clients.get(token) else { return };
+        let (profile, links) = (self.profiles.share(client.profile), client.links.clone());
+        let options =
+            PartOptions { only_reads: false, dedicated_to: Some(token), since_ms: self.env.now_ms };
+        let answer = Answer { to: Recipient::Nobody, profile, options, plan };
+        let gather = self.gathers.insert(answer, 1);
+        let is_it =
+            |to: &Recipient| matches!(to, Recipient::Client { token: to, .. } if *to == token);
+        let gathers = self.gathers.recipients_mut();
+        let links = self.links.iter_mut().filter(|(id, _)| links.contains(id));
+        let dues = links.filter_map(|(_, link)| link.queue.recipient_mut());
+        let retries = self.retries.recipients_mut();
+        let found = gathers.chain(dues).chain(retries).find(|to| is_it(to));
+        match found.map(|to| mem::replace(to, Recipient::Part { gather, part: 0 })) {
+            Some(to) => self.gathers.set_recipient(gather, to),
+            None => {
+                let (unused, _) = self.gathers.remove(gather);
+                self.profiles.release(unused.profile);
+            }
+        }
+    }
+
+    /// Has shards answer at once what a client waits for.
+    pub(crate) fn end_waits(&mut self, token: Token) {
+        let Some(client) = self.clients.get(token) else { return };
+        for id in client.links.clone() {
+            let Some(link) = self.links.get(id) else { continue };
+            // With a second due it was told so already.
+            if matches!(link.purpose, Purpose::Once { .. }) && link.queue.count() == 1 {
+                self.end_wait_at(id);
+            }
+        }
+    }
+
+    fn end_wait_at(&mut self, id: LinkId) {
+        let link = &mut self.links[id];
+        if link.connection.is_some() {
+            return self.push(id, Due::own(UNBLOCK.len(), self.env.now_ms), UNBLOCK);
+        }
+        // The shard has no master at present, so nobody was asked.
+        let protocol = self.profiles.protocol(link.profile);
+        for (due, request) in link.queue.take_all() {
+            self.deliver(due.to, &timeout_reply(&request, protocol));
+        }
+        self.release_if_done(id);
+    }
+
+    /// What the proxy adds to INFO: its clients, and in the section `Reads` how many reads each node has answered for them.
+    fn own_info(&self, args: &Args<'_>) -> String {
+        let is_wanted = |section: &[u8]| {
+            let names: [&[u8]; 4] = [b"all", b"default", b"everything", section];
+            let is_it = |name: &[u8]| names.iter().any(|known| name.eq_ignore_ascii_case(known));
+            args.len() == 1 || args.iter_from(1).any(is_it)
+        };
+        let mut page = String::new();
+        if is_wanted(b"clients") {
+            let clients = self.env.hub.clients.load(Ordering::Relaxed);
+            let paused = self.env.pause.map_or(0, |_| self.env.hub.count_paused());
+            page += &format!(
+                "# Clients\r\nconnected_clients:{clients}\r\nblocked_clients:{paused}\r\n"
+            );
+        }
+        if is_wanted(b"reads") && self.replicas.are_read() {
+            let is_master = |node: NodeId| {
+                let mut masters =
+                    self.router.map.shards().iter().filter_map(|route| route.master.as_ref());
+                masters.any(|master| master.node == node)
+            };
+            page += "# Reads\r\n";
+            for (node, reads) in self.env.hub.reads() {
+                let role = if is_master(node) { "master" } else { "replica" };
+                page += &format!("{node}:role={role},reads={reads}\r\n");
+            }
+        }
+        page
+    }
+}

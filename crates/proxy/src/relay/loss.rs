@@ -1,0 +1,188 @@
+//! Handles links that are lost or closed, and the requests that they held.
+//!
+//! Invariant: a blocked client (BRPOP) gets no error for a lost master, because the workers of job queues exit on errors.
+//! The client goes on waiting, or loses its connection.
+
+use net::Token;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+
+use super::Relay;
+use crate::link::profile::Key;
+use crate::link::queue::Recipient;
+use crate::link::{LinkId, PATIENCE_MS, Purpose, RETRY_MS};
+use crate::pending::retries::Retry;
+
+impl Relay {
+    /// The connection of a link is gone. What may be asked again will be; the others hear that nobody knows.
+    pub(crate) fn lose_link(&mut self, id: LinkId) {
+        let blocked = self.clients.blocked_on(&self.links[id]);
+        let is_parked =
+            blocked.is_some_and(|client| self.clients.is_parked(client, self.env.now_ms));
+        let link = &mut self.links[id];
+        let Some(connection) = &link.connection else { return };
+        let token = connection.token;
+        // A node that has never answered is given time.
+        link.retry_ms = if connection.greetings == 0 { 0 } else { self.env.now_ms + RETRY_MS };
+        let (shard, purpose, is_retired) = (link.shard, link.purpose, link.retired_ms.is_some());
+        let lost = link.lose_connection(self.env.now_ms, is_parked);
+        self.net.close(token);
+        self.links.remove_token(token);
+        if !lost.is_empty() {
+            blocked.into_iter().for_each(|client| self.hang_up(client));
+            let text = format!("ERR {shard} was lost: the command may have been carried out");
+            let error = ErrorReply::from(text);
+            for due in lost {
+                self.deliver_error(due.to, due.replies, &error);
+            }
+        }
+        if is_retired {
+            return self.remove_link(id);
+        }
+        match purpose {
+            Purpose::Shared | Purpose::Moving => self.links.list_if_queued(id),
+            Purpose::Replica { .. } => self.lose_replica(id),
+            Purpose::Track { client } => {
+                self.links.list_if_queued(id);
+                self.invalidate_all(client);
+            }
+            Purpose::Once { .. } => {
+                self.links.list_if_queued(id);
+                self.release_if_done(id);
+            }
+            Purpose::Watch { .. } | Purpose::Exec { .. } => self.break_watch(id),
+            Purpose::Listen { client } => self.resubscribe(client, id),
+            Purpose::Monitor { .. } => self.monitor_again(id),
+            Purpose::Free => self.remove_link(id),
+        }
+        self.end_long_wait(id);
+    }
+
+    /// Closes a link for good. What it was asked and may be asked again goes elsewhere.
+    pub(crate) fn remove_link(&mut self, id: LinkId) {
+        // The end of another link may have ended its client, and this one with it.
+        let Some(mut link) = self.links.remove(id) else { return };
+        self.profiles.forget_link(link.profile, id);
+        if let Some(token) = link.connection.as_ref().map(|connection| connection.token) {
+            self.net.close(token);
+            self.links.remove_token(token);
+        }
+        if let Some(client) = link.purpose.client().and_then(|token| self.clients.get_mut(token)) {
+            client.links.retain(|own| *own != id);
+        }
+        let blocked = self.clients.blocked_on(&link);
+        let lost = link.lose_connection(
+            self.env.now_ms,
+            blocked.is_some_and(|it| self.clients.is_parked(it, self.env.now_ms)),
+        );
+        if let Some(client) = blocked.filter(|_| !lost.is_empty()) {
+            self.hang_up(client);
+        }
+        let gone = ErrorReply::new("ERR the shard was left: the command may have been carried out");
+        for due in lost {
+            self.deliver_error(due.to, due.replies, &gone);
+        }
+        let (shard, dedicated_to) = (Some(link.shard), link.purpose.client());
+        let owner = link.purpose.owner();
+        let is_wanted = owner.is_none_or(|client| self.clients.get(client).is_some());
+        for (due, request) in link.queue.take_all() {
+            if matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. }) {
+                // No other link would pass messages on. What moves to another shard is subscribed there by `follow_channels`.
+                self.deliver(due.to, &b"+OK\r\n".repeat(due.replies as usize));
+                continue;
+            }
+            if !is_wanted {
+                self.deliver_error(due.to, due.replies, &gone);
+                continue;
+            }
+            let profile = self.profiles.share(link.profile);
+            self.retry_later(Retry { profile, shard, dedicated_to, due, request });
+        }
+        link.waiting.into_iter().for_each(|token| self.clients.end_wait_for_link(token));
+        self.profiles.release(link.profile);
+        if let Purpose::Track { client } = link.purpose {
+            self.invalidate_all(client);
+        }
+    }
+
+    /// Tells those who wait for a shard without a master that it has been too long.
+    pub(crate) fn end_long_waits(&mut self) {
+        self.links.to_send.clone().into_iter().for_each(|id| self.end_long_wait(id));
+    }
+
+    /// The same for one link, unless it is gone or has a connection. Also lets those go on who have waited for room in its queue.
+    fn end_long_wait(&mut self, id: LinkId) {
+        let Some(link) = self.links.get(id) else { return };
+        // Subscribers and blocked clients wait for as long as they like.
+        let may_wait = matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. });
+        if may_wait || link.connection.is_some() || self.clients.blocked_on(link).is_some() {
+            return;
+        }
+        let link = &mut self.links[id];
+        let until_ms = self.env.now_ms.checked_sub(PATIENCE_MS);
+        let overdue = until_ms.map_or_else(Vec::new, |until_ms| link.queue.take_old(until_ms));
+        let shard = link.shard;
+        for due in overdue {
+            let text = format!(
+                "CLUSTERDOWN {shard} has had no master for {} s: the command was not carried out",
+                PATIENCE_MS / 1000
+            );
+            self.deliver_error(due.to, due.replies, &ErrorReply::from(text));
+        }
+        self.wake_waiting(id);
+        self.release_if_done(id);
+    }
+
+    /// The link by which a client watches keys is of no use any more: that counts as a change of the keys.
+    pub(crate) fn break_watch(&mut self, id: LinkId) {
+        let link = &mut self.links[id];
+        let client = link.purpose.client().and_then(|token| self.clients.get_mut(token));
+        let protocol = client.as_ref().map_or(Protocol::Resp2, |client| client.session.protocol);
+        if let Some(watch) = client.and_then(|client| client.watch.as_mut()) {
+            watch.link = None;
+        }
+        let dues = link.queue.take_all();
+        self.remove_link(id);
+        for (due, _) in dues {
+            // WATCH and SELECT succeed, and EXEC finds that keys have changed.
+            let mut text = Vec::new();
+            let mut reply = ReplyWriter::new(&mut text, protocol);
+            if matches!(due.to, Recipient::Part { .. }) {
+                reply.null_array()
+            } else {
+                reply.ok()
+            }
+            self.deliver(due.to, &text);
+        }
+    }
+
+    /// A new connection has to be told what the client listens to.
+    fn resubscribe(&mut self, token: Token, id: LinkId) {
+        let place = self.router.channel_map.place_of(self.links[id].shard);
+        let client = self.clients.get_mut(token);
+        let subscriptions = client.and_then(|client| client.subscriptions.as_mut());
+        let subscriptions = subscriptions.filter(|subscriptions| !subscriptions.is_empty());
+        let (Some(place), Some(subscriptions)) = (place, subscriptions) else {
+            return self.remove_link(id);
+        };
+        // That is what the connections before it were to be told.
+        self.links[id].queue.drop_unawaited();
+        for (scope, names) in subscriptions.wanted_at(&self.router.channel_map, place) {
+            let names: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
+            self.send_subscriptions(id, Recipient::Nobody, scope, true, &names);
+        }
+    }
+
+    /// A new connection has to be asked as well.
+    fn monitor_again(&mut self, id: LinkId) {
+        if self.links[id].queue.is_empty() {
+            self.send_monitor(id, Recipient::Nobody);
+        }
+    }
+
+    /// Closes the links by which shards remember what a client has read.
+    pub(crate) fn end_tracking(&mut self, keys: &[Key]) {
+        for key in keys.iter().filter(|key| key.tracker.is_some()) {
+            self.profiles.links_of(key).into_iter().for_each(|id| self.remove_link(id));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Messages that nodes push without a request: published messages, MONITOR lines and invalidations.
+//!
+//! Invariant: an invalidation follows the replies that it makes outdated. If such a reply may still be held in the proxy, the
+//! invalidation is sent twice.
+
+use std::mem;
+
+use catalog::tracking::{Mode, Tracked};
+use net::Token;
+use wire::resp::reply::{Protocol, ReplyWriter};
+
+use super::Relay;
+use crate::client::subscriptions::first_word;
+use crate::client::{counted_output, output_limit};
+use crate::hub::Message;
+use crate::link::{LinkId, Purpose};
+
+/// How the push begins that names changed keys; an array of them follows.
+const CHANGED: &[u8] = b">2\r\n$10\r\ninvalidate\r\n";
+/// The same for a subscriber in RESP2.
+const CHANGED_MESSAGE: &[u8] = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n";
+/// In place of the keys: all of them.
+pub(crate) const EVERYTHING: &[u8] = b"_\r\n";
+/// Changes that wait to be told again. Instead of more, everything is.
+const AGAIN_COUNT_MAX: usize = 64;
+
+impl Relay {
+    /// Whether what a node says is no answer, but meant for the client that has the link. Then the client has it.
+    pub(super) fn take_message(&mut self, id: LinkId, reply: &[u8]) -> bool {
+        let link = &self.links[id];
+        match link.purpose {
+            Purpose::Listen { client } => self.take_published(client, reply),
+            Purpose::Monitor { client } if link.queue.is_empty() => {
+                self.push_message(client, &[reply]);
+                true
+            }
+            Purpose::Track { client } if reply[0] == b'>' => {
+                self.take_invalidation(client, reply);
+                true
+            }
+            Purpose::Free => true,
+            Purpose::Monitor { .. }
+            | Purpose::Shared
+            | Purpose::Moving
+            | Purpose::Replica { .. }
+            | Purpose::Track { .. }
+            | Purpose::Once { .. }
+            | Purpose::Watch { .. }
+            | Purpose::Exec { .. } => false,
+        }
+    }
+
+    /// Sends a client a message that is no reply. A client that does not read is closed, as its messages would fill the memory.
+    pub(crate) fn push_message(&mut self, token: Token, pieces: &[&[u8]]) {
+        let Some(output) = self.net.output(token) else { return };
+        pieces.iter().for_each(|piece| output.chunk().extend_from_slice(piece));
+        output.release();
+        self.counts.bytes_out += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        let unsent = self.net.output_pending(token);
+        let Some(client) = self.clients.get(token) else { return };
+        let bound = output_limit(&self.env.view.settings, client).hard_bytes;
+        let pending = counted_output(unsent, client.is_subscribed());
+        if bound > 0 && pending > bound {
+            tracing::warn!(pending, "client closed: it does not read what it is told");
+            self.close_client(token);
+        }
+    }
+
+    /// What a shard tells a client that listens. `false`: it is the answer to something.
+    fn take_published(&mut self, token: Token, reply: &[u8]) -> bool {
+        if reply[0] != b'>' || !first_word(reply).ends_with(b"message") {
+            return false;
+        }
+        let Some(client) = self.clients.get_mut(token) else { return true };
+        let Some(subscriptions) = &mut client.subscriptions else { return true };
+        let first = if client.session.protocol == Protocol::Resp3 { b'>' } else { b'*' };
+        if subscriptions.is_confirming {
+            subscriptions.held.push(first);
+            subscriptions.held.extend_from_slice(&reply[1..]);
+            let held = subscriptions.held.len() as u64;
+            let bound = self.env.view.settings.messages.hard_bytes;
+            if bound > 0 && held > bound {
+                tracing::warn!(held, "client closed: its subscription takes too long");
+                self.close_client(token);
+            }
+        } else {
+            self.push_message(token, &[&[first], &reply[1..]]);
+        }
+        true
+    }
+
+    /// Takes a push of a shard, which names keys that the client may have cached.
+    fn take_invalidation(&mut self, token: Token, push: &[u8]) {
+        if let Some(keys) = push.strip_prefix(CHANGED) {
+            self.invalidate(token, keys);
+        }
+    }
+
+    /// A shard no longer knows which keys the client has read, so the client is told to forget all of them.
+    pub(crate) fn invalidate_all(&mut self, token: Token) {
+        let client = self.clients.get_mut(token);
+        if let Some(tracking) = client.and_then(|client| client.tracking.as_mut()) {
+            tracking.may_have_missed |= tracking.tracked.mode == Mode::Broadcast;
+            self.invalidate(token, EVERYTHING);
+        }
+    }
+
+    /// What a client reads now is remembered by nobody: it is told to forget it, behind the reply.
+    pub(crate) fn invalidate_after_reply(&mut self, token: Token) {
+        let Some(client) = self.clients.get_mut(token) else { return };
+        if let Some(tracking) =
+            client.tracking.as_mut().filter(|tracking| tracking.tracked.remembers())
+        {
+            tracking.again = vec![EVERYTHING.to_vec()];
+            client.settle();
+        }
+    }
+
+    pub(crate) fn invalidate(&mut self, token: Token, keys: &[u8]) {
+        let Some(client) = self.clients.get_mut(token) else { return };
+        let Some(tracking) = &mut client.tracking else { return };
+        if client.replies.due() > 0
+            && (client.replies.has_early() || self.gathers.may_hold_reply_for(token))
+        {
+            if tracking.again.len() < AGAIN_COUNT_MAX {
+                tracking.again.push(keys.to_vec());
+            } else {
+                tracking.again = vec![EVERYTHING.to_vec()];
+            }
+            client.settle();
+        }
+        self.send_invalidation(token, keys);
+    }
+
+    /// Everything that the client has asked is answered.
+    pub(crate) fn repeat_invalidations(&mut self, token: Token) {
+        let client = self.clients.get_mut(token);
+        let Some(tracking) = client.and_then(|client| client.tracking.as_mut()) else { return };
+        for keys in mem::take(&mut tracking.again) {
+            self.send_invalidation(token, &keys);
+        }
+    }
+
+    fn send_invalidation(&mut self, token: Token, keys: &[u8]) {
+        let Some(client) = self.clients.get(token) else { return };
+        let Some(tracking) = &client.tracking else { return };
+        let (redirect, is_resp3) = (tracking.redirect, client.session.protocol == Protocol::Resp3);
+        match redirect {
+            None if is_resp3 => self.push_message(token, &[CHANGED, keys]),
+            None => {}
+            Some((worker, to)) => {
+                // As in Redis, null is that of the client that tracks.
+                let is_old_null = keys == EVERYTHING && !is_resp3;
+                let keys: &[u8] = if is_old_null { b"$-1\r\n" } else { keys };
+                let (from, keys) = ((self.env.number, token), keys.to_vec());
+                self.env.hub.post(worker, Message::Changed { from, to, keys });
+            }
+        }
+    }
+
+    /// A client is told what another one may have cached, which redirects to it.
+    pub(crate) fn take_redirected(&mut self, from: (usize, Token), to: Token, keys: &[u8]) {
+        let Some(client) = self.clients.get(to) else {
+            return self.env.hub.post(from.0, Message::RedirectBroken { client: from.1 });
+        };
+        if client.session.protocol == Protocol::Resp3 {
+            self.push_message(to, &[CHANGED, keys]);
+        } else if client.is_subscribed() {
+            self.push_message(to, &[CHANGED_MESSAGE, keys]);
+        }
+    }
+
+    /// The client that was to be told is gone.
+    pub(crate) fn break_redirect(&mut self, token: Token) {
+        let Some(client) = self.clients.get_mut(token) else { return };
+        let Some(tracking) = &mut client.tracking else { return };
+        tracking.tracked.is_redirect_broken = true;
+        if client.session.protocol == Protocol::Resp3 {
+            let mut text = Vec::new();
+            let mut push = ReplyWriter::new(&mut text, Protocol::Resp3);
+            push.push(2);
+            push.bulk(b"tracking-redir-broken");
+            push.integer(Tracked::redirect_number(Some(&tracking.tracked)));
+            self.push_message(token, &[&text]);
+        }
+    }
+}

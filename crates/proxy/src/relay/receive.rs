@@ -1,0 +1,158 @@
+//! Receives the replies of nodes, and matches each reply with its request.
+
+use std::mem;
+
+use net::Token;
+use tracing::{debug, warn};
+
+use super::Relay;
+use crate::link::queue::Recipient;
+use crate::link::{LinkId, Purpose, RETRY_MS};
+use crate::pending::retries::Retry;
+use crate::request::refusal_among;
+
+/// How much further than it has come a reply may grow before it is looked at again (bytes).
+const PARTIAL_BYTES_MORE: usize = 1 << 20;
+/// Clients that have filled a queue go on when it is this short (bytes).
+const QUEUE_BYTES_LOW: usize = 8 << 20;
+
+impl Relay {
+    /// Takes what a node has said.
+    pub(crate) fn receive(&mut self, id: LinkId, token: Token) {
+        let input = self.net.take_input(token);
+        let mut at = 0;
+        let expected = loop {
+            // A reply may have ended the connection.
+            let link = self.links.get_mut(id);
+            let connection = link.and_then(|link| link.connection.as_mut());
+            let Some(connection) = connection.filter(|connection| connection.token == token) else {
+                break 0;
+            };
+            match connection.scanner.find_end(&input[at..]) {
+                Ok(Some(length)) => {
+                    let reply = &input[at..at + length];
+                    at += length;
+                    self.take_reply(id, reply);
+                }
+                Ok(None) => break connection.scanner.expected(),
+                Err(error) => {
+                    warn!(node = %connection.node.node, %error, "a node does not speak RESP");
+                    self.lose_link(id);
+                    break 0;
+                }
+            }
+        };
+        let left = input.len() - at;
+        self.net.put_input(token, input, at);
+        if left > 0 {
+            self.net.allow_input(token, left + PARTIAL_BYTES_MORE, expected);
+        }
+        self.wake_waiting(id);
+    }
+
+    #[inline]
+    fn take_reply(&mut self, id: LinkId, reply: &[u8]) {
+        let link = &self.links[id];
+        if link.is_ungreeted() {
+            return self.take_greeting(id, reply);
+        }
+        if link.purpose.is_for_all() {
+            return self.take_next(id, reply);
+        }
+        if !self.take_message(id, reply) {
+            self.take_next(id, reply);
+            self.release_if_done(id);
+        }
+    }
+
+    /// Takes a reply to what the link was asked first.
+    #[inline]
+    fn take_next(&mut self, id: LinkId, reply: &[u8]) {
+        let link = &mut self.links[id];
+        let Some(due) = link.queue.next().copied() else {
+            warn!(shard = %link.shard, "a node has answered what it was not asked");
+            return self.lose_link(id);
+        };
+        if due.to == Recipient::Position {
+            link.queue.pop();
+            self.take_position(id, reply);
+        } else if due.replies == 1 && reply[0] != b'-' {
+            link.queue.pop();
+            self.note_reply(id, &due);
+            self.deliver(due.to, reply);
+        } else if let Some(replies) = link.collect(reply, due.replies) {
+            self.take_replies(id, &replies);
+        }
+    }
+
+    /// All replies to the next due are here, and one of them may say that a command was not carried out.
+    #[cold]
+    fn take_replies(&mut self, id: LinkId, replies: &[u8]) {
+        let queue = &self.links[id].queue;
+        if queue.next().is_some_and(|due| due.may_call_scripts) {
+            self.note_missing_scripts(queue.next_request(), replies);
+        }
+        let link = &mut self.links[id];
+        let request = link.queue.next_request();
+        let refusal = refusal_among(replies, request);
+        if refusal.is_some()
+            && matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. })
+        {
+            // It is asked again by the next connection.
+            self.lose_link(id);
+            if let Some(link) = self.links.get_mut(id) {
+                link.retry_ms = self.env.now_ms + RETRY_MS;
+            }
+            return;
+        }
+        if refusal.is_some() && matches!(link.purpose, Purpose::Watch { .. } | Purpose::Exec { .. })
+        {
+            return self.break_watch(id);
+        }
+        let request = refusal.map(|_| request.to_vec());
+        link.end_service(self.env.now_ms);
+        let Some(due) = link.queue.pop() else { return };
+        let (Some(refusal), Some(request)) = (refusal, request) else {
+            self.note_reply(id, &due);
+            return self.deliver(due.to, replies);
+        };
+        if matches!(link.purpose, Purpose::Replica { .. }) {
+            return self.take_refusal(id, due, &request, replies);
+        }
+        let (shard, dedicated_to) = (Some(link.shard), link.purpose.client());
+        let profile = self.profiles.share(link.profile);
+        self.retry_refused(Retry { profile, shard, dedicated_to, due, request }, replies, refusal);
+    }
+
+    /// A reply to POLLUX HELLO or POLLUX SERVE.
+    #[cold]
+    fn take_greeting(&mut self, id: LinkId, reply: &[u8]) {
+        let link = &mut self.links[id];
+        let Some(connection) = &mut link.connection else { return };
+        if reply[0] != b'-' {
+            connection.greetings -= 1;
+            link.used_ms = self.env.now_ms;
+            self.links.trouble = None;
+            return;
+        }
+        let (node, error) = (connection.node.node, String::from_utf8_lossy(reply));
+        // The node has carried out no request that followed the greeting.
+        connection.unsent = usize::MAX;
+        if matches!(link.purpose, Purpose::Replica { .. }) {
+            debug!(%node, %error, "a replica does not answer yet");
+        } else {
+            self.links.trouble =
+                Some(format!("{node} refuses this proxy: {}", error[1..].trim_end()));
+        }
+        self.lose_link(id);
+    }
+
+    /// Lets clients go on that have filled the queue of a link.
+    pub(super) fn wake_waiting(&mut self, id: LinkId) {
+        let Some(link) = self.links.get_mut(id) else { return };
+        if !link.waiting.is_empty() && link.queue.length() <= QUEUE_BYTES_LOW {
+            let waiting = mem::take(&mut link.waiting);
+            waiting.into_iter().for_each(|token| self.clients.end_wait_for_link(token));
+        }
+    }
+}

@@ -1,0 +1,391 @@
+//! Reads that replicas answer (`read-replicas`), so that a master does not have to.
+//!
+//! ```text
+//!   GET k --> whose turn is it?
+//!               master   --> the link that all clients share
+//!               replica  --> POLLUX READ 5-7 1000, if it was told something else before; GET k
+//!                              `- BEHIND, LAGGING, MOVED: the master is asked
+//!   after the requests of a turn: POLLUX POSITION --> what the clients have seen (`seen`)
+//! ```
+//!
+//! Invariants
+//! - Only replicas of the routes are asked, and only by links that are ready: nobody waits for one that is gone.
+//! - What a replica does not answer is asked of the master: a client hears of neither.
+
+use std::collections::HashMap;
+use std::mem;
+
+use base::routes::ShardRoute;
+use base::{NodeId, Position, ShardId};
+use catalog::{COMMANDS, Category, CommandSpec, Flag};
+use net::Token;
+use tracing::debug;
+
+use super::Relay;
+use crate::link::positions::{Lane, ReadState};
+use crate::link::profile::ProfileId;
+use crate::link::queue::{Due, Recipient};
+use crate::link::{Link, LinkId, Purpose, write_read};
+use crate::pending::retries::Retry;
+use crate::settings::ReplicaReads;
+
+const POSITION: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$8\r\nPOSITION\r\n";
+/// A replica that leaves a read without an answer for this long is left, ms.
+const SILENCE_MS_MAX: u64 = 1000;
+/// A link that was not used for this long is closed, ms.
+const IDLE_MS_MAX: u64 = 60_000;
+/// How long a replica is asked nothing after its link was lost, ms.
+const REST_AFTER_LOSS_MS: u64 = 1000;
+/// The same after it has said that its data is too old, or that it has none yet.
+const REST_AFTER_LAG_MS: u64 = 100;
+
+/// What a worker knows of replicas that are read from.
+#[derive(Debug)]
+pub(crate) struct Replicas {
+    settings: ReplicaReads,
+    /// By the id of the command: whether replicas answer it.
+    answered: Vec<bool>,
+    links: HashMap<(ProfileId, NodeId), LinkId>,
+    /// Who is asked nothing until this time on the clock of the worker.
+    resting: HashMap<NodeId, u64>,
+    /// The place of the next turn, by the place of the shard.
+    turns: Vec<usize>,
+    /// Reads that each node has answered, or a master was asked for, since they were reported.
+    reads: HashMap<NodeId, u64>,
+}
+
+/// Whether replicas answer a command: it reads keys, and neither a cursor, nor a script that was loaded, nor the time of the last
+/// access has to be the same there.
+fn is_answered(spec: &CommandSpec) -> bool {
+    let is_of_master = spec.categories.contains(Category::Scripting)
+        || spec.name.ends_with("scan")
+        || spec.name.starts_with("object|")
+        || matches!(spec.name, "pfcount" | "touch");
+    spec.has(Flag::Readonly) && !spec.keys.is_empty() && !is_of_master
+}
+
+impl Replicas {
+    pub(crate) fn new() -> Replicas {
+        Replicas {
+            settings: ReplicaReads::default(),
+            answered: COMMANDS.iter().map(is_answered).collect(),
+            links: HashMap::new(),
+            resting: HashMap::new(),
+            turns: Vec::new(),
+            reads: HashMap::new(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn are_read(&self) -> bool {
+        self.settings.are_on
+    }
+
+    /// Whether replicas may be asked for this.
+    #[inline]
+    pub(crate) fn answer(&self, spec: &CommandSpec) -> bool {
+        self.settings.are_on && self.answered[spec.id.index()]
+    }
+
+    fn count_read(&mut self, node: NodeId) {
+        *self.reads.entry(node).or_default() += 1;
+    }
+
+    /// What a replica is told first: position and lag of its data.
+    pub(crate) fn first_terms(&self) -> (Position, u64) {
+        (Position::default(), self.settings.lag_ms_max)
+    }
+
+    /// The replica whose turn it is to answer reads of a shard; `None`: it is that of the master.
+    fn next(&mut self, place: usize, route: &ShardRoute, now_ms: u64) -> Option<NodeId> {
+        self.resting.retain(|_, until_ms| *until_ms > now_ms);
+        let replicas = route.replicas.iter().map(|replica| replica.node);
+        let ready: Vec<NodeId> = replicas.filter(|node| !self.resting.contains_key(node)).collect();
+        if ready.is_empty() {
+            return None;
+        }
+        if place >= self.turns.len() {
+            self.turns.resize(place + 1, 0);
+        }
+        let turn = self.turns[place] % (ready.len() + self.settings.master_weight);
+        self.turns[place] = turn + 1;
+        ready.get(turn).copied()
+    }
+}
+
+/// Of a request that a node answers with its position.
+fn position_due(request: &[u8], now_ms: u64) -> Due {
+    Due { to: Recipient::Position, ..Due::own(request.len(), now_ms) }
+}
+
+impl Relay {
+    /// The instance may want reads to be answered by others.
+    pub(crate) fn apply_replica_settings(&mut self) {
+        let wanted = self.env.view.settings.replica_reads;
+        let former = mem::replace(&mut self.replicas.settings, wanted);
+        if former == wanted {
+            return;
+        }
+        if wanted.are_on && !former.are_on {
+            for client in self.clients.iter_mut() {
+                client.reading = ReadState::with_past();
+            }
+        }
+        // What is under way is answered before anything is asked in the new way.
+        self.router.epoch += 1;
+        let links: Vec<LinkId> = self.replicas.links.values().copied().collect();
+        links.into_iter().for_each(|id| self.leave_replica(id));
+    }
+
+    /// Asks whoever is to answer a read of a client: a replica, or the master of the shard at `place`.
+    pub(crate) fn send_read(
+        &mut self,
+        token: Token,
+        profile: ProfileId,
+        place: usize,
+        due: Due,
+        request: &[u8],
+    ) -> LinkId {
+        match self.choose_replica(token, profile, place) {
+            Some(id) => {
+                self.push(id, due, request);
+                id
+            }
+            None => self.send_read_to_master(profile, place, due, request),
+        }
+    }
+
+    fn send_read_to_master(
+        &mut self,
+        profile: ProfileId,
+        place: usize,
+        due: Due,
+        request: &[u8],
+    ) -> LinkId {
+        if let Some(master) = &self.router.map.shard(place).master {
+            self.replicas.count_read(master.node);
+        }
+        self.send_to_shard(profile, place, due, request)
+    }
+
+    /// The link to the replica that is to answer; `None`: the master is.
+    fn choose_replica(&mut self, token: Token, profile: ProfileId, place: usize) -> Option<LinkId> {
+        let (route, now_ms) = (self.router.map.shard(place), self.env.now_ms);
+        let shard = route.shard;
+        let client = self.clients.get_mut(token)?;
+        // It must not read what was there before it began to watch, or before it was told of a change. And what it tracks is
+        // remembered by masters alone.
+        let is_session =
+            client.watch.is_some() || client.subscriptions.is_some() || client.tracking.is_some();
+        // Replicas say nothing about slots that move.
+        let is_for_master = is_session || self.router.map.is_second(place);
+        let wanted = match is_for_master || client.reading.needs_masters(now_ms) {
+            true => None,
+            false => client.reading.reader(shard, || self.replicas.next(place, route, now_ms)),
+        };
+        let ready = wanted.and_then(|node| self.ready_link(shard, profile, node));
+        let client = self.clients.get_mut(token)?;
+        let needed = client.reading.ask(shard, ready.map(|(_, connection)| connection))?;
+        let (id, _) = ready?;
+        self.require(id, needed);
+        Some(id)
+    }
+
+    /// The link to a replica, with its connection, if it can be asked now. Otherwise it will be a moment later.
+    fn ready_link(
+        &mut self,
+        shard: ShardId,
+        profile: ProfileId,
+        node: NodeId,
+    ) -> Option<(LinkId, Token)> {
+        let id = match self.replicas.links.get(&(profile, node)).copied() {
+            Some(id) => id,
+            None => {
+                let id = self.open_link(shard, profile, Purpose::Replica { node });
+                self.replicas.links.insert((profile, node), id);
+                id
+            }
+        };
+        let link = &self.links[id];
+        if let Some(connection) = &link.connection {
+            return (connection.greetings == 0).then_some((id, connection.token));
+        }
+        if link.retry_ms <= self.env.now_ms {
+            self.links.list(id);
+        }
+        None
+    }
+
+    /// Has a replica answer what follows only if it has `position`.
+    fn require(&mut self, id: LinkId, position: Position) {
+        let Some(needed) = self.links[id].node_position.require(position) else { return };
+        let mut request = Vec::new();
+        write_read(&mut request, needed, self.replicas.settings.lag_ms_max);
+        self.push(id, position_due(&request, self.env.now_ms), &request);
+    }
+
+    /// Asks a node, after the requests that it is about to get, how new the data is that its replies have shown.
+    pub(super) fn request_position(&mut self, id: LinkId) {
+        let link = &mut self.links[id];
+        if link.purpose.is_for_all() && mem::take(&mut link.node_position.is_due) {
+            link.queue.push(position_due(POSITION, self.env.now_ms), POSITION);
+        }
+    }
+
+    /// Takes the answer to POLLUX POSITION and POLLUX READ: what was answered before shows nothing newer.
+    pub(super) fn take_position(&mut self, id: LinkId, reply: &[u8]) {
+        let Link { shard, purpose, node_position, .. } = &mut self.links[id];
+        let lane = Lane::link(*purpose);
+        let text = std::str::from_utf8(reply).ok().and_then(|text| text.strip_prefix('+'));
+        let position = text.and_then(|text| text.trim_end().parse::<Position>().ok());
+        // A node of an older version does not say it, nor does one that has no role: nobody knows how new its answers are.
+        let Some(position) = position else { return node_position.answered.clear() };
+        node_position.reached = position;
+        for (token, reply) in node_position.answered.drain(..) {
+            if let Some(client) = self.clients.get_mut(token) {
+                client.reading.place(*shard, lane, reply, position);
+            }
+        }
+    }
+
+    /// Notes that a client is about to get a reply which has come by this link.
+    #[inline]
+    pub(super) fn note_reply(&mut self, id: LinkId, due: &Due) {
+        if self.replicas.are_read() {
+            self.note_reply_position(id, due);
+        }
+    }
+
+    fn note_reply_position(&mut self, id: LinkId, due: &Due) {
+        let Some(token) = self.gathers.client_of(due.to) else { return };
+        let Link { shard, purpose, connection, node_position, .. } = &mut self.links[id];
+        let (Some(connection), Some(client)) = (connection, self.clients.get_mut(token)) else {
+            return;
+        };
+        let lane = Lane::link(*purpose);
+        let number = client.reading.hear(*shard, lane, connection.token, due.only_reads);
+        if purpose.is_for_all() {
+            node_position.answered.push((token, number));
+        }
+        if let Purpose::Replica { node } = purpose {
+            self.replicas.count_read(*node);
+        }
+    }
+
+    /// A replica has refused a read: `replies` says why.
+    pub(super) fn take_refusal(&mut self, id: LinkId, due: Due, request: &[u8], replies: &[u8]) {
+        // One that has not heard of a write yet, or has slots that move, answers other reads as before.
+        let is_about_this = replies.starts_with(b"-BEHIND ") || replies.starts_with(b"-MOVED ");
+        if !is_about_this && let Purpose::Replica { node } = self.links[id].purpose {
+            self.replicas.resting.insert(node, self.env.now_ms + REST_AFTER_LAG_MS);
+        }
+        self.retry_at_master(id, due, request);
+    }
+
+    /// A replica has not answered a read: the master of its shard is asked.
+    fn retry_at_master(&mut self, id: LinkId, due: Due, request: &[u8]) {
+        let link = &self.links[id];
+        let (shard, profile) = (link.shard, link.profile);
+        if let Some(client) =
+            self.gathers.client_of(due.to).and_then(|token| self.clients.get_mut(token))
+        {
+            client.reading.leave_replica(shard);
+        }
+        match self.router.map.place_of(shard) {
+            Some(place) => {
+                let place = self.router.place_of_request(place, request);
+                self.send_read_to_master(profile, place, due, request);
+            }
+            None => {
+                let (profile, request) = (self.profiles.share(profile), request.to_vec());
+                self.retry_later(Retry { profile, shard: None, dedicated_to: None, due, request });
+            }
+        }
+    }
+
+    /// Closes the link to a replica. What it has not answered is asked of the master.
+    pub(crate) fn leave_replica(&mut self, id: LinkId) {
+        let Some(link) = self.links.get_mut(id) else { return };
+        let unanswered = link.queue.take_all();
+        if let Purpose::Replica { node } = link.purpose {
+            self.replicas.links.remove(&(link.profile, node));
+        }
+        for (due, request) in unanswered {
+            if due.to != Recipient::Position {
+                self.retry_at_master(id, due, &request);
+            }
+        }
+        self.remove_link(id);
+    }
+
+    /// The same, and it gets some time to come back.
+    pub(super) fn lose_replica(&mut self, id: LinkId) {
+        if let Purpose::Replica { node } = self.links[id].purpose {
+            debug!(%node, "a replica is not read from for a while");
+            self.replicas.resting.insert(node, self.env.now_ms + REST_AFTER_LOSS_MS);
+        }
+        self.leave_replica(id);
+    }
+
+    /// Leaves replicas that hang, and closes links that nobody uses. Tells the other workers who has answered how many reads.
+    pub(crate) fn check_replicas(&mut self) {
+        if !self.replicas.reads.is_empty() {
+            self.env.hub.add_reads(self.replicas.reads.drain());
+        }
+        let (mut silent, mut idle) = (Vec::new(), Vec::new());
+        for id in self.replicas.links.values() {
+            let link = &self.links[*id];
+            match link.queue.oldest_ms() {
+                Some(since_ms) if self.env.now_ms > since_ms + SILENCE_MS_MAX => silent.push(*id),
+                None if self.env.now_ms > link.used_ms + IDLE_MS_MAX => idle.push(*id),
+                Some(_) | None => {}
+            }
+        }
+        silent.into_iter().for_each(|id| self.lose_replica(id));
+        idle.into_iter().for_each(|id| self.leave_replica(id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::map::tests::routes;
+
+    #[test]
+    fn replicas_answer_what_means_the_same_everywhere() {
+        let replicas = Replicas::new();
+        let check = |names: &str, expect: bool| {
+            for name in names.split(' ') {
+                let spec = catalog::find_full(name.as_bytes()).expect(name);
+                assert_eq!(replicas.answered[spec.id.index()], expect, "{name}");
+            }
+        };
+        check(
+            "get mget hgetall lrange zrange smembers exists ttl type strlen xrange sort_ro",
+            true,
+        );
+        check("set getdel getex incr lpop spop sort eval eval_ro fcall_ro", false);
+        check("scan hscan keys dbsize randomkey touch object|freq pfcount ping watch", false);
+    }
+
+    #[test]
+    fn turns_follow_the_weights() {
+        let mut route = routes(1).shards.remove(0);
+        let mut second = route.replicas[0].clone();
+        second.node = NodeId(200);
+        route.replicas.push(second);
+        let mut replicas = Replicas::new();
+        let mut turns = |weight: usize, now_ms: u64| {
+            replicas.settings.master_weight = weight;
+            replicas.turns.clear();
+            replicas.resting.insert(NodeId(200), 50);
+            let turns = [(); 6].map(|()| replicas.next(0, &route, now_ms).map_or(0, |node| node.0));
+            turns.to_vec()
+        };
+        assert_eq!(turns(1, 60), [100, 200, 0, 100, 200, 0]);
+        assert_eq!(turns(2, 40), [100, 0, 0, 100, 0, 0], "one of them rests");
+        assert_eq!(turns(0, 40), [100; 6]);
+        route.replicas.clear();
+        assert_eq!(replicas.next(0, &route, 60), None);
+    }
+}

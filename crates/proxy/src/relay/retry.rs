@@ -1,0 +1,194 @@
+//! Requests that no shard has carried out yet: they are asked again, where their keys are by then.
+//!
+//! ```text
+//!   MOVED, and the map has learned from it ---------------> asked again in this turn
+//!   READONLY, LOADING; a slot that nobody has at present --> RETRY_MS later, or with the next routes
+//!                                                            PATIENCE_MS after the client has asked: an error
+//! ```
+//!
+//! Invariants
+//! - They are asked again in the order in which they came back, all at once, and their clients ask nothing new before they are
+//!   answered. So of one client's requests none overtakes another.
+//! - What is in here was not carried out, or only reads.
+
+use base::Slot;
+use catalog::CommandSpec;
+use net::Token;
+use wire::resp::reply::ErrorReply;
+
+use super::Relay;
+use crate::link::profile::ProfileId;
+use crate::link::queue::{Due, Recipient};
+use crate::link::{PATIENCE_MS, RETRY_MS};
+use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::pending::retries::Retry;
+use crate::pending::rounds;
+use crate::request::refusal::{Refusal, refusal};
+use crate::request::{Request, is_transaction, parse_commands, split_replies, timeout_reply};
+use crate::routing::Destination;
+use crate::routing::dispatch::Dispatch;
+use crate::split::reads_streams;
+
+/// How often a request is sent to another node without a pause.
+const REDIRECTS_MAX: u8 = 2;
+/// How often a request may be split again. Each time a slot is known better, so only a mistake gets this far.
+const NESTING_MAX: usize = Slot::COUNT;
+const KEYS_SCATTERED: ErrorReply =
+    ErrorReply::new("TRYAGAIN The keys of this command have just been given to several shards");
+
+impl Relay {
+    /// A request has to wait for better times.
+    pub(super) fn retry_later(&mut self, retry: Retry) {
+        self.schedule_retry(retry, self.env.now_ms + RETRY_MS);
+    }
+
+    /// Has a request asked when somebody serves its slots.
+    pub(crate) fn postpone(
+        &mut self,
+        profile: ProfileId,
+        dedicated_to: Option<Token>,
+        due: Due,
+        request: &[u8],
+    ) {
+        let profile = self.profiles.share(profile);
+        self.retry_later(Retry {
+            profile,
+            shard: None,
+            dedicated_to,
+            due,
+            request: request.to_vec(),
+        });
+    }
+
+    fn schedule_retry(&mut self, retry: Retry, at_ms: u64) {
+        let token = self.gathers.client_of(retry.due.to);
+        if let Some(client) = token.and_then(|token| self.clients.get_mut(token)) {
+            client.flow.must_settle = true;
+        }
+        self.retries.push(retry, at_ms);
+    }
+
+    /// A node has not carried out a request, or a part of it: `replies` says which. `first` is the first of them.
+    pub(super) fn retry_refused(&mut self, mut retry: Retry, replies: &[u8], first: Refusal) {
+        retry.due.refusals = retry.due.refusals.saturating_add(1);
+        let at_ms = match first {
+            Refusal::Moved(slot, address) => {
+                self.router.learn(slot, address);
+                // Two nodes that send it to each other have different routes: that takes its time.
+                let is_known = retry.due.refusals <= REDIRECTS_MAX
+                    && (self.router.owner_id(slot) != retry.shard || self.router.has_new_masters);
+                if is_known { self.env.now_ms } else { self.env.now_ms + RETRY_MS }
+            }
+            Refusal::NotNow => self.env.now_ms + RETRY_MS,
+        };
+        if retry.due.replies == 1 || is_transaction(&retry.request) {
+            return self.schedule_retry(retry, at_ms);
+        }
+        let replies = split_replies(replies);
+        self.retry_one_by_one(retry, at_ms, |index| {
+            let reply = replies.get(index).filter(|reply| refusal(reply, false).is_none());
+            reply.map(|reply| reply.to_vec())
+        });
+    }
+
+    /// Has the commands of a request asked each by itself, but for those whose reply `done` knows.
+    fn retry_one_by_one(
+        &mut self,
+        retry: Retry,
+        at_ms: u64,
+        done: impl Fn(usize) -> Option<Vec<u8>>,
+    ) {
+        let Retry { profile, shard, dedicated_to, due, request } = retry;
+        let options =
+            PartOptions { only_reads: due.only_reads, dedicated_to, since_ms: due.since_ms };
+        let commands = parse_commands(&request);
+        let answer = Answer { to: due.to, profile, options, plan: Plan::Sequence };
+        let gather = self.gathers.insert(answer, commands.len());
+        for (part, command) in commands.iter().enumerate() {
+            let to = Recipient::Part { gather, part };
+            if let Some(reply) = done(part) {
+                self.deliver(to, &reply);
+                continue;
+            }
+            let due = Due { to, length: command.bytes.len(), replies: 1, ..due };
+            let (profile, request) = (self.profiles.share(profile), command.bytes.clone());
+            self.schedule_retry(Retry { profile, shard, dedicated_to, due, request }, at_ms);
+        }
+    }
+
+    /// Asks again what is due to be.
+    pub(crate) fn send_due_retries(&mut self) {
+        for retry in self.retries.take_due(self.env.now_ms) {
+            let profile = retry.profile;
+            let is_unwanted = |client: Token| self.clients.get(client).is_none();
+            if retry.dedicated_to.is_some_and(is_unwanted) {
+                let error = ErrorReply::new("ERR the client has left");
+                self.deliver_error(retry.due.to, retry.due.replies, &error);
+            } else if let Some(client) = retry
+                .dedicated_to
+                .filter(|client| self.clients.is_overdue(*client, self.env.now_ms))
+            {
+                self.gathers.end_rounds(client);
+                let nothing = timeout_reply(&retry.request, self.profiles.protocol(profile));
+                self.deliver(retry.due.to, &nothing);
+            } else if self.env.now_ms.saturating_sub(retry.due.since_ms) > PATIENCE_MS
+                && !retry.dedicated_to.is_some_and(|client| self.clients.is_blocked(client))
+            {
+                let error = ErrorReply::from(format!(
+                    "CLUSTERDOWN no shard has taken the command for {} s: it was not carried out",
+                    PATIENCE_MS / 1000
+                ));
+                self.deliver_error(retry.due.to, retry.due.replies, &error);
+            } else if let Some(retry) = self.send_retry(retry) {
+                self.retry_later(retry);
+                continue;
+            }
+            self.profiles.release(profile);
+        }
+    }
+
+    /// Asks a request where its keys are now. Returns it if nobody has them.
+    fn send_retry(&mut self, retry: Retry) -> Option<Retry> {
+        let commands = parse_commands(&retry.request);
+        let home = self.router.home(&commands, retry.shard);
+        let Retry { profile, dedicated_to, due, ref request, .. } = retry;
+        match home {
+            Destination::Nobody => return Some(retry),
+            Destination::Shard(place) => match dedicated_to {
+                None => {
+                    self.send_to_shard(profile, self.router.place_of_retry(place), due, request);
+                }
+                Some(client) => self.send_dedicated(client, profile, place, due, request),
+            },
+            Destination::Scattered
+                if self.gathers.plans_above(due.to).nth(NESTING_MAX).is_some() =>
+            {
+                self.deliver_error(due.to, due.replies, &KEYS_SCATTERED);
+            }
+            Destination::Scattered => {
+                let only = if commands.len() == 1 { commands[0].spec } else { None };
+                let may_part = |spec: &&'static CommandSpec| {
+                    self.router.dispatch.of(spec) == Dispatch::Split || reads_streams(spec)
+                };
+                if let Some(spec) = only.filter(may_part) {
+                    let Due { to, only_reads, since_ms, .. } = due;
+                    let options = PartOptions { only_reads, dedicated_to, since_ms };
+                    let request = Request { args: commands[0].args(), bytes: request };
+                    self.divide(to, profile, options, spec, &request);
+                } else if let Some(rounds) = rounds::rounds_of(&commands, &self.router) {
+                    if !rounds.are_several() {
+                        // Nobody has one of the slots at present.
+                        return Some(retry);
+                    }
+                    self.send_in_rounds(dedicated_to, profile, due, rounds);
+                } else if commands.len() > 1 && !is_transaction(request) {
+                    let profile = self.profiles.share(profile);
+                    self.retry_one_by_one(Retry { profile, ..retry }, self.env.now_ms, |_| None);
+                } else {
+                    self.deliver_error(due.to, due.replies, &KEYS_SCATTERED);
+                }
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,77 @@
+//! Errors by which a node says that it has not carried out a command. The client does not hear them: the command is asked
+//! elsewhere, or a little later.
+
+use std::net::SocketAddr;
+
+use base::Slot;
+
+use crate::map::parse_moved;
+
+/// Beginnings of what nodes say that cannot serve at the moment.
+const NOT_NOW: &[&str] = &[
+    "READONLY ",
+    "LOADING ",
+    "MASTERDOWN ",
+    "CLUSTERDOWN ",
+    "TRYAGAIN ",
+    "BEHIND ",
+    "LAGGING ",
+    "UNBLOCKED force unblock from blocking operation",
+];
+/// The same word for word, but for what a script could say as well, after it has changed something.
+const NOT_NOW_BEFORE_SCRIPTS: &[&str] = &[
+    "READONLY Another node is the master now. Connect to the endpoint again",
+    "READONLY The lease of this master has run out; another node may be the master by now",
+    "READONLY You can't write against a read only replica.",
+    "LOADING Redis is loading the dataset in memory",
+    "CLUSTERDOWN Hash slot not served",
+];
+
+/// Why a command was not carried out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    /// The slot is served where clients reach a node at this address.
+    Moved(Slot, SocketAddr),
+    /// The node is no master, or not yet.
+    NotNow,
+}
+
+/// What an error reply says of the command; `None`: it is an answer for the client. `is_script`: the command runs one, which makes
+/// errors of its own.
+#[cold]
+pub(crate) fn refusal(reply: &[u8], is_script: bool) -> Option<Refusal> {
+    let text = std::str::from_utf8(reply.strip_prefix(b"-")?).ok()?.trim_end_matches("\r\n");
+    if let Some((slot, address)) = parse_moved(text) {
+        return Some(Refusal::Moved(slot, address));
+    }
+    let is_not_now = match is_script {
+        true => NOT_NOW_BEFORE_SCRIPTS.contains(&text),
+        false => NOT_NOW.iter().any(|beginning| text.starts_with(beginning)),
+    };
+    is_not_now.then_some(Refusal::NotNow)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_are_told_from_answers() {
+        let check = |reply: &str, expect: [Option<Refusal>; 2]| {
+            let reply = format!("{reply}\r\n");
+            let found = [false, true].map(|is_script| refusal(reply.as_bytes(), is_script));
+            assert_eq!(found, expect, "{reply}");
+        };
+        let not_now = Some(Refusal::NotNow);
+        let slot = Slot::new(7).unwrap();
+        let moved = Some(Refusal::Moved(slot, "127.0.0.1:1".parse().unwrap()));
+        check("-MOVED 7 127.0.0.1:1", [moved, moved]);
+        check("-READONLY You can't write against a read only replica.", [not_now, not_now]);
+        check("-CLUSTERDOWN Hash slot not served", [not_now, not_now]);
+        check("-READONLY this account", [not_now, None]);
+        check("-BEHIND this replica does not have yet what the client has seen", [not_now, None]);
+        check("-UNBLOCKED client unblocked via CLIENT UNBLOCK", [None, None]);
+        check("-ERR no such key", [None, None]);
+        check("+MOVED 7 127.0.0.1:1", [None, None]);
+    }
+}

@@ -1,0 +1,200 @@
+//! Which way each command goes: its class in the catalog, in the form in which every request asks.
+
+use base::Slot;
+use catalog::routing::{Routing, routing};
+use catalog::{Args, COMMANDS, Category, CommandSpec, Flag};
+
+use crate::map::Map;
+
+/// What is done with a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Dispatch {
+    /// To the shard of the key, or channel, at this argument.
+    Key(u8),
+    /// To the shard of its keys, which must be in one slot.
+    Keys,
+    /// A part to each shard that has some of its keys.
+    Split,
+    /// To all shards.
+    All,
+    /// To any shard.
+    Any,
+    /// The proxy answers.
+    Here,
+    /// It needs a link of its own, or the proxy keeps the books.
+    Session,
+    /// As an instance without support for clusters answers it.
+    NoCluster,
+    Refused(&'static str),
+}
+
+/// By the id of the command.
+#[derive(Debug)]
+pub(crate) struct DispatchTable(Vec<Dispatch>);
+
+impl DispatchTable {
+    pub(crate) fn new() -> DispatchTable {
+        DispatchTable(COMMANDS.iter().map(dispatch).collect())
+    }
+
+    #[inline]
+    pub(crate) fn of(&self, spec: &CommandSpec) -> Dispatch {
+        self.0[spec.id.index()]
+    }
+}
+
+fn dispatch(spec: &CommandSpec) -> Dispatch {
+    let (first, last, _) = spec.range;
+    let only_key = u8::try_from(first).ok().filter(|key| {
+        *key > 0 && first == last && spec.keys.len() == 1 && !spec.has(Flag::MovableKeys)
+    });
+    match routing(spec) {
+        Routing::Refused(text) => Dispatch::Refused(text),
+        _ if spec.name.starts_with("cluster|") => Dispatch::NoCluster,
+        // A channel belongs to the shard of its hash, where its subscribers are.
+        _ if matches!(spec.name, "publish" | "spublish") => Dispatch::Key(1),
+        Routing::OneSlot => only_key.map_or(Dispatch::Keys, Dispatch::Key),
+        Routing::Split => Dispatch::Split,
+        Routing::AllShards => Dispatch::All,
+        Routing::AnyShard => Dispatch::Any,
+        Routing::Connection if matches!(spec.name, "asking" | "readonly" | "readwrite") => {
+            Dispatch::NoCluster
+        }
+        Routing::Connection => Dispatch::Here,
+        Routing::Session => Dispatch::Session,
+    }
+}
+
+/// Whether others must not wait behind the command: it may wait for an event, for other nodes or for a disk. Nor must SCRIPT KILL
+/// wait behind the script that it is to end.
+pub(crate) fn may_take_long(spec: &CommandSpec) -> bool {
+    spec.has(Flag::Admin)
+        || spec.has(Flag::Blocking)
+        || spec.has(Flag::AllowBusy)
+        || matches!(spec.name, "wait" | "waitaof")
+}
+
+/// Whether the command may be carried out twice, as it changes nothing.
+#[inline]
+pub(crate) fn only_reads(spec: &CommandSpec) -> bool {
+    spec.has(Flag::Readonly) || !spec.has(Flag::Write) && is_question(spec)
+}
+
+/// Whether a command without flag has no effect either: scripts, transactions and messages may have.
+fn is_question(spec: &CommandSpec) -> bool {
+    let has_effects =
+        [Category::Scripting, Category::Transaction, Category::Pubsub, Category::Admin];
+    !has_effects.iter().any(|category| spec.categories.contains(*category))
+}
+
+/// Whether all that several shards are asked for the command is asked at once. Others write what they have read before.
+pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
+    let is_plain_write = matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "unlink");
+    !spec.has(Flag::Write) || is_plain_write
+}
+
+/// Where the keys of a command are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Keys {
+    /// It has none, or does not say where they are: any shard can tell what is wrong.
+    None,
+    OneSlot(Slot),
+    /// In several slots of the shard at this place.
+    OneShard(usize),
+    /// In several shards, or in slots that nobody has at present.
+    Scattered,
+}
+
+impl Keys {
+    pub(crate) fn of(spec: &CommandSpec, args: &Args<'_>, map: &Map) -> Keys {
+        let mut keys = Keys::None;
+        let found = |at: usize, _| keys = keys.with(Slot::of(args.key(at)), map);
+        if catalog::keys(spec, args, found).is_err() {
+            return Keys::None;
+        }
+        if matches!(spec.name, "sort" | "sort_ro") {
+            // The shard refuses patterns whose keys may be in any slot.
+            catalog::pattern_slots(args, |slot| keys = keys.with(slot, map));
+        }
+        keys
+    }
+
+    /// The same with another key, which is in `slot`.
+    pub(crate) fn with(self, slot: Slot, map: &Map) -> Keys {
+        match self {
+            Keys::None => Keys::OneSlot(slot),
+            Keys::OneSlot(first) if first == slot => self,
+            Keys::OneSlot(first) => match map.owner(first) {
+                Some(place) if map.owner(slot) == Some(place) => Keys::OneShard(place),
+                _ => Keys::Scattered,
+            },
+            Keys::OneShard(place) if map.owner(slot) == Some(place) => self,
+            Keys::OneShard(_) | Keys::Scattered => Keys::Scattered,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::resp::request::split_line;
+
+    use super::*;
+    use crate::map::tests::routes;
+
+    #[test]
+    fn ways_of_commands() {
+        let table = DispatchTable::new();
+        let check = |names: &str, expect: Dispatch| {
+            for name in names.split(' ') {
+                let spec = catalog::find_full(name.as_bytes()).expect(name);
+                assert_eq!(table.of(spec), expect, "{name}");
+            }
+        };
+        check("get set incr lpush zadd xadd publish spublish", Dispatch::Key(1));
+        check("object|encoding memory|usage", Dispatch::Key(2));
+        check("rename smove eval fcall sort copy lmove", Dispatch::Keys);
+        check("mget del", Dispatch::Split);
+        check("dbsize", Dispatch::All);
+        check("time command", Dispatch::Any);
+        check("auth ping client|list", Dispatch::Here);
+        check("blpop watch subscribe", Dispatch::Session);
+        check("readonly cluster|slots cluster|info", Dispatch::NoCluster);
+        assert!(matches!(table.of(catalog::find(b"psync").unwrap()), Dispatch::Refused(_)));
+    }
+
+    #[test]
+    fn what_may_be_carried_out_twice() {
+        let is_so = |name: &str| only_reads(catalog::find_full(name.as_bytes()).expect(name));
+        for name in ["get", "mget", "scan", "ping", "time", "info", "command", "eval_ro", "xread"] {
+            assert!(is_so(name), "{name}");
+        }
+        for name in ["set", "eval", "fcall", "exec", "publish", "config|set", "blpop", "debug"] {
+            assert!(!is_so(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn keys_are_in_one_slot_in_one_shard_or_scattered() {
+        let map = Map::new(&routes(3));
+        let check = |line: &str, expect: Keys| {
+            let (mut text, mut spans) = (line.as_bytes().to_vec(), Vec::new());
+            split_line(&mut text, &mut spans).unwrap();
+            let args = Args::new(&text, &spans);
+            assert_eq!(
+                Keys::of(catalog::find(args.key(0)).unwrap(), &args, &map),
+                expect,
+                "{line}"
+            );
+        };
+        check("eval s 0", Keys::None);
+        check("eval s x", Keys::None);
+        check("mget foo {foo}.x", Keys::OneSlot(Slot::of(b"foo")));
+        // Slots 12182 and 15495.
+        check("mget foo a", Keys::OneShard(2));
+        // 5061.
+        check("mget foo bar", Keys::Scattered);
+        check("sort foo by {foo}* get w*", Keys::OneSlot(Slot::of(b"foo")));
+        check("sort_ro foo by {a}*", Keys::OneShard(2));
+        check("sort foo get {bar}*", Keys::Scattered);
+    }
+}

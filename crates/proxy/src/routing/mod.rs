@@ -1,0 +1,187 @@
+//! Decides which shard gets a request, and which of the shard's links.
+//!
+//! At the end of a slot move, the source shard holds all commands that may touch the moving slots, for up to a second.
+//! Replies on a link come in order, so these commands use a second link to the shard, and other commands do not wait for them.
+//!
+//! ```text
+//!   commands on slots that stay        --first link---> node
+//!   commands on slots that move        --second link--> node: holds them, and then runs them or says MOVED
+//!   scripts, FLUSHALL, MSET on both    --second link-->
+//! ```
+//!
+//! Invariants
+//! - If two requests of a client may touch the same key, the later request does not overtake the earlier. Requests on one slot take
+//!   the same link. A request that may touch all slots is never in flight together with a request on slots that stay.
+//! - A retry takes the second link, so that retries keep their order.
+
+pub(crate) mod dispatch;
+
+use std::net::SocketAddr;
+
+use base::routes::Routes;
+use base::{ShardId, Slot};
+use catalog::routing::slot_of_scan;
+use catalog::{Args, CommandSpec, Flag};
+use dispatch::{Dispatch, DispatchTable, Keys};
+
+use crate::map::Map;
+use crate::request::{Command, parse_commands};
+
+/// Which slots a request may be about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reach {
+    /// Those that stay where they are.
+    Staying,
+    /// Those that are about to be another shard's.
+    Moving,
+    /// Both.
+    All,
+}
+
+/// That of two requests together. `None`: it is about no data.
+pub(crate) fn join(one: Option<Reach>, other: Option<Reach>) -> Option<Reach> {
+    match (one, other) {
+        (Some(one), Some(other)) if one != other => Some(Reach::All),
+        (one, other) => one.or(other),
+    }
+}
+
+/// Whether a command may be about keys that it does not name. Shards hold it whatever slots they give away.
+fn names_not_all_keys(spec: &CommandSpec) -> bool {
+    let is_script = spec.has(Flag::NoMandatoryKeys);
+    is_script || spec.keys.is_empty() && spec.has(Flag::Write)
+}
+
+/// Where a request is to be asked.
+pub(crate) enum Destination {
+    /// The place of the shard.
+    Shard(usize),
+    /// In several shards, or in slots that nobody has.
+    Scattered,
+    Nobody,
+}
+
+/// One worker's view of where requests go.
+#[derive(Debug)]
+pub(crate) struct Router {
+    pub(crate) map: Map,
+    /// The map by which subscriptions were made.
+    pub(crate) channel_map: Map,
+    /// Grows when a slot gets another owner.
+    pub(crate) epoch: u64,
+    /// Some links may lead to nodes that are no longer masters.
+    pub(crate) has_new_masters: bool,
+    pub(crate) dispatch: DispatchTable,
+}
+
+impl Router {
+    pub(crate) fn new(routes: &Routes) -> Router {
+        let map = Map::new(routes);
+        let channel_map = map.clone();
+        Router {
+            map,
+            channel_map,
+            epoch: 0,
+            has_new_masters: false,
+            dispatch: DispatchTable::new(),
+        }
+    }
+
+    pub(crate) fn set_routes(&mut self, routes: &Routes) {
+        self.map = Map::new(routes);
+        self.epoch += 1;
+        self.has_new_masters = true;
+    }
+
+    /// Corrects the map after a node has replied MOVED.
+    pub(crate) fn learn(&mut self, slot: Slot, address: SocketAddr) {
+        if self.map.learn(slot, address) {
+            self.epoch += 1;
+            self.has_new_masters = true;
+        }
+    }
+
+    pub(crate) fn owner_id(&self, slot: Slot) -> Option<ShardId> {
+        self.map.owner(slot).map(|place| self.map.shard(place).shard)
+    }
+
+    /// Where the keys of some commands are; without keys the shard that was asked before.
+    pub(crate) fn home(&self, commands: &[Command], shard: Option<ShardId>) -> Destination {
+        let mut keys = Keys::None;
+        for command in commands {
+            let Some(spec) = command.spec else { continue };
+            let args = command.args();
+            if let Dispatch::Key(at) = self.dispatch.of(spec) {
+                keys = keys.with(Slot::of(args.key(usize::from(at))), &self.map);
+            } else if let Some(slot) = slot_of_scan(spec, &args) {
+                keys = keys.with(slot, &self.map);
+            } else {
+                let found = |at: usize, _| keys = keys.with(Slot::of(args.key(at)), &self.map);
+                // A command that does not say where its keys are is wrong: any shard can tell why.
+                let _ = catalog::keys(spec, &args, found);
+            }
+        }
+        match keys {
+            Keys::None => {
+                let place = shard.and_then(|shard| self.map.place_of(shard));
+                Destination::Shard(place.unwrap_or_else(|| self.map.any()))
+            }
+            Keys::OneSlot(slot) => {
+                self.map.owner(slot).map_or(Destination::Nobody, Destination::Shard)
+            }
+            Keys::OneShard(place) => Destination::Shard(place),
+            Keys::Scattered => Destination::Scattered,
+        }
+    }
+
+    pub(crate) fn reach_of(&self, spec: &'static CommandSpec, args: &Args<'_>) -> Option<Reach> {
+        let mut reach = self.reach_on(spec, None);
+        let mut add = |at: usize| {
+            reach = join(reach, self.reach_on(spec, Some(Slot::of(args.key(at)))));
+        };
+        if let Dispatch::Key(at) = self.dispatch.of(spec) {
+            add(usize::from(at));
+        } else {
+            // A command that does not say where its keys are is wrong: any shard can tell why.
+            let _ = catalog::keys(spec, args, |at, _| add(at));
+        }
+        reach
+    }
+
+    /// The same of a command with a key in this slot.
+    pub(crate) fn reach_on(&self, spec: &CommandSpec, slot: Option<Slot>) -> Option<Reach> {
+        let is_moving = slot.map(|slot| self.map.is_moving(slot));
+        match is_moving {
+            _ if names_not_all_keys(spec) => Some(Reach::All),
+            Some(true) => Some(Reach::Moving),
+            Some(false) => Some(Reach::Staying),
+            None => None,
+        }
+    }
+
+    /// The place by which the shard at `place` is asked for a command with a key in this slot, or without a key.
+    #[cold]
+    pub(crate) fn place_on(&self, place: usize, spec: &CommandSpec, slot: Option<Slot>) -> usize {
+        self.place_for(place, self.reach_on(spec, slot))
+    }
+
+    /// The same for any request.
+    pub(crate) fn place_of_request(&self, place: usize, request: &[u8]) -> usize {
+        if !self.map.gives(place) {
+            return place;
+        }
+        let commands = parse_commands(request);
+        let reach = |it: &Command| it.spec.and_then(|spec| self.reach_of(spec, &it.args()));
+        self.place_for(place, commands.iter().map(reach).fold(None, join))
+    }
+
+    /// The same for one that is asked again.
+    pub(crate) fn place_of_retry(&self, place: usize) -> usize {
+        self.place_for(place, Some(Reach::All))
+    }
+
+    fn place_for(&self, place: usize, reach: Option<Reach>) -> usize {
+        let may_be_held = matches!(reach, Some(Reach::Moving | Reach::All));
+        if may_be_held && self.map.gives(place) { self.map.second_place(place) } else { place }
+    }
+}

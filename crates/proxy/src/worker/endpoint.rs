@@ -1,0 +1,187 @@
+//! Listens for clients, and admits or refuses each new connection.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+
+use net::{Address, Driver, ListenerId, TcpOptions, TlsAcceptor, Token};
+use tracing::{info, warn};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::request::RequestParser;
+
+use crate::client::replies::Replies;
+use crate::client::{Client, Flow, Session};
+use crate::env::Env;
+use crate::hub::Phase;
+use crate::link::positions::ReadState;
+use crate::metrics::Counts;
+use crate::relay::Relay;
+
+/// Between two lines about clients that were refused, ms.
+const REFUSED_LOG_MS: u64 = 60_000;
+
+/// An address that was asked for, and the listener there.
+type Open = (SocketAddr, ListenerId);
+
+/// Where the worker takes clients.
+#[derive(Debug, Default)]
+pub(crate) struct Endpoint {
+    plain: Option<Open>,
+    encrypted: Option<Open>,
+    /// Why one of them is missing.
+    pub(crate) trouble: Option<String>,
+    /// How many clients the access rules have refused since the last log line about them, and the time of that line.
+    refused: (u64, Option<u64>),
+}
+
+impl Endpoint {
+    #[cfg(test)]
+    pub(crate) fn listeners(&self) -> [Option<ListenerId>; 2] {
+        [self.plain, self.encrypted].map(|open| open.map(|(_, listener)| listener))
+    }
+}
+
+impl Endpoint {
+    /// Listens where the instance wants it; tried again at each beat. No client is taken before there are routes.
+    pub(super) fn update(&mut self, net: &mut Driver, env: &Env) {
+        let settings = &env.view.settings;
+        let is_wanted = env.view.phase == Phase::Serving
+            && !env.view.routes.shards.is_empty()
+            && env.view.health.unfit.is_none()
+            && env.number < settings.threads;
+        let plain = Some(settings.listen).filter(|_| is_wanted && !settings.is_tls_only);
+        let tls = settings.tls.as_ref().filter(|_| is_wanted);
+        let mut trouble = tls.and_then(|tls| tls.trouble.clone());
+        let acceptor = tls.and_then(|tls| tls.acceptor.as_ref());
+        let encrypted = tls.filter(|_| acceptor.is_some()).map(|tls| tls.address);
+        self.plain = open_listener(self.plain, plain, None, net, env).unwrap_or_else(|problem| {
+            trouble = Some(problem);
+            None
+        });
+        self.encrypted = open_listener(self.encrypted, encrypted, acceptor, net, env)
+            .unwrap_or_else(|problem| {
+                trouble = Some(problem);
+                None
+            });
+        if trouble != self.trouble
+            && let Some(problem) = &trouble
+        {
+            warn!(problem, "not all clients can be served");
+        }
+        self.trouble = trouble;
+    }
+
+    /// Where clients are taken, as the agent wants to hear it: `port 0` leaves the endpoint its address.
+    pub(super) fn address(&self, net: &Driver, env: &Env) -> Option<SocketAddr> {
+        match self.plain {
+            Some((_, listener)) => net.local_address(listener),
+            None if env.view.settings.is_tls_only => {
+                self.encrypted.map(|_| env.view.settings.listen)
+            }
+            None => None,
+        }
+    }
+
+    /// The log tells of clients that were refused: at once of the first, then once a minute.
+    pub(super) fn log_refused(&mut self, net: &mut Driver, env: &Env, counts: &mut Counts) {
+        let refused = net.take_refused();
+        counts.connections_denied += refused.count;
+        let (count, logged_ms) = &mut self.refused;
+        *count += refused.count;
+        let is_due = logged_ms.is_none_or(|logged_ms| env.now_ms - logged_ms >= REFUSED_LOG_MS);
+        if let Some((peer, why)) = refused.newest.filter(|_| is_due) {
+            let why = ErrorReply::refused(why);
+            warn!(%peer, %why, count = *count, "the access rules of the instance refuse clients");
+            self.refused = (0, Some(env.now_ms));
+        }
+    }
+}
+
+/// Listens at the `wanted` address, and no more at another one; says why it cannot.
+fn open_listener(
+    open: Option<Open>,
+    wanted: Option<SocketAddr>,
+    acceptor: Option<&TlsAcceptor>,
+    net: &mut Driver,
+    env: &Env,
+) -> Result<Option<Open>, String> {
+    if open.map(|(address, _)| address) == wanted {
+        return Ok(open);
+    }
+    if let Some((_, listener)) = open {
+        net.unlisten(listener);
+    }
+    let Some(address) = wanted else { return Ok(None) };
+    let options = TcpOptions {
+        backlog: env.view.settings.backlog,
+        keepalive: env.view.settings.keepalive,
+        // Other workers are there, and other proxies of this host.
+        shares_address: true,
+        is_guarded: true,
+        ..TcpOptions::default()
+    };
+    let listener = match acceptor {
+        None => net.listen(address, &options),
+        Some(acceptor) => net.listen_tls(address, &options, acceptor.clone()),
+    };
+    let listener = listener.map_err(|error| format!("cannot listen at {address}: {error}"))?;
+    info!(%address, is_encrypted = acceptor.is_some(), "takes clients");
+    Ok(Some((address, listener)))
+}
+
+/// Lets a new connection in, or not.
+pub(super) fn accept(relay: &mut Relay, token: Token, peer: Address) {
+    let settings = &relay.env.view.settings;
+    let count = relay.env.hub.clients.fetch_add(1, Ordering::Relaxed);
+    let refusal = if count >= settings.maxclients {
+        relay.counts.connections_rejected += 1;
+        Some(ErrorReply::TOO_MANY_CLIENTS)
+    } else if settings.is_protected
+        && settings.acl.default_user().needs_no_password()
+        && !peer.is_local()
+        && !relay.env.view.access.names(&peer)
+    {
+        relay.counts.connections_denied += 1;
+        Some(ErrorReply::PROTECTED)
+    } else {
+        None
+    };
+    if let Some(error) = refusal {
+        relay.env.hub.clients.fetch_sub(1, Ordering::Relaxed);
+        if relay.net.is_encrypted(token) {
+            // Nothing can be said before the handshake, and nobody shall make the proxy wait for that.
+            return relay.net.close(token);
+        }
+        if let Some(output) = relay.net.output(token) {
+            ReplyWriter::new(output.buffer(), Protocol::Resp2).error(&error);
+            output.release();
+        }
+        return relay.net.close_after_flush(token);
+    }
+    relay.counts.connections += 1;
+    relay.net.set_paced(token, true);
+    relay.net.keep_input(token);
+    let session = Session::new(&settings.acl, relay.env.wall_clock(), relay.env.now_ms);
+    if session.is_authenticated {
+        relay.net.set_known(token);
+    }
+    let profile = relay.profiles.hold(session.user.name(), session.db, session.protocol);
+    relay.clients.insert(Client {
+        token,
+        id: relay.env.hub.number_client(relay.env.number, token),
+        local: relay.net.local(token).unwrap_or_else(|| peer.clone()),
+        peer,
+        parser: RequestParser::new(),
+        replies: Replies::default(),
+        flow: Flow::new(relay.router.epoch),
+        session,
+        profile,
+        deferred: None,
+        transaction: None,
+        watch: None,
+        reading: ReadState::default(),
+        subscriptions: None,
+        tracking: None,
+        former_keys: Vec::new(),
+        links: Vec::new(),
+    });
+}

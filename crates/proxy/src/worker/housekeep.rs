@@ -1,0 +1,139 @@
+//! Periodic work: timeouts, idle clients and links, and reports to the hub.
+
+use net::Token;
+
+use super::{BEAT_MS, Worker, input, routes};
+use crate::client::{Client, Search};
+use crate::commands::{blocking, tracking};
+use crate::hub::{Phase, Report};
+use crate::relay::Relay;
+
+/// Buffers of a client that was silent for this long are given back, ms.
+const TRIM_AFTER_MS: u64 = 2000;
+/// Who is leaving, and takes none of its last replies for this long, does not hear the rest, ms.
+const LEAVING_MS_MAX: u64 = 60_000;
+/// Clients looked at per beat, at least; all of them are seen once a second.
+const CLIENTS_PER_BEAT_MIN: usize = 64;
+
+impl Worker {
+    pub(super) fn housekeep(&mut self) {
+        input::check_unread(&mut self.relay);
+        self.end_pause();
+        if self.relay.env.now_ms < self.next_beat_ms {
+            return;
+        }
+        self.next_beat_ms = self.relay.env.now_ms + BEAT_MS;
+        self.endpoint.update(&mut self.relay.net, &self.relay.env);
+        self.endpoint.log_refused(&mut self.relay.net, &self.relay.env, &mut self.relay.counts);
+        blocking::end_overdue_waits(&mut self.relay);
+        self.relay.end_long_waits();
+        self.relay.lookups.end_overdue(&self.relay.env, &mut self.relay.clients);
+        self.relay.resume_unrouted();
+        routes::end_retired(&mut self.relay);
+        routes::end_idle_links(&mut self.relay);
+        self.relay.check_replicas();
+        tracking::connect_broadcast_trackers(&mut self.relay);
+        self.check_clients();
+        if self.relay.env.view.phase == Phase::Draining {
+            drain(&mut self.relay);
+        }
+        let unfit = self.relay.env.view.health.unfit.map(str::to_owned);
+        if unfit.is_some() {
+            dismiss_all(&mut self.relay);
+        }
+        let trouble = unfit
+            .or_else(|| self.endpoint.trouble.clone().or_else(|| self.relay.links.trouble.clone()));
+        let paused = count_paused(&self.relay);
+        self.relay.env.hub.report(
+            self.relay.env.number,
+            Report {
+                listens: self.endpoint.address(&self.relay.net, &self.relay.env),
+                trouble,
+                paused,
+            },
+        );
+        self.relay.env.hub.publish_counts(self.relay.env.number, &self.relay.counts);
+    }
+
+    /// The beat's share of the clients: closes those that are idle, or do not read; gives memory of silent ones back.
+    fn check_clients(&mut self) {
+        let places = self.relay.clients.places();
+        let beats = usize::try_from(1000 / BEAT_MS).expect("few beats a second");
+        for _ in 0..(places / beats).max(CLIENTS_PER_BEAT_MIN).min(places) {
+            self.next_place = if self.next_place + 1 < places { self.next_place + 1 } else { 0 };
+            if self.next_place == 0 {
+                self.relay.counts.end_walk();
+            }
+            let Some(client) = self.relay.clients.at(self.next_place) else { continue };
+            let (input, output) = self.relay.net.buffer_bytes(client.token);
+            let is_blocked = client.flow.is_blocked && client.replies.due() > 0;
+            self.relay.counts.walk((input + output + size_of::<Client>()) as u64, is_blocked);
+            let token = client.token;
+            let silent_ms = self.relay.env.now_ms.saturating_sub(client.session.active_ms);
+            if is_idle(&self.relay, client, silent_ms)
+                || is_stuck(&self.relay, client)
+                || input::is_slow(&mut self.relay, token)
+            {
+                self.relay.close_client(token);
+            } else if silent_ms >= TRIM_AFTER_MS {
+                self.relay.net.trim(token);
+            }
+        }
+    }
+
+    /// Ends a pause whose time is over.
+    fn end_pause(&mut self) {
+        if self.relay.env.pause.is_some_and(|pause| pause.until_ms <= self.relay.env.now_ms) {
+            self.relay.env.pause = None;
+            self.wake_deferred();
+        }
+    }
+}
+
+/// `timeout` closes clients that do not wait for something.
+fn is_idle(relay: &Relay, client: &Client, silent_ms: u64) -> bool {
+    let timeout = relay.env.view.settings.timeout;
+    let is_waiting = client.replies.due() > 0
+        || client.is_subscribed()
+        || relay.links.has_monitor(&client.links);
+    !timeout.is_zero() && !is_waiting && u128::from(silent_ms) > timeout.as_millis()
+}
+
+/// Whether a client that is leaving takes its last replies no more.
+fn is_stuck(relay: &Relay, client: &Client) -> bool {
+    client.flow.leaving_ms.is_some_and(|since| relay.env.now_ms - since > LEAVING_MS_MAX)
+}
+
+/// Closes clients that wait for nothing: the proxy is to end.
+fn drain(relay: &mut Relay) {
+    let is_free = |client: &&Client| {
+        client.replies.due() == 0
+            && client.transaction.is_none()
+            && client.flow.search == Search::None
+            && client.links.is_empty()
+            && relay.net.input_length(client.token) == 0
+    };
+    let free: Vec<Token> =
+        relay.clients.iter().filter(is_free).map(|client| client.token).collect();
+    free.into_iter().for_each(|token| relay.clients.dismiss(token, relay.env.now_ms));
+}
+
+/// Closes all clients, so that they try another proxy. Replies that are due still reach them.
+fn dismiss_all(relay: &mut Relay) {
+    let clients = relay.clients.iter().map(|client| (client.token, client.is_waiting()));
+    for (token, is_waiting) in clients.collect::<Vec<(Token, bool)>>() {
+        if is_waiting {
+            relay.hang_up(token)
+        } else {
+            relay.clients.dismiss(token, relay.env.now_ms)
+        }
+    }
+}
+
+/// Clients that wait for the end of a pause.
+fn count_paused(relay: &Relay) -> u64 {
+    match relay.env.pause {
+        Some(_) => relay.clients.iter().filter(|client| client.deferred.is_some()).count() as u64,
+        None => 0,
+    }
+}
