@@ -1,4 +1,4 @@
-//! Names of instances, for clients that know nothing but a host name: an authoritative server for one zone.
+//! An authoritative DNS server for one zone, for clients that can only be given a host name.
 //!
 //! | name | answers |
 //! |---|---|
@@ -7,11 +7,12 @@
 //! | `_redis._tcp.NAME.zone`, `_redis._tcp.replicas.NAME.zone` | the same with ports (SRV) |
 //! | `zone`, `ns1.config.zone` | SOA, NS; the config servers themselves |
 //!
-//! All of it lives for a second. A server that does not know whether its state is the newest answers for instances that still
-//! serve (probe.rs), and `SERVFAIL` for all other names, so that the next server is asked. A zone that is not ours is refused: this is no resolver.
+//! All records have a TTL of one second. A server whose state is unconfirmed answers only for instances that still
+//! serve (probe.rs). For other names it answers `SERVFAIL`, so that the client asks the next server. Queries about
+//! other zones are refused: this server is not a resolver.
 //!
-//! Anybody may send anything here. Who asks gets one answer of bounded size, and only questions are answered, so that two servers
-//! never talk to each other for ever.
+//! All input is untrusted. A query gets one response of bounded size. Other messages get none, so two servers never
+//! answer each other in a loop.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -32,30 +33,30 @@ use crate::options::DnsOptions;
 use crate::server::{ConfigServer, ServerId};
 use crate::view::{self, Master, Replica};
 
-/// How long answers may be kept, s.
+/// How long responses may be cached, in seconds.
 const TTL: u32 = 1;
-/// Longest message over UDP without a word of the client, and with one.
+/// The longest UDP response without EDNS, and with EDNS.
 const PLAIN_BYTES_MAX: u16 = 512;
 const UDP_BYTES_MAX: u16 = 1232;
-/// Longest question: one name, and what the client says of itself.
+/// The longest query: one name, and the client's EDNS options.
 const QUERY_BYTES_MAX: usize = 4096;
-/// Connections over TCP at one time, and how long one may last.
+/// The number of open TCP connections, and how long each may last.
 const CONNECTIONS_MAX: usize = 64;
 const CONNECTION_TIME: Duration = Duration::from_secs(10);
 /// The pause after a failed `bind`, `accept` or `recv_from`.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What there is at a name: records of the wanted kind, maybe none. `None`: there is no such name.
+/// The records of the requested type at a name, possibly none. `None`: the name does not exist.
 type Found = Option<Vec<RData>>;
 
-/// What answers are made of.
+/// The data from which responses are built.
 struct Records<'a> {
     zone: &'a Name,
     state: &'a State,
     servers: &'a BTreeMap<ServerId, String>,
     /// This server's own address.
     here: String,
-    /// `Some`: the state may be outdated, and only the instances that this knows are told.
+    /// `Some`: the state may be outdated, so only instances that answered a probe are served.
     doubt: Option<Freshness>,
 }
 
@@ -86,7 +87,7 @@ pub(crate) async fn serve(
     tokio::join!(serve_udp(&responder, &udp), serve_tcp(&responder, tcp));
 }
 
-/// A taken port is waited for, as at the Sentinel port.
+/// Retries until the port is free, like the Sentinel port.
 async fn listen(address: SocketAddr) -> (UdpSocket, TcpListener) {
     let mut is_logged = false;
     loop {
@@ -171,7 +172,7 @@ impl Responder {
     }
 }
 
-/// The answer to the message in `bytes`, as long as the asker can take it.
+/// The response to the message in `bytes`, truncated if it exceeds the size that the client accepts.
 fn reply(
     bytes: &[u8],
     records: Option<&Records<'_>>,
@@ -193,11 +194,11 @@ fn reply(
     whole.or_else(|| answer.truncate().to_vec().ok().filter(fits))
 }
 
-/// Answers by the book; without one it is not known what is true.
+/// Answers from `records`. `None`: the state cannot be trusted, so the response is `SERVFAIL`.
 fn answer(query: &Message, records: Option<&Records<'_>>, zone: &Name) -> Message {
     let mut answer = Message::response(query.metadata.id, query.metadata.op_code);
     answer.metadata.recursion_desired = query.metadata.recursion_desired;
-    // One question is the rule. More are refused, and not repeated.
+    // A query has one question. A query with more is refused, and only its first question is echoed.
     answer.add_queries(query.queries.iter().take(1).cloned());
     if query.edns.is_some() {
         let mut edns = Edns::new();
@@ -216,7 +217,7 @@ fn answer(query: &Message, records: Option<&Records<'_>>, zone: &Name) -> Messag
             let record = |data| Record::from_rdata(question.name().clone(), TTL, data);
             answer.add_answers(found.unwrap_or_default().into_iter().map(record));
             if answer.answers.is_empty() {
-                // Says for how long there is nothing.
+                // The SOA record says how long the negative response may be cached.
                 answer.add_authority(Record::from_rdata(zone.clone(), TTL, records.authority()));
             }
             code
@@ -321,7 +322,7 @@ impl Records<'_> {
     }
 }
 
-/// Replicas that have what they should.
+/// The replicas that are in sync.
 fn readable(master: &Master) -> impl Iterator<Item = &Replica> {
     master.replicas.iter().filter(|replica| !replica.is_down)
 }

@@ -1,12 +1,12 @@
-//! Whether what this server knows is still true, and which other config servers answer.
+//! Whether this server's state is still current, and which other config servers answer.
 //!
 //! ```text
 //!   asked at t0 --> the leader, certain to lead, at revision r --> own state >= r: true as of t0
 //! ```
 //!
-//! A server that is cut off goes on applying nothing and would tell an old master for ever. So it asks, several times a
-//! second, and knows nothing any more once the newest confirmation is older than [`AGE_MAX`]. A pause of the process or of its
-//! machine ages the confirmation as well: what it says right afterwards is not taken from before.
+//! An isolated server applies no more changes, and would name an old master for ever. So each server asks for the
+//! newest revision several times a second, and distrusts its state when the last confirmation is older than
+//! [`AGE_MAX`]. A pause of the process or of its machine also ages the confirmation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,25 +18,25 @@ use tokio::sync::watch;
 
 use crate::server::{ConfigServer, ServerId};
 
-/// How long a state may be told after it was known to be the newest: the length of a lease, so that hardly anybody is
-/// sent to a master whose successor is at work, and long enough for an election.
+/// How long a confirmed state may be served. This is the length of a lease, so hardly any client is sent to a replaced
+/// master, and it is long enough for an election.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
-/// A follower has applied by then what its leader had when it answered.
+/// How long a follower may take to apply the revision that its leader reported.
 const CATCH_UP: Duration = Duration::from_millis(500);
-/// Another server counts as usable while its last answer is not older.
+/// Another config server counts as usable for this long after its last response.
 const USABLE: Duration = Duration::from_secs(3);
 
-/// How this server stands.
+/// How current this server's state is.
 #[derive(Clone, Debug)]
 pub(crate) struct Freshness {
     begun: Tick,
-    /// At this instant the state was the newest there was.
+    /// When the state was last known to be the newest.
     confirmed: Option<Tick>,
     /// When each other server answered last.
     answered: BTreeMap<ServerId, Tick>,
-    /// Instances that have answered a probe for lack of a confirmation, and when they were asked.
+    /// Instances that answered a probe while the state was unconfirmed, with the time of the probe.
     pub(crate) serving: Arc<BTreeMap<String, Tick>>,
 }
 
@@ -46,17 +46,17 @@ impl Freshness {
         Freshness { begun: clock::tick(), confirmed: None, answered, serving }
     }
 
-    /// How old the knowledge is; `None` when it is too old to be told.
+    /// The age of the last confirmation; `None` if the confirmation is missing or too old.
     pub(crate) fn age(&self) -> Option<Duration> {
         self.confirmed.map(elapsed).filter(|age| *age <= AGE_MAX)
     }
 
-    /// Whether clients may be sent where this server's state has the instance.
+    /// Whether clients may be sent to the address that this server's state has for the instance.
     pub(crate) fn knows(&self, instance: &str) -> bool {
         self.age().is_some() || self.serving.get(instance).is_some_and(|at| elapsed(*at) <= AGE_MAX)
     }
 
-    /// For how long this server has known nothing.
+    /// How long the state has been untrusted; `None` while it is trusted.
     pub(crate) fn lost_for(&self) -> Option<Duration> {
         match self.confirmed {
             None => Some(elapsed(self.begun)),
@@ -64,7 +64,7 @@ impl Freshness {
         }
     }
 
-    /// How long ago another server answered; `None` when it does not.
+    /// How long ago `server` last responded; `None` if that was too long ago.
     pub(crate) fn answered(&self, server: ServerId) -> Option<Duration> {
         let age = self.answered.get(&server).copied().map(elapsed);
         age.filter(|age| *age <= USABLE)
@@ -75,7 +75,7 @@ fn elapsed(since: Tick) -> Duration {
     clock::tick().since(since)
 }
 
-/// Asks until it is aborted.
+/// Compares this server's revision with the leader's, until the task is aborted.
 pub(crate) async fn confirm_regularly(
     server: Arc<dyn ConfigServer>,
     freshness: watch::Sender<Freshness>,
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn knowledge_ends_with_its_confirmation() {
+    fn a_confirmation_expires() {
         let mut freshness = Freshness::new();
         assert!(freshness.age().is_none() && freshness.lost_for().is_some());
         freshness.confirmed = Some(clock::tick());

@@ -1,7 +1,8 @@
 //! Which masters still serve, as far as a config server can find out without a majority.
 //!
-//! Such a server cannot know whether the others are lost, or have named another master without it. The master can: it keeps its
-//! endpoint open only while it has a lease or the promises of its replicas. So the server sends PING there, as a client would.
+//! Such a server cannot know whether the other servers are lost, or have named another master. The master knows: it
+//! keeps its endpoint open only while it has a lease or the promises of its replicas. So the server sends PING to the
+//! endpoint, as a client would.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,10 +24,10 @@ use crate::view::{self, Master};
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 const ANSWER: Duration = Duration::from_secs(1);
-/// Instances that are asked at one time.
+/// Instances that are probed at the same time.
 const PROBES_MAX: usize = 64;
 
-/// Runs until it is aborted. Probes begin before the last confirmation is too old, so that answers have no gap.
+/// Runs until the task is aborted. Probes begin before the last confirmation expires, so that clients see no gap.
 pub(crate) async fn watch_masters(
     server: Arc<dyn ConfigServer>,
     freshness: watch::Sender<Freshness>,
@@ -45,7 +46,7 @@ pub(crate) async fn watch_masters(
     }
 }
 
-/// The name of the instance and the time of the question, if its master or one of its proxies answers.
+/// The name of the instance and the time of the probe, if its master or one of its proxies answers.
 async fn probe(master: Master) -> Option<(String, Tick)> {
     master.node?;
     for address in master.addresses() {

@@ -1,6 +1,6 @@
-//! The desired state as Sentinel would see it: an instance is a *master*, told by the address at which clients find it.
+//! The desired state in Sentinel's terms: an instance is a *master* with the address at which clients reach it.
 //!
-//! Pure, and made of the replicated state alone, so that every config server tells the same.
+//! These functions are pure and use only the replicated state, so every config server gives the same answers.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,7 +8,7 @@ use api::{Edition, EventKind};
 use base::NodeId;
 use cluster::state::{Instance, Mastership, Shard, State};
 
-/// An address for clients, in the form in which Sentinel tells it.
+/// An address for clients, in Sentinel's format.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Address {
     pub(crate) ip: String,
@@ -25,11 +25,11 @@ impl std::fmt::Display for Address {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Master {
     pub(crate) name: String,
-    /// The instance's endpoint: whoever connects there reaches the master, whichever node that is.
+    /// The instance's endpoint, which always leads to the current master.
     pub(crate) address: Address,
-    /// Of the cluster edition: where its proxies are. Clients may use any of them; `address` is the first.
+    /// In the cluster edition, the addresses of the proxies. Clients may use any of them; `address` is the first.
     pub(crate) proxies: Vec<Address>,
-    /// The node that is master in good standing.
+    /// The current master, if there is one.
     pub(crate) node: Option<NodeId>,
     pub(crate) epoch: u64,
     /// A planned or unplanned change of the master is under way.
@@ -41,7 +41,7 @@ pub(crate) struct Master {
 }
 
 impl Master {
-    /// Everywhere where clients find it.
+    /// All addresses at which clients reach the instance.
     pub(crate) fn addresses(&self) -> &[Address] {
         match self.proxies.as_slice() {
             [] => std::slice::from_ref(&self.address),
@@ -49,7 +49,7 @@ impl Master {
         }
     }
 
-    /// How Sentinel names it in messages.
+    /// The name of the master in Sentinel's messages.
     pub(crate) fn title(&self) -> String {
         format!("master {} {}", self.name, self.address)
     }
@@ -59,7 +59,7 @@ impl Master {
 pub(crate) struct Replica {
     pub(crate) node: NodeId,
     pub(crate) address: Address,
-    /// It is not in the in-sync set: dead, cut off, or too far behind to be read from.
+    /// The replica is not in the in-sync set: dead, cut off, or too far behind to be read from.
     pub(crate) is_down: bool,
     pub(crate) priority: u32,
 }
@@ -78,7 +78,7 @@ impl Replica {
     }
 }
 
-/// All instances, by name. `here` is the address at which the asker reached this server.
+/// All instances, by name. `here` is the address at which the client reached this server.
 pub(crate) fn masters(state: &State, here: &str) -> Vec<Master> {
     state.instances.values().filter_map(|instance| master_of(state, instance, here)).collect()
 }
@@ -88,7 +88,7 @@ pub(crate) fn master(state: &State, name: &str, here: &str) -> Option<Master> {
 }
 
 fn master_of(state: &State, instance: &Instance, here: &str) -> Option<Master> {
-    // One that is to take the place of another has no name of its own yet.
+    // An instance that will replace another instance has only a temporary name.
     if instance.deleting || state.replacing.contains_key(&instance.name) {
         return None;
     }
@@ -111,7 +111,7 @@ fn master_of(state: &State, instance: &Instance, here: &str) -> Option<Master> {
     })
 }
 
-/// To clients that know Sentinel a proxy is the master. What happens to the shards is no matter to them.
+/// Sentinel clients see a proxy as the master, and see nothing of the shards.
 fn behind_proxies(state: &State, instance: &Instance, here: &str) -> Option<Master> {
     let endpoints = state.proxy_endpoints(instance);
     let proxies: Vec<Address> =
@@ -159,9 +159,8 @@ fn replicas(state: &State, shard: &Shard, holder: Option<NodeId>, here: &str) ->
     others.filter_map(replica).collect()
 }
 
-/// What a client should connect to for something that listens at `bound`. A listener on all addresses of its host is
-/// reached at the host's own, which its node address tells; where that is loopback, the host is this one, and the client
-/// has already found a way to it: `here`.
+/// The address that a client should use for a listener at `bound`. A listener on all addresses is reached at the IP of
+/// `node_address`. If that IP is loopback, the node runs on this host, which the client has reached at `here`.
 fn reachable(bound: &str, node_address: Option<&str>, here: &str) -> Option<Address> {
     let bound: SocketAddr = bound.parse().ok()?;
     let ip = |address: &str| address.parse::<SocketAddr>().ok().map(|address| address.ip());
@@ -174,12 +173,12 @@ fn reachable(bound: &str, node_address: Option<&str>, here: &str) -> Option<Addr
     Some(Address { ip, port: bound.port() })
 }
 
-/// IPv4 in its own form, also where it came over a socket of IPv6.
+/// The address as text, with an IPv4-mapped IPv6 address written as IPv4.
 pub(crate) fn plain(ip: IpAddr) -> String {
     ip.to_canonical().to_string()
 }
 
-/// The newest event by which the shard lost its master.
+/// The time of the newest event in which the shard lost its master.
 fn down_since(state: &State, shard: &Shard) -> Option<u64> {
     let lost = |kind| matches!(kind, EventKind::MasterSuspected | EventKind::FailoverRefused);
     let mut events = state.events.iter().rev().filter(|event| event.shard == Some(shard.id));

@@ -7,7 +7,7 @@ use api::{ApiError, ErrorCode, MetricsAnswer, Series};
 use base::UnixMs;
 use metrics::{Figures, Query, Recorder, step};
 
-use super::figure::{self, Figure};
+use super::measure::{self, Measure};
 use super::row::{self, Subject};
 
 /// Points of a chart, and how many there are unless the request says it.
@@ -22,7 +22,7 @@ const HOUR_MS: u64 = 3_600_000;
 #[derive(Debug)]
 pub(crate) struct Chart {
     subjects: Vec<String>,
-    figures: Vec<&'static Figure>,
+    measures: Vec<&'static Measure>,
     /// Unix time, s.
     range: Range<u64>,
     step: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Chart {
 
 /// What people say, as they say it. Lists have commas.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct ChartRequest<'a> {
     pub(crate) subjects: &'a str,
     pub(crate) names: &'a str,
     pub(crate) from_ms: Option<u64>,
@@ -43,12 +43,12 @@ fn invalid(text: String) -> ApiError {
 }
 
 impl Chart {
-    pub(crate) fn new(wish: &Wish<'_>, now: UnixMs) -> Result<Chart, ApiError> {
+    pub(crate) fn new(request: &ChartRequest<'_>, now: UnixMs) -> Result<Chart, ApiError> {
         let list = |text: &str| {
             let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
             parts.map(str::to_owned).collect::<Vec<String>>()
         };
-        let (subjects, names) = (list(wish.subjects), list(wish.names));
+        let (subjects, names) = (list(request.subjects), list(request.names));
         if subjects.is_empty() || names.is_empty() {
             let hint = "for example /v1/metrics?subjects=instance/default&names=hits,clients";
             return Err(invalid("say subjects and names".to_owned()).hint(hint));
@@ -59,18 +59,18 @@ impl Chart {
         }
         let find = |name: &String| {
             let unknown = || invalid(format!("there is no metric {name}"));
-            figure::find(name).ok_or_else(|| unknown().hint("GET /v1/metrics/names lists them"))
+            measure::find(name).ok_or_else(|| unknown().hint("GET /v1/metrics/names lists them"))
         };
-        let figures: Vec<&Figure> = names.iter().map(find).collect::<Result<_, _>>()?;
-        if subjects.len() * figures.len() > SERIES_COUNT_MAX {
+        let measures: Vec<&Measure> = names.iter().map(find).collect::<Result<_, _>>()?;
+        if subjects.len() * measures.len() > SERIES_COUNT_MAX {
             return Err(invalid(format!("at most {SERIES_COUNT_MAX} series in one answer")));
         }
-        let points = wish.points.unwrap_or(POINTS);
+        let points = request.points.unwrap_or(POINTS);
         if !(1..=POINTS_MAX).contains(&points) {
             return Err(invalid(format!("points: 1 to {POINTS_MAX}")));
         }
-        let to = wish.to_ms.unwrap_or(now.0);
-        let from = wish.from_ms.unwrap_or(to.saturating_sub(HOUR_MS));
+        let to = request.to_ms.unwrap_or(now.0);
+        let from = request.from_ms.unwrap_or(to.saturating_sub(HOUR_MS));
         if from >= to {
             return Err(invalid(format!("from_ms ({from}) must be before to_ms ({to})")));
         }
@@ -81,7 +81,7 @@ impl Chart {
         let step = step(&range, points, now.seconds());
         // Points stand at the same times however often a chart is drawn.
         let range = range.start - range.start % step..range.end;
-        Ok(Chart { subjects, figures, range, step })
+        Ok(Chart { subjects, measures, range, step })
     }
 
     pub(super) fn answer(&self, recorder: &Recorder) -> std::io::Result<MetricsAnswer> {
@@ -89,16 +89,16 @@ impl Chart {
         let mut series = Vec::new();
         for name in &self.subjects {
             let Some(subject) = Subject::parse(name) else { continue };
-            let has = |figure: &&&Figure| subject.has(figure.metric);
-            let figures: Vec<&Figure> = self.figures.iter().filter(has).copied().collect();
+            let has = |measure: &&&Measure| subject.has(measure.metric);
+            let measures: Vec<&Measure> = self.measures.iter().filter(has).copied().collect();
             let places: BTreeSet<usize> =
-                figures.iter().flat_map(|figure| row::places(figure.metric)).collect();
+                measures.iter().flat_map(|measure| row::places(measure.metric)).collect();
             let places: Vec<usize> = places.into_iter().collect();
             let (from, step) = (self.range.start, self.step);
             let query = Query { subject: name, names: &places, from, step, points };
             let found = recorder.read(&query)?;
-            let line = |figure: &&Figure| line(name, figure, &places, &found, (points, step));
-            series.extend(figures.iter().map(line));
+            let line = |measure: &&Measure| line(name, measure, &places, &found, (points, step));
+            series.extend(measures.iter().map(line));
         }
         Ok(MetricsAnswer { from_ms: self.range.start * 1_000, step_ms: self.step * 1_000, series })
     }
@@ -106,7 +106,7 @@ impl Chart {
 
 fn line(
     subject: &str,
-    figure: &Figure,
+    measure: &Measure,
     places: &[usize],
     found: &Figures,
     (points, step): (usize, u64),
@@ -115,16 +115,16 @@ fn line(
     let value = |point: usize| {
         let value = |place: usize| found.value(column(place), point);
         let count = |place: usize| found.total(column(place), point);
-        figure.of(value, count)
+        measure.of(value, count)
     };
     let highest = |point: usize| {
-        let mut places = row::places(figure.metric);
+        let mut places = row::places(measure.metric);
         places.next().and_then(|place| found.highest(column(place), point))
     };
-    let has_highest = figure.has_highest() && step > 1;
+    let has_highest = measure.has_highest() && step > 1;
     Series {
         subject: subject.to_owned(),
-        name: figure.name.clone(),
+        name: measure.name.clone(),
         values: (0..points).map(value).collect(),
         highest: if has_highest { (0..points).map(highest).collect() } else { Vec::new() },
     }
@@ -136,34 +136,41 @@ mod tests {
 
     const NOW: UnixMs = UnixMs(1_797_854_400_500);
 
-    fn wish() -> Wish<'static> {
-        Wish { subjects: "node-1,instance/shop", names: "keys, hits", ..Wish::default() }
+    fn request() -> ChartRequest<'static> {
+        ChartRequest {
+            subjects: "node-1,instance/shop",
+            names: "keys, hits",
+            ..ChartRequest::default()
+        }
     }
 
     #[test]
-    fn wrong_wishes_are_explained() {
+    fn wrong_requests_are_explained() {
         let now = Some(NOW.0);
-        for (wish, why) in [
-            (Wish { subjects: ",", ..wish() }, "say subjects and names"),
-            (Wish { subjects: "shop", ..wish() }, "there is no subject shop"),
-            (Wish { names: "keys,kyes", ..wish() }, "there is no metric kyes"),
-            (Wish { points: Some(2_001), ..wish() }, "points: 1 to 2000"),
-            (Wish { points: Some(0), ..wish() }, "points: 1 to 2000"),
-            (Wish { from_ms: now, to_ms: now, ..wish() }, "must be before"),
-            (Wish { from_ms: Some(u64::MAX - 1), to_ms: Some(u64::MAX), ..wish() }, "the future"),
+        for (request, why) in [
+            (ChartRequest { subjects: ",", ..request() }, "say subjects and names"),
+            (ChartRequest { subjects: "shop", ..request() }, "there is no subject shop"),
+            (ChartRequest { names: "keys,kyes", ..request() }, "there is no metric kyes"),
+            (ChartRequest { points: Some(2_001), ..request() }, "points: 1 to 2000"),
+            (ChartRequest { points: Some(0), ..request() }, "points: 1 to 2000"),
+            (ChartRequest { from_ms: now, to_ms: now, ..request() }, "must be before"),
+            (
+                ChartRequest { from_ms: Some(u64::MAX - 1), to_ms: Some(u64::MAX), ..request() },
+                "the future",
+            ),
         ] {
-            let error = Chart::new(&wish, NOW).expect_err(why);
+            let error = Chart::new(&request, NOW).expect_err(why);
             assert!(error.message.contains(why), "{}", error.message);
         }
     }
 
     #[test]
     fn a_chart_shows_the_last_hour_unless_told_otherwise() {
-        let chart = Chart::new(&wish(), NOW).expect("a good wish");
+        let chart = Chart::new(&request(), NOW).expect("a valid request");
         assert_eq!((chart.step, chart.range.end - chart.range.start), (20, 3_601));
         assert_eq!(chart.range.start % 20, 0);
-        let all = Wish { from_ms: Some(0), to_ms: Some(u64::MAX), ..wish() };
-        let all = Chart::new(&all, NOW).expect("a good wish");
+        let all = ChartRequest { from_ms: Some(0), to_ms: Some(u64::MAX), ..request() };
+        let all = Chart::new(&all, NOW).expect("a valid request");
         assert!((all.range.end - all.range.start).div_ceil(all.step) <= POINTS + 1);
     }
 
@@ -182,14 +189,15 @@ mod tests {
             recorder.add(second, [("node-1", &*numbers)]).expect("taken in");
         }
         let names = "keys,hits,latency_read_us,latency_read_us_p99,latency_write_us_p99,disk_bytes";
-        let wish = Wish {
+        let request = ChartRequest {
             subjects: "node-1",
             names,
             from_ms: Some((end - 120) * 1_000),
             to_ms: Some(end * 1_000),
             points: Some(2),
         };
-        let answer = Chart::new(&wish, NOW).expect("a good wish").answer(&recorder).expect("read");
+        let answer =
+            Chart::new(&request, NOW).expect("a valid request").answer(&recorder).expect("read");
         assert_eq!((answer.from_ms, answer.step_ms), ((end - 120) * 1_000, 60_000));
         let of = |name: &str| answer.series.iter().find(|series| series.name == name);
         let values = |name: &str| of(name).expect("a series").values.clone();

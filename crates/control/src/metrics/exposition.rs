@@ -1,4 +1,4 @@
-//! `GET /metrics`: the newest figures in the text format of Prometheus.
+//! `GET /metrics`: the newest metrics in the text format of Prometheus.
 //!
 //! The format: <https://prometheus.io/docs/instrumenting/exposition_formats/>. The names: [`base::prometheus`].
 //!
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_have_types_units_and_labels() {
+    fn metrics_have_types_units_and_labels() {
         let bucket = |us| format!("latency_read_us/{}", base::metric::bucket(us));
         let (short, long) = (bucket(10), bucket(70));
         let times = [(short.as_str(), 3), (long.as_str(), 2), ("cpu_us", 2_500_000), ("keys", 7)];

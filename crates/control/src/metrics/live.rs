@@ -1,4 +1,4 @@
-//! The newest figures of everything, in memory.
+//! The newest metrics of everything, in memory.
 //!
 //! ```text
 //!   report --> Track, one a subject --> rows of a second --until all should have told--> with those of instances --> Recent, files
@@ -11,14 +11,14 @@ use base::UnixMs;
 use cluster::state::State;
 use metrics::UNKNOWN;
 
-use super::figure;
+use super::measure;
 use super::row::{self, Row, Subject};
 use super::track::{Ahead, Recent, Track, differences};
 use super::whole::{self, Rows};
 
 /// How long after its end a second is taken as complete, ms: agents report once a second.
 const LATE_MS: u64 = 1_500;
-/// Older figures are not the newest any more, ms.
+/// Metrics older than this (ms) are left out of the newest metrics.
 const FRESH_MS: u64 = 10_000;
 /// Processes and hosts that are silent for this long, ms, are forgotten.
 const FORGET_MS: u64 = 60_000;
@@ -142,19 +142,19 @@ impl Live {
         self.recent.retain(|_, recent| is_known(recent));
     }
 
-    /// The newest figures of everything that is heard of.
+    /// The newest metrics of all subjects that report.
     pub(super) fn latest(&self, now: UnixMs) -> LatestMetrics {
-        let figures = |(name, recent): (&String, &Recent)| {
+        let measures = |(name, recent): (&String, &Recent)| {
             let (second, row) = recent.newest()?;
             let subject = Subject::parse(name)?;
-            let has = |figure: &&figure::Figure| subject.has(figure.metric);
+            let has = |measure: &&measure::Measure| subject.has(measure.metric);
             let value = |place: usize| known(row[place]);
             let count = |place: usize| recent.sum(place) as f64;
-            let figures = figure::all().iter().filter(has);
-            let figures = figures.filter_map(|it| Some((it.name.clone(), it.of(value, count)?)));
-            is_fresh((second + 1) * 1_000, now).then(|| (name.clone(), figures.collect()))
+            let measures = measure::all().iter().filter(has);
+            let measures = measures.filter_map(|it| Some((it.name.clone(), it.of(value, count)?)));
+            is_fresh((second + 1) * 1_000, now).then(|| (name.clone(), measures.collect()))
         };
-        let subjects = self.recent.iter().filter_map(figures).collect();
+        let subjects = self.recent.iter().filter_map(measures).collect();
         LatestMetrics { at_ms: now.0, subjects }
     }
 
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_figures_are_those_of_the_last_seconds() {
+    fn the_newest_metrics_are_those_of_the_last_seconds() {
         let (mut live, state) = (Live::default(), state());
         let mut seconds = Vec::new();
         for at in (START..START + 10_000).step_by(1_000).map(|at| at + 300) {
@@ -240,13 +240,13 @@ mod tests {
         let now = UnixMs(START + 9_700);
         let latest = live.latest(now);
         for subject in ["node-1", "instance/shop"] {
-            let figures = &latest.subjects[subject];
-            let reads = figures["commands_read"];
+            let measures = &latest.subjects[subject];
+            let reads = measures["commands_read"];
             assert!((reads - 100.0).abs() <= 1.0, "{subject}: {reads}");
-            assert_eq!(figures["keys"], 7.0);
+            assert_eq!(measures["keys"], 7.0);
             let end = base::metric::bucket_end_us(base::metric::bucket(50));
-            assert_eq!(figures["latency_read_us_p99"], end as f64);
-            assert!(!figures.contains_key("latency_write_us_p99"), "nobody writes");
+            assert_eq!(measures["latency_read_us_p99"], end as f64);
+            assert!(!measures.contains_key("latency_write_us_p99"), "nobody writes");
         }
         let instance = &latest.subjects["instance/shop"];
         assert!(!instance.contains_key("archive_lag_ms") && !instance.contains_key("disk_bytes"));

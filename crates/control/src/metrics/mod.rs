@@ -1,8 +1,8 @@
-//! Figures over time: what agents and config servers report each second, in memory and on the disk of this config server.
+//! Metrics over time: what agents and config servers report each second, in memory and on the disk of this config server.
 //!
 //! ```text
 //!   agents, other config servers --reports--> Live --each second--> Recorder (disk) --> charts
-//!   this process ---------------------------/   `--> newest figures: alarms, `pollux top`, Prometheus
+//!   this process ---------------------------/   `--> newest measures: alarms, `pollux top`, Prometheus
 //! ```
 //!
 //! Every config server hears everything, so that each can answer, also while there is no leader. Nothing here may hold up or end a config
@@ -10,8 +10,8 @@
 
 mod chart;
 mod exposition;
-mod figure;
 mod live;
+mod measure;
 mod own;
 mod row;
 mod track;
@@ -30,7 +30,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use base::{NodeId, ProxyId, clock};
-pub(crate) use chart::{Chart, Wish};
+pub(crate) use chart::{Chart, ChartRequest};
 use cluster::alarms::REFUSALS_TOTAL;
 use cluster::state::State;
 use cluster::status::status;
@@ -47,9 +47,9 @@ use crate::consensus::{Consensus, ServerId};
 use crate::controller::Controller;
 use crate::peers::Peers;
 
-/// Directory of the figures, in that of the config server.
+/// The directory of the metrics, inside the directory of the config server.
 const DIR: &str = "metrics";
-/// All figures together take no more on disk.
+/// The most disk space that all metrics together may take.
 const BYTES_MAX: u64 = 4 << 30;
 /// Nor more than this part of what is free there: the log of the config server comes first.
 const PART_OF_FREE: u64 = 10;
@@ -71,7 +71,7 @@ pub(crate) struct Metrics {
     /// That of this config server.
     dir: PathBuf,
     live: Mutex<Live>,
-    /// `None`: there is no place for figures, so there are no charts.
+    /// `None`: the directory of the metrics cannot be used, so there are no charts.
     recorder: Arc<tokio::sync::Mutex<Option<Recorder>>>,
     /// Requests to the REST API since the start.
     requests: AtomicU64,
@@ -148,7 +148,7 @@ impl Metrics {
         }
     }
 
-    /// The newest figures of everything: none is older than 10 s.
+    /// The newest metrics of everything: none is older than 10 s.
     pub(crate) fn latest(&self) -> LatestMetrics {
         self.live().latest(clock::unix_ms())
     }
@@ -159,16 +159,16 @@ impl Metrics {
         let mut latest = live.latest(now);
         for (subject, row) in live.told(now) {
             let total = row::place("memory_refusals").map_or(0, |place| row[place]);
-            if let Some(figures) = latest.subjects.get_mut(subject) {
-                figures.insert(REFUSALS_TOTAL.to_owned(), total as f64);
+            if let Some(measures) = latest.subjects.get_mut(subject) {
+                measures.insert(REFUSALS_TOTAL.to_owned(), total as f64);
             }
         }
         latest
     }
 
-    /// All figures that can be asked for.
+    /// All metrics that can be asked for.
     pub(crate) fn names() -> Vec<MetricName> {
-        figure::all().iter().map(figure::Figure::described).collect()
+        measure::all().iter().map(measure::Measure::described).collect()
     }
 
     /// What Prometheus gets. `is_whole`: of the whole cluster; else of this config server.

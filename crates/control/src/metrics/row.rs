@@ -1,4 +1,4 @@
-//! All figures of a subject in one row: which number stands where.
+//! The layout of a row, which holds all metrics of one subject.
 //!
 //! A counter or gauge has one place, a histogram one for each of its buckets.
 
@@ -96,7 +96,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Whether it has the figure.
+    /// Whether this kind of subject has the metric.
     pub(super) fn has(self, metric: &Metric) -> bool {
         let letter = match self {
             Subject::Node(_) => 'n',
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn subjects_have_the_figures_that_make_sense_for_them() {
+    fn subjects_have_the_metrics_that_make_sense_for_them() {
         let has = |subject: &str, name: &str| {
             let metric = base::metric::find(name).expect("a metric");
             Subject::parse(subject).expect("a subject").has(metric)

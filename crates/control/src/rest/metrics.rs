@@ -1,4 +1,4 @@
-//! Figures over time. Each config server answers by itself, as each hears all reports.
+//! Metrics over time. Each config server receives all reports, and so answers by itself.
 
 use api::{ApiError, ErrorCode, LatestMetrics, MetricName, MetricsAnswer, MetricsReport, routes};
 use axum::Json;
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::table::Table;
-use crate::metrics::{CONTENT_TYPE, Chart, Metrics, Wish, own_name};
+use crate::metrics::{CONTENT_TYPE, Chart, ChartRequest, Metrics, own_name};
 
 pub(super) fn routes(table: Table) -> Table {
     table
@@ -40,7 +40,8 @@ async fn chart(
 ) -> Result<Json<MetricsAnswer>, Failure> {
     let Asked { subjects, names, from_ms, to_ms, points } = &asked;
     let (from_ms, to_ms, points) = (*from_ms, *to_ms, *points);
-    let chart = Chart::new(&Wish { subjects, names, from_ms, to_ms, points }, clock::unix_ms())?;
+    let chart =
+        Chart::new(&ChartRequest { subjects, names, from_ms, to_ms, points }, clock::unix_ms())?;
     Ok(Json(app.metrics.chart(chart).await?))
 }
 
@@ -66,7 +67,7 @@ async fn exposition(State(app): State<App>, Query(whole): Query<Whole>) -> Respo
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response()
 }
 
-/// What an agent has measured. Each config server keeps all figures.
+/// Receives the measurements of an agent. Each config server keeps all metrics.
 pub(super) async fn hear(
     State(app): State<App>,
     Path(host): Path<String>,

@@ -1,4 +1,4 @@
-//! The commands that are not SENTINEL, with the words of redis-sentinel.
+//! All commands except SENTINEL, with the replies of redis-sentinel.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -13,9 +13,9 @@ use super::session::Session;
 use super::{CLIENTS_COUNT_MAX, Sentinel, query};
 use crate::view;
 
-/// Channels and patterns of one client; all there is to hear are a few dozen channels.
+/// Channels and patterns of one client. Only a few dozen channels exist.
 const SUBSCRIPTIONS_COUNT_MAX: usize = 256;
-/// Longest name of a client, a channel or a pattern: what a connection keeps is bounded by it.
+/// The longest name of a client, a channel or a pattern. This bounds the memory of a connection.
 const NAME_BYTES_MAX: usize = 128;
 
 const NO_AUTH: ErrorReply = ErrorReply::new("NOAUTH Authentication required.");
@@ -51,7 +51,7 @@ pub(super) async fn execute(
     sentinel.commands.fetch_add(1, Ordering::Relaxed);
     let name = args[0];
     if name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:") {
-        // A web page made a browser speak to us: what it says next must not be taken for commands.
+        // A web page made a browser send HTTP here. The rest of that request must not be run as commands.
         static CLOSED: ThrottledWarning =
             ThrottledWarning::new("HTTP requests came to the Sentinel port; connections closed");
         CLOSED.note(session.peer);
@@ -107,7 +107,7 @@ fn unknown_command(args: &[&[u8]]) -> ErrorReply {
     ErrorReply::from(format!("ERR unknown command '{name}', with args beginning with: {quoted}"))
 }
 
-/// For a message; what is no text is replaced.
+/// The bytes as text for an error message; invalid UTF-8 is replaced.
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -370,7 +370,7 @@ fn client(
             session.show("client");
             reply.ok();
         }
-        // The name and version of a library: said by many clients, of use to nobody here.
+        // Many clients send the name and version of their library. Both are ignored.
         "setinfo" => reply.ok(),
         "info" => reply.verbatim("txt", lines(sentinel, Some(session.id)).as_bytes()),
         _ => reply.verbatim("txt", lines(sentinel, None).as_bytes()),
@@ -378,7 +378,7 @@ fn client(
     Ok(())
 }
 
-/// Of one connection, or of all [`CLIENTS_COUNT_MAX`].
+/// The lines of CLIENT LIST: for one connection, or for all (at most [`CLIENTS_COUNT_MAX`]).
 fn lines(sentinel: &Sentinel, only: Option<u64>) -> String {
     let clients = sentinel.clients();
     debug_assert!(clients.len() <= CLIENTS_COUNT_MAX);
@@ -399,7 +399,7 @@ fn lines(sentinel: &Sentinel, only: Option<u64>) -> String {
     text
 }
 
-/// Whether `name` is what somebody asks for by `patterns`; nobody who names none.
+/// Whether `name` matches one of `patterns`.
 pub(super) fn is_asked_for(patterns: &[&[u8]], name: &str) -> bool {
     patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes(), true))
 }

@@ -1,6 +1,6 @@
-//! What subscribers hear: the channels and texts of Redis Sentinel, made of what changed in the replicated state.
+//! The messages of Redis Sentinel for subscribers, derived from changes of the replicated state.
 //!
-//! Every config server applies the same log, so each tells the same story, in order, whoever leads.
+//! Every config server applies the same log, so all servers publish the same messages in the same order.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use cluster::state::State;
 
 use crate::view::{Address, Master, Replica, endpoint, masters};
 
-/// Stands in a text for the address at which its reader reached this server.
+/// A placeholder for the address at which the subscriber reached this server.
 pub(super) const HERE: &str = "\0";
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,13 +24,13 @@ impl Message {
         Message { channel, text: text.into() }
     }
 
-    /// The text for somebody who reached this server at `here`.
+    /// The text for a subscriber that reached this server at `here`.
     pub(super) fn text(&self, here: &str) -> String {
         self.text.replace(HERE, here)
     }
 }
 
-/// What to tell when `old` has become `new`; any number of steps may lie between them.
+/// The messages for the change from `old` to `new`. Any number of commands may lie between the two states.
 pub(super) fn messages_between(old: &State, new: &State, quorum: usize) -> Vec<Message> {
     let mut all = Vec::new();
     let mut before: BTreeMap<String, Master> = by_name(masters(old, HERE));
@@ -44,7 +44,7 @@ pub(super) fn messages_between(old: &State, new: &State, quorum: usize) -> Vec<M
         };
         let known = before.remove(&master.name);
         match &known {
-            // Before it has its first master, nobody misses one.
+            // An instance that has never had a master does not count as down.
             Some(known) => instance.is_down = known.node.is_none() && known.epoch > 0,
             None => instance.publish("+monitor", format!("{} quorum {quorum}", master.title())),
         }
@@ -72,7 +72,7 @@ fn by_name(masters: Vec<Master>) -> BTreeMap<String, Master> {
     masters.into_iter().map(|master| (master.name.clone(), master)).collect()
 }
 
-/// The news of one instance.
+/// Collects the messages about one instance.
 struct InstanceEvents<'a> {
     state: &'a State,
     master: &'a Master,
@@ -87,7 +87,7 @@ impl InstanceEvents<'_> {
         self.messages.push(Message::new(channel, text));
     }
 
-    /// Tells an event; whether another node is master since.
+    /// Publishes an event. Returns whether the event made another node master.
     fn event(&mut self, event: &Event) -> bool {
         let title = self.master.title();
         match event.kind {
@@ -164,7 +164,7 @@ impl InstanceEvents<'_> {
         let epoch = record.to_epoch.map_or(self.master.epoch, |epoch| epoch.0);
         self.publish("+new-epoch", epoch.to_string());
         if record.from.is_some() && record.from == record.to {
-            // Its process is another one; the node and its address are the same.
+            // Only the process has changed; the node and its address are the same.
             self.publish("+reboot", title);
             self.up();
             return false;
@@ -195,7 +195,7 @@ impl InstanceEvents<'_> {
         address.unwrap_or_else(|| self.master.address.clone())
     }
 
-    /// Tells how the replicas differ from those that are `known`; `None`: nobody knows any.
+    /// Publishes how the replicas differ from `known`. `None`: subscribers know no replica.
     fn replicas(&mut self, known: Option<&Vec<Replica>>) {
         let known = known.map(Vec::as_slice).unwrap_or_default();
         for replica in &self.master.replicas {

@@ -1,4 +1,4 @@
-//! SENTINEL FAILOVER: a switchover, asked of the leader as any other operator asks for it.
+//! SENTINEL FAILOVER: asks the leader for a switchover through the REST API.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Sentinel;
 use super::session::Session;
 use crate::view::Master;
 
-/// A switchover is given up by then, and says so.
+/// Within this time the leader finishes or aborts a switchover, and responds.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 const NOT_FROM_AFAR: ErrorReply = ErrorReply::new(

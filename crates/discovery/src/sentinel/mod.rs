@@ -34,9 +34,9 @@ use crate::server::{ConfigServer, ServerId};
 
 /// Connections at one Sentinel port, if the limit of open files allows them.
 const CLIENTS_COUNT_MAX: usize = 2000;
-/// News that a subscriber may have left unread before it is given up.
+/// A subscriber with more unread messages than this is disconnected.
 const UNREAD_COUNT_MAX: usize = 1024;
-/// Pause between attempts to listen at a port that somebody else holds, and after an error of `accept`.
+/// The pause after a failed `bind` or `accept`.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// What all sessions share.
@@ -67,7 +67,7 @@ impl Sentinel {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The Sentinel ports of all config servers; until the cluster has told them, those that this one was started with.
+    /// The Sentinel ports of all config servers. Until the state lists them, the ports from the options are used.
     fn addresses(&self) -> BTreeMap<ServerId, SocketAddr> {
         match &self.state().sentinels {
             known if known.is_empty() => self.options.addresses.clone(),
@@ -80,12 +80,12 @@ impl Sentinel {
         self.server.members().len() / 2 + 1
     }
 
-    /// The id of a node, as long as the run ids of Redis, and the same after each start.
+    /// The id of a node. It has the length of a Redis run id, and stays the same across restarts.
     fn node_id(&self, node: Option<NodeId>) -> String {
         format!("{}{:08x}", self.cluster, node.map_or(0, |node| node.0))
     }
 
-    /// The id of a config server; no node has it.
+    /// The id of a config server, which differs from all ids of nodes.
     fn server_id(&self, server: ServerId) -> String {
         format!("{}c{server:07x}", self.cluster)
     }
@@ -129,7 +129,7 @@ pub(crate) async fn serve(
     }
 }
 
-/// A taken port is waited for: the config server has more important things to do than to end for it.
+/// Retries until the port is free: a busy Sentinel port must not stop the config server.
 async fn listen(address: SocketAddr) -> TcpListener {
     let mut is_logged = false;
     loop {
@@ -159,10 +159,10 @@ fn admit(
         ThrottledWarning::new("too many connections at the Sentinel port");
     if sentinel.clients().len() >= count_max {
         CROWDED.note(peer);
-        // The oldest connection that has asked nothing makes room.
+        // The oldest connection that has sent no command is closed to make room.
         let silent = sentinel.clients().values_mut().find_map(|line| line.silent.take());
         let Some(silent) = silent else {
-            // It fits into an empty socket; nobody waits until it is read.
+            // The error fits into the empty send buffer, so the write does not block.
             let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
             return;
         };
@@ -173,7 +173,7 @@ fn admit(
     match session::Session::begin(&sentinel, id, &stream, peer) {
         Ok(session) => {
             let task = tasks.spawn(session.run(Arc::clone(&sentinel), stream));
-            // It may have asked something already.
+            // The client may have sent a command already.
             if let Some(line) = sentinel.clients().get_mut(&id)
                 && line.command == session::NO_COMMAND
             {
@@ -184,15 +184,15 @@ fn admit(
     }
 }
 
-/// Tells subscribers what changes in the applied state, and whether it can be trusted.
+/// Publishes changes of the applied state, and whether that state can be trusted.
 async fn announce(sentinel: Arc<Sentinel>) {
     let publish = |message: Message| {
-        // Nobody listens: nobody needs to know.
+        // Sending fails only if there is no subscriber.
         let _ = sentinel.messages.send(Arc::new(message));
     };
     let mut states = sentinel.server.watch();
     let mut freshness = sentinel.freshness.clone();
-    // What the log holds from before this start is no news.
+    // Changes from before this start are not published.
     if freshness.wait_for(|freshness| freshness.age().is_some()).await.is_err() {
         return;
     }

@@ -1,8 +1,8 @@
-//! SENTINEL and INFO: the picture in the forms that clients and exporters read.
+//! SENTINEL and INFO, in the formats that clients and exporters read.
 //!
-//! A server that cannot confirm what it knows tells every master as down and no address, so that a client asks the next
-//! one. Times of the kind "since the last PING" are the age of that confirmation: there is one channel to the truth here,
-//! not one for each node.
+//! A server whose state is unconfirmed reports every master as down and gives no address, so that the client asks the
+//! next server. Fields like "time since the last PING" show the age of the last confirmation, because this server does
+//! not ping each node.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -51,7 +51,7 @@ const SUBCOMMANDS: [(&str, i8); 23] = [
     ("set", -5),
     ("simulate-failure", -3),
     ("slaves", 3),
-    // Of Redis 7 and later, asked for by nobody we know of.
+    // Added in Redis 7; no known client sends these.
     ("announce", -3),
     ("reconfigure", -3),
 ];
@@ -131,13 +131,13 @@ pub(super) async fn execute(
             reply.ok();
         }
         "myid" => reply.bulk(sentinel.server_id(sentinel.own_id).as_bytes()),
-        // There is nothing to forget: what is told is made anew for each answer.
+        // There is nothing to reset: each reply is built from the current state.
         "reset" => {
             let masters = masters(&sentinel.state(), &session.here);
             reply.count(masters.iter().filter(|m| is_asked_for(&args[2..], &m.name)).count());
         }
         "config" => config(args, reply)?,
-        // Raft has written it already.
+        // Raft has already written the configuration.
         "flushconfig" => reply.ok(),
         "pending-scripts" | "info-cache" => reply.array(0),
         "remove" | "set" => {
@@ -157,7 +157,7 @@ pub(super) async fn execute(
     Ok(())
 }
 
-/// One question, and how far this server can be trusted while it is answered.
+/// One request, with the freshness of the state at its start.
 struct Request<'a> {
     session: &'a Session,
     sentinel: &'a Sentinel,
@@ -174,7 +174,7 @@ impl Request<'_> {
         master.node.is_some() && self.freshness.knows(&master.name)
     }
 
-    /// ms since what is told here was known to be true.
+    /// Milliseconds since the state was last confirmed.
     fn age_ms(&self) -> u128 {
         let lost = self.freshness.lost_for().map(|lost| lost + AGE_MAX);
         self.freshness.age().or(lost).unwrap_or_default().as_millis()
@@ -242,7 +242,7 @@ impl Request<'_> {
         fields.add("master-host", &master.address.ip);
         fields.add("master-port", master.address.port);
         fields.add("slave-priority", replica.priority);
-        // Where a replica is in the log only the leader hears.
+        // Only the leader knows the position of a replica in the log.
         fields.add("slave-repl-offset", 0);
         fields.add("replica-announced", 1);
         fields.write(reply);
@@ -279,7 +279,7 @@ impl Request<'_> {
         }
     }
 
-    /// Only what is certain: a server that is cut off does not know of any master that is down. No vote is ever given.
+    /// Reports a master as down only if the state is confirmed. Never gives a vote.
     fn is_master_down(
         &self,
         args: &[&[u8]],
@@ -337,7 +337,7 @@ impl Fields {
         self.0.push((name, value.to_string()));
     }
 
-    /// As if the config servers pinged it, and it answered when they were last sure of it.
+    /// The ping fields of a master or replica, with the last confirmation of the state as the last reply.
     fn link(&mut self, is_up: bool, age_ms: u128) {
         self.add("link-pending-commands", 0);
         self.add("link-refcount", 1);
@@ -355,7 +355,7 @@ impl Fields {
     }
 }
 
-/// The options of redis-sentinel, with what holds here.
+/// The options of redis-sentinel, with the values that apply here.
 const OPTIONS: [(&str, &str); 6] = [
     ("resolve-hostnames", "no"),
     ("announce-hostnames", "no"),
@@ -384,7 +384,7 @@ fn config(args: &[&[u8]], reply: &mut ReplyWriter<'_>) -> Result<(), ErrorReply>
     Err(NO_OPTIONS)
 }
 
-/// The sections that somebody asks for by name; all of them when none is named.
+/// The requested sections of INFO, or all sections if none is named.
 pub(super) fn info(sentinel: &Sentinel, here: &str, asked: &[&[u8]]) -> String {
     type Section = fn(&Sentinel, &str) -> String;
     let sections: [(&str, Section); 4] = [
@@ -433,7 +433,7 @@ fn server_info(sentinel: &Sentinel, _: &str) -> String {
     )
 }
 
-/// As exporters read it: one line for each instance. TILT is Sentinel's word for a server that does not trust itself.
+/// One line for each instance, as exporters expect. TILT is Sentinel's word for a server that distrusts its own state.
 fn sentinel_info(sentinel: &Sentinel, here: &str) -> String {
     let (freshness, masters) = (sentinel.freshness(), masters(&sentinel.state(), here));
     let lost = freshness.lost_for().map(|lost: Duration| lost.as_secs());

@@ -1,4 +1,4 @@
-//! The commands of the Sentinel port: what COMMAND tells of them, and what a request is checked against.
+//! The commands of the Sentinel port, for COMMAND and for checking requests.
 
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 

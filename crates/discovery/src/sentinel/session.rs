@@ -1,4 +1,4 @@
-//! One connection: requests in, replies and news out.
+//! One connection to the Sentinel port: reads requests, and sends replies and published messages.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -21,14 +21,14 @@ use super::events::Message;
 use super::{Sentinel, command};
 use crate::view::plain;
 
-/// Bytes and arguments of one request: names and addresses are all that anybody has to say here.
+/// The bytes and arguments of one request. Requests here carry only names and addresses.
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 const ARGS_COUNT_MAX: usize = 256;
 /// Replies are sent once they have this many bytes, whatever else is in a pipeline.
 const OUTPUT_BYTES_MIN: usize = 64 << 10;
-/// A client that takes nothing for this long is gone.
+/// A client that reads nothing for this long is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// A client that says nothing for this long, and waits for no news, is gone: clients of Sentinel ask and leave.
+/// A client without subscriptions is disconnected after this long without a request.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// What CLIENT LIST shows before the first command.
@@ -58,19 +58,19 @@ pub(super) struct Session {
     pub(super) here: String,
     pub(super) protocol: Protocol,
     pub(super) is_authenticated: bool,
-    /// It has asked something, and was allowed to.
+    /// The client has sent a request while authenticated.
     is_known: bool,
     pub(super) name: String,
     pub(super) channels: BTreeSet<Vec<u8>>,
     pub(super) patterns: BTreeSet<Vec<u8>>,
     /// The connection ends when its replies are sent.
     pub(super) is_over: bool,
-    /// From the first subscription on.
+    /// `Some` while the client has subscriptions.
     messages: Option<Receiver<Arc<Message>>>,
     registration: Registration,
 }
 
-/// Takes the connection out of the list, however it ends.
+/// Removes the connection from CLIENT LIST when it is dropped.
 #[derive(Debug)]
 struct Registration {
     sentinel: Arc<Sentinel>,
@@ -91,7 +91,7 @@ impl Session {
         peer: SocketAddr,
     ) -> io::Result<Session> {
         stream.set_nodelay(true)?;
-        // A subscriber says nothing for days; one whose host is gone shall not keep its place.
+        // A subscriber may be silent for days. Keepalive closes its connection if its host is gone.
         sockopt::set_socket_keepalive(stream, true)?;
         sockopt::set_tcp_keepidle(stream, KEEPALIVE)?;
         let (local, now) = (stream.local_addr()?, Instant::now());
@@ -124,7 +124,7 @@ impl Session {
         })
     }
 
-    /// Until one of the two has enough.
+    /// Serves the connection until either side closes it.
     pub(super) async fn run(mut self, sentinel: Arc<Sentinel>, mut stream: TcpStream) {
         if let Err(error) = self.serve(&sentinel, &mut stream).await {
             tracing::debug!(peer = %self.peer, %error, "connection to the Sentinel port ended");
@@ -171,7 +171,7 @@ impl Session {
         }
     }
 
-    /// Answers what has arrived; `false` when replies should leave before the rest.
+    /// Executes the requests in `input`. Returns `false` if `output` should be sent before the remaining requests.
     async fn answer(
         &mut self,
         sentinel: &Sentinel,
@@ -215,19 +215,19 @@ impl Session {
         !self.channels.is_empty() || !self.patterns.is_empty()
     }
 
-    /// From now on news are kept for this client.
+    /// Starts to buffer published messages for this client.
     pub(super) fn listen(&mut self, sentinel: &Sentinel) {
         self.messages.get_or_insert_with(|| sentinel.messages.subscribe());
     }
 
-    /// After a change of the subscriptions.
+    /// Stops buffering published messages if no subscription is left.
     pub(super) fn settle(&mut self) {
         if !self.is_subscribed() {
             self.messages = None;
         }
     }
 
-    /// Shows in CLIENT LIST what this client is and does.
+    /// Updates this client's line in CLIENT LIST.
     pub(super) fn show(&self, command: &'static str) {
         if let Some(info) = self.registration.sentinel.clients().get_mut(&self.id) {
             info.command = command;
@@ -259,7 +259,7 @@ impl Session {
     }
 }
 
-/// The next piece of news; never, for somebody who did not ask for any.
+/// The next published message. Never returns for a client without subscriptions.
 async fn next(messages: &mut Option<Receiver<Arc<Message>>>) -> Result<Arc<Message>, RecvError> {
     match messages {
         Some(messages) => messages.recv().await,

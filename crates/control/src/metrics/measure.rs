@@ -1,4 +1,5 @@
-//! What people, charts and alarms ask for, by name: `keys`, `hits` (a second), `latency_read_us_p99`.
+//! The named values that users, charts and alarms can query: `keys`, `hits` (a second), `latency_read_us_p99`. A metric
+//! gives one measure, and a histogram one more for each percentile.
 
 use std::sync::LazyLock;
 
@@ -15,41 +16,41 @@ const PERCENTILES: [(&str, f64, &str); 3] = [
 ];
 
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Figure {
+pub(super) struct Measure {
     pub(super) name: String,
     pub(super) metric: &'static Metric,
     percentile: Option<f64>,
     about: String,
 }
 
-static FIGURES: LazyLock<Vec<Figure>> =
-    LazyLock::new(|| METRICS.iter().flat_map(Figure::all_of).collect());
+static MEASURES: LazyLock<Vec<Measure>> =
+    LazyLock::new(|| METRICS.iter().flat_map(Measure::all_of).collect());
 
 /// All that can be asked for.
-pub(super) fn all() -> &'static [Figure] {
-    &FIGURES
+pub(super) fn all() -> &'static [Measure] {
+    &MEASURES
 }
 
-pub(super) fn find(name: &str) -> Option<&'static Figure> {
-    all().iter().find(|figure| figure.name == name)
+pub(super) fn find(name: &str) -> Option<&'static Measure> {
+    all().iter().find(|measure| measure.name == name)
 }
 
-impl Figure {
-    fn all_of(metric: &'static Metric) -> Vec<Figure> {
+impl Measure {
+    fn all_of(metric: &'static Metric) -> Vec<Measure> {
         let (name, about) = (metric.name.to_owned(), metric.about.to_owned());
         if metric.kind != Kind::Histogram {
-            return vec![Figure { name, metric, percentile: None, about }];
+            return vec![Measure { name, metric, percentile: None, about }];
         }
-        let part = |(end, part, text): (&str, f64, &str)| Figure {
+        let part = |(end, part, text): (&str, f64, &str)| Measure {
             name: format!("{name}{end}"),
             metric,
             percentile: Some(part),
             about: format!("{about}: {text}"),
         };
-        let mut figures: Vec<Figure> = PERCENTILES.into_iter().map(part).collect();
+        let mut measures: Vec<Measure> = PERCENTILES.into_iter().map(part).collect();
         let about = format!("{about}: how many there were");
-        figures.insert(0, Figure { name, metric, percentile: None, about });
-        figures
+        measures.insert(0, Measure { name, metric, percentile: None, about });
+        measures
     }
 
     pub(super) fn described(&self) -> MetricName {
@@ -72,8 +73,8 @@ impl Figure {
         self.metric.kind == Kind::Gauge
     }
 
-    /// The figure of a time, by the numbers of its places: `value` tells how many there are a second, or what they are; `count` how many
-    /// there were in all of the time that percentiles rest on.
+    /// The value at one time, from the columns of the metric. `value` gives a column as a rate or a gauge; `count`
+    /// gives the number of events in a column during the period that percentiles cover.
     pub(super) fn of(
         &self,
         value: impl Fn(usize) -> Option<f64>,
@@ -109,16 +110,16 @@ mod tests {
 
     #[test]
     fn every_metric_has_its_names() {
-        let names: Vec<&str> = all().iter().map(|figure| figure.name.as_str()).collect();
+        let names: Vec<&str> = all().iter().map(|measure| measure.name.as_str()).collect();
         for name in
             ["keys", "hits", "latency_read_us", "latency_read_us_p50", "latency_other_us_p999"]
         {
             assert!(names.contains(&name), "{name}");
         }
         assert!(find("keys_p99").is_none() && find("latency_read_us/7").is_none());
-        let described = find("latency_read_us").expect("a figure").described();
+        let described = find("latency_read_us").expect("a metric").described();
         assert_eq!((&*described.kind, &*described.unit), ("counter", ""));
-        let described = find("latency_read_us_p99").expect("a figure").described();
+        let described = find("latency_read_us_p99").expect("a metric").described();
         assert_eq!((&*described.kind, &*described.unit), ("percentile", "microseconds"));
     }
 
@@ -131,15 +132,15 @@ mod tests {
             _ => 0.0,
         };
         let of = |name: &str| {
-            let figure = find(name).expect("a figure");
-            figure.of(|place| Some(counts(place) / 10.0), counts)
+            let measure = find(name).expect("a metric");
+            measure.of(|place| Some(counts(place) / 10.0), counts)
         };
         let end = |us| Some(bucket_end_us(bucket(us)) as f64);
         assert_eq!(of("latency_read_us"), Some(100.0));
         assert_eq!(of("latency_read_us_p50"), end(100));
         assert_eq!(of("latency_read_us_p99"), end(100));
         assert_eq!(of("latency_read_us_p999"), end(5_000));
-        let idle = find("latency_read_us_p99").expect("a figure");
+        let idle = find("latency_read_us_p99").expect("a metric");
         assert_eq!(idle.of(|_| Some(0.0), |_| 0.0), None);
     }
 }
