@@ -18,15 +18,16 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use socket2::Socket;
+use anyhow::{Context as _, Result, ensure};
+use rustix::io::Errno;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{Domain, Protocol, Socket, Type};
 use testkit::client::Client;
 use testkit::cluster::running;
 use testkit::site::Site;
 
 use crate::flags;
 use crate::full_load::FullLoad;
-use crate::reconnects::{begin, provide_descriptors};
 use crate::servers::{binary, pin, scratch};
 use crate::stalls::median;
 
@@ -60,6 +61,10 @@ const ROUNDS: usize = 15;
 const ELEMENTS: usize = 10_000;
 
 const THREADS: u64 = 2;
+/// Number of source addresses: 127.0.0.2 and the next ones. One address has only about 28,000 ports.
+const SOURCES: u64 = 64;
+/// File descriptors that this process keeps for everything except the flood.
+const DESCRIPTORS_RESERVED: usize = 300;
 /// Connections that a thread begins before it looks for answers again.
 const BATCH: usize = 100;
 /// A connection that has neither an answer nor an end after this is given up.
@@ -112,6 +117,35 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
         at_once,
     };
     compare(&binary, &list, strangers)
+}
+
+/// Raises the limit of open files as far as the system allows. Returns how many clients may have a connection at the same time.
+fn provide_descriptors(clients: usize) -> Result<usize> {
+    let limit = getrlimit(Resource::Nofile);
+    // Servers inherit it.
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
+        .context("the limit of open files cannot be raised")?;
+    let fit =
+        limit.maximum.map_or(usize::MAX, |count| usize::try_from(count).unwrap_or(usize::MAX));
+    let fit = fit.saturating_sub(DESCRIPTORS_RESERVED);
+    ensure!(fit > 0, "the limit of open files is too low: see `ulimit -Hn`");
+    if fit < clients {
+        eprintln!("the limit of open files (`ulimit -Hn`) allows only {fit} connections at once");
+    }
+    Ok(fit.min(clients))
+}
+
+/// Begins a connection; `number` chooses the source address.
+fn begin(address: SocketAddr, number: u64) -> io::Result<Socket> {
+    let host = 2 + u8::try_from(number % SOURCES).expect("few addresses");
+    let source = SocketAddr::from((Ipv4Addr::new(127, 0, 0, host), 0));
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&source.into())?;
+    match socket.connect(&address.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+        _ => Ok(socket),
+    }
 }
 
 /// The clients' own address, and many that nobody has here.

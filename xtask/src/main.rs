@@ -18,20 +18,16 @@ mod full_load;
 mod instructions;
 mod load;
 mod mastership;
-mod metrics;
 mod mistakes;
 mod monitoring;
 mod moves;
 mod package;
-mod pauses;
-mod reconnects;
 mod recovery;
 mod scaling;
 mod servers;
 mod stalls;
 mod storm;
 mod suite;
-mod takeovers;
 mod tidy;
 mod upgrade;
 
@@ -53,8 +49,6 @@ tasks:
   bench   CPU time, throughput and latency of Pollux, redis-server and maybe a third server, in turns: the tables and plots
           of docs/performance.md (--help lists its options; needs redis-server and redis-benchmark)
           with --proxy: the proxy of the cluster edition beside nutcracker, and two shards beside one
-  browse  what clients notice while 20 people look at the data of a large instance
-          (--help lists its options; needs root)
   compat  random commands to Pollux and to redis-server, compared; for as long as one likes
           (--help lists its options; needs redis-server)
   crash-states
@@ -62,8 +56,6 @@ tasks:
           (--help lists its options)
   cuts    replication over links that are cut at any byte, simulated or with processes, for as long as one likes
           (--help lists its options)
-  fill    how long a PING takes while 10 million keys are written, beside redis-server
-          (--help lists its options; needs redis-server and root)
   flood   20,000 connections a second of strangers who may not connect: what established clients notice
           (--help lists its options)
   follow  Pollux as replica of a redis-server under random writes, for as long as one likes
@@ -77,8 +69,6 @@ tasks:
   load    how long it takes to load an RDB file, beside redis-server
           (--help lists its options; needs redis-server)
   package a Debian package and a tarball (--help lists its options; needs dpkg-deb)
-  pauses  how long others wait while a huge value is freed, beside redis-server
-          (--help lists its options; needs redis-server)
   stalls  what clients notice of a snapshot, of a full synchronisation and of a backup, beside redis-server
           (--help lists its options; needs redis-server)
   crashes
@@ -89,17 +79,12 @@ tasks:
           (--help lists its options; needs root and iproute2)
   upgrade three hosts go from one version to another, host by host, while clients write
           (--help lists its options; needs root and iproute2)
-  metrics a month of figures of many nodes: space, memory, and the time of a chart
-          (--help lists its options)
   monitoring
           write the table of docs/monitoring.md
   mistakes
           mistakes in who may be master, made on purpose: the simulation must find each
           (--help lists its options)
   moves   each process that takes part in a move of slots is killed or stopped, at each stage, under load
-          (--help lists its options)
-  reconnects
-          thousands of clients connect at once: what others notice, beside redis-server
           (--help lists its options)
   recovery
           random writes for some minutes, and random seconds of them restored: each must have the data of then
@@ -108,13 +93,8 @@ tasks:
           (--help lists its options)
   storm   random operations together with random faults on three hosts: nothing may be lost, and every backup must restore
           (--help lists its options; needs root, iproute2 and cc)
-  tenants what the clients of one instance notice while another one of its host is at full load
-          (--help lists its options; needs root and redis-benchmark)
   failover, switchover
           how long a change of master takes under write load, and what it costs
-  takeovers
-          how long nobody can write when a master goes, beside redis-server with three Sentinels
-          (--help lists its options; needs redis-server)
 ";
 
 /// Root of the workspace, wherever cargo was called from.
@@ -133,12 +113,9 @@ fn main() -> ExitCode {
         Some("alarms") => alarms::run(&root(), &args),
         Some("alarm-table") => alarms::page::run(&root()),
         Some("bench") => awake::during(|| bench::run(&root(), &args)),
-        Some("browse") => awake::during(|| stalls::readers::run(&root(), &args)),
         Some("compat") => compat::run(&root(), &args),
         Some("crash-states") => crash_states::run(&args),
         Some("cuts") => cuts::run(&root(), &args),
-        Some("fill") => awake::during(|| stalls::fill::run(&root(), &args)),
-        Some("tenants") => awake::during(|| stalls::tenants::run(&root(), &args)),
         Some("flood") => awake::during(|| flood::run(&root(), &args)),
         Some("follow") => follow::run(&root(), &args),
         Some("storm") => storm::run(&root(), &args),
@@ -147,22 +124,18 @@ fn main() -> ExitCode {
         Some("instructions") => instructions::run(&root(), &args),
         Some("load") => load::run(&root(), &args),
         Some("package") => package::run(&root(), &args),
-        Some("pauses") => awake::during(|| pauses::run(&root(), &args)),
         Some("stalls") => awake::during(|| stalls::run(&root(), &args)),
         Some("crashes") => crashes::run(&root(), &args),
         Some("clients") => clients::run(&root(), &args),
         Some("faults") => faults::run(&root(), &args),
         Some("upgrade") => upgrade::run(&root(), &args),
-        Some("metrics") => metrics::run(&args),
         Some("monitoring") => monitoring::run(&root()),
         Some("mistakes") => mistakes::run(&root(), &args),
         Some("moves") => moves::run(&root(), &args),
-        Some("reconnects") => awake::during(|| reconnects::run(&root(), &args)),
         Some("recovery") => recovery::run(&root(), &args),
         Some("scaling") => awake::during(|| scaling::run(&root(), &args)),
         Some("failover") => mastership::failover(&root(), &args),
         Some("switchover") => mastership::switchover(&root(), &args),
-        Some("takeovers") => takeovers::run(&root(), &args),
         _ => {
             eprint!("{USAGE}");
             return ExitCode::from(2);

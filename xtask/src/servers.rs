@@ -108,15 +108,8 @@ pub(crate) fn start_redis(scratch: &Path) -> Result<Server> {
 
 /// As [`start_redis`], on whatever core is free.
 pub(crate) fn start_redis_anywhere(scratch: &Path) -> Result<Server> {
-    start_redis_with(scratch, &[])
-}
-
-/// The same with further arguments, which count more than the usual ones.
-pub(crate) fn start_redis_with(scratch: &Path, more: &[String]) -> Result<Server> {
     let (dir, port) = place(scratch, "redis")?;
-    let mut command = redis(Command::new("redis-server"), port, &dir);
-    command.args(more);
-    start("redis-server", command, port, dir)
+    start("redis-server", redis(Command::new("redis-server"), port, &dir), port, dir)
 }
 
 /// The arguments behind the program.
@@ -163,7 +156,7 @@ pub(crate) fn start_nutcracker(scratch: &Path, conf: impl FnOnce(u16) -> String)
 }
 
 /// A directory of its own for a server, and a free port.
-pub(crate) fn place(scratch: &Path, name: &str) -> Result<(PathBuf, u16)> {
+fn place(scratch: &Path, name: &str) -> Result<(PathBuf, u16)> {
     let dir = scratch.join(name);
     fs::create_dir_all(&dir)?;
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();

@@ -8,7 +8,7 @@
 //!
 //! A chart takes the longest steps that it can use, and for the time of which these are not made yet the next finer ones.
 
-#[cfg(any(test, feature = "simulation"))]
+#[cfg(test)]
 mod simulation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -139,11 +139,6 @@ impl Hosts {
         self.run(at, &[&["agent"], options].concat());
     }
 
-    /// Starts the config server of a host again.
-    pub fn start_config_server(&mut self, at: usize) {
-        self.run(at, &["config"]);
-    }
-
     fn run(&mut self, at: usize, words: &[&str]) {
         let host = &mut self.others[at];
         assert!(host.agent.is_none(), "it runs already");

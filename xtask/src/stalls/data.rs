@@ -47,11 +47,6 @@ impl Data {
         let mut client = Client::connect_within(address, PATIENCE)?;
         // Rewrites of Redis' log while it is being filled would only take time; Pollux has its own checkpoints.
         client.call(&[b"CONFIG", b"SET", b"auto-aof-rewrite-percentage", b"0"])?;
-        self.write_all(&mut client)
-    }
-
-    /// Writes every item once.
-    pub(super) fn write_all(self, client: &mut Client) -> Result<()> {
         let mut next = 0;
         while next < self.items() {
             let end = self.items().min(next + ITEMS_PER_COMMAND);

@@ -110,16 +110,6 @@ impl Outcome {
     }
 }
 
-/// By how much the median of the server's own p99 is higher in the rounds `after`, per cent.
-pub(super) fn p99_change(before: &[Outcome], after: &[Outcome]) -> f64 {
-    let p99 = |rounds: &[Outcome]| {
-        super::median(
-            &rounds.iter().map(|it| it.own_share(0.99).as_secs_f64()).collect::<Vec<f64>>(),
-        )
-    };
-    (p99(after) / p99(before) - 1.0) * 100.0
-}
-
 fn at_share(ascending: &[Duration], share: f64) -> Duration {
     let last = ascending.len().saturating_sub(1);
     ascending.get((last as f64 * share) as usize).copied().unwrap_or_default()
@@ -194,25 +184,6 @@ pub(super) fn run(
             longest_core,
             more_memory,
         })
-    })
-}
-
-/// The longest wait for a PING while `work` runs: as it was, and without the time in which the machine stood still.
-pub(super) fn longest_ping(
-    address: &str,
-    work: impl FnOnce() -> Result<()>,
-) -> Result<[Duration; 2]> {
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let ping = scope.spawn(|| pings(address, &is_over));
-        let standstills = scope.spawn(|| Standstills::watch(&is_over));
-        let worked = work();
-        is_over.store(true, Ordering::Relaxed);
-        let pings = ping.join().expect("a client does not panic")?;
-        let (standstills, _) = standstills.join().expect("it only watches")?;
-        worked?;
-        Ok([pings.lengths(), pings.own_lengths(&standstills)]
-            .map(|lengths| at_share(&lengths, 1.0)))
     })
 }
 

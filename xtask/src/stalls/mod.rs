@@ -9,12 +9,9 @@
 //! queue, and percentiles tell how long the phase was.
 
 mod data;
-pub(crate) mod fill;
 mod load;
-pub(crate) mod readers;
 mod standstill;
 mod subject;
-pub(crate) mod tenants;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

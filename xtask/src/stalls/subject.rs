@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
-use testkit::rest::Rest;
 use testkit::site::{self, Site};
 use testkit::wait::{try_within, within};
 
@@ -18,7 +17,7 @@ use crate::servers::{Server, resident_bytes, start_redis_anywhere};
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The instance in the API of the config servers.
-pub(super) const API: &str = "/v1/instances/default";
+const API: &str = "/v1/instances/default";
 
 /// The niceness of what belongs on other machines.
 const LAST: &str = "19";
@@ -111,28 +110,7 @@ pub(super) struct Instance {
 
 impl Instance {
     pub(super) fn start(bin: &Path) -> Result<Instance> {
-        Instance::of(Site::running(&bin.to_string_lossy(), &[]), None)
-    }
-
-    /// The same beside another instance, which listens at `port` and has no replica.
-    pub(super) fn with_neighbour(bin: &Path, port: u16) -> Result<Instance> {
-        let (site, port) = (Site::running(&bin.to_string_lossy(), &[]), port.to_string());
-        let created = site.pollux(&[
-            "instance",
-            "create",
-            "neighbour",
-            "--edition",
-            "single",
-            "--port",
-            &port,
-        ]);
-        ensure!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
-        let neighbour = site.instance("neighbour").context("it was created")?;
-        Instance::of(site, Some(site::pid(site::master(&neighbour["shards"][0]))))
-    }
-
-    /// `neighbour`: a process that keeps its place, like the master.
-    fn of(site: Site, neighbour: Option<u32>) -> Result<Instance> {
+        let site = Site::running(&bin.to_string_lossy(), &[]);
         // There are backups only in the phase for them. The log is archived at any time, as everywhere.
         let policy = site.pollux(&["backup", "policy", "default", "--schedule", "off"]);
         ensure!(policy.status.success(), "{}", String::from_utf8_lossy(&policy.stderr));
@@ -140,8 +118,7 @@ impl Instance {
         let (master, replica) = (site::pid(site::master(&shard)), site::replica(&shard).clone());
         let last = Cell::new(site::pid(&replica));
         // The agent and the worker for backups belong on this machine. An agent that comes last renews the master's lease too late.
-        let mut staying = [site.pids_of("agent"), site.pids_of("transfer")].concat();
-        staying.extend(neighbour.into_iter().chain([master]));
+        let staying = [site.pids_of("agent"), site.pids_of("transfer"), vec![master]].concat();
         for pid in site.pids().into_iter().filter(|pid| !staying.contains(pid)) {
             come_last(pid)?;
         }
@@ -154,17 +131,6 @@ impl Instance {
             emptied: RefCell::default(),
             backup: RefCell::default(),
         })
-    }
-
-    /// Whether its host keeps instances apart, as the status says it.
-    pub(super) fn isolation(&self) -> Result<String> {
-        let status = self.site.status().context("no config server answers")?;
-        Ok(status["hosts"][0]["isolation"].as_str().unwrap_or("unknown").to_owned())
-    }
-
-    /// The API of its config servers.
-    pub(super) fn rest(&self) -> Rest {
-        self.site.rest()
     }
 
     /// The only shard; `None`: no config server answers now. The API is asked, as a process for each look would take a core

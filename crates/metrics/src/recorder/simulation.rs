@@ -1,4 +1,4 @@
-//! Figures of many subjects over a month, written in seconds: to test charts, and to measure space and time.
+//! Writes a month of metrics in seconds, for the tests of charts.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +28,7 @@ const HABITS: [Habit; 5] = [Habit::Wavers, Habit::Steady, Habit::Wavers, Habit::
 impl Recorder {
     /// Writes the figures of `subjects` for the last `days` before `end`, as if they had come second by second: long steps for all of
     /// the time, short ones for as long as they are kept. `random` gives the noise.
-    pub fn simulate(
+    pub(super) fn simulate(
         &mut self,
         subjects: &[String],
         (end, days): (u64, u64),
