@@ -10,8 +10,9 @@ use std::fs;
 use wire::rdb::save::{Head, Usage, Writer};
 use wire::resp::response::{self, Response};
 
+use super::rdb::{uses, write_values};
 use super::rig;
-use super::targets::{loops, uses, write_values};
+use super::targets::loops;
 
 const BETWEEN: &[u8] = b"\n====\n";
 

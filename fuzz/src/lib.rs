@@ -2,6 +2,7 @@
 
 mod aof;
 pub mod mutate;
+mod rdb;
 mod rig;
 pub mod targets;
 

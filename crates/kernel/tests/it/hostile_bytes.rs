@@ -6,6 +6,8 @@
 mod aof;
 #[path = "../../../../fuzz/src/mutate.rs"]
 pub(crate) mod mutate;
+#[path = "../../../../fuzz/src/rdb.rs"]
+mod rdb;
 #[path = "../../../../fuzz/src/rig.rs"]
 pub(crate) mod rig;
 #[path = "../../../../fuzz/src/targets.rs"]
