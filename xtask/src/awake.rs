@@ -10,7 +10,7 @@ use std::{fs, hint, thread};
 use anyhow::{Context as _, Result};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The task of the process that spins. It is not meant for people.
+/// The hidden task that the spinning process runs.
 pub(crate) const TASK: &str = "keep-awake";
 
 /// Loop steps between two yields: a few microseconds.

@@ -26,40 +26,7 @@ use load::{Figures, Generator, Load};
 use report::{Report, Row, Sample};
 use subjects::{Programs, Subject};
 
-use crate::flags;
-use crate::servers::{binary, build_example, scratch};
-
-const USAGE: &str = "\
-usage: cargo xtask bench [--table | --quick] [--only WORD] [--third PATH] [--before PATH] [--rounds N] [--seconds S] [--keys N]
-                         [--requests N] [--generator NAME] [--bin PATH] [--json] [--write DIR]
-       cargo xtask bench --proxy [...]: the proxy of the cluster edition; see `cargo xtask bench --proxy --help`
-
-Builds pollux as `cargo build --release` does (unless --bin names one) and starts it, redis-server and maybe others, each on an
-empty directory and pinned to the first core. The load has the second core. Prints CPU time for each request, throughput, and
-p50, p99 and p99.9 of the time in which a batch of requests is answered. Rows in which Pollux is behind come first.
-
-All rows take about an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with values of 16 B to 64 KiB, with 1 to
-5000 connections, in RESP3, without persistence, with an fsync for each reply, with a replica, and with TLS.
-
-  --table          only the rows of docs/performance.md, about 20 minutes
-  --quick          only nine rows, about 5 minutes
-  --only WORD      only rows whose names contain the word: GET, TLS, \"pipeline 64\"
-  --third PATH     a server that understands the arguments and commands of redis-server
-  --before PATH    an older pollux, to see what has changed
-  --rounds N       measurements of each cell, medians are shown (3)
-  --seconds S      length of a measurement; in rows that write, for a server of middling speed (2)
-  --keys N         number of different keys with 64-byte values; larger values are fewer (1000000)
-  --requests N     requests of a measurement at pipeline 1, instead of --seconds; times 4 at 16 and 64
-  --generator NAME own or redis-benchmark. Otherwise redis-benchmark makes the load where it can, and keeps Pollux busy
-  --bin PATH       a pollux binary that is already built
-  --json           prints JSON instead of a table
-  --write DIR      also writes bench.md, with plots, and bench.json there
-
-example: cargo xtask bench --quick --third valkey-server
-";
-
-/// Measures proxies instead of servers.
-const PROXY: &str = "--proxy";
+use crate::servers::{Binary, build_example, scratch};
 
 /// Before the first measurement of a row each server has the load for so long.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -86,15 +53,55 @@ struct Bench {
     requests: Option<u64>,
 }
 
-struct Options {
-    bench: Bench,
-    preset: Preset,
+/// Measure CPU time, throughput and latency, beside redis-server
+///
+/// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
+/// All rows take about an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with values of 16 B to 64 KiB, with 1 to
+/// 5000 connections, in RESP3, without persistence, with an fsync for each reply, with a replica, and with TLS.
+/// Needs redis-server and redis-benchmark.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Only the rows of docs/performance.md, about 20 minutes
+    #[arg(long, conflicts_with = "quick")]
+    table: bool,
+    /// Only nine rows, about 5 minutes
+    #[arg(long)]
+    quick: bool,
+    /// Measure a proxy beside nutcracker instead, and two shards beside one
+    #[arg(long, conflicts_with_all = ["table", "quick", "only", "third", "before", "json", "write"])]
+    proxy: bool,
+    /// Only rows whose name contains this word: GET, TLS, "pipeline 64"
+    #[arg(long)]
     only: Option<String>,
+    /// Another server that understands the arguments and commands of redis-server
+    #[arg(long)]
     third: Option<PathBuf>,
+    /// An older pollux, to see what has changed
+    #[arg(long)]
     before: Option<PathBuf>,
-    bin: Option<PathBuf>,
-    is_json: bool,
+    /// Measurements of each cell; the table shows medians
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// Length of a measurement; in rows that write, for a server of average speed
+    #[arg(long, default_value_t = 2.0)]
+    seconds: f64,
+    /// Number of keys with values of 64 bytes; rows with larger values have fewer keys
+    #[arg(long, default_value_t = 1_000_000)]
+    keys: u64,
+    /// Requests of a measurement at pipeline 1, instead of --seconds; 4 times as many at 16 and 64
+    #[arg(long)]
+    requests: Option<u64>,
+    /// What makes the load [default: redis-benchmark where it keeps Pollux busy]
+    #[arg(long)]
+    generator: Option<Generator>,
+    /// Print JSON instead of tables
+    #[arg(long)]
+    json: bool,
+    /// Also write bench.md, its plots and bench.json into this directory
+    #[arg(long)]
     write: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
 /// When a measurement ends.
@@ -112,25 +119,28 @@ struct Progress {
     total: usize,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let command = repeatable(args);
-    let mut args = args.to_vec();
-    if take(&mut args, PROXY) {
-        return proxy::run(root, &args);
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let bench = Bench::of(root, options)?;
+    let pollux = options.bin.path(root)?;
+    if options.proxy {
+        return proxy::run(&pollux, bench);
     }
-    let Some(mut options) = Options::read(&mut args)? else { return Ok(()) };
-    let wanted = cases(options.preset, options.only.as_deref());
+    let preset = match (options.table, options.quick) {
+        (true, _) => Preset::Table,
+        (_, true) => Preset::Quick,
+        _ => Preset::All,
+    };
+    let wanted = cases(preset, options.only.as_deref());
     ensure!(!wanted.is_empty(), "no row has such a name");
-    let pollux = binary(root, options.bin.take())?;
-    let programs = Programs { pollux, third: options.third.take(), before: options.before.take() };
-    options.bench.own = build_generator(root)?;
-    let report = Report { command, ..measure_all(&options.bench, &programs, &wanted)? };
+    let programs =
+        Programs { pollux, third: options.third.clone(), before: options.before.clone() };
+    let report = Report { command: repeatable(), ..measure_all(&bench, &programs, &wanted)? };
     if let Some(folder) = &options.write {
         fs::create_dir_all(folder)?;
         report.write(folder)?;
     }
-    print(&if options.is_json { report.json() } else { report.table() });
-    Ok(())
+    print(&if options.json { report.json() } else { report.table() });
+    report.check_bounds()
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
@@ -139,9 +149,9 @@ fn print(text: &str) {
 }
 
 /// The command as others can repeat it: without places on this machine.
-fn repeatable(args: &[String]) -> String {
+fn repeatable() -> String {
     let mut command = "cargo xtask bench".to_owned();
-    let mut args = args.iter();
+    let mut args = std::env::args().skip(2);
     while let Some(arg) = args.next() {
         if matches!(arg.as_str(), "--write" | "--bin") {
             args.next();
@@ -155,63 +165,15 @@ fn repeatable(args: &[String]) -> String {
     command
 }
 
-/// Takes a flag that has no value out of the arguments; whether it was there.
-fn take(args: &mut Vec<String>, flag: &str) -> bool {
-    let before = args.len();
-    args.retain(|arg| arg != flag);
-    args.len() < before
-}
-
-fn build_generator(root: &Path) -> Result<PathBuf> {
-    build_example(root, "load_generator")
-}
-
-impl Options {
-    /// `None`: help was asked for.
-    fn read(args: &mut Vec<String>) -> Result<Option<Options>> {
-        let (is_table, is_quick) = (take(args, "--table"), take(args, "--quick"));
-        let preset = match (is_table, is_quick) {
-            (false, false) => Preset::All,
-            (true, false) => Preset::Table,
-            (false, true) => Preset::Quick,
-            (true, true) => bail!("either --table or --quick"),
-        };
-        let is_json = take(args, "--json");
-        flags::read(USAGE, args, |flags| {
-            Ok(Options {
-                bench: Bench::read(flags)?,
-                preset,
-                only: flags.take("--only")?,
-                third: flags.take("--third")?,
-                before: flags.take("--before")?,
-                bin: flags.take("--bin")?,
-                is_json,
-                write: flags.take("--write")?,
-            })
-        })
-    }
-}
-
 impl Bench {
-    fn read(flags: &mut flags::Flags<'_>) -> Result<Bench> {
-        let seconds = flags.take::<f64>("--seconds")?.unwrap_or(2.0);
-        let generator = match flags.take::<String>("--generator")?.as_deref() {
-            None => None,
-            Some("own") => Some(Generator::Own),
-            Some("redis-benchmark") => Some(Generator::RedisBenchmark),
-            Some(other) => bail!("--generator {other}: own or redis-benchmark"),
-        };
-        let bench = Bench {
-            own: PathBuf::new(),
-            generator,
-            rounds: flags.take("--rounds")?.unwrap_or(3),
-            time: Duration::try_from_secs_f64(seconds)?,
-            keys: flags.take("--keys")?.unwrap_or(1_000_000),
-            requests: flags.take("--requests")?,
-        };
-        let is_positive = bench.rounds > 0 && bench.keys > 0 && bench.requests != Some(0);
-        ensure!(is_positive && !bench.time.is_zero(), "numbers must be positive");
-        Ok(bench)
+    /// Checks the options, and builds the load generator.
+    fn of(root: &Path, options: &Options) -> Result<Bench> {
+        let &Options { generator, rounds, keys, requests, .. } = options;
+        let time = Duration::try_from_secs_f64(options.seconds)?;
+        let is_positive = rounds > 0 && keys > 0 && requests != Some(0) && !time.is_zero();
+        ensure!(is_positive, "numbers must be positive");
+        let own = build_example(root, "load_generator")?;
+        Ok(Bench { own, generator, rounds, time, keys, requests })
     }
 
     /// The number of requests that each server gets in a round, if it is the same for all. `rates`: their requests a second.

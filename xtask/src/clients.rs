@@ -11,36 +11,33 @@ use rustix::process::Signal;
 use testkit::followers::{Programs, followers};
 use testkit::site::{Site, master, pid, signal};
 
-use crate::flags;
 use crate::mastership::Spread;
-use crate::servers::binary;
-
-const USAGE: &str = "\
-usage: cargo xtask clients [--rounds N] [--bin PATH] [--python PATH] [--node DIR]
-
-Starts `pollux up` in a temporary directory (the shipped profile is built unless --bin names a binary) and an application
-for each client library, in plain and in Sentinel mode. Takes the master away by SIGKILL, by SIGSTOP and by
-`pollux instance failover`, N times each, and prints for how long each application had no good write. Ends with an error
-when one is stuck for 10 s.
-
-  --rounds N     changes of master of each kind (20)
-  --python PATH  a Python with redis-py (target/python/bin/python, where ./test has made it)
-  --node DIR     a directory with node_modules/ioredis (target/frameworks, likewise)
-";
+use crate::servers::Binary;
 
 const STUCK: Duration = Duration::from_secs(10);
 
+/// Measure how long each client library cannot write when the master changes
+///
+/// Runs an application for each library, in plain and in Sentinel mode. Takes the master away by SIGKILL, by SIGSTOP and by
+/// `pollux instance failover`. Fails if an application is stuck for 10 s.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Changes of master of each kind
+    #[arg(long, default_value_t = 20)]
+    rounds: usize,
+    /// A Python with redis-py [default: target/python/bin/python, which ./test makes]
+    #[arg(long)]
+    python: Option<PathBuf>,
+    /// A directory with node_modules/ioredis [default: target/frameworks, which ./test makes]
+    #[arg(long)]
+    node: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
+}
+
 #[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let options = flags::read(USAGE, args, |flags| {
-        Ok((
-            flags.take("--rounds")?.unwrap_or(20_usize),
-            flags.take::<PathBuf>("--bin")?,
-            flags.take::<PathBuf>("--python")?,
-            flags.take::<PathBuf>("--node")?,
-        ))
-    })?;
-    let Some((rounds, bin, python, node)) = options else { return Ok(()) };
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let (rounds, python, node) = (options.rounds, options.python.clone(), options.node.clone());
     ensure!(rounds > 0, "--rounds must be positive");
     let made = |path: &str| Some(root.join(path)).filter(|path| path.exists());
     let has_library = |folder: &PathBuf| folder.join("node_modules/ioredis").exists();
@@ -48,7 +45,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
         python: python.or_else(|| made("target/python/bin/python")),
         node: node.or_else(|| made("target/frameworks").filter(has_library)),
     };
-    let bin = binary(root, bin)?;
+    let bin = options.bin.path(root)?;
     let site = Site::running(&bin.to_string_lossy(), &[]);
     let followers = followers(&site, &programs);
     let mut gaps: BTreeMap<(&str, &str), Vec<Duration>> = BTreeMap::new();

@@ -5,8 +5,8 @@
 //!                                             `- Pollux killed, started from its log, keyspaces compared again
 //! ```
 
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
@@ -14,42 +14,40 @@ use testkit::differential::{
     Difference, Duel, Gap, RedisServer, Report, Script, ThroughProxy, left_out,
 };
 
-use crate::flags;
-use crate::servers::{binary, scratch, start_pollux_anywhere};
+use crate::servers::{Binary, scratch, start_pollux_anywhere};
 
 /// Loading that gets nowhere for so long is a failure.
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 
-const USAGE: &str = "\
-usage: cargo xtask compat [--seed N] [--commands N] [--minutes N] [--steps N] [--bin PATH] [--keep-going true]
-                          [--coverage true] [--proxy true]
-
-Plays random commands to `pollux server` and to a redis-server (REDIS_SERVER names another program), and compares the
-replies, the keyspaces, and the keyspace of Pollux killed and restored from its log. A difference is cut down to the
-shortest script that shows it, and ends the run with an error.
-
-  --seed N       the first seed (from the clock; printed)
-  --commands N   how many in all (100000)
-  --minutes N    go on for so long, however many commands that are
-  --steps N      how many of one seed (3000)
-  --bin PATH     a pollux binary that is already built
-  --keep-going true   collect the differences of all seeds, and do not look for their shortest scripts
-  --coverage true     list how often each command and each of its options was answered, and how often not with an error
-  --proxy true        send them through the proxy of an instance with three shards instead, more of them malformed. Replies are
-                      not compared: each command must get one, and no process may end
-
-example: cargo xtask compat --commands 1000000
-";
-
-struct Options {
+/// Send random commands to Pollux and redis-server, and compare
+///
+/// Compares the replies, the keyspaces, and the keyspace of Pollux after a kill and a restart. Fails at a difference, and prints
+/// the shortest script that shows the difference. REDIS_SERVER names another program than redis-server.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// The first seed [default: from the clock]
+    #[arg(long, default_value_t = base::clock::unix_ms().0 / 1000, hide_default_value = true)]
     seed: u64,
+    /// Commands in all
+    #[arg(long, default_value_t = 100_000)]
     commands: usize,
+    /// Run for this long, whatever --commands says
+    #[arg(long)]
     minutes: Option<u64>,
+    /// Commands of one seed
+    #[arg(long, default_value_t = 3000)]
     steps: usize,
-    bin: Option<PathBuf>,
+    /// Collect the differences of all seeds, without shortening their scripts
+    #[arg(long = "keep-going", action = clap::ArgAction::Set, default_value_t = false)]
     keeps_going: bool,
+    /// List how often each command and option was answered, and how often without an error
+    #[arg(long = "coverage", action = clap::ArgAction::Set, default_value_t = false)]
     shows_coverage: bool,
+    /// Use the proxy of three shards instead. Replies are not compared: each command must get one, and no process may end
+    #[arg(long = "proxy", action = clap::ArgAction::Set, default_value_t = false)]
     uses_proxy: bool,
+    #[command(flatten)]
+    bin: Binary,
 }
 
 impl Options {
@@ -62,26 +60,12 @@ impl Options {
     }
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock")?;
-    let options = flags::read(USAGE, args, |flags| {
-        Ok(Options {
-            seed: flags.take("--seed")?.unwrap_or(now.as_secs()),
-            commands: flags.take("--commands")?.unwrap_or(100_000),
-            minutes: flags.take("--minutes")?,
-            steps: flags.take("--steps")?.unwrap_or(3000),
-            bin: flags.take("--bin")?,
-            keeps_going: flags.take("--keep-going")?.unwrap_or(false),
-            shows_coverage: flags.take("--coverage")?.unwrap_or(false),
-            uses_proxy: flags.take("--proxy")?.unwrap_or(false),
-        })
-    })?;
-    let Some(mut options) = options else { return Ok(()) };
-    let bin = binary(root, options.bin.take())?;
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let bin = options.bin.path(root)?;
     if options.uses_proxy {
-        return play_through_proxy(&bin, &options);
+        return play_through_proxy(&bin, options);
     }
-    play(&bin, scratch()?.path(), &options)
+    play(&bin, scratch()?.path(), options)
 }
 
 /// Seeds until enough commands were answered, or one was not.

@@ -5,31 +5,27 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use testkit::crash::{self, Plan};
 
-use crate::flags;
-
-const USAGE: &str = "\
-usage: cargo xtask crash-states [--states N] [--seed N] [--life N]
-
-Logs live on a disk that keeps a trace of every write, sync, rename and removal: groups are appended, segments
-closed and retired, checkpoints made, tails cut, snapshots received, nodes stopped, killed and started. What a power
-cut may leave of each trace is made, opened and compared with what was appended and promised.
-
-  --states N   states to judge, rounded up to whole lives of a log [default: 100000]
-  --seed N     the same seed gives the same states [default: 1]
-  --life N     the first life, for repeating one that failed [default: 0]
-";
+/// Open the states that power cuts may leave of a log, and check each
+///
+/// Logs run on a disk that traces every write, sync, rename and removal. Each state that a power cut may leave of a trace is
+/// built, opened, and compared with what the log had promised.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// States to check, rounded up to whole lives of a log
+    #[arg(long, default_value_t = 100_000)]
+    states: u64,
+    /// The same seed gives the same states
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The first life, to repeat a life that failed
+    #[arg(long, default_value_t = 0)]
+    life: u64,
+}
 
 #[expect(clippy::print_stdout, reason = "the figure is what the task is asked for")]
-pub(crate) fn run(args: &[String]) -> Result<()> {
-    let plan = flags::read(USAGE, args, |flags| {
-        Ok(Plan {
-            seed: flags.take("--seed")?.unwrap_or(1),
-            life: flags.take("--life")?.unwrap_or(0),
-            states: flags.take("--states")?.unwrap_or(100_000),
-            mistake: None,
-        })
-    })?;
-    let Some(plan) = plan else { return Ok(()) };
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let &Options { states, seed, life } = options;
+    let plan = Plan { seed, life, states, mistake: None };
     let begun = Instant::now();
     match crash::run(plan) {
         Ok(report) => {

@@ -7,7 +7,7 @@
 //! Each writer counts up, so that what must be there is known without a model: all that was acknowledged, nothing that
 //! was not sent, and of each transaction both halves or none.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,25 +16,7 @@ use testkit::client::{Client, Response};
 use testkit::wait::try_within;
 use wire::resp::response::encode_command;
 
-use crate::flags;
-use crate::servers::{binary, scratch, start_pollux_anywhere};
-
-const USAGE: &str = "\
-usage: cargo xtask crashes [--cycles N] [--writers N] [--longest MS] [--seed N] [--bin PATH]
-
-Starts a server, lets writers send transactions, kills it with SIGKILL after a random time, starts it again on its directory and
-checks that every acknowledged transaction is there, whole, and nothing that was not sent. Checkpoints are frequent, so that
-kills fall into their changes. Prints how many transactions were acknowledged and how many more
-were found.
-
-  --cycles N    (1000)
-  --writers N   (4)
-  --longest MS  a server lives at most so long (400)
-  --seed N      of the times (1)
-  --bin PATH    a pollux binary that is already built
-
-example: cargo xtask crashes --cycles 20
-";
+use crate::servers::{Binary, scratch, start_pollux_anywhere};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Transactions that a writer sends at a time.
@@ -46,28 +28,31 @@ const LENGTH_MAX: u64 = 20_000;
 const SETTINGS: [(&str, &str); 2] =
     [("auto-aof-rewrite-min-size", "65536"), ("auto-aof-rewrite-percentage", "1")];
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        Ok(Told {
-            cycles: flags.take("--cycles")?.unwrap_or(1000),
-            writers: flags.take("--writers")?.unwrap_or(4),
-            longest_ms: flags.take("--longest")?.unwrap_or(400),
-            seed: flags.take("--seed")?.unwrap_or(1),
-            bin: flags.take("--bin")?,
-        })
-    })?;
-    let Some(told) = told else { return Ok(()) };
-    ensure!(told.longest_ms > 0, "--longest must be positive");
-    let bin = binary(root, told.bin.clone())?;
-    cycles(&bin, &told)
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    ensure!(options.longest_ms > 0, "--longest must be positive");
+    cycles(&options.bin.path(root)?, options)
 }
 
-struct Told {
+/// Kill a server under load again and again: acknowledged writes must be there
+///
+/// After each restart every acknowledged transaction must be whole, and nothing may be there that was not sent. Checkpoints are
+/// frequent, so that kills interrupt them.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of kills
+    #[arg(long, default_value_t = 1000)]
     cycles: u64,
+    /// Connections that send transactions
+    #[arg(long, default_value_t = 4)]
     writers: usize,
+    /// Longest life of a server, in milliseconds
+    #[arg(long = "longest", default_value_t = 400)]
     longest_ms: u64,
+    /// Seed of the times
+    #[arg(long, default_value_t = 1)]
     seed: u64,
-    bin: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
 /// What a writer knows.
@@ -80,12 +65,12 @@ struct Count {
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
-fn cycles(bin: &Path, told: &Told) -> Result<()> {
+fn cycles(bin: &Path, options: &Options) -> Result<()> {
     let scratch = scratch()?;
-    let mut counts = vec![Count { first: 1, ..Count::default() }; told.writers];
-    let mut random = told.seed;
+    let mut counts = vec![Count { first: 1, ..Count::default() }; options.writers];
+    let mut random = options.seed;
     let (mut acknowledged, mut found_more, begun) = (0, 0, Instant::now());
-    for cycle in 1..=told.cycles {
+    for cycle in 1..=options.cycles {
         let mut server = start_pollux_anywhere(bin, scratch.path())?;
         let address = format!("127.0.0.1:{}", server.port);
         let mut control = Client::connect_within(&address, PATIENCE)?;
@@ -102,7 +87,7 @@ fn cycles(bin: &Path, told: &Told) -> Result<()> {
         }
         // Knuth's generator; the upper bits are good.
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let lives = Duration::from_millis((random >> 33) % told.longest_ms);
+        let lives = Duration::from_millis((random >> 33) % options.longest_ms);
         let after = thread::scope(|scope| {
             let address = address.as_str();
             let writers: Vec<_> = counts
@@ -128,7 +113,7 @@ fn cycles(bin: &Path, told: &Told) -> Result<()> {
             acknowledged += after.acknowledged - before.acknowledged;
         }
         counts = after;
-        if cycle % 100 == 0 || cycle == told.cycles {
+        if cycle % 100 == 0 || cycle == options.cycles {
             println!(
                 "{cycle} kills in {:.0} s: {acknowledged} transactions acknowledged, 0 lost, {found_more} found that were not",
                 begun.elapsed().as_secs_f64()

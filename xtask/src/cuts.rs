@@ -7,49 +7,32 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use testkit::cuts::{self, Plan};
 
-use crate::flags;
-use crate::servers::binary;
+use crate::servers::Binary;
 
-const USAGE: &str = "\
-usage: cargo xtask cuts [--seeds N] [--seed N]
-       cargo xtask cuts --minutes N [--seed N] [--bin PATH]
-
-Simulated: three nodes in one thread, their network, clock and crashes made of a seed (kernel::replicate::simulation).
-Commands of all families are written, links cut at any byte, nodes lose power, masters change; at rest data, logs and
-histories must be equal, without a full synchronisation. A seed that fails is printed with the command that repeats it.
-
-With --minutes: three processes, several clients, a relay that cuts and freezes their links, SIGKILL, SIGSTOP, new masters;
-at rest the digests of all slots must be equal.
-
-  --seeds N     how many simulations [default: 10000]
-  --seed N      the first one, or that of the processes' disturbances [default: 1]
-  --minutes N   use processes, for so long
-  --bin PATH    a pollux binary that is already built
-";
-
-struct Told {
+/// Cut replication links at any byte: replicas must converge
+///
+/// Simulates three nodes in one thread: links are cut, nodes lose power, masters change. At rest, data, logs and histories must be
+/// equal without a full sync. A seed that fails is printed with the command that repeats the run.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of simulations
+    #[arg(long, default_value_t = 10_000)]
     seeds: u64,
+    /// The first seed
+    #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Use three real processes instead, for this long; at rest the digests of all slots must be equal
+    #[arg(long)]
     minutes: Option<f64>,
-    bin: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        Ok(Told {
-            seeds: flags.take("--seeds")?.unwrap_or(10_000),
-            seed: flags.take("--seed")?.unwrap_or(1),
-            minutes: flags.take("--minutes")?,
-            bin: flags.take("--bin")?,
-        })
-    })?;
-    match told {
-        None => Ok(()),
-        Some(Told { minutes: Some(minutes), seed, bin, .. }) => {
-            processes(binary(root, bin)?, seed, Duration::try_from_secs_f64(minutes * 60.0)?)
-        }
-        Some(Told { seeds, seed, .. }) => simulations(root, seed, seeds),
-    }
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let Some(minutes) = options.minutes else {
+        return simulations(root, options.seed, options.seeds);
+    };
+    processes(options.bin.path(root)?, options.seed, Duration::try_from_secs_f64(minutes * 60.0)?)
 }
 
 /// The simulation is a test of the kernel: it needs what nobody else may see.

@@ -14,7 +14,7 @@ use std::fs;
 use std::io::{self, ErrorKind, Read as _};
 use std::iter;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,26 +26,9 @@ use testkit::client::Client;
 use testkit::cluster::running;
 use testkit::site::Site;
 
-use crate::flags;
 use crate::full_load::FullLoad;
-use crate::servers::{binary, pin, scratch};
+use crate::servers::{Binary, pin, scratch};
 use crate::stalls::median;
-
-const USAGE: &str = "\
-usage: cargo xtask flood [--rate N] [--seconds N] [--binary PATH]
-
-Starts an instance of the cluster edition, and one of the standard edition after that, on the loopback interface of this machine. Only
-127.0.0.1 and 99,999 other networks may connect to them. 50 clients work there without a pause, while others connect from 127.0.0.2 and
-the next addresses. Prints how long it takes to connect without a list and with it, how much of their throughput the 50 kept, and how
-long a new client that may connect waits for its first answer meanwhile.
-The instance has one core, clients and strangers the other. Throughputs, and what is kept of them, are medians of 15 rounds.
-
-  --rate N       connections of strangers each second (20000, at most 100000)
-  --seconds N    of each phase (2, at most 60)
-  --binary PATH  a pollux binary that is already built
-
-example: cargo xtask flood --rate 5000
-";
 
 /// What is wanted: the others keep so much of their throughput (percent).
 const KEPT_MIN: f64 = 90.0;
@@ -96,16 +79,27 @@ struct Outcome {
     failed: u64,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let rate = flags.take::<u64>("--rate")?.unwrap_or(20_000);
-        let seconds = flags.take::<u64>("--seconds")?.unwrap_or(2);
-        Ok((rate, seconds, flags.take::<PathBuf>("--binary")?))
-    })?;
-    let Some((rate, seconds, named)) = told else { return Ok(()) };
+/// Flood an instance from refused addresses, and measure what allowed clients notice
+///
+/// Runs both editions on the loopback interface, with 100,000 allowed networks and 50 busy clients. Prints the time to connect, the
+/// throughput that the 50 keep (medians of 15 rounds), and how long a new allowed client waits for its first reply.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Refused connections a second, at most 100000
+    #[arg(long, default_value_t = 20_000)]
+    rate: u64,
+    /// Length of each phase, at most 60
+    #[arg(long, default_value_t = 2)]
+    seconds: u64,
+    #[command(flatten)]
+    bin: Binary,
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let &Options { rate, seconds, .. } = options;
     ensure!((1..=100_000).contains(&rate), "--rate: 1 to 100000");
     ensure!((1..=60).contains(&seconds), "--seconds: 1 to 60");
-    let binary = binary(root, named)?.to_string_lossy().into_owned();
+    let binary = options.bin.path(root)?.to_string_lossy().into_owned();
     let scratch = scratch()?;
     let list = scratch.path().join("networks.txt");
     fs::write(&list, networks())?;

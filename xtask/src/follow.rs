@@ -7,29 +7,16 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
 use testkit::differential::{Duel, RedisServer, Script};
 use testkit::wait::try_within;
 
-use crate::flags;
-use crate::servers::{binary, scratch, start_pollux_anywhere};
-
-const USAGE: &str = "\
-usage: cargo xtask follow [--seed N] [--minutes N] [--steps N] [--bin PATH]
-
-Writes random data of all types to a redis-server (REDIS_SERVER names another program) that a `pollux server` follows.
-After each round both must hold the same, and Pollux must not have refused anything of the stream.
-
-  --seed N       the first seed (from the clock; printed)
-  --minutes N    how long (1)
-  --steps N      how long the script of one seed is, of which the writes are said (3000)
-  --bin PATH     a pollux binary that is already built
-";
+use crate::servers::{Binary, scratch, start_pollux_anywhere};
 
 /// Clients that write at once.
 const WRITERS: u64 = 2;
@@ -47,27 +34,29 @@ const DATABASES: usize = 16;
 const EXPIRY_PATIENCE: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-struct Options {
+/// Run Pollux as a replica of redis-server under random writes
+///
+/// After each round both must hold the same data, and Pollux must have applied the whole stream. REDIS_SERVER names another
+/// program than redis-server.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// The first seed [default: from the clock]
+    #[arg(long, default_value_t = base::clock::unix_ms().0 / 1000, hide_default_value = true)]
     seed: u64,
+    /// How long to run
+    #[arg(long, default_value_t = 1)]
     minutes: u64,
+    /// Length of the script of one seed; only its writes are sent
+    #[arg(long, default_value_t = 3000)]
     steps: usize,
-    bin: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock")?;
-    let options = flags::read(USAGE, args, |flags| {
-        Ok(Options {
-            seed: flags.take("--seed")?.unwrap_or(now.as_secs()),
-            minutes: flags.take("--minutes")?.unwrap_or(1),
-            steps: flags.take("--steps")?.unwrap_or(3000),
-            bin: flags.take("--bin")?,
-        })
-    })?;
-    let Some(mut options) = options else { return Ok(()) };
-    let bin = binary(root, options.bin.take())?;
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let bin = options.bin.path(root)?;
     let scratch = scratch()?;
-    let result = play(&bin, scratch.path(), &options);
+    let result = play(&bin, scratch.path(), options);
     if result.is_err() {
         let log = fs::read_to_string(scratch.path().join("pollux.log")).unwrap_or_default();
         log.lines().filter(|line| line.contains("CRITICAL")).for_each(|line| eprintln!("{line}"));

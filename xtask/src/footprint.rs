@@ -12,32 +12,25 @@ use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
 use wire::resp::response::encode_command;
 
-use crate::flags;
+use crate::bounds::{Bounds, KEYS_PROMISED};
 use crate::servers::{
-    Server, binary, cpu_seconds, resident_bytes, scratch, start_pollux, start_redis,
+    Binary, Server, cpu_seconds, resident_bytes, scratch, start_pollux, start_redis,
 };
-
-const USAGE: &str = "\
-usage: cargo xtask footprint [--only PART] [--keys N] [--connections N] [--bin PATH]
-
-Fills Pollux and redis-server, and prints what that costs:
-
-  strings  resident memory of N different keys (16 bytes, values of 64 bytes), and then of idle connections
-  types    bytes for each key, or element, of each type: as the server counts them, and resident
-  shift    N keys, of which 70 % are deleted at random, while longer values take their place: resident memory for each
-           byte in use, at once, and after a minute in which the server may tidy up
-
-  --only PART       only one of these
-  --keys N          (5000000); a fifth of them by type
-  --connections N   (10000; the limit of open files must allow twice as many)
-  --bin PATH        a pollux binary that is already built
-
-example: cargo xtask footprint --keys 1000000
-";
 
 const PIPELINE: u64 = 1000;
 const VALUE: [u8; 64] = [b'v'; 64];
-const PARTS: [&str; 3] = ["strings", "types", "shift"];
+/// The number of idle connections that SPECIFICATION.md speaks of.
+const CONNECTIONS_PROMISED: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// Resident memory of keys with values of 64 bytes, and of idle connections
+    Strings,
+    /// Bytes for each key or element of each type
+    Types,
+    /// Resident memory after longer values have replaced 70 % of the keys, before and after defragmentation
+    Shift,
+}
 
 /// Memory of a server (bytes).
 #[derive(Clone, Copy, Debug)]
@@ -47,27 +40,47 @@ struct Memory {
     resident: u64,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let keys = flags.take("--keys")?.unwrap_or(5_000_000);
-        let connections = flags.take("--connections")?.unwrap_or(10_000);
-        Ok((keys, connections, flags.take("--bin")?, flags.take::<String>("--only")?))
-    })?;
-    let Some((keys, connections, bin, only)) = told else { return Ok(()) };
+/// Measure the memory of keys, connections and data types, beside redis-server
+///
+/// With the default numbers or more, fails if strings or idle connections take more memory than in redis-server.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Only this part
+    #[arg(long)]
+    only: Option<Part>,
+    /// Number of keys; the part `types` uses a fifth
+    #[arg(long, default_value_t = KEYS_PROMISED)]
+    keys: u64,
+    /// Idle connections; the limit of open files must allow twice as many
+    #[arg(long, default_value_t = CONNECTIONS_PROMISED)]
+    connections: usize,
+    #[command(flatten)]
+    bin: Binary,
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let &Options { only, keys, connections, .. } = options;
     ensure!(keys > 0, "--keys must be positive");
-    let is_wanted = |part: &str| only.as_ref().is_none_or(|only| only == part);
-    ensure!(PARTS.into_iter().any(is_wanted), "--only is one of {}", PARTS.join(", "));
-    let (bin, scratch) = (binary(root, bin)?, scratch()?);
-    if is_wanted("strings") {
-        measure(&bin, scratch.path(), keys, connections)?;
+    let is_wanted = |part| only.is_none_or(|only| only == part);
+    let (bin, scratch) = (options.bin.path(root)?, scratch()?);
+    let mut bounds = Bounds::default();
+    if is_wanted(Part::Strings) {
+        let [redis, pollux] = measure(&bin, scratch.path(), keys, connections)?;
+        if keys >= KEYS_PROMISED {
+            bounds.at_most("memory of keys relative to redis-server", pollux.0 / redis.0, 1.0);
+        }
+        if connections >= CONNECTIONS_PROMISED {
+            let what = "memory of idle connections relative to redis-server";
+            bounds.at_most(what, pollux.1 / redis.1, 1.0);
+        }
     }
-    if is_wanted("types") {
+    if is_wanted(Part::Types) {
         types::table(&bin, scratch.path(), keys / 5)?;
     }
-    if is_wanted("shift") {
+    if is_wanted(Part::Shift) {
         shift::table(&bin, scratch.path(), keys)?;
     }
-    Ok(())
+    bounds.verdict()
 }
 
 impl Memory {
@@ -101,12 +114,14 @@ fn send(server: &Server, count: u64, command: impl Fn(u64, &mut Vec<u8>)) -> Res
     Ok(())
 }
 
+/// Returns the resident bytes with keys, and the bytes that connections add: for redis-server, then for Pollux.
 #[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
-fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<()> {
+fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<[(f64, f64); 2]> {
     println!(
         "| server | empty MB | with {keys} keys MB | bytes per key | {connections} idle connections MB | CPU while idle ms/s |"
     );
     println!("|---|---|---|---|---|---|");
+    let mut costs = [(0.0, 0.0); 2];
     // One at a time: both at once would measure who swaps.
     for pollux in [false, true] {
         let server = if pollux { start_pollux(bin, scratch)? } else { start_redis(scratch)? };
@@ -128,9 +143,10 @@ fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<
             full.saturating_sub(empty) / keys,
             connected.saturating_sub(full) >> 20,
         );
+        costs[usize::from(pollux)] = (full as f64, connected.saturating_sub(full) as f64);
         drop(held);
     }
-    Ok(())
+    Ok(costs)
 }
 
 fn open_idle(server: &Server, connections: usize) -> Result<Vec<TcpStream>> {

@@ -13,17 +13,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::flags;
 use crate::servers::{build_example_of, scratch};
-
-const USAGE: &str = "\
-usage: cargo xtask instructions [--save true]
-
-Counts, by callgrind, the instructions that a node takes for GET, SET, INCR, HSET and ZADD at pipeline 1 and 16, and fails if one
-takes more than xtask/instructions.txt allows. It needs valgrind (Debian: valgrind).
-
-  --save true  writes new bounds instead: what is counted now, and 5 % more
-";
 
 /// The bounds; each line is a command, a pipeline, and instructions.
 const FILE: &str = "xtask/instructions.txt";
@@ -34,9 +24,17 @@ const SPARE_PERCENT: u64 = 5;
 
 type Counts = BTreeMap<(String, u64), u64>;
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| Ok(flags.take("--save")?.unwrap_or(false)))?;
-    let Some(is_saving) = told else { return Ok(()) };
+/// Count the instructions of common commands: fails above xtask/instructions.txt
+///
+/// Counts GET, SET, INCR, HSET and ZADD at pipeline 1 and 16. Needs valgrind.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Write new bounds instead: the present counts plus 5 %
+    #[arg(long, action = clap::ArgAction::Set, default_value_t = false)]
+    save: bool,
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     if Command::new("valgrind").arg("--version").output().is_err() {
         bail!("valgrind is not installed (Debian: valgrind)");
     }
@@ -49,7 +47,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
             counts.insert((command.to_owned(), pipeline), count);
         }
     }
-    if is_saving {
+    if options.save {
         let bounds: Counts = counts
             .into_iter()
             .map(|(name, count)| (name, count * (100 + SPARE_PERCENT) / 100))

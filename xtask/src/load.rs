@@ -15,24 +15,12 @@ use testkit::client::{Client, Response};
 use testkit::wait::try_within;
 use wire::rdb::save::{Head, Usage, Writer};
 
-use crate::flags;
-use crate::servers::{binary, cpu_seconds, resident_bytes, scratch};
+use crate::bounds::{Bounds, KEYS_PROMISED};
+use crate::servers::{Binary, cpu_seconds, resident_bytes, scratch};
 
-const USAGE: &str = "\
-usage: cargo xtask load [--keys N] [--value BYTES] [--rounds N] [--compressible true] [--bin PATH] [--redis PATH]
-
-Writes an RDB file of N strings, lets redis-server and Pollux load it in turns, and prints medians: seconds until the first
-command is served, CPU seconds until then, resident memory behind it.
-
-  --keys N         (5000000)
-  --value BYTES    (64)
-  --rounds N       (3)
-  --compressible B (false) values that are stored compressed; else noise, as sessions or pictures are
-  --bin PATH       a pollux binary that is already built
-  --redis PATH     (redis-server)
-
-example: cargo xtask load --keys 1000000
-";
+const VALUE_BYTES_PROMISED: usize = 64;
+/// Loading takes at most this share of the time of redis-server.
+const TIME_SHARE_MAX: f64 = 1.0 / 3.0;
 
 /// A server that does not answer for so long is given up.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -40,28 +28,34 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
 /// Bytes of the file between two writes.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// What is measured.
-struct Plan {
+/// Measure how long an RDB file takes to load, beside redis-server
+///
+/// Prints medians: seconds and CPU seconds until the first command is served, and resident memory then.
+/// With the default data, fails unless Pollux is at least 3 times as fast.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of strings
+    #[arg(long, default_value_t = KEYS_PROMISED)]
     keys: u64,
+    /// Bytes of each value
+    #[arg(long = "value", default_value_t = VALUE_BYTES_PROMISED)]
     value_bytes: usize,
+    /// Loads by each server
+    #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// Use values that compress well, instead of noise
+    #[arg(long = "compressible", action = clap::ArgAction::Set, default_value_t = false)]
     is_compressible: bool,
+    /// The server to compare with
+    #[arg(long, default_value = "redis-server")]
+    redis: PathBuf,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let plan = Plan {
-            keys: flags.take("--keys")?.unwrap_or(5_000_000),
-            value_bytes: flags.take("--value")?.unwrap_or(64),
-            rounds: flags.take("--rounds")?.unwrap_or(3),
-            is_compressible: flags.take("--compressible")?.unwrap_or(false),
-        };
-        let redis: Option<PathBuf> = flags.take("--redis")?;
-        Ok((plan, flags.take("--bin")?, redis))
-    })?;
-    let Some((plan, bin, redis)) = told else { return Ok(()) };
-    let redis = redis.unwrap_or_else(|| PathBuf::from("redis-server"));
-    measure(&plan, &binary(root, bin)?, &redis, scratch()?.path())
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    ensure!(options.rounds > 0, "--rounds must be positive");
+    measure(options, &options.bin.path(root)?, scratch()?.path())
 }
 
 /// What one start has cost.
@@ -73,29 +67,33 @@ struct Start {
 }
 
 #[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
-fn measure(plan: &Plan, bin: &Path, redis: &Path, scratch: &Path) -> Result<()> {
+fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     let image = scratch.join("image.rdb");
-    write_image(plan, &image)?;
+    write_image(options, &image)?;
     let bytes = fs::metadata(&image)?.len();
     let (mut by_redis, mut taken_over, mut own) = (Vec::new(), Vec::new(), Vec::new());
-    for _ in 0..plan.rounds {
+    for _ in 0..options.rounds {
         let dir = place(scratch, &image)?;
-        by_redis.push(time(plan, redis_server(redis, &dir))?);
+        by_redis.push(time(options, redis_server(&options.redis, &dir))?);
         fs::remove_dir_all(&dir)?;
         let dir = place(scratch, &image)?;
-        taken_over.push(time(plan, pollux_server(bin, &dir))?);
-        own.push(time(plan, pollux_server(bin, &dir))?);
+        taken_over.push(time(options, pollux_server(bin, &dir))?);
+        own.push(time(options, pollux_server(bin, &dir))?);
         fs::remove_dir_all(&dir)?;
     }
     println!(
         "{} keys of {} bytes, a file of {bytes} bytes, {} rounds",
-        plan.keys, plan.value_bytes, plan.rounds
+        options.keys, options.value_bytes, options.rounds
     );
     println!("| | s | of redis-server | CPU s | resident MB |");
     println!("|---|---|---|---|---|");
     let redis_seconds = median(&by_redis, |start| start.seconds);
     let rows =
         [("redis-server", by_redis), ("Pollux, taking it over", taken_over), ("Pollux", own)];
+    let is_promised = options.keys >= KEYS_PROMISED
+        && options.value_bytes == VALUE_BYTES_PROMISED
+        && !options.is_compressible;
+    let mut bounds = Bounds::default();
     for (name, starts) in rows {
         let seconds = median(&starts, |start| start.seconds);
         let cpu = median(&starts, |start| start.cpu_seconds);
@@ -104,8 +102,12 @@ fn measure(plan: &Plan, bin: &Path, redis: &Path, scratch: &Path) -> Result<()> 
             "| {name} | {seconds:.2} | 1/{:.1} | {cpu:.2} | {resident:.0} |",
             redis_seconds / seconds
         );
+        if is_promised && name != "redis-server" {
+            let what = format!("{name}: time relative to redis-server");
+            bounds.at_most(&what, seconds / redis_seconds, TIME_SHARE_MAX);
+        }
     }
-    Ok(())
+    bounds.verdict()
 }
 
 fn median(starts: &[Start], of: impl Fn(&Start) -> f64) -> f64 {
@@ -147,7 +149,7 @@ impl Drop for Started {
 }
 
 /// Starts a server, waits until it has loaded, and stops it.
-fn time(plan: &Plan, mut command: Command) -> Result<Start> {
+fn time(options: &Options, mut command: Command) -> Result<Start> {
     let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
     command.args(["--port", &port.to_string()]).stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -172,24 +174,24 @@ fn time(plan: &Plan, mut command: Command) -> Result<Start> {
     let pid = server.0.id();
     let start =
         Start { seconds, cpu_seconds: cpu_seconds(pid)?, resident_bytes: resident_bytes(pid)? };
-    ensure!(u64::try_from(keys) == Ok(plan.keys), "{keys} keys were loaded");
+    ensure!(u64::try_from(keys) == Ok(options.keys), "{keys} keys were loaded");
     // It ends without an answer.
     let _ = client.call(&[b"SHUTDOWN", b"NOSAVE"]);
     server.0.wait()?;
     Ok(start)
 }
 
-fn write_image(plan: &Plan, path: &Path) -> Result<()> {
+fn write_image(options: &Options, path: &Path) -> Result<()> {
     let mut file = File::create(path)?;
-    let mut writer = Writer::new(plan.is_compressible);
+    let mut writer = Writer::new(options.is_compressible);
     writer.aux("redis-ver", b"7.0.15");
     writer.select(0);
-    writer.sizes(plan.keys, 0);
-    let mut value = vec![0; plan.value_bytes];
-    for number in 0..plan.keys {
+    writer.sizes(options.keys, 0);
+    let mut value = vec![0; options.value_bytes];
+    for number in 0..options.keys {
         // The order of a file of redis-server, that of its hash table, is none.
         let key = format!("key:{:012}", number.wrapping_mul(0x9e37_79b1) % (1 << 36));
-        fill(&mut value, number, plan.is_compressible);
+        fill(&mut value, number, options.is_compressible);
         let head = Head { key: key.as_bytes(), expire: None, usage: Usage::Unknown };
         writer.string(&head, &value);
         if writer.pending_bytes() >= CHUNK_BYTES {

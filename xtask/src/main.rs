@@ -3,6 +3,7 @@
 mod alarms;
 mod awake;
 mod bench;
+mod bounds;
 mod clients;
 mod commands;
 mod compat;
@@ -10,7 +11,6 @@ mod crash_states;
 mod crashes;
 mod cuts;
 mod faults;
-mod flags;
 mod flood;
 mod follow;
 mod footprint;
@@ -34,68 +34,56 @@ mod upgrade;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-const USAGE: &str = "\
-usage: cargo xtask <task>
+use clap::Parser;
 
-tasks:
-  tidy    check what rustfmt and clippy cannot: import direction, file lengths, module docs, words, links
-  circles print the largest circle of imports in each crate that has layers
-  commands
-          write the tables of docs/commands.md
-  alarms  faults under a running cluster: the right alarm must come within 10 s, and none while nothing is wrong
-          (--help lists its options; faults of hosts need root and iproute2)
-  alarm-table
-          write the table of docs/alarms.md
-  bench   CPU time, throughput and latency of Pollux, redis-server and maybe a third server, in turns: the tables and plots
-          of docs/performance.md (--help lists its options; needs redis-server and redis-benchmark)
-          with --proxy: the proxy of the cluster edition beside nutcracker, and two shards beside one
-  compat  random commands to Pollux and to redis-server, compared; for as long as one likes
-          (--help lists its options; needs redis-server)
-  crash-states
-          what crashes may leave of a log, each state opened and compared, for as many as one likes
-          (--help lists its options)
-  cuts    replication over links that are cut at any byte, simulated or with processes, for as long as one likes
-          (--help lists its options)
-  flood   20,000 connections a second of strangers who may not connect: what established clients notice
-          (--help lists its options)
-  follow  Pollux as replica of a redis-server under random writes, for as long as one likes
-          (--help lists its options; needs redis-server)
-  suite   the TCL suite of Redis against Pollux, compared with a real server and a list of known misses
-          (--help lists its options; needs tclsh and the suite's source)
-  footprint
-          memory of keys, idle connections and types, and after sizes have shifted, beside redis-server
-  instructions
-          how many instructions common commands take: fails if that is more than it was (needs valgrind)
-  load    how long it takes to load an RDB file, beside redis-server
-          (--help lists its options; needs redis-server)
-  package a Debian package and a tarball (--help lists its options; needs dpkg-deb)
-  stalls  what clients notice of a snapshot, of a full synchronisation and of a backup, beside redis-server
-          (--help lists its options; needs redis-server)
-  crashes
-          SIGKILL under load, as often as one likes: what was acknowledged must be there
-  clients how long applications are without a good write when the master changes, for each client library, in plain and in
-          Sentinel mode (--help lists its options)
-  faults  three hosts in network namespaces: what breaks there, one thing after the other, and what clients saw of it
-          (--help lists its options; needs root and iproute2)
-  upgrade three hosts go from one version to another, host by host, while clients write
-          (--help lists its options; needs root and iproute2)
-  monitoring
-          write the table of docs/monitoring.md
-  mistakes
-          mistakes in who may be master, made on purpose: the simulation must find each
-          (--help lists its options)
-  moves   each process that takes part in a move of slots is killed or stopped, at each stage, under load
-          (--help lists its options)
-  recovery
-          random writes for some minutes, and random seconds of them restored: each must have the data of then
-          (--help lists its options)
-  scaling more and fewer shards, and another edition, under load: what clients notice, and whether all data is there
-          (--help lists its options)
-  storm   random operations together with random faults on three hosts: nothing may be lost, and every backup must restore
-          (--help lists its options; needs root, iproute2 and cc)
-  failover, switchover
-          how long a change of master takes under write load, and what it costs
-";
+/// The tools of the Pollux project. docs/development.md lists them by purpose
+// A variant without a doc comment takes its help text from its options.
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Task {
+    Alarms(alarms::Options),
+    /// Write the table of docs/alarms.md
+    AlarmTable,
+    Bench(bench::Options),
+    /// Print the largest circle of imports in each crate that has layers
+    Circles,
+    Clients(clients::Options),
+    /// Write the tables of docs/commands.md
+    Commands,
+    Compat(compat::Options),
+    CrashStates(crash_states::Options),
+    Crashes(crashes::Options),
+    Cuts(cuts::Options),
+    /// Kill or stop the master under write load, and measure the failover
+    ///
+    /// Fails if a write is lost that the status does not report, or if a time is longer than SPECIFICATION.md promises.
+    Failover(mastership::Options),
+    Faults(faults::Options),
+    Flood(flood::Options),
+    Follow(follow::Options),
+    Footprint(footprint::Options),
+    Instructions(instructions::Options),
+    #[command(name = awake::TASK, hide = true)]
+    KeepAwake,
+    Load(load::Options),
+    Mistakes(mistakes::Options),
+    /// Write the table of docs/monitoring.md
+    Monitoring,
+    Moves(moves::Options),
+    Package(package::Options),
+    Recovery(recovery::Options),
+    Scaling(scaling::Options),
+    Stalls(stalls::Options),
+    Storm(storm::Options),
+    Suite(suite::Options),
+    /// Move the master under write load, and measure the longest wait of a writer
+    ///
+    /// Fails if an acknowledged write is lost.
+    Switchover(mastership::Options),
+    /// Check what rustfmt and clippy cannot: imports, file lengths, module docs, words, links
+    Tidy,
+    Upgrade(upgrade::Options),
+}
 
 /// Root of the workspace, wherever cargo was called from.
 fn root() -> PathBuf {
@@ -103,49 +91,89 @@ fn root() -> PathBuf {
 }
 
 fn main() -> ExitCode {
-    let mut args = std::env::args().skip(1);
-    let (task, args): (Option<String>, Vec<String>) = (args.next(), args.collect());
-    let outcome = match task.as_deref() {
-        Some(awake::TASK) => awake::run(),
-        Some("tidy") => tidy::run(&root()),
-        Some("circles") => tidy::layers::print_circles(&root()),
-        Some("commands") => commands::run(&root()),
-        Some("alarms") => alarms::run(&root(), &args),
-        Some("alarm-table") => alarms::page::run(&root()),
-        Some("bench") => awake::during(|| bench::run(&root(), &args)),
-        Some("compat") => compat::run(&root(), &args),
-        Some("crash-states") => crash_states::run(&args),
-        Some("cuts") => cuts::run(&root(), &args),
-        Some("flood") => awake::during(|| flood::run(&root(), &args)),
-        Some("follow") => follow::run(&root(), &args),
-        Some("storm") => storm::run(&root(), &args),
-        Some("suite") => suite::run(&root(), &args),
-        Some("footprint") => footprint::run(&root(), &args),
-        Some("instructions") => instructions::run(&root(), &args),
-        Some("load") => load::run(&root(), &args),
-        Some("package") => package::run(&root(), &args),
-        Some("stalls") => awake::during(|| stalls::run(&root(), &args)),
-        Some("crashes") => crashes::run(&root(), &args),
-        Some("clients") => clients::run(&root(), &args),
-        Some("faults") => faults::run(&root(), &args),
-        Some("upgrade") => upgrade::run(&root(), &args),
-        Some("monitoring") => monitoring::run(&root()),
-        Some("mistakes") => mistakes::run(&root(), &args),
-        Some("moves") => moves::run(&root(), &args),
-        Some("recovery") => recovery::run(&root(), &args),
-        Some("scaling") => awake::during(|| scaling::run(&root(), &args)),
-        Some("failover") => mastership::failover(&root(), &args),
-        Some("switchover") => mastership::switchover(&root(), &args),
-        _ => {
-            eprint!("{USAGE}");
-            return ExitCode::from(2);
-        }
+    let root = &root();
+    let outcome = match &Task::parse() {
+        Task::Alarms(options) => alarms::run(root, options),
+        Task::AlarmTable => alarms::page::run(root),
+        Task::Bench(options) => awake::during(|| bench::run(root, options)),
+        Task::Circles => tidy::layers::print_circles(root),
+        Task::Clients(options) => clients::run(root, options),
+        Task::Commands => commands::run(root),
+        Task::Compat(options) => compat::run(root, options),
+        Task::CrashStates(options) => crash_states::run(options),
+        Task::Crashes(options) => crashes::run(root, options),
+        Task::Cuts(options) => cuts::run(root, options),
+        Task::Failover(options) => mastership::failover(root, options),
+        Task::Faults(options) => faults::run(root, options),
+        Task::Flood(options) => awake::during(|| flood::run(root, options)),
+        Task::Follow(options) => follow::run(root, options),
+        Task::Footprint(options) => footprint::run(root, options),
+        Task::Instructions(options) => instructions::run(root, options),
+        Task::KeepAwake => awake::run(),
+        Task::Load(options) => load::run(root, options),
+        Task::Mistakes(options) => mistakes::run(root, options),
+        Task::Monitoring => monitoring::run(root),
+        Task::Moves(options) => moves::run(root, options),
+        Task::Package(options) => package::run(root, options),
+        Task::Recovery(options) => recovery::run(root, options),
+        Task::Scaling(options) => awake::during(|| scaling::run(root, options)),
+        Task::Stalls(options) => awake::during(|| stalls::run(root, options)),
+        Task::Storm(options) => storm::run(root, options),
+        Task::Suite(options) => suite::run(root, options),
+        Task::Switchover(options) => mastership::switchover(root, options),
+        Task::Tidy => tidy::run(root),
+        Task::Upgrade(options) => upgrade::run(root, options),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
             ExitCode::FAILURE
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn command_lines_of_scripts_and_docs_are_accepted() {
+        Task::command().debug_assert();
+        for line in [
+            "storm --minutes 2 --busy 1 --bin pollux",
+            "instructions --save true",
+            "suite --server pollux --jobs 3 --without unit/geo --without unit/hyperloglog",
+            "suite --mode spawn --server pollux unit/acl unit/auth",
+            "compat --proxy true",
+            "failover --signal stop --durability sync",
+            "moves --binary pollux",
+            "bench --proxy --rounds 1",
+            awake::TASK,
+            "alarms",
+            "bench",
+            "clients",
+            "compat",
+            "crash-states",
+            "crashes",
+            "cuts",
+            "failover",
+            "faults",
+            "flood",
+            "footprint",
+            "instructions",
+            "load",
+            "moves",
+            "recovery",
+            "scaling",
+            "stalls",
+            "storm",
+            "switchover",
+        ] {
+            let parsed = Task::try_parse_from(["xtask"].into_iter().chain(line.split(' ')));
+            assert_eq!(parsed.err().map(|error| error.to_string()), None, "{line}");
         }
     }
 }

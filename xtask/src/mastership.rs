@@ -8,7 +8,7 @@
 //! Writers at full speed run throughout, so a failover happens with replication busy and its loss is counted.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -20,65 +20,45 @@ use testkit::site::{Site, discarded_ops, master, node_of, pid, signal};
 use testkit::wait::{DEADLINE, within};
 use wire::resp::response::Response;
 
-use crate::flags;
-use crate::servers::binary;
-
-const USAGE: &str = "\
-usage: cargo xtask failover   [--rounds N] [--writers N] [--writes N] [--bin PATH] [--signal kill|stop]
-                             [--durability async|sync|strict]
-       cargo xtask switchover [--rounds N] [--writers N] [--writes N] [--bin PATH]
-
-Starts `pollux up` in a temporary directory (the shipped profile is built unless --bin names a binary), keeps
-writers busy, and takes the master away again and again: by SIGKILL, by SIGSTOP, or by `pollux instance failover`.
-Prints each round and the medians; ends with an error when an acknowledged write is lost that the status does not
-admit to, at a switchover when any is.
-
-  --rounds N     changes of master (failover 20, switchover 50)
-  --writers N    connections that write without pause (4)
-  --writes N     writes before each round (2000); many of them make a long log, which the old master has to load
-  --signal S     what the master gets (kill)
-  --durability D class of the instance (async); with another one no acknowledged write may be lost
-
-example: cargo xtask failover --rounds 5 --signal stop
-";
+use crate::bounds::Bounds;
+use crate::servers::Binary;
 
 /// Pause of the prober between two attempts.
 const PROBE: Duration = Duration::from_millis(1);
+/// Writes before each round. The bound on the return of the old master holds only for this little data.
+const WRITES: u64 = 2_000;
+/// Bound on the median time from SIGKILL to the first good write.
+const KILLED_SECONDS_MAX: f64 = 1.0;
+/// Bound on the longest time until a killed master is in sync again.
+const RETURN_SECONDS_MAX: f64 = 5.0;
+/// Bound on the longest time from SIGSTOP to the first good write.
+const STOPPED_SECONDS_MAX: f64 = 5.0;
 
-struct Options {
-    rounds: usize,
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Changes of master [default: 20 failovers, 50 switchovers]
+    #[arg(long)]
+    rounds: Option<usize>,
+    /// Connections that write without a pause
+    #[arg(long, default_value_t = 4)]
     writers: usize,
-    /// Before each round, so that the shard is busy and its members have settled.
+    /// Writes before each round; many writes make a long log, which the old master has to load
+    #[arg(long, default_value_t = WRITES)]
     writes: u64,
-    bin: Option<PathBuf>,
-    signal: Signal,
+    /// The signal that the master gets in a failover
+    #[arg(long, default_value = "kill", value_parser = ["kill", "stop"])]
+    signal: String,
+    /// With sync or strict, no acknowledged write may be lost
+    #[arg(long, default_value = "async")]
     durability: Durability,
+    #[command(flatten)]
+    bin: Binary,
 }
 
 impl Options {
-    /// `None`: help was asked for.
-    fn parse(args: &[String], rounds: usize) -> Result<Option<Options>> {
-        let options = flags::read(USAGE, args, |flags| {
-            Ok(Options {
-                rounds: flags.take("--rounds")?.unwrap_or(rounds),
-                writers: flags.take("--writers")?.unwrap_or(4),
-                writes: flags.take("--writes")?.unwrap_or(2_000),
-                bin: flags.take("--bin")?,
-                durability: flags.take("--durability")?.unwrap_or_default(),
-                signal: match flags.take::<String>("--signal")?.as_deref() {
-                    None | Some("kill") => Signal::KILL,
-                    Some("stop") => Signal::STOP,
-                    Some(other) => bail!("--signal is kill or stop, not {other}"),
-                },
-            })
-        })?;
-        let Some(options) = options else { return Ok(None) };
-        ensure!(options.rounds > 0 && options.writers > 0, "numbers must be positive");
-        Ok(Some(options))
-    }
-
-    fn start(&mut self, root: &Path) -> Result<(Site, Oracle)> {
-        let bin = binary(root, self.bin.take())?;
+    fn start(&self, root: &Path) -> Result<(Site, Oracle)> {
+        ensure!(self.rounds != Some(0) && self.writers > 0, "numbers must be positive");
+        let bin = self.bin.path(root)?;
         let site = Site::running(&bin.to_string_lossy(), &[]);
         let oracle = Oracle::start(&site.endpoint(), self.writers);
         if self.durability.waits() {
@@ -91,18 +71,18 @@ impl Options {
 }
 
 #[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
-pub(crate) fn failover(root: &Path, args: &[String]) -> Result<()> {
-    let Some(mut options) = Options::parse(args, 20)? else { return Ok(()) };
+pub(crate) fn failover(root: &Path, options: &Options) -> Result<()> {
+    let is_kill = options.signal == "kill";
     let (site, oracle) = options.start(root)?;
     let mut syncs = Syncs::default();
     let (mut writes, mut returns) = (Vec::new(), Vec::new());
     println!("round  old master  first good write  in sync again  by       discarded ops");
-    for round in 1..=options.rounds {
+    for round in 1..=options.rounds.unwrap_or(20) {
         oracle.wait_for(options.writes);
         let before = site.wait_ready();
         let old = master(&before);
         let begin = Instant::now();
-        signal(pid(old), options.signal);
+        signal(pid(old), if is_kill { Signal::KILL } else { Signal::STOP });
         first_good_write(&site, &old["id"])?;
         let write = begin.elapsed();
         let after = site.wait_shard("the old master in sync again", |shard| {
@@ -137,16 +117,27 @@ pub(crate) fn failover(root: &Path, args: &[String]) -> Result<()> {
     ensure!(verdict.lost <= told, "a loss that nobody was told of");
     ensure!(verdict.lost == 0 || !options.durability.waits(), "a loss where none may be");
     ensure!(verdict.doubled + verdict.reordered + verdict.invented == 0, "history is wrong");
-    Ok(())
+    writes.sort_unstable();
+    let longest = |times: &[Duration]| times.iter().max().map_or(0.0, Duration::as_secs_f64);
+    let mut bounds = Bounds::default();
+    if is_kill {
+        let median = writes[writes.len() / 2].as_secs_f64();
+        bounds.at_most("median seconds to the first good write", median, KILLED_SECONDS_MAX);
+    } else {
+        bounds.at_most("seconds to the first good write", longest(&writes), STOPPED_SECONDS_MAX);
+    }
+    if is_kill && options.writes <= WRITES {
+        bounds.at_most("seconds until in sync again", longest(&returns), RETURN_SECONDS_MAX);
+    }
+    bounds.verdict()
 }
 
 #[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
-pub(crate) fn switchover(root: &Path, args: &[String]) -> Result<()> {
-    let Some(mut options) = Options::parse(args, 50)? else { return Ok(()) };
+pub(crate) fn switchover(root: &Path, options: &Options) -> Result<()> {
     let (site, oracle) = options.start(root)?;
     let (mut gaps, mut times) = (Vec::new(), Vec::new());
     println!("round  new master  longest wait of a writer     command");
-    for round in 1..=options.rounds {
+    for round in 1..=options.rounds.unwrap_or(50) {
         oracle.wait_for(options.writes);
         let before = site.wait_ready();
         oracle.take_longest_gap();

@@ -5,7 +5,7 @@
 //!                                                                                              '--> compare, delete, next round
 //! ```
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::slice;
 use std::time::Duration;
 
@@ -21,28 +21,7 @@ use testkit::site::Site;
 use testkit::wait::{DEADLINE, within};
 use testkit::workload::{Held, Seen, Workload, look};
 
-use crate::flags;
-use crate::servers::binary;
-
-const USAGE: &str = "\
-usage: cargo xtask moves [--rounds N] [--keys N] [--only WORD] [--durability D] [--seed N] [--binary PATH]
-
-Starts an instance of the cluster edition with 3 shards, a replica of each, 2 proxies and 3 config servers, fills it, and gives it 4
-shards, 3 again, and so on, while clients write through the endpoint. In each round a process that takes part gets SIGKILL, or
-SIGSTOP for 3 s, when a move of slots is at a certain stage. Nobody helps after that. Prints how long it took until everything was in
-its place, and what clients noticed. Fails if a write is lost or doubled that was acknowledged, a slot has no owner or two, or keys
-or memory are left where they do not belong.
-
-  --rounds N      (28: each process at each stage)
-  --keys N        (1000000); with more of them a stage lasts longer, and is seen more often
-  --only WORD     cases whose name contains the word: copying, following, fenced, dropping; giving master, taking master, giving
-                  replica, taking replica, proxy, agent, config server; killed, stopped
-  --durability D  class of the instance (sync); with async a failover may lose writes, and the table says how many
-  --seed N        of the order of the cases (1)
-  --binary PATH   a pollux binary that is already built
-
-example: cargo xtask moves --rounds 4 --keys 200000 --only fenced
-";
+use crate::servers::Binary;
 
 /// Numbers of shards by turns.
 const SHARDS: [usize; 2] = [3, 4];
@@ -55,34 +34,42 @@ const MIB: u64 = 1 << 20;
 const HEADER: &str = "\
 case                                  struck     time   writes  longest pause  errors     lost   memory";
 
-struct Told {
-    rounds: usize,
-    dataset: Dataset,
+/// Kill or stop each process at each stage of a slot move, under load
+///
+/// Scales an instance between 3 and 4 shards while clients write. Fails if an acknowledged write is lost or doubled, if a slot has
+/// no owner or two, or if keys or memory stay behind. The name of a case has a stage (copying, following, fenced, dropping), a process
+/// (giving or taking master or replica, proxy, agent, config server), and killed or stopped.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of cases [default: each process at each stage, 28]
+    #[arg(long)]
+    rounds: Option<usize>,
+    /// With more keys a stage lasts longer, and is hit more often
+    #[arg(long, default_value_t = 1_000_000)]
+    keys: u64,
+    /// Only cases whose name contains this word
+    #[arg(long)]
+    only: Option<String>,
+    /// With async a failover may lose writes, and the table says how many
+    #[arg(long, default_value = "sync")]
     durability: Durability,
-    cases: Vec<Case>,
+    /// Seed of the order of the cases
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let (only, seed) = (flags.take::<String>("--only")?, flags.take("--seed")?.unwrap_or(1));
-        let cases = cases(&only.unwrap_or_default(), seed);
-        ensure!(!cases.is_empty(), "no case has this word in its name");
-        let told = Told {
-            rounds: flags.take("--rounds")?.unwrap_or(kinds(&cases)),
-            dataset: Dataset { keys: flags.take("--keys")?.unwrap_or(1_000_000), fields: 0 },
-            durability: flags.take("--durability")?.unwrap_or(Durability::Sync),
-            cases,
-        };
-        Ok((told, flags.take::<PathBuf>("--binary")?))
-    })?;
-    let Some((told, named)) = told else { return Ok(()) };
-    let binary = binary(root, named)?;
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let cases = cases(options.only.as_deref().unwrap_or_default(), options.seed);
+    ensure!(!cases.is_empty(), "no case has this word in its name");
+    let binary = options.bin.path(root)?;
     let shape = ["--shards", "3", "--proxies", "2", "--config-servers", "3"];
     let site = running(&binary.to_string_lossy(), &shape);
-    let durability = told.durability.to_string();
+    let durability = options.durability.to_string();
     let set = site.pollux(&["instance", "set", "default", "--durability", &durability]);
     ensure!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
-    measure(&site, &told)
+    measure(&site, options, &cases)
 }
 
 /// Each part at each stage, killed or stopped by turns, and then the other way round.
@@ -108,13 +95,15 @@ fn kinds(cases: &[Case]) -> usize {
 }
 
 #[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
-fn measure(site: &Site, told: &Told) -> Result<()> {
-    told.dataset.fill(&mut site.client());
+fn measure(site: &Site, options: &Options, cases: &[Case]) -> Result<()> {
+    let rounds = options.rounds.unwrap_or_else(|| kinds(cases));
+    let dataset = Dataset { keys: options.keys, fields: 0 };
+    dataset.fill(&mut site.client());
     let first_bytes = wait_spread(site).used_bytes;
     let bytes_max = first_bytes + first_bytes / 2 + MEMORY_MARGIN_BYTES;
-    println!("{} keys, durability {}\n\n{HEADER}", told.dataset.keys, told.durability);
+    println!("{} keys, durability {}\n\n{HEADER}", dataset.keys, options.durability);
     let (mut struck, mut lost) = (0, 0);
-    for (round, case) in told.cases.iter().cycle().take(told.rounds).enumerate() {
+    for (round, case) in cases.iter().cycle().take(rounds).enumerate() {
         let shards = SHARDS[(round + 1) % SHARDS.len()];
         let workload = Workload::start(&site.endpoint(), &format!("round-{round}"), 1);
         workload.go_on();
@@ -123,7 +112,7 @@ fn measure(site: &Site, told: &Told) -> Result<()> {
         workload.go_on();
         let pause = workload.oracle.take_longest_gap();
         let seen = workload.stop();
-        let held = look(&mut site.client(), told.dataset, slice::from_ref(&seen));
+        let held = look(&mut site.client(), dataset, slice::from_ref(&seen));
         delete(&mut site.client(), &seen)?;
         let used_bytes = wait_memory(site, bytes_max)?;
         println!(
@@ -137,12 +126,12 @@ fn measure(site: &Site, told: &Told) -> Result<()> {
             held.verdict.lost,
             used_bytes / MIB,
         );
-        let is_good = is_good(&held, told.durability);
+        let is_good = is_good(&held, options.durability);
         ensure!(is_good, "not everything is there once: {held:?}\n{}", site.everything_printed());
         struck += usize::from(outcome.was_struck);
         lost += held.verdict.lost;
     }
-    let (rounds, durability) = (told.rounds, told.durability);
+    let durability = options.durability;
     println!("\n{struck} of {rounds} processes were struck; {lost} writes lost with {durability}");
     if struck < rounds {
         println!(

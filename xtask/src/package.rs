@@ -13,17 +13,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::flags;
 use crate::servers::{binary, build_in, scratch};
-
-const USAGE: &str = "\
-usage: cargo xtask package [--binary PATH] [--out DIR]
-
-Makes a Debian package and a tarball. Needs dpkg-deb, tar and gzip.
-
-  --binary PATH  the program; default: what the sources give in the shipped profile
-  --out DIR      where the packages go; default: target/package
-";
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MAINTAINER: &str = "The Pollux authors <pollux@localhost>";
@@ -64,12 +54,22 @@ enum Effort {
     Least,
 }
 
+/// Make a Debian package and a tarball
+///
+/// Needs dpkg-deb, tar and gzip.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// The program [default: built in the profile dist]
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// Where the packages go [default: target/package]
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
 #[expect(clippy::print_stdout, reason = "the names of the packages are what the task is asked for")]
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let options = flags::read(USAGE, args, |flags| {
-        Ok((flags.take::<PathBuf>("--binary")?, flags.take::<PathBuf>("--out")?))
-    })?;
-    let Some((program, out)) = options else { return Ok(()) };
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let (program, out) = (options.binary.clone(), options.out.clone());
     let program = match program {
         Some(named) => binary(root, Some(named))?,
         None => build_in(root, "dist")?,

@@ -6,7 +6,7 @@
 //!            '---------- clients --------'  '------ other clients, which reconnect ------'
 //! ```
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -15,24 +15,7 @@ use testkit::dataset::Dataset;
 use testkit::site::Site;
 use testkit::workload::{Seen, Workload, look};
 
-use crate::flags;
-use crate::servers::binary;
-
-const USAGE: &str = "\
-usage: cargo xtask scaling [--binary PATH] [--keys N] [--fields N] [--writers N]
-
-Starts an instance of the cluster edition with 3 shards and 2 proxies, fills it, and scales it to 5, 2 and 1 shards. Then it gets
-the standard edition, and the cluster edition again. Meanwhile clients write through the endpoint. Prints how long each step took,
-99th percentile and longest pause of writes, and the errors that clients saw. Fails if an acknowledged write is lost or doubled, if
-clients saw an error, or if one lost its connection while the number of shards changed.
-
-  --binary PATH  a pollux binary that is already built
-  --keys N       (1000000)
-  --fields N     million fields of one hash (1)
-  --writers N    writers of each kind: lists, counters, sets, transactions (1)
-
-example: cargo xtask scaling --keys 100000 --fields 0
-";
+use crate::servers::Binary;
 
 const MILLION: u64 = 1_000_000;
 
@@ -50,20 +33,31 @@ const SIZES: &[&str] = &[
 const EDITIONS: &[&str] =
     &["instance set default --edition standard", "instance set default --edition cluster"];
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let dataset = Dataset {
-            keys: flags.take::<u64>("--keys")?.unwrap_or(MILLION),
-            fields: flags.take::<u64>("--fields")?.unwrap_or(1) * MILLION,
-        };
-        let writers = flags.take::<usize>("--writers")?.unwrap_or(1);
-        Ok((dataset, writers, flags.take::<PathBuf>("--binary")?))
-    })?;
-    let Some((dataset, writers, named)) = told else { return Ok(()) };
-    ensure!(writers > 0, "--writers must be positive");
-    let binary = binary(root, named)?;
+/// Change the number of shards and the edition under load
+///
+/// Scales 3 shards to 5, 2 and 1, then changes to the standard edition and back. Prints the time of each step and the pauses of
+/// writes. Fails if an acknowledged write is lost or doubled, if a client saw an error, or if scaling cost a connection.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Number of keys
+    #[arg(long, default_value_t = MILLION)]
+    keys: u64,
+    /// Millions of fields in one hash
+    #[arg(long, default_value_t = 1)]
+    fields: u64,
+    /// Writers of each kind: lists, counters, sets, transactions
+    #[arg(long, default_value_t = 1)]
+    writers: usize,
+    #[command(flatten)]
+    bin: Binary,
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let dataset = Dataset { keys: options.keys, fields: options.fields * MILLION };
+    ensure!(options.writers > 0, "--writers must be positive");
+    let binary = options.bin.path(root)?;
     let site = running(&binary.to_string_lossy(), &["--shards", "3", "--proxies", "2"]);
-    measure(&site, dataset, writers)
+    measure(&site, dataset, options.writers)
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]

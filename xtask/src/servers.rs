@@ -17,6 +17,19 @@ pub(crate) struct Server {
     dir: PathBuf,
 }
 
+#[derive(clap::Args)]
+pub(crate) struct Binary {
+    /// A pollux binary that is already built [default: built in the profile release]
+    #[arg(long, alias = "binary")]
+    bin: Option<PathBuf>,
+}
+
+impl Binary {
+    pub(crate) fn path(&self, root: &Path) -> Result<PathBuf> {
+        binary(root, self.bin.clone())
+    }
+}
+
 /// The program under test: what was named, or else what `cargo build --release` gives.
 pub(crate) fn binary(root: &Path, named: Option<PathBuf>) -> Result<PathBuf> {
     match named {
@@ -62,9 +75,12 @@ fn cargo_build(root: &Path, profile: &str, options: &[&str]) -> Result<PathBuf> 
         .args(options)
         .status()?;
     ensure!(done.success(), "the build failed");
-    let target =
-        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    Ok(target.join(profile))
+    Ok(target(root).join(profile))
+}
+
+/// Cargo's target directory.
+pub(crate) fn target(root: &Path) -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
 }
 
 /// What is started.

@@ -9,7 +9,7 @@ mod hosts;
 mod local;
 pub(crate) mod page;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Output;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,26 +18,9 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testkit::wait::{try_within, within};
 
-use crate::flags;
-use crate::servers::binary;
+use crate::servers::Binary;
 use hosts::Cluster;
 use local::Machine;
-
-const USAGE: &str = "\
-usage: cargo xtask alarms [--only WORD] [--quiet SECONDS] [--bin PATH]
-
-Starts `pollux up` with three config servers, lets it serve a light load for a while, which must raise no alarm, and then breaks one thing
-after the other: processes, memory, clients, time, backups. As root it does the same with three hosts in network namespaces: hosts, links
-and disks. Prints for each fault which alarm came, after how long, and what it says. Fails if one is missing, wrong, or later than 10 s.
-
-  --only WORD      faults whose name contains the word; without the quiet stretch, unless --quiet is given
-  --quiet SECONDS  (60; an hour is 3600)
-  --bin PATH       a pollux binary that is already built
-
-examples: cargo xtask alarms
-          cargo xtask alarms --only memory
-          cargo xtask alarms --quiet 3600 --only nothing
-";
 
 /// An alarm comes within this.
 const LATEST: Duration = Duration::from_secs(10);
@@ -77,23 +60,24 @@ pub(crate) trait Place {
     }
 }
 
-struct Options {
+/// Provoke faults: the right alarm must come within 10 s, and none while all is well
+///
+/// Starts `pollux up` with three config servers under a light load, which must raise no alarm. Then breaks processes, memory,
+/// clients, time and backups in turn. As root with iproute2, also breaks hosts, links and disks in network namespaces.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Only faults whose name contains this word; skips the quiet period unless --quiet is given
+    #[arg(long)]
     only: Option<String>,
-    /// Seconds.
+    /// Seconds of the quiet period [default: 60]
+    #[arg(long)]
     quiet: Option<u64>,
-    bin: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let options = flags::read(USAGE, args, |flags| {
-        Ok(Options {
-            only: flags.take("--only")?,
-            quiet: flags.take("--quiet")?,
-            bin: flags.take("--bin")?,
-        })
-    })?;
-    let Some(options) = options else { return Ok(()) };
-    let bin = binary(root, options.bin)?;
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let bin = options.bin.path(root)?;
     let word = options.only.clone().unwrap_or_default();
     let (mut good, mut bad) = (0, Vec::new());
     let mut machine = Machine::start(&bin)?;

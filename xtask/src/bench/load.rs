@@ -16,7 +16,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 const CORE: &str = "1";
 
 /// Who makes the load.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(super) enum Generator {
     Own,
     RedisBenchmark,

@@ -11,7 +11,7 @@
 //! much as its shard has slots. Both proxies reach the shards as they do by themselves: that of Pollux by their sockets in the file
 //! system, nutcracker by TCP.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread::available_parallelism;
 use std::time::Instant;
 
@@ -26,24 +26,8 @@ use super::cases::{VALUE_BYTES, simple};
 use super::load::{Generator, redis_benchmark};
 use super::report::{Report, median};
 use super::subjects::Subject;
-use super::{Bench, Progress, build_generator, measure, print};
-use crate::flags;
-use crate::servers::{Server, binary, pin, scratch, start_nutcracker};
-
-const USAGE: &str = "\
-usage: cargo xtask bench --proxy [--rounds N] [--keys N] [--requests N] [--bin PATH]
-
-Builds the shipped profile of pollux (unless --bin names one), starts an instance of the cluster edition with two shards
-and one proxy, and nutcracker (Debian: nutcracker) over the same shards. Prints the CPU time of each proxy per operation
-and the throughput at pipeline 1 and 16, then the throughput of two shards on two cores beside that of one on one core.
-
-  --rounds N    measurements of each cell, medians are shown (3)
-  --keys N      number of different keys, 64-byte values (1000000)
-  --requests N  requests of a measurement at pipeline 1; otherwise times 4 (300000)
-  --bin PATH    a pollux binary that is already built
-
-example: cargo xtask bench --proxy --rounds 3 --keys 100000
-";
+use super::{Bench, Progress, measure, print};
+use crate::servers::{Server, pin, scratch, start_nutcracker};
 
 const PIPELINES: &[usize] = &[1, 16];
 /// Requests of a measurement without a pipeline, unless somebody says otherwise.
@@ -57,19 +41,13 @@ const SHARD_PIPELINE: usize = 64;
 /// Keys that are looked at before nutcracker is measured.
 const KEYS_CHECKED: u64 = 100;
 
-pub(super) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let bin: Option<PathBuf> = flags.take("--bin")?;
-        Ok((Bench::read(flags)?, bin))
-    })?;
-    let Some((bench, bin)) = told else { return Ok(()) };
+pub(super) fn run(bin: &Path, bench: Bench) -> Result<()> {
     let last_core = available_parallelism()?.get() - 1;
     ensure!(last_core > 0, "two cores are needed: one for the proxy, one for everything else");
-    let bin = binary(root, bin)?;
     let requests = Some(bench.requests.unwrap_or(REQUESTS));
     // The proxies have the load that they always had, so that their figures can be compared with earlier ones.
     let generator = Some(Generator::RedisBenchmark);
-    let bench = Bench { own: build_generator(root)?, requests, generator, ..bench };
+    let bench = Bench { requests, generator, ..bench };
     // What is started from here on finds one core, and a proxy that finds one core has one thread, as nutcracker has.
     pin(std::process::id(), "1")?;
     let shape = ["--shards", "2", "--proxies", "1", "--replicas", "0"];

@@ -10,9 +10,12 @@ use serde_json::{Value, json};
 use super::cases::{Case, VALUE_BYTES};
 use super::load::Generator;
 use super::{BUSY_MIN, chart};
+use crate::bounds::Bounds;
 
 /// Smaller differences are noise.
 const BEHIND_MIN: f64 = 1.02;
+/// By pipeline, the share of the CPU time of redis-server that a GET or SET may take.
+const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
 /// Names of the latencies.
 const SHARES: [&str; 3] = ["p50", "p99", "p99.9"];
 
@@ -98,6 +101,22 @@ impl Report {
     /// How many of the servers are not Pollux. They come first.
     fn rivals(&self) -> usize {
         self.subjects.len().saturating_sub(1 + usize::from(self.has_before))
+    }
+
+    /// Fails if a plain GET or SET takes more CPU time than promised. The first server is redis-server.
+    pub(super) fn check_bounds(&self) -> Result<()> {
+        let mut bounds = Bounds::default();
+        for row in &self.rows {
+            let case = &row.case;
+            if matches!(case.family.name, "GET" | "SET")
+                && case.circumstances().is_empty()
+                && let Some((_, max)) = CPU_SHARES_MAX.iter().find(|(at, _)| *at == case.pipeline)
+            {
+                let what = format!("{case}: CPU time relative to redis-server");
+                bounds.at_most(&what, row.ratio(0, |seen| seen.cpu_us), *max);
+            }
+        }
+        bounds.verdict()
     }
 
     fn is_behind(&self, row: &Row) -> bool {
@@ -284,6 +303,12 @@ mod tests {
             ]
         );
         assert!(table.contains("behind in 1 of 2 rows"), "{table}");
+    }
+
+    #[test]
+    fn a_row_beyond_its_bound_fails_the_task() {
+        let error = report().check_bounds().unwrap_err().to_string();
+        assert!(error.contains("SET, pipeline 1") && !error.contains("GET"), "{error}");
     }
 
     #[test]

@@ -13,78 +13,56 @@ pub(crate) mod figures;
 pub(crate) mod kinds;
 pub(crate) mod round;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use testkit::machines::Machines;
 use testkit::random::Random;
 
-use crate::flags;
-use crate::servers::binary;
+use crate::servers::Binary;
 use figures::Figures;
 use kinds::{KINDS, Kind};
-
-const USAGE: &str = "\
-usage: cargo xtask faults [--rounds N] [--minutes N] [--seed N] [--only FAULT] [--bin PATH]
-
-Makes three hosts in network namespaces, each with a config server, an agent and a node of three instances, one of each class of durability.
-Clients write and read; then something breaks, and is whole again. What the clients saw must be what one server could have shown (sync, strict),
-nothing acknowledged may be lost but what async admits to, never may two masters answer at one time, and everything must be in order again
-by itself. Prints a table of how long it took and what it cost, in Markdown.
-
-It needs root and iproute2. Nothing outside of its own namespaces is touched, and all is taken down at the end, after Ctrl-C as well.
-
-  --rounds N    (one of each fault)
-  --minutes N   goes on for so long: first each fault once, then in random order
-  --seed N      of what each round does; the next round has the next one (1)
-  --only FAULT  one kind of fault:
-";
-
-const EXAMPLE: &str = "
-  --bin PATH    a pollux binary that is already built
-
-examples: cargo xtask faults
-          cargo xtask faults --only kill --rounds 20
-          cargo xtask faults --minutes 60 --seed 7
-";
 
 /// After so many failed rounds there is enough to look at.
 const FAILURES_MAX: usize = 10;
 
-struct Options {
+/// Break hosts and links, one fault at a time, and check what clients saw
+///
+/// Makes three hosts in network namespaces, with an instance of each durability class. With sync and strict, clients must see what a
+/// single server could have shown. Only async may lose acknowledged writes, two masters may never answer at once, and the cluster
+/// must recover by itself. Needs root and iproute2, and touches nothing outside of its own namespaces.
+#[derive(clap::Args)]
+#[command(after_help = list_of_faults())]
+pub(crate) struct Options {
+    /// Number of faults [default: one of each kind]
+    #[arg(long)]
     rounds: Option<u64>,
+    /// Run for this long: first each fault once, then in random order
+    #[arg(long)]
     minutes: Option<u64>,
+    /// Seed of the first round; each round adds one
+    #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Only this kind of fault
+    #[arg(long, value_parser = kind_named)]
     only: Option<&'static Kind>,
-    bin: Option<PathBuf>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-fn usage() -> String {
-    let rows =
-        KINDS.iter().map(|kind| format!("                  {:<12} {}\n", kind.name, kind.what));
-    format!("{USAGE}{}{EXAMPLE}", rows.collect::<String>())
+fn list_of_faults() -> String {
+    let rows = KINDS.iter().map(|kind| format!("  {:<12} {}\n", kind.name, kind.what));
+    format!("Faults:\n{}", rows.collect::<String>())
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let options = flags::read(&usage(), args, |flags| {
-        let only = flags.take::<String>("--only")?;
-        let only = only.map(|name| match KINDS.iter().find(|kind| kind.name == name) {
-            Some(kind) => Ok(kind),
-            None => bail!("no fault is called {name}"),
-        });
-        Ok(Options {
-            rounds: flags.take("--rounds")?,
-            minutes: flags.take("--minutes")?,
-            seed: flags.take("--seed")?.unwrap_or(1),
-            only: only.transpose()?,
-            bin: flags.take("--bin")?,
-        })
-    })?;
-    let Some(mut options) = options else { return Ok(()) };
+fn kind_named(name: &str) -> Result<&'static Kind, &'static str> {
+    KINDS.iter().find(|kind| kind.name == name).ok_or("no such fault; --help lists them")
+}
+
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     ensure!(options.rounds != Some(0), "--rounds must be positive");
-    let bin = binary(root, options.bin.take())?.to_string_lossy().into_owned();
-    rounds(&bin, &options)
+    rounds(&options.bin.path(root)?.to_string_lossy(), options)
 }
 
 #[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]

@@ -20,41 +20,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::flags;
 use table::{Check, MISTAKES, Mistake};
-
-const USAGE: &str = "\
-usage: cargo xtask mistakes [--only WORD] [--check decisions|mastership|replication|cuts|images|crash-states]
-
-Builds a copy of the tree (target/mistakes) in which known mistakes can be switched on, and runs for each of them the check
-that has to find it: the tables of decisions, the simulation of mastership, of replication or of cuts, images that are cut off, or
-the crash states of a log. Ends with an error when one is not found, or when a check fails without any. Each check is built once, which takes
-minutes for those of replication and images, and seconds for the others.
-
-  --only WORD    mistakes whose description has this word
-  --check NAME   mistakes that this check has to find
-
-example: cargo xtask mistakes --only promise
-";
-
-/// What the checks are built from: no config server, no agent, no command line.
-const CRATES: &[&str] = &[
-    "base",
-    "mastership",
-    "trust",
-    "cluster",
-    "wire",
-    "catalog",
-    "acl",
-    "store",
-    "lua",
-    "net",
-    "binlog",
-    "image",
-    "replication",
-    "testkit",
-    "kernel",
-];
 
 /// What the copy has in addition, in the crate that all others use.
 const SWITCH: &str = r#"
@@ -78,12 +44,23 @@ enum Outcome {
     Hung,
 }
 
+/// Put known mistakes into a copy of the code: a check must find each
+///
+/// The copy is target/mistakes. Fails if a mistake is not found, or if a check fails without any mistake. Each check is built once,
+/// which takes minutes for replication and images, and seconds for the others.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Only mistakes whose description contains this word
+    #[arg(long)]
+    only: Option<String>,
+    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves or crash-states
+    #[arg(long)]
+    check: Option<String>,
+}
+
 #[expect(clippy::print_stdout, reason = "the verdicts are what the task is asked for")]
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let options = flags::read(USAGE, args, |flags| {
-        Ok((flags.take::<String>("--only")?, flags.take::<String>("--check")?))
-    })?;
-    let Some((only, check)) = options else { return Ok(()) };
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let Options { only, check } = options;
     let is_wanted = |mistake: &Mistake| {
         only.as_ref().is_none_or(|word| mistake.what.contains(word))
             && check.as_ref().is_none_or(|name| mistake.check.name() == name)
@@ -210,7 +187,7 @@ impl Check {
     }
 }
 
-/// What the checks need, as a workspace of its own, with all switches.
+/// Copies all crates as a workspace of their own, with a switch for each mistake.
 fn copy_tree(root: &Path, tree: &Path) -> Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let is_about_members = |line: &&str| !line.starts_with("default-members");
@@ -222,10 +199,7 @@ fn copy_tree(root: &Path, tree: &Path) -> Result<()> {
     let manifest = manifest.replacen(version, &format!("{version}+mistakes"), 1);
     put(&tree.join("Cargo.toml"), manifest.as_bytes())?;
     put(&tree.join("Cargo.lock"), &fs::read(root.join("Cargo.lock"))?)?;
-    let crates = root.join("crates");
-    for name in CRATES {
-        copy_folder(&crates, Path::new(name), &tree.join("crates"))?;
-    }
+    copy_folder(&root.join("crates"), Path::new(""), &tree.join("crates"))?;
     // Tests run the targets of the fuzzer.
     copy_folder(root, Path::new("fuzz/src"), tree)
 }
@@ -290,20 +264,6 @@ mod tests {
         for mistake in MISTAKES {
             let path = crate::root().join("crates").join(mistake.file);
             with_switches(Path::new(mistake.file), fs::read(path).unwrap()).unwrap();
-        }
-    }
-
-    #[test]
-    fn the_copy_has_all_that_it_is_built_from() {
-        let crates = crate::root().join("crates");
-        for name in CRATES {
-            let manifest = fs::read_to_string(crates.join(name).join("Cargo.toml")).unwrap();
-            let used = manifest.lines().filter_map(|line| line.split(['.', ' ']).next());
-            let missing = |used: &&str| {
-                !used.is_empty() && crates.join(used).is_dir() && !CRATES.contains(used)
-            };
-            assert_eq!(used.clone().find(missing), None, "{name} needs it");
-            assert!(used.clone().any(|word| word == "name"), "{name}: {manifest}");
         }
     }
 }

@@ -14,45 +14,23 @@ mod restores;
 mod seconds;
 mod writers;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use testkit::cluster;
 use testkit::random::Random;
 use testkit::site::Site;
 
-use crate::flags;
-use crate::servers::binary;
+use crate::servers::Binary;
 use archive::Archive;
 use changes::Change;
 use restores::{Outcome, Point, restore_all};
 use seconds::Second;
 use writers::Gate;
 
-const USAGE: &str = "\
-usage: cargo xtask recovery [--minutes N] [--points N] [--seed N] [--binary PATH] [--cluster]
-
-Writes random data of all types to an instance for some minutes. Each second the clients pause for a moment, and all keys are noted
-down with type, value and deadline. Meanwhile masters are replaced and killed, a parameter changes, a backup is made, and everything
-is killed and started again. Then random seconds are restored into new instances, which must hold the same. A quarter as many
-moments are restored at which clients were writing: of each transaction there must be all or nothing.
-
-Prints how many were restored and equal, the longest restore, and what the archive cost. Fails if anything differs, or is not
-restored.
-
-  --minutes N    how long clients write (5)
-  --points N     seconds that are restored (200)
-  --seed N       of the data and the seconds (from the clock; printed)
-  --binary PATH  a pollux binary that is already built
-  --cluster      an instance of 3 shards, which gets a fourth one meanwhile
-
-example: cargo xtask recovery --minutes 1 --points 20
-";
-
-const CLUSTER: &str = "--cluster";
 /// Of so many seconds that are restored there is one moment amid the writes.
 const AMID_PART: usize = 4;
 /// Between two looks at the archive.
@@ -66,40 +44,41 @@ const HEADER: &str = "                        asked restored    equal longest re
 const SETTINGS: [&str; 4] =
     ["--set", "mass-removal-percent=0", "--set", "auto-aof-rewrite-min-size=1mb"];
 
-struct Asked {
+/// Write for some minutes, then restore random seconds: each must have the data of that time
+///
+/// Each second the clients pause, and all keys are recorded. Meanwhile masters are replaced and killed, a parameter changes, a backup
+/// is made, and everything restarts. Moments in the middle of writes are restored too: each transaction must be whole or absent.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// How long clients write
+    #[arg(long, default_value_t = 5)]
     minutes: u64,
+    /// Number of seconds to restore
+    #[arg(long, default_value_t = 200)]
     points: usize,
+    /// Seed of the data and the seconds [default: from the clock]
+    #[arg(long, default_value_t = base::clock::unix_ms().0 / 1000, hide_default_value = true)]
     seed: u64,
+    /// Use an instance of 3 shards, which gets a fourth meanwhile
+    #[arg(long = "cluster")]
     is_cluster: bool,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock")?;
-    let is_cluster = args.iter().any(|arg| arg == CLUSTER);
-    let others: Vec<String> = args.iter().filter(|arg| *arg != CLUSTER).cloned().collect();
-    let told = flags::read(USAGE, &others, |flags| {
-        let asked = Asked {
-            minutes: flags.take("--minutes")?.unwrap_or(5),
-            points: flags.take("--points")?.unwrap_or(200),
-            seed: flags.take("--seed")?.unwrap_or(now.as_secs()),
-            is_cluster,
-        };
-        Ok((asked, flags.take::<PathBuf>("--binary")?))
-    })?;
-    let Some((asked, named)) = told else { return Ok(()) };
-    ensure!(asked.minutes > 0 && asked.points > 0, "--minutes and --points must be positive");
-    let binary = binary(root, named)?;
-    play(&binary.to_string_lossy(), &asked)
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    ensure!(options.minutes > 0 && options.points > 0, "--minutes and --points must be positive");
+    play(&options.bin.path(root)?.to_string_lossy(), options)
 }
 
 #[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
-fn play(binary: &str, asked: &Asked) -> Result<()> {
-    println!("seed {}", asked.seed);
-    let mut site = start(binary, asked.is_cluster)?;
+fn play(binary: &str, options: &Options) -> Result<()> {
+    println!("seed {}", options.seed);
+    let mut site = start(binary, options.is_cluster)?;
     let gate = Arc::new(Gate::default());
-    let writers = writers::start(&gate, &site.endpoint(), asked.seed);
-    let recorder = seconds::record(&gate, &site.endpoint(), asked.is_cluster);
-    let archive = live(&mut site, asked)?;
+    let writers = writers::start(&gate, &site.endpoint(), options.seed);
+    let recorder = seconds::record(&gate, &site.endpoint(), options.is_cluster);
+    let archive = live(&mut site, options)?;
     gate.close();
     let seconds = recorder.join().expect("it only looks");
     for writer in writers {
@@ -109,16 +88,16 @@ fn play(binary: &str, asked: &Asked) -> Result<()> {
     println!("archive: {}\n", archive.text(&site));
     ensure!(seconds.len() > 1, "nothing was noted\n{}", site.everything_printed());
 
-    let mut random = Random::new(asked.seed);
+    let mut random = Random::new(options.seed);
     let chosen: Vec<Point<'_>> =
-        choose(&seconds, asked.points, &mut random).into_iter().map(Point::of).collect();
-    let amid = (0..asked.points.div_ceil(AMID_PART)).filter_map(|_| amid(&seconds, &mut random));
+        choose(&seconds, options.points, &mut random).into_iter().map(Point::of).collect();
+    let amid = (0..options.points.div_ceil(AMID_PART)).filter_map(|_| amid(&seconds, &mut random));
     let amid: Vec<Point<'_>> = amid.collect();
     println!("{HEADER}");
     let mut faults = Vec::new();
     for (name, points) in [("seconds", &chosen), ("amid writes", &amid)] {
         let Outcome { restored, equal, longest, faults: found } =
-            restore_all(&site, points, asked.is_cluster)?;
+            restore_all(&site, points, options.is_cluster)?;
         let seconds = longest.as_secs_f64();
         println!("{name:<20} {:>8} {restored:>8} {equal:>8} {seconds:>13.1} s", points.len());
         faults.extend(found);
@@ -143,9 +122,9 @@ fn start(binary: &str, is_cluster: bool) -> Result<Site> {
 
 /// Lets the minutes pass, with a change of the instance now and then.
 #[expect(clippy::print_stdout, reason = "it takes minutes")]
-fn live(site: &mut Site, asked: &Asked) -> Result<Archive> {
-    let changes = if asked.is_cluster { Change::OF_CLUSTER } else { Change::OF_STANDARD };
-    let (begun, time) = (Instant::now(), Duration::from_secs(60 * asked.minutes));
+fn live(site: &mut Site, options: &Options) -> Result<Archive> {
+    let changes = if options.is_cluster { Change::OF_CLUSTER } else { Change::OF_STANDARD };
+    let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));
     let mut archive = Archive::default();
     let mut watch = |site: &Site, until: Instant| {
         while Instant::now() < until {
@@ -157,7 +136,7 @@ fn live(site: &mut Site, asked: &Asked) -> Result<Archive> {
         let share = (number + 1) as f64 / (changes.len() + 1) as f64;
         watch(site, begun + time.mul_f64(share));
         println!("{:>5.0} s: {}", begun.elapsed().as_secs_f64(), change.name());
-        change.make(site, asked.is_cluster)?;
+        change.make(site, options.is_cluster)?;
     }
     watch(site, begun + time);
     Ok(archive)

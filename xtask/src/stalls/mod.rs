@@ -13,7 +13,7 @@ mod load;
 mod standstill;
 mod subject;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -23,34 +23,8 @@ pub(crate) use subject::settle;
 use subject::{Instance, PATIENCE, Pair, Subject, is_saved, ok, resident};
 use testkit::wait::try_within;
 
-use crate::flags;
-use crate::servers::{binary, scratch};
-
-const USAGE: &str = "\
-usage: cargo xtask stalls [--keys N] [--fields N] [--seconds S] [--rounds R] [--load OPS] [--only NAME] [--bin PATH]
-
-Fills redis-server and Pollux with N keys of 64 bytes (or one hash of N fields), finds the highest load from 8 connections at which
-99 of 100 batches of 16 commands take less than 10 ms, and then puts 80 % of it on them: while nothing else happens, during
-BGSAVE, and while a replica fetches everything. Of Pollux it is the master of an instance with a replica, which loses its data in
-that phase; and there is one more, in which a backup is made, and restored for a test, on the same machine.
-
-Prints p50, p99, p99.9 and the longest time of batches, and the longest wait of a PING beside them; for how much of the time the
-machine stood still, as virtual ones do when their host has other things to do, and for how long a single core did at most; how late
-a client woke at most for a batch that was due; the same figures without standstills of the machine and sleep of clients (\"own\");
-and the memory that the server took more. The cells are medians of the rounds, the longest times maxima.
-
-Needs root: clients come before servers, and servers before the replica.
-
-  --keys N      (5000000; 0: none)
-  --fields N    (10000000; 0: none)
-  --seconds S   of the quiet phase (30)
-  --rounds R    (3)
-  --load OPS    commands a second, instead of 80 % of the highest
-  --only NAME   redis-server or pollux
-  --bin PATH    a pollux binary that is already built
-
-example: cargo xtask stalls --keys 1000000 --fields 0
-";
+use crate::bounds::{Bounds, KEYS_PROMISED};
+use crate::servers::{Binary, scratch};
 
 /// Share of the highest load.
 const SHARE: f64 = 0.8;
@@ -59,6 +33,11 @@ const EVEN: Duration = Duration::from_millis(10);
 /// The highest load is looked for in so many steps of so long.
 const STEPS: u32 = 6;
 const STEP: Duration = Duration::from_secs(3);
+
+/// A full sync takes at most this share of the time of redis-server.
+const SYNC_SHARE_MAX: f64 = 0.5;
+/// While an image is written or sent, the p99 is at most this many times the quiet p99.
+const P99_GROWTH_MAX: f64 = 2.0;
 
 /// What [`cells`] fills.
 const COLUMNS: [&str; 15] = [
@@ -79,52 +58,87 @@ const COLUMNS: [&str; 15] = [
     "more memory MB",
 ];
 
-struct Asked {
-    quiet: Duration,
+/// Measure what clients notice of a snapshot, a full sync and a backup, beside redis-server
+///
+/// Finds the highest load at which 99 of 100 batches of 16 commands take less than 10 ms, and applies 80 % of that load in each phase.
+/// Cells are medians of the rounds; the longest times are maxima. "Own" times leave out standstills of the machine and late clients.
+/// With 5 million keys or more, fails if an image more than doubles the p99, or if a full sync takes more than half as long as in
+/// redis-server. Needs root, to set the priorities of clients, servers and replicas.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// Keys of 64 bytes; 0 skips this table
+    #[arg(long, default_value_t = KEYS_PROMISED)]
+    keys: u64,
+    /// Fields of one hash; 0 skips this table
+    #[arg(long, default_value_t = 10_000_000)]
+    fields: u64,
+    /// Length of the quiet phase
+    #[arg(long, default_value_t = 30)]
+    seconds: u64,
+    /// Repetitions of all phases
+    #[arg(long, default_value_t = 3)]
     rounds: u32,
+    /// Commands a second, instead of 80 % of the highest load
+    #[arg(long)]
     load: Option<f64>,
+    /// Only this server
+    #[arg(long, value_parser = ["redis-server", "pollux"])]
     only: Option<String>,
+    #[command(flatten)]
+    bin: Binary,
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(USAGE, args, |flags| {
-        let keys = flags.take("--keys")?.unwrap_or(5_000_000);
-        let fields = flags.take("--fields")?.unwrap_or(10_000_000);
-        let quiet = Duration::from_secs(flags.take("--seconds")?.unwrap_or(30));
-        let rounds = flags.take("--rounds")?.unwrap_or(3).max(1);
-        let (load, only) = (flags.take("--load")?, flags.take("--only")?);
-        let asked = Asked { quiet, rounds, load, only };
-        Ok((keys, fields, asked, flags.take::<PathBuf>("--bin")?))
-    })?;
-    let Some((keys, fields, asked, bin)) = told else { return Ok(()) };
-    ensure!(rustix::process::geteuid().is_root(), "only root can say who comes first");
-    let bin = binary(root, bin)?;
-    for data in [Data::Keys(keys), Data::Hash(fields)] {
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    ensure!(options.rounds > 0, "--rounds must be positive");
+    ensure!(rustix::process::geteuid().is_root(), "only root can set the priorities");
+    let bin = options.bin.path(root)?;
+    let mut bounds = Bounds::default();
+    for data in [Data::Keys(options.keys), Data::Hash(options.fields)] {
         if data.items() > 0 {
-            table(&bin, data, &asked)?;
+            table(&bin, data, options, &mut bounds)?;
+        }
+    }
+    bounds.verdict()
+}
+
+#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
+fn table(bin: &Path, data: Data, options: &Options, bounds: &mut Bounds) -> Result<()> {
+    println!("\n{}, batches of {BATCH}, half of the commands write\n", data.name());
+    println!("{}", head(&["server", "phase"]));
+    let is_wanted = |name: &str| options.only.as_ref().is_none_or(|only| only == name);
+    let mut redis = None;
+    if is_wanted("redis-server") {
+        let scratch = scratch()?;
+        redis = Some(phases(&Pair::start(scratch.path())?, data, options)?);
+    }
+    if !is_wanted("pollux") {
+        return Ok(());
+    }
+    let pollux = phases(&Instance::start(bin)?, data, options)?;
+    if matches!(data, Data::Keys(KEYS_PROMISED..)) {
+        bounds.at_most("p99 during BGSAVE relative to quiet", pollux.save_p99, P99_GROWTH_MAX);
+        bounds.at_most("p99 during a full sync relative to quiet", pollux.sync_p99, P99_GROWTH_MAX);
+        if let Some(redis) = redis {
+            let share = pollux.sync_seconds / redis.sync_seconds;
+            bounds.at_most("time of a full sync relative to redis-server", share, SYNC_SHARE_MAX);
         }
     }
     Ok(())
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
-fn table(bin: &Path, data: Data, asked: &Asked) -> Result<()> {
-    println!("\n{}, batches of {BATCH}, half of the commands write\n", data.name());
-    println!("{}", head(&["server", "phase"]));
-    let is_wanted = |name: &str| asked.only.as_ref().is_none_or(|only| only == name);
-    if is_wanted("redis-server") {
-        let scratch = scratch()?;
-        phases(&Pair::start(scratch.path())?, data, asked)?;
-    }
-    if is_wanted("pollux") {
-        phases(&Instance::start(bin)?, data, asked)?;
-    }
-    Ok(())
+/// The measurements of one server that have a bound.
+struct Costs {
+    /// Time of a full sync without clients.
+    sync_seconds: f64,
+    /// The p99 during BGSAVE, divided by the quiet p99.
+    save_p99: f64,
+    /// The p99 during a full sync, divided by the quiet p99.
+    sync_p99: f64,
 }
 
-/// Everything about one server.
+/// Runs all phases at one server, and prints their rows.
 #[expect(clippy::print_stdout, reason = "the rows are what the task is asked for")]
-fn phases(subject: &dyn Subject, data: Data, asked: &Asked) -> Result<()> {
+fn phases(subject: &dyn Subject, data: Data, options: &Options) -> Result<Costs> {
     let (name, address) = (subject.name(), subject.address());
     let calm = || -> Result<()> {
         subject.clear_up()?;
@@ -134,13 +148,13 @@ fn phases(subject: &dyn Subject, data: Data, asked: &Asked) -> Result<()> {
     calm()?;
     let full = resident(subject.pid())?;
     let mut alone = Vec::new();
-    for _ in 0..asked.rounds {
+    for _ in 0..options.rounds {
         calm()?;
         alone.push(sync_alone(subject)?.as_secs_f64());
     }
     println!("| {name} | full synchronisation without clients | {:.1} |", median(&alone));
     calm()?;
-    let rate = match asked.load {
+    let rate = match options.load {
         Some(load) => load,
         None => {
             let highest = highest_even(subject, data)?;
@@ -155,9 +169,9 @@ fn phases(subject: &dyn Subject, data: Data, asked: &Asked) -> Result<()> {
         Phase { begin: &|_| subject.begin_backup(), is_over: &|_| subject.is_backed_up() };
     let (mut quiet, mut saves, mut syncs) = (Vec::new(), Vec::new(), Vec::new());
     let mut backups = Vec::new();
-    for _ in 0..asked.rounds {
+    for _ in 0..options.rounds {
         calm()?;
-        quiet.push(load::quiet(subject, data, Some(rate), asked.quiet)?);
+        quiet.push(load::quiet(subject, data, Some(rate), Duration::from_secs(options.seconds))?);
         calm()?;
         saves.push(load::run(subject, data, Some(rate), &saving)?);
         calm()?;
@@ -173,7 +187,14 @@ fn phases(subject: &dyn Subject, data: Data, asked: &Asked) -> Result<()> {
     if subject.makes_backups() {
         println!("| {name} | backup | {} |", cells(&backups));
     }
-    Ok(())
+    let p99 = |rounds: &[Outcome]| {
+        median(&rounds.iter().map(|round| round.share(0.99).as_secs_f64()).collect::<Vec<f64>>())
+    };
+    Ok(Costs {
+        sync_seconds: median(&alone),
+        save_p99: p99(&saves) / p99(&quiet),
+        sync_p99: p99(&syncs) / p99(&quiet),
+    })
 }
 
 /// How long a replica takes that has lost everything, while nobody else wants anything.

@@ -17,7 +17,7 @@ mod values;
 mod writers;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread;
@@ -31,33 +31,11 @@ use testkit::random::Random;
 
 use crate::faults::kinds::Kind;
 use crate::faults::round::keep_hosts;
-use crate::flags;
-use crate::servers::binary;
+use crate::servers::Binary;
 use ledger::{Ledger, Time};
 use operations::{OPERATIONS, Operation};
 use operator::{Counts, Operator};
 use writers::{Route, Writer};
-
-const USAGE: &str = "\
-usage: cargo xtask storm [--minutes N] [--seed N] [--operations LIST] [--faults LIST] [--busy N] [--bin PATH]
-
-Makes three hosts in network namespaces, with an instance of the cluster edition and durability sync. Clients write all types, through
-proxies and directly. An operator runs random operations while random faults strike. Fails if a write is lost, doubled or back from the
-dead, if a backup does not restore the data of its moment, if a command keeps failing without faults, or if health is not \"well\" at
-the end. A failed run leaves the disks of the hosts in a directory, and names it.
-
-It needs root, iproute2 and cc, on x86-64. Nothing outside of its own namespaces is touched.
-
-  --minutes N        for how long operations begin (5)
-  --seed N           of operations and faults (1). With an odd seed backups are in a shared directory, else on each host.
-                     Seeds 2, 3, 6, 7 and so on encrypt them
-  --operations LIST  only these, separated by commas
-  --faults LIST      only these, or `none`
-  --busy N           threads that take CPU time away (one for each core)
-  --bin PATH         a pollux binary that is already built
-
-example: cargo xtask storm --minutes 10 --seed 7 --operations shards --faults slow-disk,kill-one
-";
 
 const INSTANCE: &str = "storm";
 const PORT: u16 = 6400;
@@ -68,12 +46,32 @@ const WRITERS: [Route; 4] = [Route::Endpoint, Route::Endpoint, Route::Direct, Ro
 const ALARMS_OF_THE_PAST: [&str; 4] =
     ["node-restarts", "full-syncs", "latency-high", "slow-commands"];
 
-struct Options {
+/// Run random operations together with random faults on three hosts
+///
+/// Clients write all types to an instance of the cluster edition with durability sync. Fails if a write is lost, doubled or back from
+/// the dead, if a backup does not restore the data of its moment, if a command keeps failing without faults, or if health is not
+/// "well" at the end. A failed run keeps the disks of the hosts, and names their directory.
+/// Needs root, iproute2 and cc, on x86-64, and touches nothing outside of its own namespaces.
+#[derive(clap::Args)]
+#[command(after_help = choices())]
+pub(crate) struct Options {
+    /// For how long new operations begin
+    #[arg(long, default_value_t = 5)]
     minutes: u64,
+    /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups
+    #[arg(long, default_value_t = 1)]
     seed: u64,
-    operations: Vec<&'static Operation>,
-    faults: Vec<&'static Kind>,
+    /// Only these operations, separated by commas
+    #[arg(long)]
+    operations: Option<String>,
+    /// Only these faults, or `none`
+    #[arg(long)]
+    faults: Option<String>,
+    /// Threads that take CPU time away; by default one for each core
+    #[arg(long, default_value_t = thread::available_parallelism().map_or(1, usize::from))]
     busy: usize,
+    #[command(flatten)]
+    bin: Binary,
 }
 
 /// What the threads of a storm share.
@@ -140,11 +138,11 @@ fn instance(status: &Value) -> &Value {
     found.unwrap_or(&Value::Null)
 }
 
-fn usage() -> String {
+fn choices() -> String {
     let row = |name: &str, what: &str| format!("  {name:<13} {what}\n");
     let operations: String = OPERATIONS.iter().map(|one| row(one.name, one.what)).collect();
     let faults: String = faults::kinds().map(|one| row(one.name, one.what)).collect();
-    format!("{USAGE}\noperations:\n{operations}\nfaults:\n{faults}")
+    format!("Operations:\n{operations}\nFaults:\n{faults}")
 }
 
 /// The rows that a list names; all rows without a list.
@@ -159,22 +157,13 @@ fn choose<T: Copy>(
     words.map(|word| find(word).with_context(|| format!("nothing is called {word}"))).collect()
 }
 
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let told = flags::read(&usage(), args, |flags| {
-        let operations = flags.take::<String>("--operations")?;
-        let kinds = flags.take::<String>("--faults")?;
-        let options = Options {
-            minutes: flags.take("--minutes")?.unwrap_or(5),
-            seed: flags.take("--seed")?.unwrap_or(1),
-            operations: choose(OPERATIONS.iter().collect(), |one| one.name, operations.as_deref())?,
-            faults: choose(faults::kinds().collect(), |one| one.name, kinds.as_deref())?,
-            busy: flags.take("--busy")?.unwrap_or(thread::available_parallelism()?.get()),
-        };
-        ensure!(!options.operations.is_empty(), "a storm needs an operation");
-        Ok((options, flags.take::<PathBuf>("--bin")?))
-    })?;
-    let Some((options, named)) = told else { return Ok(()) };
-    let bin = binary(root, named)?.to_string_lossy().into_owned();
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let operations: Vec<&Operation> =
+        choose(OPERATIONS.iter().collect(), |one| one.name, options.operations.as_deref())?;
+    let kinds: Vec<&Kind> =
+        choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
+    ensure!(!operations.is_empty(), "a storm needs an operation");
+    let bin = options.bin.path(root)?.to_string_lossy().into_owned();
     let mut machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
     let storm = Storm {
         begun: Instant::now(),
@@ -189,7 +178,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
     };
     // Threads inherit the network of the thread that starts them.
     let clients = machines.network.door(CLIENTS);
-    let (counts, faults) = clients.on(|| play(&storm, &mut machines, &options));
+    let (counts, faults) = clients.on(|| play(&storm, &mut machines, options, &operations, &kinds));
     let Counts { operations, repeated, moves, restores, comparisons } = counts;
     storm.log(format_args!(
         "seed {}: {} writes, {faults} faults, {operations} operations ({repeated} steps repeated), {moves} moves, \
@@ -202,7 +191,13 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
 }
 
 /// Runs the storm, and returns its counts and the number of faults. A failure is left in `storm`.
-fn play(storm: &Storm, machines: &mut Machines, options: &Options) -> (Counts, u64) {
+fn play(
+    storm: &Storm,
+    machines: &mut Machines,
+    options: &Options,
+    chosen: &[&'static Operation],
+    kinds: &[&'static Kind],
+) -> (Counts, u64) {
     let mut seeds = Random::new(options.seed);
     let store = store_flags(options.seed, machines.network.dir());
     let terminals = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
@@ -225,9 +220,9 @@ fn play(storm: &Storm, machines: &mut Machines, options: &Options) -> (Counts, u
             scope.spawn(|| writer.run());
         }
         let seed = seeds.next_u64();
-        let faults = scope.spawn(move || faults::run(storm, machines, &options.faults, seed));
+        let faults = scope.spawn(move || faults::run(storm, machines, kinds, seed));
         let time = Duration::from_secs(60 * options.minutes);
-        if let Err(error) = operations::run(&mut operator, &options.operations, time) {
+        if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));
         }
         storm.is_over.store(true, Ordering::Relaxed);

@@ -23,43 +23,23 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, ensure};
 
-use crate::servers::build;
+use crate::servers::{build, target};
 use run::{Runner, Tally};
 use source::Source;
 use verdict::{Expected, Misses};
 
-const USAGE: &str = "\
-usage: cargo xtask suite [--mode external|spawn|proxy|nodes] [--source DIR] [--server PATH] [--out DIR] [--jobs N]
-                         [--idle N] [--without FILE]... [--record] [FILE...]
-       cargo xtask suite --cluster ...
-
-Runs the TCL suite of Redis, file by file, and compares with what a real redis-server 7.0.15 passes and with the list of
-known misses (xtask/suite). FILEs are named as the suite names them: unit/type/stream; none: all that the mode has.
-
-  --mode MODE    external (default): a fresh server for each file, which the tests talk to.
-                 spawn: the tests start servers themselves, with their own configuration files
-                 proxy: as external, through the proxy of an instance with three shards
-                 nodes: as external, with the tests that fit Redis Cluster, at the only shard of an instance
-  --cluster      the modes proxy and nodes, one after the other
-  --source DIR   the source tree (default: target/redis-suite, where xtask/suite/fetch.sh puts it)
-  --server PATH  a pollux binary that is already built, or `redis-server`
-  --out DIR      the suite's own output, a file each (default: target/redis-suite-out)
-  --jobs N       files that run at the same time (1); much of the suite is waiting
-  --idle N       seconds without any output after which a test counts as hung (120)
-  --without FILE leave a file out; may come several times
-  --record       write down what this server passes as what is expected (with --server redis-server)
-
-example: cargo xtask suite --mode spawn unit/acl integration/block-repl
-";
-
 /// How the suite meets its server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Mode {
+    /// A fresh server for each file
     External,
+    /// The tests start servers themselves, with their own configuration files
     Spawn,
+    /// As external, through the proxy of an instance with three shards
     Proxy,
+    /// As external, with the tests that fit Redis Cluster, at the only shard of an instance
     Nodes,
 }
 
@@ -96,35 +76,56 @@ impl Mode {
     }
 }
 
-struct Options {
-    modes: Vec<Mode>,
+/// Run the TCL suite of Redis against Pollux
+///
+/// Compares with what redis-server 7.0.15 passes, and with the known misses in xtask/suite. Needs tclsh and the source of the suite.
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// How the tests reach their server
+    #[arg(long, value_enum, default_value_t = Mode::External)]
+    mode: Mode,
+    /// The modes proxy and nodes, one after the other
+    #[arg(long)]
+    cluster: bool,
+    /// The source tree, which xtask/suite/fetch.sh fetches
+    #[arg(long, default_value_os_t = crate::root().join("target/redis-suite"))]
     source: PathBuf,
+    /// A pollux binary that is already built, or `redis-server`
+    #[arg(long)]
     server: Option<PathBuf>,
+    /// Where the output of each file goes
+    #[arg(long, default_value_os_t = target(&crate::root()).join("redis-suite-out"))]
     out: PathBuf,
-    idle: Duration,
+    /// Files that run at the same time; much of the suite is waiting
+    #[arg(long, default_value_t = 1)]
     jobs: usize,
-    records: bool,
+    /// Seconds without output after which a test counts as hung
+    #[arg(long, default_value_t = 120)]
+    idle: u64,
+    /// Leave a file out; may be repeated
+    #[arg(long)]
     without: Vec<String>,
+    /// Record what this server passes as the expected result (with --server redis-server)
+    #[arg(long = "record")]
+    records: bool,
+    /// Files as the suite names them, such as unit/type/stream [default: all of the mode]
     files: Vec<String>,
 }
 
 #[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
-pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
-    let Some(options) = parse(root, args)? else {
-        eprint!("{USAGE}");
-        return Ok(());
-    };
+pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    let modes = if options.cluster { vec![Mode::Proxy, Mode::Nodes] } else { vec![options.mode] };
     let lists = root.join("xtask/suite");
     let server = match &options.server {
         Some(path) => path.clone(),
         None => build(root)?,
     };
     let mut problems = 0;
-    for &mode in &options.modes {
-        if options.modes.len() > 1 {
+    for mode in modes {
+        if options.cluster {
             println!("mode {}", mode.name());
         }
-        problems += run_mode(&options, mode, &server, &lists)?;
+        problems += run_mode(options, mode, &server, &lists)?;
     }
     ensure!(problems == 0, "{problems} differences from what is expected");
     Ok(())
@@ -133,10 +134,7 @@ pub(crate) fn run(root: &Path, args: &[String]) -> Result<()> {
 /// Returns how many things are not as expected, and prints them.
 #[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn run_mode(options: &Options, mode: Mode, server: &Path, lists: &Path) -> Result<usize> {
-    let out = match options.modes.len() {
-        1 => options.out.clone(),
-        _ => options.out.join(mode.name()),
-    };
+    let out = if options.cluster { options.out.join(mode.name()) } else { options.out.clone() };
     fs::create_dir_all(&out)?;
     let expected = Expected::read(&lists.join(format!("{}.tsv", mode.name())))?;
     let mut misses = Misses::default();
@@ -189,7 +187,7 @@ fn run_all(
     let tallies = Mutex::new(Vec::new());
     println!("{:<34} {:>5} {:>5} {:>5} {:>6}", "file", "ok", "bad", "redis", "s");
     let work = |source: &Source| -> Result<()> {
-        let runner = Runner::new(source, server, out, options.idle)?;
+        let runner = Runner::new(source, server, out, Duration::from_secs(options.idle))?;
         loop {
             let Some(file) = queue.lock().expect("no worker panics").pop_front() else {
                 return Ok(());
@@ -212,45 +210,4 @@ fn run_all(
     let mut tallies = tallies.into_inner().expect("no worker panics");
     tallies.sort_by(|(a, _), (b, _)| a.cmp(b));
     Ok(tallies)
-}
-
-/// `None`: help is asked for.
-fn parse(root: &Path, args: &[String]) -> Result<Option<Options>> {
-    let target =
-        std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    let mut options = Options {
-        modes: vec![Mode::External],
-        source: root.join("target/redis-suite"),
-        server: None,
-        out: target.join("redis-suite-out"),
-        idle: Duration::from_secs(120),
-        jobs: 1,
-        records: false,
-        without: Vec::new(),
-        files: Vec::new(),
-    };
-    let mut args = args.iter();
-    while let Some(word) = args.next() {
-        let mut value = || args.next().with_context(|| format!("{word} needs a value\n\n{USAGE}"));
-        match word.as_str() {
-            "--help" | "-h" => return Ok(None),
-            "--mode" => {
-                let name = value()?;
-                let modes = [Mode::External, Mode::Spawn, Mode::Proxy, Mode::Nodes];
-                let mode = modes.into_iter().find(|mode| mode.name() == name);
-                options.modes = vec![mode.with_context(|| format!("no mode '{name}'\n\n{USAGE}"))?];
-            }
-            "--cluster" => options.modes = vec![Mode::Proxy, Mode::Nodes],
-            "--source" => options.source = value()?.into(),
-            "--server" => options.server = Some(value()?.into()),
-            "--out" => options.out = value()?.into(),
-            "--idle" => options.idle = Duration::from_secs(value()?.parse()?),
-            "--jobs" => options.jobs = value()?.parse()?,
-            "--without" => options.without.push(value()?.to_owned()),
-            "--record" => options.records = true,
-            flag if flag.starts_with("--") => bail!("no option {flag}\n\n{USAGE}"),
-            file => options.files.push(file.to_owned()),
-        }
-    }
-    Ok(Some(options))
 }

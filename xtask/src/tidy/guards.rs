@@ -25,7 +25,8 @@ pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
     for (index, line) in text.lines().enumerate() {
         for guard in guards(line) {
             let exists = if let Some(call) = guard.strip_prefix("cargo xtask ") {
-                tasks.contains(&format!("\"{}\"", call.split(' ').next().unwrap_or_default()))
+                let task = call.split(' ').next().unwrap_or_default().replace('-', "");
+                tasks.lines().any(|line| is_variant(line, &task))
             } else if guard.starts_with("tests/") {
                 root.join(guard.split(' ').next().unwrap_or_default()).is_file()
             } else {
@@ -43,6 +44,12 @@ pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether a line of `main.rs` runs the variant of `Task` that has this name, in any case.
+fn is_variant(line: &str, task: &str) -> bool {
+    let variant = line.trim().strip_prefix("Task::").and_then(|rest| rest.split(['(', ' ']).next());
+    variant.is_some_and(|variant| variant.eq_ignore_ascii_case(task))
 }
 
 /// The quoted texts in the last cell of a table row, except those in parentheses.

@@ -1,0 +1,26 @@
+//! Compares measurements with the bounds that SPECIFICATION.md promises.
+
+use anyhow::{Result, ensure};
+
+/// The number of keys that the promises speak of. With fewer keys fixed costs dominate, so no bound applies.
+pub(crate) const KEYS_PROMISED: u64 = 5_000_000;
+
+/// Collects exceeded bounds, so that a task prints all of its figures before it fails.
+#[derive(Default)]
+pub(crate) struct Bounds {
+    exceeded: Vec<String>,
+}
+
+impl Bounds {
+    /// A measurement that is not a number, such as 0/0, exceeds every bound.
+    pub(crate) fn at_most(&mut self, what: &str, measured: f64, bound: f64) {
+        if measured.is_nan() || measured > bound {
+            self.exceeded.push(format!("{what} is {measured:.2}, promised is at most {bound:.2}"));
+        }
+    }
+
+    pub(crate) fn verdict(self) -> Result<()> {
+        ensure!(self.exceeded.is_empty(), "{}", self.exceeded.join("\n"));
+        Ok(())
+    }
+}
