@@ -1,4 +1,4 @@
-//! What faults cost, as one line a round and as a table for people and docs/performance.md.
+//! What faults cost, as one line a round and as a table for docs/performance.md.
 
 use std::fmt;
 use std::time::Duration;
