@@ -85,7 +85,7 @@ pub(crate) enum Command {
     Drill(Drill),
     /// Show what happened and why: failovers, switchovers, refusals
     Events(Events),
-    /// Show live figures of all instances, or of one
+    /// Show live metrics of all instances, or of one
     Top(Top),
     /// Show alarms, set when they are raised, silence them
     #[command(subcommand)]
@@ -93,7 +93,7 @@ pub(crate) enum Command {
     /// Set who gets alarms, by webhook or email
     #[command(subcommand)]
     Notify(Notify),
-    /// Manage people who may use the console and the API, and tokens for programs
+    /// Manage the users of the console and the API, and tokens for programs
     #[command(subcommand)]
     User(Person),
     /// Set which networks may connect to an instance, and how much one address may do

@@ -110,7 +110,7 @@ pub(crate) struct SilenceAlarms {
     /// How long: 30m, 2h, 7d
     #[arg(long = "for", value_name = "TIME", value_parser = seconds)]
     pub(crate) lasts: u64,
-    /// The reason, for other people
+    /// The reason, for other users
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
     /// Print the silence as JSON

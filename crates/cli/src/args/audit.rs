@@ -37,7 +37,7 @@ pub(crate) struct Events {
 pub(crate) struct Audit {
     #[command(flatten)]
     pub(crate) at: At,
-    /// Only what this person, token or user of the command line (such as root@host-1) did
+    /// Only what this console user, token or user of the command line (such as root@host-1) did
     #[arg(long, value_name = "NAME")]
     pub(crate) who: Option<String>,
     /// Only what was done to this instance

@@ -1,4 +1,4 @@
-//! `pollux user`: people, and tokens of programs.
+//! `pollux user`: users of the console, and tokens of programs.
 
 use api::PersonRole;
 use clap::{Args, Subcommand};
@@ -7,7 +7,7 @@ use super::{At, duration, on_or_off};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Person {
-    /// Add a person, who can then use the console and the API
+    /// Add a user, who can then use the console and the API
     #[command(after_help = "Examples:\n  pollux user add alice --role administrator\n  \
                             pollux user add bob --role operator --instance shop --password-file bob.password\n  \
                             pollux user add carol@example.com --no-password\n\n\
@@ -15,7 +15,7 @@ pub(crate) enum Person {
                             administrator may do everything.\nPeople without a password sign in with a link (`pollux user link`) or \
                             with OpenID Connect.")]
     Add(AddPerson),
-    /// List the people
+    /// List the users
     #[command(after_help = "Examples:\n  pollux user list\n  pollux user list --json")]
     List {
         #[command(flatten)]
@@ -24,29 +24,29 @@ pub(crate) enum Person {
         #[arg(long)]
         json: bool,
     },
-    /// Change a person, with immediate effect
+    /// Change a user, with immediate effect
     #[command(after_help = "Examples:\n  pollux user set bob --role viewer\n  \
                             pollux user set bob --password          asks for the new one\n  \
                             pollux user set bob --instance shop --instance cart\n  \
                             pollux user set bob --all-instances --data off\n\n\
-                            What is not given stays as it is. A new password ends the person's sessions.")]
+                            What is not given stays as it is. A new password ends the user's sessions.")]
     Set(SetPerson),
-    /// Remove a person; their sessions end
+    /// Remove a user; their sessions end
     #[command(after_help = "Example:\n  pollux user delete bob")]
     Delete {
-        /// Name of the person
+        /// Name of the user
         name: String,
         #[command(flatten)]
         at: At,
     },
-    /// Make a link with which a person can sign in once
+    /// Make a link with which a user can sign in once
     #[command(
         after_help = "Examples:\n  pollux user link alice\n  pollux user link alice --expires 10m\n\n\
-                            If there are no people yet, the link creates this one as an administrator. People who signed in with a link \
+                            If there are no users yet, the link creates this one as an administrator. Users who signed in with a link \
                             can choose a new password."
     )]
     Link {
-        /// Name of the person
+        /// Name of the user
         name: String,
         #[command(flatten)]
         at: At,
@@ -57,7 +57,7 @@ pub(crate) enum Person {
         #[arg(long)]
         json: bool,
     },
-    /// List where people are signed in, or end a session
+    /// List where users are signed in, or end a session
     #[command(
         after_help = "Examples:\n  pollux user sessions\n  pollux user sessions --end 5f0c7a11d2e94b60"
     )]
@@ -74,7 +74,7 @@ pub(crate) enum Person {
     /// Make, list and delete tokens, with which programs use the API
     #[command(subcommand)]
     Token(Token),
-    /// Set whether everyone may read the API, or only people and programs that sign in
+    /// Set whether everyone may read the API, or only users and programs that sign in
     #[command(
         after_help = "Example:\n  pollux user open-reading off\n\nThe default is on. With off, health checks stay open, and so do the pages \
                       of the console, which show nothing before a sign-in."
@@ -90,24 +90,24 @@ pub(crate) enum Person {
 
 #[derive(Debug, Args)]
 pub(crate) struct AddPerson {
-    /// Name of the person, which may be an email address
+    /// Name of the user, which may be an email address
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) at: At,
     /// viewer, operator or administrator
     #[arg(long, default_value = "viewer", value_name = "ROLE", value_parser = role)]
     pub(crate) role: PersonRole,
-    /// The person sees and changes this instance only; may be given several times [default: all]
+    /// The user sees and changes this instance only; may be given several times [default: all]
     #[arg(long = "instance", value_name = "NAME")]
     pub(crate) instances: Vec<String>,
-    /// The person may not see keys and values
+    /// The user may not see keys and values
     #[arg(long)]
     pub(crate) no_data: bool,
-    /// Password of the person [default: it is asked for]. Safer: the first line of a file, with --password-file FILE
+    /// Password of the user [default: it is asked for]. Safer: the first line of a file, with --password-file FILE
     /// (`-`: standard input), or the variable POLLUX_PASSWORD
     #[arg(long, value_name = "PASSWORD", num_args = 0..=1, default_missing_value = "")]
     pub(crate) password: Option<String>,
-    /// Add the person without a password
+    /// Add the user without a password
     #[arg(long, conflicts_with = "password")]
     pub(crate) no_password: bool,
 }
@@ -115,20 +115,20 @@ pub(crate) struct AddPerson {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct SetPerson {
-    /// Name of the person
+    /// Name of the user
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) at: At,
     /// viewer, operator or administrator
     #[arg(long, value_name = "ROLE", value_parser = role, group = "change")]
     pub(crate) role: Option<PersonRole>,
-    /// The person sees and changes this instance only; may be given several times
+    /// The user sees and changes this instance only; may be given several times
     #[arg(long = "instance", value_name = "NAME", group = "change")]
     pub(crate) instances: Vec<String>,
-    /// The person sees and changes all instances
+    /// The user sees and changes all instances
     #[arg(long, conflicts_with = "instances", group = "change")]
     pub(crate) all_instances: bool,
-    /// Whether the person may see keys and values
+    /// Whether the user may see keys and values
     #[arg(long, value_name = "on|off", value_parser = on_or_off, group = "change")]
     pub(crate) data: Option<bool>,
     /// New password; without a value it is asked for. Safer: the first line of a file, with --password-file FILE
