@@ -58,6 +58,7 @@ fn document(routes: &[Route]) -> Value {
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method.as_str().to_lowercase()] = operation;
     }
+    describe_results(&mut generator);
     let error = generator.subschema_for::<ApiError>();
     let mut document = json!({
         "openapi": "3.1.0",
@@ -82,6 +83,17 @@ fn document(routes: &[Route]) -> Value {
     });
     tidy(&mut document);
     document
+}
+
+/// Adds the types that the result of a job can have. No route refers to them: a result is declared as any JSON value.
+fn describe_results(generator: &mut SchemaGenerator) {
+    generator.subschema_for::<api::BackupFile>();
+    generator.subschema_for::<api::Erased>();
+    generator.subschema_for::<api::KeysDeleted>();
+    generator.subschema_for::<api::KeysOutcome>();
+    generator.subschema_for::<api::Prefixes>();
+    generator.subschema_for::<api::Restored>();
+    generator.subschema_for::<api::ShardRestored>();
 }
 
 fn ways_in() -> Value {
