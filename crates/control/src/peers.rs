@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::routes::Call;
 use api::{CLUSTER_HEADER, SECRET_HEADER};
 use base::ClusterId;
 use reqwest::{Method, RequestBuilder, redirect};
@@ -36,6 +37,11 @@ impl Peers {
             .build()?;
         let scheme = if credentials.is_some() { "https" } else { "http" };
         Ok(Peers { http, scheme, cluster, secret: secret.into() })
+    }
+
+    /// A request to the server at `address`, for a route without parameters.
+    pub(crate) fn request<B, A>(&self, call: Call<B, A>, address: &str) -> RequestBuilder {
+        self.call(call.route.method.clone(), address, call.route.path)
     }
 
     /// A request to the server at `address`; `path` begins with a slash.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use api::Summons;
 use base::ClusterId;
 use futures_util::future::join_all;
-use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -56,7 +55,7 @@ pub(crate) async fn run(
         let former = former.iter().filter(|address| !servers.contains(address));
         let successors = Successors { revision, config_servers: servers.clone() };
         let notify_server = |address: &String| {
-            let request = peers.call(Method::POST, address, "/v1/raft/superseded");
+            let request = peers.request(api::routes::SERVER_SUPERSEDED, address);
             let request = request.timeout(ANSWER).json(&successors);
             let address = address.clone();
             async move {

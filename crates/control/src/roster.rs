@@ -10,7 +10,6 @@ use std::time::Duration;
 use api::{ClusterStatus, MemberStatus};
 use base::{Awake, clock};
 use futures_util::future::join_all;
-use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::{Consensus, GroupId, ServerId};
@@ -132,7 +131,7 @@ impl Roster {
 
     /// What the server `id` says of itself, if it is the one that answers. The first release refuses the question.
     async fn ask(&self, id: ServerId, address: &str) -> Option<Member> {
-        let request = self.peers.call(Method::GET, address, "/v1/raft/member");
+        let request = self.peers.request(api::routes::SERVER_MEMBER, address);
         let answer = request.timeout(ANSWER).send().await.ok()?;
         if !answer.status().is_success() {
             return Some(Member { server: id, group: None, level: 0, last_index: None });

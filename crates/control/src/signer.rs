@@ -20,7 +20,7 @@ use api::{Trust, TrustStage};
 use base::{UnixMs, clock};
 use cluster::certificates::rotation::AUTHORITY_LATE_MS;
 use cluster::state::{Command, State};
-use reqwest::{Method, RequestBuilder};
+use reqwest::RequestBuilder;
 use trust::{
     Authority, CLOCK_LATE, CertificateStatus, Credentials, Identity, IdentityError, IssueError,
     Issued, NAME_LIFE, Name, NewKey,
@@ -168,7 +168,7 @@ impl Signer {
                 let servers = controller.consensus.servers();
                 let own = self.credentials.identity().status();
                 let ask = servers.members.into_iter().map(|(id, address)| {
-                    let request = peers.call(Method::GET, &address, "/v1/raft/certificate");
+                    let request = peers.request(api::routes::SERVER_CERTIFICATE, &address);
                     let own = (id == servers.own_id).then(|| own.clone());
                     async move {
                         let answer = match own {

@@ -85,8 +85,9 @@ pub(crate) async fn confirm_regularly(
         let own_id = server.id();
         let others = server.members().into_iter().filter(|(id, _)| *id != own_id);
         let ask = others.map(|(id, address)| {
-            let request =
-                server.request(Method::GET, &address, "/v1/raft/newest").timeout(ASK_TIMEOUT);
+            let request = server
+                .request(Method::GET, &address, api::routes::SERVER_REVISION.route.path)
+                .timeout(ASK_TIMEOUT);
             async move {
                 let answer = request.send().await.and_then(reqwest::Response::error_for_status);
                 Some((id, answer.ok()?.json::<Option<u64>>().await.ok()?))

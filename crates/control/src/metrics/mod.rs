@@ -38,7 +38,6 @@ pub(crate) use exposition::CONTENT_TYPE;
 use futures_util::future::join_all;
 use live::Live;
 use metrics::Recorder;
-use reqwest::Method;
 use row::Subject;
 use tokio::sync::mpsc;
 use whole::Rows;
@@ -259,7 +258,7 @@ impl Metrics {
             self.hear_server(&report);
             let others = servers.members.iter().filter(|(id, _)| **id != servers.own_id);
             let tell = |(_, address): (&ServerId, &String)| {
-                let request = peers.call(Method::POST, address, "/v1/raft/metrics");
+                let request = peers.request(api::routes::SERVER_METRICS, address);
                 let request = request.json(&report).timeout(TELL);
                 // A connection is used again when its answer was read.
                 async move { request.send().await?.bytes().await }

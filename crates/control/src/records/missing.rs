@@ -155,7 +155,8 @@ impl Records {
         (kind, (first, first_ms), last): (Kind, (u64, u64), u64),
     ) -> Result<Option<(u64, u64)>, String> {
         let path = format!(
-            "/v1/raft/records?kind={}&first={first}&first_ms={first_ms}&last={last}",
+            "{}?kind={}&first={first}&first_ms={first_ms}&last={last}",
+            api::routes::SERVER_RECORDS.route.path,
             kind.name()
         );
         let answer = peers.call(Method::GET, address, &path).timeout(ANSWER).send().await;

@@ -17,7 +17,7 @@ use base::text::shortened;
 use base::{UnixMs, clock};
 use cluster::state::{AdministrationChange, Command};
 use perimeter::throttle::ThrottledWarning;
-use reqwest::{Method, Response};
+use reqwest::Response;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, sleep};
 
@@ -136,7 +136,7 @@ async fn deliver(controller: &Controller, peers: &Peers, entry: &AuditEntry) -> 
 }
 
 async fn hand_on(peers: &Peers, leader: &str, entry: &AuditEntry) -> Result<(), reqwest::Error> {
-    let request = peers.call(Method::POST, leader, "/v1/raft/audit");
+    let request = peers.request(api::routes::SERVER_AUDIT, leader);
     let answer = request.timeout(ANSWER).json(entry).send().await;
     answer.and_then(Response::error_for_status).map(drop)
 }

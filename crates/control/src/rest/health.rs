@@ -18,7 +18,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use cluster::status::health::{Report, keep_instances, report};
-use reqwest::Method;
 
 use super::actor::Actor;
 use super::app::App;
@@ -92,7 +91,7 @@ async fn look(
 
 /// What agents report is known to the leader alone.
 async fn ask(app: &App, leader: &str) -> Option<Status> {
-    let request = app.peers.call(Method::GET, leader, "/v1/status").timeout(ASK_TIMEOUT);
+    let request = app.peers.request(api::routes::STATUS, leader).timeout(ASK_TIMEOUT);
     request.send().await.ok()?.error_for_status().ok()?.json().await.ok()
 }
 

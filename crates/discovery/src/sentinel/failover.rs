@@ -33,7 +33,7 @@ pub(super) async fn start(
     let Some(leader) = sentinel.server.leader_address() else {
         return Err(ErrorReply::new("ERR the config servers have no leader at present; ask again"));
     };
-    let path = format!("/v1/instances/{}/failover", master.name);
+    let path = api::routes::FAILOVER.route.path.replace("{name}", &master.name);
     let request = sentinel.server.request(Method::POST, &leader, &path).timeout(PATIENCE);
     let answer = request.send().await.map_err(|error| {
         tracing::warn!(%leader, %error, "SENTINEL FAILOVER could not be passed on");
