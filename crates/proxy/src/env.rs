@@ -46,7 +46,7 @@ impl Env {
         self.hub.scripts().remember(sha, text, stays, now_us);
     }
 
-    /// The wall clock, for people.
+    /// The wall clock, for display only.
     pub(crate) fn wall_clock(&self) -> UnixMs {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))

@@ -1,5 +1,5 @@
-//! What the threads of a proxy share. Workers look at a number at the beginning of each turn, and at the rest only when it
-//! has grown.
+//! The state that the threads of a proxy share. A worker checks a version number at the beginning of each turn, and reads the
+//! view only when that number has grown.
 //!
 //! ```text
 //!   agent's port --change--> View { routes, settings, ... }        newest: Arc<View>
@@ -28,22 +28,22 @@ use crate::request::client_filter::ClientFilter;
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
 
-/// The number of the proxy comes before these. JavaScript is exact up to 2^53.
+/// A client id has this many bits after the number of the proxy. JavaScript numbers are exact up to 2^53.
 const CLIENT_ID_BITS: u32 = 36;
 
-/// What workers go by. It is replaced as a whole.
+/// The routes and settings that workers apply. A change replaces the whole view.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     pub(crate) routes: Arc<Routes>,
     pub(crate) settings: Arc<Settings>,
-    /// Who may connect. What addresses have done is counted for all workers together.
+    /// Who may connect. Failures of addresses are counted for all workers together.
     pub(crate) access: Arc<Admission>,
     pub(crate) health: Arc<Health>,
     pub(crate) phase: Phase,
     pub(crate) pause: Option<Pause>,
 }
 
-/// What the lookout has found out.
+/// What the prober has found out about the nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Health {
     /// Nodes that neither answer nor refuse connections, in order.
@@ -73,7 +73,7 @@ pub(crate) struct Pause {
 }
 
 impl Pause {
-    /// Whether the command has to wait for the end.
+    /// Whether the command must wait for the end of the pause.
     pub(crate) fn holds(self, spec: &CommandSpec) -> bool {
         let may_write = spec.has(Flag::Write)
             || spec.has(Flag::NoMandatoryKeys)
@@ -83,20 +83,20 @@ impl Pause {
     }
 }
 
-/// What a worker tells of itself.
+/// The state that a worker reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Report {
     pub(crate) listens: Option<SocketAddr>,
-    /// What keeps it from serving, for a person.
+    /// Why the worker cannot serve, in words for the operator.
     pub(crate) trouble: Option<String>,
     /// Clients that wait for the end of CLIENT PAUSE.
     pub(crate) paused: u64,
 }
 
-/// What workers say to each other.
+/// A message from one worker to another.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// To be answered as this part of an answer that worker `from` puts together.
+    /// CLIENT LIST or CLIENT KILL. The result is this part of an answer that worker `from` puts together.
     Filter {
         from: usize,
         gather: usize,
@@ -115,19 +115,19 @@ pub(crate) enum Message {
         client: Token,
         with_error: bool,
     },
-    /// Keys that client `from` may have cached have changed, and it redirects to client `to`.
+    /// Invalidates keys that client `from` may have cached. That client redirects its invalidations to client `to`.
     Changed {
         from: (usize, Token),
         to: Token,
         keys: Vec<u8>,
     },
-    /// The client that this one redirects to is gone.
+    /// The redirect target of this client is gone.
     RedirectBroken {
         client: Token,
     },
 }
 
-/// How others reach a worker.
+/// How other threads reach a worker.
 #[derive(Debug)]
 struct Mailbox {
     wake: Wake,
@@ -140,13 +140,13 @@ struct Mailbox {
 pub(crate) struct Hub {
     /// Zero on the clock of the workers.
     begun: Instant,
-    /// What tests have put the clock forward by, ms.
+    /// How far tests have advanced the clock, ms.
     #[cfg(test)]
     pub(crate) skipped_ms: AtomicU64,
     /// Grows with each change of `newest`.
     version: AtomicU64,
     newest: Mutex<Arc<View>>,
-    /// A place for each worker that there can be, filled from the front.
+    /// One entry for each possible worker, filled from the front.
     workers: Vec<OnceLock<Mailbox>>,
     pub(crate) clients: AtomicU64,
     last_client_id: AtomicU64,
@@ -178,8 +178,8 @@ impl Hub {
         }
     }
 
-    /// Clients get numbers that no other proxy gives. Connections to one address end at several proxies: whoever closes a client by its
-    /// number must not meet that of somebody else.
+    /// Makes client ids unique among all proxies. Several proxies share one address, and CLIENT KILL with an id must not close
+    /// another client at another proxy.
     #[must_use]
     pub(crate) fn of(self, proxy: ProxyId) -> Hub {
         let first = u64::from(proxy.0) << CLIENT_ID_BITS;
@@ -199,7 +199,7 @@ impl Hub {
         u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// From now on there is one more worker, which is woken by this. Returns its number.
+    /// Registers one more worker, with the handle that wakes it. Returns the number of the worker.
     pub(crate) fn add_worker(&self, wake: Wake) -> usize {
         let number = self.workers();
         let mailbox = Mailbox {
@@ -225,7 +225,7 @@ impl Hub {
         self.mailboxes().count()
     }
 
-    /// A number for a new client of this worker: no other client of the instance has it, and later ones have larger numbers.
+    /// The id for a new client of this worker. Ids are unique in the instance, and later clients have larger ids.
     pub(crate) fn number_client(&self, worker: usize, token: Token) -> u64 {
         let id = self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1;
         lock(&self.places).insert(id, (worker, token));
@@ -250,7 +250,7 @@ impl Hub {
         Arc::clone(&lock(&self.newest))
     }
 
-    /// The newest view and its version, if that is another one than `seen`.
+    /// The newest view and its version, unless that version is `seen`.
     #[inline]
     pub(crate) fn news(&self, seen: u64) -> Option<(u64, Arc<View>)> {
         // The version is read first: a view that is newer than its version is looked at twice, and none is missed.
@@ -271,7 +271,7 @@ impl Hub {
 
     fn wake(&self, worker: usize) {
         if let Err(error) = self.mailbox(worker).wake.wake() {
-            // It looks again at its next beat.
+            // The worker checks again at its next beat.
             tracing::warn!(%error, "a worker could not be woken");
         }
     }
@@ -290,7 +290,7 @@ impl Hub {
         *lock(&self.mailbox(worker).report) = report;
     }
 
-    /// What a worker has counted so far.
+    /// Stores a copy of a worker's counters.
     pub(crate) fn publish_counts(&self, worker: usize, counts: &Counts) {
         lock(&self.mailbox(worker).counts).clone_from(counts);
     }
@@ -313,7 +313,7 @@ impl Hub {
         lock(&self.reads).clone()
     }
 
-    /// What the workers that take clients say together: where all of them listen, and the first trouble.
+    /// Combines the reports of the listening workers: their common address, and the first problem.
     pub(crate) fn reports(&self) -> Report {
         let listeners = self.mailboxes().take(self.view().settings.threads);
         let reports: Vec<Report> = listeners.map(|worker| lock(&worker.report).clone()).collect();

@@ -1,14 +1,24 @@
 //! The proxy: one address in front of an instance with several shards. It has no data and decides nothing.
 //!
 //! ```text
-//!   agent --POLLUX--> AgentPort --View--> Hub <--a look each turn-- Worker, Worker, ...
+//!   agent --POLLUX--> AgentPort --View--> Hub <--checked each turn-- Worker, Worker, ...
 //!
 //!   clients --requests--> Worker --one link a shard--> nodes
 //!           <--replies, in order--        <-----------
 //! ```
 //!
-//! `docs/design/cluster.md` says what it hears and tells. `split` turns a command over several shards into parts and their replies
-//! into one, `prober` notices when the proxy is cut off, and `worker` does everything else.
+//! `docs/design/cluster.md` describes the messages that the proxy receives and sends. `layers.txt` lists all layers.
+//! The main layers, from the top:
+//!
+//! | module | job |
+//! |---|---|
+//! | `worker` | the event loop of a thread: accepts clients, parses input, applies new routes, runs timeouts |
+//! | `commands` | runs one request of a client |
+//! | `relay` | sends requests to shards, delivers replies, retries, handles lost links |
+//! | `pending`, `client`, `link`, `routing` | the parts of the relay, each with its own state |
+//! | `split` | turns a command over several shards into parts, and their replies into one reply |
+//!
+//! A *due* is a reply that a node still owes. A *place* is the index of a shard in the `map`.
 
 mod agent_port;
 mod client;

@@ -1,4 +1,4 @@
-//! Where slots are served, in the form in which each request asks.
+//! Which shard serves each slot, in a table that is cheap to read for each request.
 //!
 //! ```text
 //!   Routes --new--> owners [0 0 0 ... 1 1 1 ... 2 2]    16,384 places
@@ -7,8 +7,8 @@
 //!   MOVED --learn------'    until the next routes come
 //! ```
 //!
-//! A shard is asked by its place in `shards`. One that gives slots away has a second place behind all of these: that of the links for
-//! what it may hold (see `routing`).
+//! The *place* of a shard is its index in `shards`. A shard that gives slots away also has a second place, after all first places.
+//! The second place stands for the links that carry the commands which the shard may hold (see `routing`).
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -20,7 +20,7 @@ use crate::split::{Raw, Shards};
 /// In place of a shard: nobody has the slot at present.
 const NOBODY: u16 = u16::MAX;
 
-/// The routes as one worker goes by them.
+/// One worker's copy of the routes.
 #[derive(Clone, Debug)]
 pub(crate) struct Map {
     /// The shard of each slot, by its place in `shards`.
@@ -28,7 +28,7 @@ pub(crate) struct Map {
     shards: Vec<ShardRoute>,
     /// Slots that are about to be another shard's.
     moving: SlotSet,
-    /// Whether each shard has some of them; empty: none has.
+    /// Whether each shard has moving slots. Empty if no shard has any.
     givers: Vec<bool>,
 }
 
@@ -50,7 +50,7 @@ impl Map {
         !self.givers.is_empty()
     }
 
-    /// Whether the shard at this place does.
+    /// Whether the shard at this place is giving slots away.
     pub(crate) fn gives(&self, place: usize) -> bool {
         self.givers.get(place) == Some(&true)
     }
@@ -108,8 +108,8 @@ impl Map {
         self.shards.iter().position(|route| route.master.is_some()).unwrap_or(0)
     }
 
-    /// Takes over what a node has said with MOVED: the slot is served where clients reach a node at `address`. `false`: that is no
-    /// news, or no node of these routes.
+    /// Applies a MOVED error: the node with the client address `address` serves the slot. Returns `false` if the map already
+    /// said so, or has no such node.
     pub(crate) fn learn(&mut self, slot: Slot, address: SocketAddr) -> bool {
         let is_there = |node: &NodeRoute| node.client == address;
         let nodes = |route: &ShardRoute| route.master.iter().chain(&route.replicas).any(is_there);

@@ -31,13 +31,13 @@ use crate::settings::{OutputLimit, Settings};
 
 /// CLIENT LIST shows the first bytes of the output, up to this many, as `obl`, and the rest as `omem`, which tools watch.
 pub(crate) const FIRST_BYTES: usize = 16 << 10;
-/// Requests that a client may have under way: at first, and when its replies turn out to be small.
+/// How many requests a client may have in flight: at first, and at most.
 const WINDOW_FIRST: u32 = 64;
 const WINDOW_MAX: u32 = 1024;
 /// Bytes of replies that a client may wait for at one time, estimated by the size of its last replies.
 const WINDOW_BYTES: usize = 16 << 20;
 
-/// Where a client is with the script of its deferred EVALSHA.
+/// The progress of the lookup for the script of a client's deferred EVALSHA.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Search {
     None,
@@ -49,7 +49,7 @@ pub(crate) enum Search {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) token: Token,
-    /// CLIENT ID: no other client of this proxy has it.
+    /// The CLIENT ID, unique in this proxy.
     pub(crate) id: u64,
     pub(crate) peer: Address,
     pub(crate) local: Address,
@@ -57,74 +57,74 @@ pub(crate) struct Client {
     pub(crate) replies: Replies,
     pub(crate) flow: Flow,
     pub(crate) session: Session,
-    /// Whose links its requests take: follows `session`.
+    /// The profile whose links the client's requests use. Derived from `session`.
     pub(crate) profile: ProfileId,
-    /// A request that begins when all before it are answered.
+    /// A request that begins when all earlier requests are answered.
     pub(crate) deferred: Option<Vec<u8>>,
     /// Between MULTI and EXEC.
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watch: Option<Watch>,
-    /// What it has seen, where replicas answer reads.
+    /// The log positions that the client has seen, if replicas answer reads.
     pub(crate) reading: ReadState,
     pub(crate) subscriptions: Option<Box<Subscriptions>>,
-    /// It tracks keys.
+    /// Set by CLIENT TRACKING ON.
     pub(crate) tracking: Option<Box<Tracking>>,
-    /// Links for these still bring it changes of what it has read by them.
+    /// Former profiles of the client, whose links still deliver invalidations for keys that it read on them.
     pub(crate) former_keys: Vec<Key>,
-    /// Links that it has for itself.
+    /// The client's dedicated links.
     pub(crate) links: Vec<LinkId>,
 }
 
-/// Whether the next request of a client may be looked at.
+/// Flow control: whether the next request of a client may be processed.
 #[derive(Debug)]
 pub(crate) struct Flow {
-    /// Requests that may be under way at once.
+    /// How many requests may be in flight at once.
     window: u32,
-    /// The map by which the requests under way were asked. With another one it goes on when they are answered: else a request could
-    /// overtake an earlier one that has to be asked again elsewhere.
+    /// The router's epoch when the requests in flight were sent. In another epoch the client waits for their replies. Otherwise
+    /// a request could overtake an earlier request that must be retried elsewhere.
     pub(crate) map_epoch: u64,
-    /// The next request begins when all before it are answered.
+    /// The next request begins when all earlier requests are answered.
     pub(crate) must_settle: bool,
-    /// It waits for an event that may never come (BLPOP).
+    /// The client waits for an event that may never come (BLPOP).
     pub(crate) is_blocked: bool,
-    /// Until when the command waits that was the last to wait, on the clock of the worker; `None`: for ever.
+    /// The timeout of the latest blocking command, on the clock of the worker. `None`: no timeout.
     pub(crate) waits_until_ms: Option<u64>,
     /// When that command began, on the same clock.
     pub(crate) waits_since_ms: u64,
     pub(crate) search: Search,
-    /// What its requests under way may be about, besides slots that move: noted while a shard gives slots away.
+    /// Which slots the requests in flight may touch, besides moving slots. Noted only during a slot move.
     pub(crate) reach: Option<Reach>,
-    /// It has asked a shard that is slow, and goes on when that has caught up.
+    /// The client has filled the queue of a slow shard, and continues when that queue is shorter.
     pub(crate) waits_for_link: bool,
-    /// It has left too much unread, and goes on when it has read that.
+    /// The client has left too much output unread, and continues when it has read that output.
     pub(crate) is_unread: bool,
-    /// How many bytes were unread when it last read some, and when that was, on the clock of the worker.
+    /// How many bytes were unread when the client last read, and the time of that read.
     pub(crate) last_read: (usize, u64),
-    /// It does not read while it sends, so its requests go on although much is unread.
+    /// The client does not read while it sends, so its requests continue although much output is unread.
     pub(crate) reads_later: bool,
-    /// It gets no more replies.
+    /// The client gets no more replies.
     pub(crate) is_mute: bool,
-    /// When its input was looked at last: microseconds on the clock of the worker, without what is above 32 bits.
+    /// When the client's input was last processed: the low 32 bits of the worker's clock in microseconds.
     pub(crate) read_us: u32,
-    /// There may be input that was not looked at.
+    /// There may be input that was not processed.
     pub(crate) is_stopped: bool,
-    /// Listed among the clients to be looked at.
+    /// The client is in the list of ready clients.
     pub(crate) is_listed: bool,
-    /// It sends no more: closed when everything is answered.
+    /// The client has closed its sending side. The proxy closes the connection when everything is answered.
     pub(crate) has_ended: bool,
-    /// Closed when the replies so far have left. Since when, on the clock of the worker.
+    /// Since when the client is being closed. The connection ends when the replies so far are sent.
     pub(crate) leaving_ms: Option<u64>,
-    /// When its output first exceeded the soft limit, on the same clock.
+    /// When the client's output first exceeded the soft limit.
     pub(crate) over_soft_limit_ms: Option<u64>,
 }
 
-/// What commands about the connection have set.
+/// The state that commands about the connection set.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) user: Arc<User>,
-    /// Proved to be `user`.
+    /// The client has authenticated as `user`.
     pub(crate) has_logged_in: bool,
-    /// Logged in, or no password is asked for.
+    /// The client has logged in, or no password is required.
     pub(crate) is_authenticated: bool,
     pub(crate) db: u16,
     pub(crate) protocol: Protocol,
@@ -134,7 +134,7 @@ pub(crate) struct Session {
     pub(crate) reply_mode: ReplyMode,
     pub(crate) no_evict: bool,
     pub(crate) no_touch: bool,
-    /// SCRIPT DEBUG was said: no script may run.
+    /// The client has sent SCRIPT DEBUG, so no script may run.
     pub(crate) wants_debugger: bool,
     pub(crate) connected_at: UnixMs,
     /// When the last bytes came, on the clock of the worker.
@@ -191,7 +191,7 @@ impl Flow {
 }
 
 impl Session {
-    /// As every connection starts: as the default user, logged in if that one needs no login.
+    /// A new connection has the default user, and is logged in if that user needs no password.
     pub(crate) fn new(acl: &Acl, connected_at: UnixMs, active_ms: u64) -> Session {
         Session {
             user: Arc::clone(acl.default_user()),
@@ -212,14 +212,14 @@ impl Session {
         }
     }
 
-    /// Has proven to be `user`.
+    /// The client has authenticated as `user`.
     pub(crate) fn log_in(&mut self, user: &Arc<User>) {
         self.user = Arc::clone(user);
         self.has_logged_in = true;
         self.is_authenticated = true;
     }
 
-    /// Back to the state of a fresh connection, but for what describes the client itself.
+    /// Returns to the state of a fresh connection, but keeps the name and version of the client library.
     pub(crate) fn reset(&mut self, acl: &Acl) {
         let fresh = Session::new(acl, self.connected_at, self.active_ms);
         let library_name = mem::take(&mut self.library_name);
@@ -236,12 +236,12 @@ impl Client {
         if self.session.reply_mode == ReplyMode::SkipNext {
             self.session.reply_mode = ReplyMode::On;
         }
-        // Words that name no command count like the command before them.
+        // An unknown command counts in the class of the previous command.
         let begun = Begun::new(self.session.last_command, self.flow.read_us);
         Recipient::Client { token: self.token, number: self.replies.ask(), is_silent, begun }
     }
 
-    /// Whether the next request may be looked at. `map_epoch` is that of the worker.
+    /// Whether the next request may be processed. `map_epoch` is the current epoch of the router.
     #[inline]
     pub(crate) fn may_send(&mut self, map_epoch: u64) -> bool {
         let (due, flow) = (self.replies.due(), &mut self.flow);
@@ -256,7 +256,7 @@ impl Client {
             && self.deferred.is_none()
     }
 
-    /// Whose links its requests take.
+    /// The key of the profile that the session needs now.
     pub(crate) fn key(&self) -> Key {
         Key {
             user: self.session.user.name().into(),
@@ -275,14 +275,14 @@ impl Client {
         self.tracking.as_ref().map(|tracking| &tracking.tracked)
     }
 
-    /// Replies are due, and those that have come must be told of last.
+    /// Stops the client's input until all of its requests are answered.
     pub(crate) fn settle(&mut self) {
         self.flow.must_settle = true;
-        // The next reply has it looked at.
+        // The next reply lists the client again.
         self.flow.is_stopped = true;
     }
 
-    /// Whether nothing but its class decides about a command.
+    /// Whether the client is in no special state, so that only the command decides how a request is dispatched.
     #[inline]
     pub(crate) fn is_plain(&self) -> bool {
         self.session.is_authenticated
@@ -292,7 +292,7 @@ impl Client {
             && !self.session.wants_debugger
     }
 
-    /// One letter a state, `N` for none.
+    /// The flags for CLIENT LIST: one letter for each state, `N` for none.
     pub(crate) fn flags(&self, is_monitor: bool) -> String {
         let tracked = self.tracked();
         let states = [
@@ -319,7 +319,7 @@ impl Client {
         })
     }
 
-    /// Whether it waits for what may never happen.
+    /// Whether the client waits for an event or for replicas, possibly for ever.
     pub(crate) fn is_waiting(&self) -> bool {
         let command = self.session.last_command.map_or("", |spec| spec.name);
         let is_counting = matches!(command, "wait" | "waitaof");
@@ -332,7 +332,7 @@ pub(crate) fn counted_output(unsent: usize, is_subscribed: bool) -> u64 {
     if is_subscribed { unsent.saturating_sub(FIRST_BYTES) as u64 } else { unsent as u64 }
 }
 
-/// How much a client may leave unread.
+/// How much output a client may leave unread.
 pub(crate) fn output_limit(settings: &Settings, client: &Client) -> OutputLimit {
     match () {
         () if !client.session.is_authenticated => OutputLimit::STRANGER,

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-/// A larger queue is given back when it is empty (places).
+/// An empty queue with more capacity than this is freed.
 const KEPT_PLACES_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -38,13 +38,14 @@ impl Replies {
         !self.early.is_empty()
     }
 
-    /// Requests without a reply that has left.
+    /// How many requests still wait for their reply to be written.
     #[inline]
     pub(crate) fn due(&self) -> u64 {
         self.asked - self.next
     }
 
-    /// Appends the reply to request `number` to `out`, with those that have waited for it; or keeps it.
+    /// Appends the reply to request `number` to `out`, followed by the replies that have waited for it. Keeps a reply that is
+    /// early.
     #[inline]
     pub(crate) fn put(&mut self, number: u64, reply: &[u8], out: &mut Vec<u8>) {
         if number != self.next {

@@ -9,7 +9,7 @@ use crate::split::KEY_EVENTS;
 
 type Names = BTreeSet<Box<[u8]>>;
 
-/// What a client listens to.
+/// The channels and patterns of one client.
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     pub(crate) channels: Names,
@@ -25,7 +25,7 @@ impl Subscriptions {
         self.count(Scope::Channel) + self.count(Scope::ShardChannel) == 0
     }
 
-    /// The count that a confirmation tells.
+    /// The count that Redis reports in the confirmation of a subscription.
     pub(crate) fn count(&self, scope: Scope) -> usize {
         match scope {
             Scope::Channel | Scope::Pattern => self.channels.len() + self.patterns.len(),
@@ -49,7 +49,7 @@ impl Subscriptions {
         }
     }
 
-    /// What a shard is to be asked so that it tells all that the client wants of it.
+    /// The subscriptions that the shard at `place` must have for this client.
     pub(crate) fn wanted_at(&self, map: &Map, place: usize) -> Vec<(Scope, Vec<Box<[u8]>>)> {
         let wanted = |scope: Scope| {
             let names = self.names(scope).iter().filter(|name| scope.is_at(name, map, place));
@@ -59,7 +59,7 @@ impl Subscriptions {
     }
 }
 
-/// What a name is.
+/// The kind of a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     Channel,
@@ -70,7 +70,7 @@ pub(crate) enum Scope {
 impl Scope {
     pub(crate) const ALL: [Scope; 3] = [Scope::Channel, Scope::Pattern, Scope::ShardChannel];
 
-    /// Of `subscribe`, `punsubscribe` and their like.
+    /// The scope of `subscribe`, `punsubscribe` and the related commands.
     pub(crate) fn of(command: &str) -> Scope {
         match command.as_bytes()[0] {
             b'p' => Scope::Pattern,
@@ -88,7 +88,7 @@ impl Scope {
         }
     }
 
-    /// Whether the shard at `place` has something to tell of the name.
+    /// Whether the shard at `place` publishes messages for this name.
     pub(crate) fn is_at(self, name: &[u8], map: &Map, place: usize) -> bool {
         let is_everywhere =
             self == Scope::Pattern || self == Scope::Channel && name.starts_with(KEY_EVENTS);

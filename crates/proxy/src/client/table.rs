@@ -12,7 +12,7 @@ use crate::link::{Link, Purpose};
 use crate::request::Request;
 use crate::routing::dispatch::only_reads;
 
-/// A command without a reply after this long has found nothing to pop, ms.
+/// A blocking command without a reply after this long has found nothing to pop, ms.
 const PARKED_MS: u64 = 200;
 
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ impl Clients {
         self.table.iter_mut().filter_map(Option::as_deref_mut)
     }
 
-    /// Has a client looked at in the next [`Worker::hear`].
+    /// Lists a client as ready, so that its input is processed in the next pass.
     #[inline]
     pub(crate) fn list(&mut self, token: Token) {
         if let Some(client) = self.get_mut(token)
@@ -80,7 +80,7 @@ impl Clients {
         }
     }
 
-    /// Closes a client when it has the replies to what it has asked so far.
+    /// Closes a client after the replies to its earlier requests are sent.
     pub(crate) fn dismiss(&mut self, token: Token, now_ms: u64) {
         if let Some(client) = self.get_mut(token) {
             client.flow.leaving_ms.get_or_insert(now_ms);
@@ -103,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// Takes a new request of a client.
+    /// Numbers a new request of a client. Returns the client's profile, and the due for the reply.
     #[inline]
     pub(crate) fn begin_request(
         &mut self,
@@ -125,7 +125,7 @@ impl Clients {
         Some((client.profile, due))
     }
 
-    /// Whether a request may begin that must be the only one of its client until it is answered. If not, it is deferred.
+    /// Whether a request may begin that must be the only request of its client in flight. If not, the request is deferred.
     pub(crate) fn begins_alone(&mut self, token: Token, request: &Request<'_>) -> bool {
         let Some(client) = self.get_mut(token) else { return false };
         let is_alone = client.replies.due() == 0;
@@ -137,7 +137,7 @@ impl Clients {
         is_alone
     }
 
-    /// As [`Worker::begins_alone`], for a command that may wait: notes until when.
+    /// Like [`Clients::begins_alone`], for a command that may block. Also notes the command's timeout.
     pub(crate) fn begins_to_wait(
         &mut self,
         token: Token,
@@ -159,7 +159,7 @@ impl Clients {
         }
     }
 
-    /// Whether a client has waited as long as it wanted to.
+    /// Whether the timeout of a client's blocking command has passed.
     pub(crate) fn is_overdue(&self, token: Token, now_ms: u64) -> bool {
         self.get(token).is_some_and(|client| {
             let is_past = |until_ms: u64| until_ms <= now_ms;
@@ -186,7 +186,7 @@ impl Clients {
         client.is_some_and(|client| now_ms.saturating_sub(client.flow.waits_since_ms) >= PARKED_MS)
     }
 
-    /// A command was refused: if the client is queueing a transaction, that will not be carried out.
+    /// A command was refused. If the client is queueing a transaction, its EXEC will abort.
     pub(crate) fn doom_transaction(&mut self, token: Token) {
         let client = self.get_mut(token);
         if let Some(transaction) = client.and_then(|client| client.transaction.as_mut()) {

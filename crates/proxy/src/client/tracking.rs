@@ -7,17 +7,18 @@ use net::Token;
 #[derive(Debug)]
 pub(crate) struct Tracking {
     pub(crate) tracked: Tracked,
-    /// The worker and the connection of the client that is told in place of this one.
+    /// The worker and the connection of the client that receives the invalidations (REDIRECT).
     pub(crate) redirect: Option<(usize, Token)>,
-    /// The number of the request that CLIENT CACHING was said for, once it has come.
+    /// The number of the request that CLIENT CACHING applies to, once that request has arrived.
     pub(crate) caching_at: Option<u64>,
-    /// What is told again when everything is answered.
+    /// Invalidations that are sent again when all requests are answered.
     pub(crate) again: Vec<Vec<u8>>,
-    /// Changes under its prefixes may have been missed. It is told so when all shards are heard.
+    /// Invalidations for the client's prefixes may have been lost. All keys are invalidated when every shard is connected
+    /// again.
     pub(crate) may_have_missed: bool,
 }
 
-/// How a node is told what a client tracks: options of CLIENT TRACKING, but for REDIRECT, which is done here.
+/// The options of CLIENT TRACKING for a node. REDIRECT is left out, because the proxy handles it.
 pub(crate) fn tracking_options(tracked: &Tracked) -> Vec<&[u8]> {
     let mut words: Vec<&[u8]> = vec![b"ON".as_slice()];
     match tracked.mode {

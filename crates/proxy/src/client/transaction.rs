@@ -10,9 +10,9 @@ use crate::link::LinkId;
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     pub(crate) queue: Vec<Queued>,
-    /// Length of their requests.
+    /// The total length of the queued requests.
     pub(crate) bytes: usize,
-    /// That of all keys so far.
+    /// The slot of the keys so far.
     pub(crate) slot: Option<Slot>,
     /// A command was refused while queueing: EXEC will abort.
     pub(crate) is_doomed: bool,
@@ -22,7 +22,7 @@ pub(crate) struct Transaction {
 pub(crate) struct Queued {
     pub(crate) spec: &'static CommandSpec,
     pub(crate) request: Vec<u8>,
-    /// That of its keys, or of its channel; `None`: any shard will do.
+    /// The slot of the command's keys or channel. `None`: any shard will do.
     pub(crate) slot: Option<Slot>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Queued {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watch {
     pub(crate) slot: Slot,
-    /// `None`: it is lost, which counts as a change.
+    /// `None`: the link is lost, which counts as a change of the keys.
     pub(crate) link: Option<LinkId>,
 }
 

@@ -1,7 +1,7 @@
 //! Commands that wait for an event, and CLIENT UNBLOCK. Each wait has a dedicated link, so that no other request waits for it.
 //!
-//! The node usually ends a wait. But a node counts the timeout from zero when a command arrives late or as a retry, so the proxy also
-//! ends overdue waits.
+//! The node usually ends a wait. But a node counts the timeout from zero when a command arrives late or as a retry,
+//! so the proxy also ends overdue waits.
 //!
 //! ```text
 //!   BLPOP a 5 --> node --2 s--> MOVED
@@ -71,7 +71,7 @@ pub(super) fn block(
     }
 }
 
-/// Reads streams in several slots: all shards are asked at once, as none takes anything away.
+/// Reads streams in several slots. All shards get their part at once, because reading removes no entries.
 fn read_streams(
     relay: &mut Relay,
     token: Token,
@@ -89,7 +89,7 @@ fn read_streams(
     forward::to_several(relay, token, spec, request);
 }
 
-/// CLIENT UNBLOCK: the worker that has the client does it, and says whether the client waited.
+/// CLIENT UNBLOCK. The worker of the target client ends the wait, and reports whether the client was waiting.
 pub(super) fn client_unblock(relay: &mut Relay, token: Token, args: &Args<'_>) {
     let (id, with_error) = match parse(args) {
         Ok(parsed) => parsed,
@@ -108,18 +108,18 @@ pub(super) fn client_unblock(relay: &mut Relay, token: Token, args: &Args<'_>) {
     relay.env.hub.post(worker, Message::Unblock { from, gather, client, with_error });
 }
 
-/// Ends the wait of a client. Whether it did wait.
+/// Ends the wait of a client. Returns whether the client was waiting.
 pub(crate) fn unblock(relay: &mut Relay, token: Token, with_error: bool) -> bool {
     let Some(client) = relay.clients.get_mut(token).filter(|client| client.is_waiting()) else {
         return false;
     };
-    // So that what is on its way to a node now does not wait there.
+    // A request that is still on its way to a node must not wait there.
     client.flow.waits_until_ms = Some(relay.env.now_ms);
     if with_error {
         let text = ErrorReply::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
         let mut error = Vec::new();
         ReplyWriter::new(&mut error, Protocol::Resp2).error(&text);
-        relay.interpose(token, Plan::InPlaceOfNothing(error));
+        relay.interpose(token, Plan::IfNull(error));
     }
     relay.gathers.end_rounds(token);
     relay.end_waits(token);
@@ -140,7 +140,7 @@ pub(crate) fn end_overdue_waits(relay: &mut Relay) {
     }
 }
 
-/// `CLIENT UNBLOCK id [TIMEOUT | ERROR]`: who, and whether it hears an error.
+/// `CLIENT UNBLOCK id [TIMEOUT | ERROR]`: the client's id, and whether the client gets an error.
 fn parse(args: &Args<'_>) -> Result<(i64, bool), ErrorReply> {
     let with_error = match args.len() {
         3 => false,

@@ -1,8 +1,7 @@
-//! CLIENT LIST and CLIENT KILL: every worker of the proxy is asked for its clients.
+//! CLIENT LIST and CLIENT KILL: every worker of the proxy applies the filter to its own clients.
 //!
 //! ```text
-//!   the caller's worker --Question--> mailboxes of the others --Answer--> its own mailbox --> one reply
-//!                `------Question--> its own mailbox, and so on -------------------------------^
+//!   the caller's worker --Filter--> mailboxes of all workers --Reply--> mailbox of the caller's worker --> one reply
 //! ```
 
 use std::sync::Arc;
@@ -53,7 +52,7 @@ pub(super) fn list_or_kill(
         let filter = Arc::clone(&filter);
         relay.env.hub.post(part, Message::Filter { from: relay.env.number, gather, part, filter });
     }
-    // This one is asked in the same way: so a client has its answer before it can ask the next question.
+    // The caller's worker also gets a message, so that the client has its reply before its next command runs.
     let (from, part) = (relay.env.number, relay.env.number);
     relay.env.hub.post(part, Message::Filter { from, gather, part, filter });
 }
@@ -69,7 +68,7 @@ fn check_user(relay: &Relay, filter: ClientFilter) -> Result<ClientFilter, Error
     }
 }
 
-/// The lines of the clients that are meant; or their number, and their end.
+/// Returns the lines of the selected clients. For CLIENT KILL, closes the clients and returns their number.
 pub(crate) fn apply_filter(relay: &mut Relay, filter: &ClientFilter) -> Vec<u8> {
     let clients = relay.clients.iter().filter(|client| is_selected(filter, client));
     if !filter.kills {
@@ -77,7 +76,7 @@ pub(crate) fn apply_filter(relay: &mut Relay, filter: &ClientFilter) -> Vec<u8> 
     }
     let victims: Vec<Token> = clients.map(|client| client.token).collect();
     for token in &victims {
-        // Who has asked for it hears the answer first.
+        // A client that kills itself gets the reply first.
         let client = relay.clients.get(*token);
         let is_caller = client.is_some_and(|client| client.id == filter.caller);
         if is_caller {

@@ -1,5 +1,4 @@
-//! What the proxy answers itself: commands about the connection. PING, ECHO, AUTH, HELLO, SELECT, QUIT, RESET, and CLIENT for the
-//! client that calls it.
+//! Commands about the connection, which the proxy answers itself: PING, ECHO, AUTH, HELLO, SELECT, QUIT, RESET and CLIENT.
 
 use std::mem;
 use std::sync::Arc;
@@ -48,7 +47,7 @@ pub(super) fn perform_here(
         "client|unblock" => blocking::client_unblock(relay, token, &request.args),
         "reset" if !relay.clients.begins_alone(token, request) => {}
         "reset" if is_subscribed => pubsub::unsubscribe_before(relay, token, request),
-        // A client that tracks keys gets other links then, and must have all replies by the former ones.
+        // These commands move a tracking client to other links, so all replies on its former links must arrive first.
         "auth" | "hello" | "select"
             if is_tracking && !relay.clients.begins_alone(token, request) => {}
         "quit" => {
@@ -59,7 +58,7 @@ pub(super) fn perform_here(
     }
 }
 
-/// Commands that need the proxy to keep books, or a link for the client alone.
+/// Runs a command that needs a dedicated link, or state that the proxy keeps for the client.
 pub(super) fn perform_session(
     relay: &mut Relay,
     token: Token,
@@ -119,7 +118,7 @@ pub(super) fn perform_session(
 fn answer_here(relay: &mut Relay, token: Token, spec: &'static CommandSpec, args: &Args<'_>) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     if spec.name == "reset" {
-        // It ends CLIENT REPLY OFF, and is answered itself.
+        // RESET ends CLIENT REPLY OFF, and gets a reply itself.
         client.session.reply_mode = ReplyMode::On;
     }
     let (to, protocol) = (client.begin(), client.session.protocol);
@@ -310,7 +309,7 @@ fn ping(client: &Client, args: &Args<'_>, reply: &mut ReplyWriter<'_>) -> Answer
     Ok(())
 }
 
-/// CLIENT: what the client says of itself, and asks of itself.
+/// The subcommands of CLIENT that set or return a property of the calling client.
 fn describe(
     client: &mut Client,
     spec: &CommandSpec,

@@ -1,5 +1,5 @@
-//! What the proxy refuses itself: wrong passwords, and commands that it answers or takes apart. Shards note it in their log, so that
-//! ACL LOG shows the same through every proxy.
+//! Reports the proxy's own denials to a shard: wrong passwords, and forbidden commands that the proxy answers or splits.
+//! The shard logs them, so that ACL LOG shows the same entries through every proxy.
 
 use acl::{Context, Denial, Reason};
 use catalog::{Args, CommandSpec};
@@ -11,12 +11,13 @@ use super::client_list;
 use crate::link::queue::Due;
 use crate::relay::Relay;
 
-/// While more than this waits for a shard (bytes), nothing is noted: a client that tries many passwords must not fill the memory.
+/// No denial is reported while a link's queue is longer than this (bytes). A client that tries many passwords must not fill the
+/// memory.
 const WAITING_BYTES_MAX: usize = 64 << 10;
-/// Of a key or channel no more is noted (bytes).
+/// A reported key, channel or user name is cut to this length (bytes).
 const OBJECT_BYTES_MAX: usize = 1 << 10;
 
-/// Notes that a client may not run a command. Returns what it hears.
+/// Reports that a client may not run a command. Returns the error for the client.
 #[cold]
 pub(super) fn deny(
     relay: &mut Relay,
@@ -32,7 +33,7 @@ pub(super) fn deny(
     format!("NOPERM {text}").into()
 }
 
-/// Notes a wrong name or password.
+/// Reports a wrong user name or password.
 pub(super) fn note_failed_login(relay: &mut Relay, token: Token, user: &[u8], args: &Args<'_>) {
     relay.counts.authentication_failures += 1;
     note_incident(relay, token, Reason::Auth, args.key(0), user);

@@ -84,7 +84,7 @@ fn perform_other(
     relay.answer(token, |reply| reply.error(&error));
 }
 
-/// Whether a client that is in a special state may have the command asked now. If not, it was answered, queued or deferred.
+/// Whether a client in a special state may run the command now. If not, the command was answered, queued or deferred.
 #[cold]
 fn admit(
     relay: &mut Relay,
@@ -125,7 +125,7 @@ fn admit(
     true
 }
 
-/// Words that name no command, or a command with the wrong number of arguments.
+/// Handles an unknown command, or a command with the wrong number of arguments.
 #[cold]
 fn perform_unknown(relay: &mut Relay, token: Token, request: &Request<'_>, error: &ErrorReply) {
     if catalog::is_http(request.args.key(0)) {
@@ -139,11 +139,11 @@ fn perform_unknown(relay: &mut Relay, token: Token, request: &Request<'_>, error
     relay.answer(token, |reply| reply.error(error));
 }
 
-/// Whether a request may be asked now. If not, it is deferred until the client's reads are answered: replicas might show it what
-/// it is about to change.
+/// Whether a request may be sent now. If not, it is deferred until replicas have answered the client's reads, which must not
+/// see its write.
 fn keeps_order(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) -> bool {
     let kind = match () {
-        () if relay.replicas.answer(spec) => RequestKind::Read,
+        () if relay.replicas.may_answer(spec) => RequestKind::Read,
         () if only_reads(spec) => RequestKind::Query,
         () => RequestKind::Change,
     };
@@ -156,8 +156,7 @@ fn keeps_order(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Re
     may_begin
 }
 
-/// Whether a request may be asked now, while some shard gives slots away. If not, it is deferred until everything before it is
-/// answered.
+/// Whether a request may be sent now, during a slot move. If not, it is deferred until all earlier requests are answered.
 #[cold]
 fn may_follow(
     relay: &mut Relay,
@@ -166,7 +165,7 @@ fn may_follow(
     request: &Request<'_>,
 ) -> bool {
     let reach = match relay.router.dispatch.of(spec) {
-        // It is about whole databases, or scripts that follow need it.
+        // The command affects whole databases, or later scripts depend on it.
         Dispatch::All => return relay.clients.begins_alone(token, request),
         Dispatch::Session if spec.name == "exec" => reach_of_transaction(relay, token),
         _ => relay.router.reach_of(spec, &request.args),
@@ -188,14 +187,14 @@ fn may_follow(
     !could_overtake
 }
 
-/// The same of what a client has queued since MULTI.
+/// The reach of the commands that a client has queued since MULTI.
 fn reach_of_transaction(relay: &Relay, token: Token) -> Option<Reach> {
     let transaction = relay.clients.get(token)?.transaction.as_ref()?;
     let reach = transaction.queue.iter().map(|it| relay.router.reach_on(it.spec, it.slot));
     reach.fold(None, join)
 }
 
-/// Whether the command brings a script, which may be meant for a debugger.
+/// Whether the command runs a script, which SCRIPT DEBUG would apply to.
 fn is_eval(spec: &CommandSpec) -> bool {
     matches!(spec.name.trim_end_matches("_ro"), "eval" | "evalsha")
 }

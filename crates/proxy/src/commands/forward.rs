@@ -11,7 +11,7 @@ use crate::relay::send::QUEUE_BYTES_MAX;
 use crate::request::{Request, may_wait};
 use crate::routing::dispatch::{may_take_long, only_reads, takes_one_round};
 
-/// Asks the shard that has the slot; or waits until one has it.
+/// Forwards a request to the shard that serves the slot, or keeps the request until a shard does.
 #[inline]
 pub(super) fn to_owner(
     relay: &mut Relay,
@@ -50,7 +50,7 @@ pub(super) fn to_any(relay: &mut Relay, token: Token, spec: &'static CommandSpec
     }
 }
 
-/// Asks the shard at `place` for a client.
+/// Forwards a request to the shard at `place`.
 #[inline]
 pub(super) fn to_shard(
     relay: &mut Relay,
@@ -63,7 +63,7 @@ pub(super) fn to_shard(
     else {
         return;
     };
-    let link = match relay.replicas.answer(spec) {
+    let link = match relay.replicas.may_answer(spec) {
         true => relay.send_read(token, profile, place, due, request),
         false => relay.send_to_shard(profile, place, due, request),
     };
@@ -72,7 +72,7 @@ pub(super) fn to_shard(
     }
 }
 
-/// Asks several shards for a client.
+/// Splits a request, and forwards the parts.
 pub(super) fn to_several(
     relay: &mut Relay,
     token: Token,
@@ -80,12 +80,12 @@ pub(super) fn to_several(
     request: &Request<'_>,
 ) {
     let Some(client) = relay.clients.get_mut(token) else { return };
-    // Each shard would check its own part only, and some of them would have been carried out.
+    // Each shard would check only its own part, so some parts of a forbidden command could run.
     if let Err(denial) = acl::check(&client.session.user, spec, &request.args) {
         let error = denials::deny(relay, token, spec, &request.args, denial);
         return relay.answer(token, |reply| reply.error(&error));
     }
-    // What is asked in a second round must not be overtaken by the requests behind it.
+    // Later requests must not overtake the parts of a second round.
     client.flow.must_settle |= !takes_one_round(spec);
     let (profile, to) = (client.profile, client.begin());
     let options = PartOptions {

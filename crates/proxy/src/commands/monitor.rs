@@ -8,7 +8,7 @@ use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::Request;
 
-/// Shows a client every command of these shards, until it leaves.
+/// Sends a client every command of these shards, until the client disconnects.
 pub(super) fn start(relay: &mut Relay, token: Token, places: Vec<usize>, request: &Request<'_>) {
     let Some(client) = relay.clients.get(token) else { return };
     if relay.links.has_monitor(&client.links) || !relay.clients.begins_alone(token, request) {

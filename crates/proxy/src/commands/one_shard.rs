@@ -9,7 +9,7 @@ use super::{forward, monitor};
 use crate::relay::Relay;
 use crate::request::Request;
 
-/// Asks the shard that the request names, if it is such a command. `false`: it is none.
+/// Forwards the request to the shard that it names. Returns `false` if the request is none of these commands.
 pub(super) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) -> bool {
     let found = for_one_shard(&request.args, relay.router.map.shards().len());
     let (Some(found), Some(client)) = (found, relay.clients.get(token)) else { return false };
@@ -26,7 +26,7 @@ pub(super) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) ->
             monitor::start(relay, token, vec![shard], request);
         }
         Ok(ForOneShard { spec, shard }) => {
-            // The shard knows it without the `I` and without the number.
+            // The shard gets the command without the `I` and without the shard's number.
             let mut words = vec![&request.args.key(0)[1..]];
             words.extend(request.args.iter_from(2));
             let mut bytes = Vec::new();

@@ -1,22 +1,22 @@
-//! Subscriptions: a client has a link of its own to each shard that it listens to.
+//! Subscriptions. A client has a dedicated link to each shard that publishes for one of its subscriptions.
 //!
 //! ```text
 //!   SUBSCRIBE a b        a: the shard of its hash, where PUBLISH goes too
 //!   SSUBSCRIBE a         the same
 //!   PSUBSCRIBE x*        all shards: a message is published in one of them
-//!   SUBSCRIBE __key...   all shards: each tells of its own keys
+//!   SUBSCRIBE __key...   all shards: each publishes the events of its own keys
 //! ```
 //!
-//! The links speak RESP3, where messages are told from replies; the client gets them in its own protocol.
+//! The links use RESP3, where messages differ from replies. The client gets the messages in its own protocol.
 //!
-//! When a slot has moved, its former shard publishes nothing any more. What it has said before comes by its link until that has answered
-//! UNSUBSCRIBE. The new shard keeps what it publishes from then on, and is asked for it: `POLLUX MISSED`. So each message comes once,
-//! whenever this proxy hears of the move.
+//! After a slot has moved, its former shard publishes no more messages. Earlier messages arrive on that shard's link before the
+//! reply to UNSUBSCRIBE. The new shard keeps its messages from the move on, and the proxy fetches them with `POLLUX MISSED`.
+//! So each message arrives once, whenever this proxy learns of the move.
 //!
 //! Invariants
-//! - A subscription is confirmed when every shard that it needs has confirmed it, and no message of it comes before.
+//! - A subscription is confirmed when every shard that it needs has confirmed it. None of its messages arrives earlier.
 //! - The end of a subscription is confirmed when no shard counts the client as a listener any more.
-//! - What a client listens to is subscribed again when a link is lost, and elsewhere when slots have moved.
+//! - Subscriptions are renewed when a link is lost, and made at the new shard when slots have moved.
 
 use std::mem;
 
@@ -58,7 +58,7 @@ pub(super) fn subscribe(
     change_subscriptions(relay, token, true, &[(scope, news)], text);
 }
 
-/// Their opposites.
+/// UNSUBSCRIBE, PUNSUBSCRIBE, SUNSUBSCRIBE.
 pub(super) fn unsubscribe(
     relay: &mut Relay,
     token: Token,
@@ -92,7 +92,7 @@ pub(super) fn unsubscribe(
     change_subscriptions(relay, token, false, &[(scope, gone)], text);
 }
 
-/// Ends all subscriptions of a client without telling it. `request` is deferred until the shards have done so.
+/// Ends all subscriptions of a client without confirmations. `request` is deferred until the shards have ended them.
 pub(super) fn unsubscribe_before(relay: &mut Relay, token: Token, request: &Request<'_>) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let Some(subscriptions) = client.subscriptions.as_mut() else { return };
@@ -106,7 +106,7 @@ pub(super) fn unsubscribe_before(relay: &mut Relay, token: Token, request: &Requ
     relay.clients.list(token);
 }
 
-/// Closes those links by which a client listens that `is_meant` accepts.
+/// Closes the client's subscription links that `is_meant` accepts.
 fn close_listening(relay: &mut Relay, token: Token, is_meant: fn(&Link) -> bool) {
     let Some(client) = relay.clients.get(token) else { return };
     for id in client.links.clone() {
@@ -117,7 +117,7 @@ fn close_listening(relay: &mut Relay, token: Token, is_meant: fn(&Link) -> bool)
     }
 }
 
-/// Has shards begin or end subscriptions; the client gets `text` when all have done so.
+/// Begins or ends subscriptions at the shards. The client gets `text` when all shards have confirmed.
 fn change_subscriptions(
     relay: &mut Relay,
     token: Token,
@@ -140,7 +140,7 @@ fn change_subscriptions(
         }
     }
     let Some(client) = relay.clients.get_mut(token) else { return };
-    // Also a client that wants no replies gets these.
+    // Confirmations are sent even if the client has switched replies off.
     let to = match client.begin() {
         Recipient::Client { token, number, begun, .. } => {
             Recipient::Client { token, number, is_silent: false, begun }
@@ -153,7 +153,7 @@ fn change_subscriptions(
     }
     let profile = relay.profiles.share(client.profile);
     let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
-    let answer = Answer { to, profile, options, plan: Plan::Say(text) };
+    let answer = Answer { to, profile, options, plan: Plan::Fixed(text) };
     let gather = relay.gathers.insert(answer, parts.len());
     for (part, (place, scope, names)) in parts.into_iter().enumerate() {
         if let Some(link) = listen_at(relay, token, place) {
@@ -163,7 +163,7 @@ fn change_subscriptions(
     }
 }
 
-/// The link by which a client listens to the shard at `place`, if it has one.
+/// The client's subscription link to the shard at `place`, if there is such a link.
 fn listening_link(relay: &Relay, token: Token, place: usize) -> Option<LinkId> {
     let shard = relay.router.channel_map.shards()[place].shard;
     let is_it = |id: &&LinkId| {
@@ -174,7 +174,7 @@ fn listening_link(relay: &Relay, token: Token, place: usize) -> Option<LinkId> {
     relay.clients.get(token)?.links.iter().find(is_it).copied()
 }
 
-/// The same link, which is opened if there is none.
+/// The client's subscription link to the shard at `place`. Opens the link if needed.
 fn listen_at(relay: &mut Relay, token: Token, place: usize) -> Option<LinkId> {
     if let Some(id) = listening_link(relay, token, place) {
         return Some(id);
@@ -188,7 +188,7 @@ fn listen_at(relay: &mut Relay, token: Token, place: usize) -> Option<LinkId> {
     Some(id)
 }
 
-/// Slots have moved: subscriptions go where their messages are published now.
+/// After slots have moved, moves each subscription to the shard that publishes its messages now.
 pub(crate) fn move_subscriptions(relay: &mut Relay) {
     let former = mem::replace(&mut relay.router.channel_map, relay.router.map.clone());
     let listeners: Vec<Token> = relay
@@ -237,8 +237,8 @@ fn move_names(
     }
 }
 
-/// Everything that the client has asked is answered: it may hear the messages that had to wait. If it listens to nothing any more,
-/// its links are closed.
+/// All requests of the client are answered, so the held messages are sent. If no subscription is left, the client's links are
+/// closed.
 pub(crate) fn end_confirming(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let Some(subscriptions) = &mut client.subscriptions else { return };

@@ -20,7 +20,7 @@ use crate::relay::Relay;
 use crate::request::Request;
 use crate::scripts::{Scripts, Sha, parse_sha};
 
-/// Takes note of a command about scripts. `false`: it was deferred.
+/// Remembers, forgets or looks up the script of a command. Returns `false` if the command was deferred.
 #[cold]
 pub(super) fn prepare(
     relay: &mut Relay,
@@ -50,7 +50,7 @@ pub(super) fn prepare(
     true
 }
 
-/// Asks the shards for a script, and defers the request that calls it. `false`: no shard is asked.
+/// Asks the shards for a script, and defers the request that calls it. Returns `false` if no lookup was started.
 fn look_up(relay: &mut Relay, token: Token, sha: Sha, request: &Request<'_>) -> bool {
     let answers = |place: &usize| {
         relay

@@ -7,11 +7,11 @@ use net::Token;
 use crate::link::profile::ProfileId;
 use crate::relay::Relay;
 
-/// Databases and protocols that a client has had and of which shards still remember what it read. With more it is told to forget
-/// everything.
+/// How many former profiles of a tracking client keep their links. Beyond that, the links are closed and all keys are
+/// invalidated.
 const FORMER_KEYS_MAX: usize = 4;
 
-/// Has the client's requests take the links for what it is now.
+/// Gives the client the profile that matches its session.
 pub(super) fn update_profile(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let profile = relay.profiles.hold_key(client.key());
@@ -22,7 +22,7 @@ pub(super) fn update_profile(relay: &mut Relay, token: Token) {
     relay.profiles.release(former);
     let watch = relay.clients.get(token).and_then(|client| client.watch);
     let watched = watch.and_then(|watch| watch.link);
-    // EXEC goes where the keys are watched: that link can change its database, but not its user.
+    // EXEC uses the link that watches the keys. That link can change its database, but not its user or protocol.
     if let Some(id) = watched {
         let (now, then) =
             (relay.profiles.key(profile), relay.profiles.key(relay.links[id].profile));
@@ -30,14 +30,14 @@ pub(super) fn update_profile(relay: &mut Relay, token: Token) {
             relay.break_watch(id);
         }
     }
-    // What follows goes by other links, where it could overtake what was asked before.
+    // Later requests use other links, where they could overtake earlier requests.
     if let Some(client) = relay.clients.get_mut(token) {
         client.flow.must_settle |= profile != former;
     }
 }
 
-/// The requests of a client take other links from now on. If only its database or protocol has changed, shards go on telling it
-/// by the former ones what has changed of that which it has read, or of everything until they are heard by the new ones.
+/// A tracking client has moved to other links. If only its database or protocol has changed, the former links stay open and
+/// keep delivering invalidations. In broadcast mode they stay open only until the new links are ready.
 fn leave_tracking(relay: &mut Relay, token: Token, former: ProfileId, now: ProfileId) {
     let [then, now] = [former, now].map(|profile| relay.profiles.key(profile).without_caching());
     if then.tracker.is_none() {

@@ -1,14 +1,12 @@
 //! Client-side caching: CLIENT TRACKING and CLIENT CACHING.
 //!
 //! ```text
-//!   a client that tracks keys --requests--> links of its own, one a shard --> nodes remember what it reads
+//!   a client that tracks keys --requests--> its own links, one for each shard --> nodes remember its reads
 //!            ^                                                                  |
-//!            '--invalidate-- here, or where the client is that it redirects to <--pushes--'
+//!            '--invalidate-- the client, or its redirect target <------------pushes--'
 //! ```
 //!
-//! Invariants
-//! - What a client has read is remembered by a node to which there is a link; or the client is told to forget everything.
-//! - A change is told behind the replies that it makes outdated. Where such a reply may still be held back here, it is told twice.
+//! Invariant: a connected node tracks every key that the client has read. Otherwise all keys are invalidated.
 
 use std::mem;
 
@@ -58,11 +56,11 @@ pub(super) fn client_tracking(relay: &mut Relay, token: Token, request: &Request
     }
     client.tracking = Some(Box::new(tracking));
     session::update_profile(relay, token);
-    // A link that is made now begins with the options.
+    // A new link sends the options in its greeting.
     confirm_tracking(relay, token, if is_new { UNBLOCK } else { &command });
 }
 
-/// Answers when all shards that have to know of it do.
+/// Replies when all shards that need the new options have them.
 fn confirm_tracking(relay: &mut Relay, token: Token, request: &[u8]) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let (to, profile) = (client.begin(), client.profile);
@@ -76,7 +74,7 @@ fn confirm_tracking(relay: &mut Relay, token: Token, request: &[u8]) {
     let part = |shard| Part { shard, request: request.to_vec(), replies: 1 };
     let parts: Vec<Part> = places.map(part).collect();
     let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
-    let (profile, plan) = (relay.profiles.share(profile), Plan::Say(b"+OK\r\n".to_vec()));
+    let (profile, plan) = (relay.profiles.share(profile), Plan::Fixed(b"+OK\r\n".to_vec()));
     relay.gather(Answer { to, profile, options, plan }, parts);
 }
 
@@ -93,7 +91,7 @@ pub(super) fn client_caching(relay: &mut Relay, token: Token, args: &Args<'_>) {
     }
 }
 
-/// CLIENT CACHING holds for one command, or for one transaction. `spec` is the one that comes now.
+/// CLIENT CACHING applies to one command or one transaction. `spec` is the command that runs now.
 pub(super) fn end_caching(relay: &mut Relay, token: Token, spec: &CommandSpec) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let (number, is_queueing) = (client.replies.asked(), client.transaction.is_some());
@@ -101,7 +99,7 @@ pub(super) fn end_caching(relay: &mut Relay, token: Token, spec: &CommandSpec) {
         return;
     };
     match tracking.caching_at {
-        // A command that has to wait comes twice, with the same number.
+        // A deferred command passes here twice, with the same number.
         Some(at) if number > at && !is_queueing => {
             (tracking.caching_at, tracking.tracked.is_caching_said) = (None, false);
             session::update_profile(relay, token);
@@ -111,7 +109,7 @@ pub(super) fn end_caching(relay: &mut Relay, token: Token, spec: &CommandSpec) {
     }
 }
 
-/// Has clients that hear of all changes hear all shards: new ones, and those of which the link was lost.
+/// Connects each client in broadcast mode to all shards, including new shards and shards whose link was lost.
 pub(crate) fn connect_broadcast_trackers(relay: &mut Relay) {
     for token in mem::take(&mut relay.clients.broadcast_trackers) {
         let Some(client) = relay.clients.get(token) else { continue };
@@ -153,14 +151,14 @@ fn connect_to_all_shards(relay: &mut Relay, token: Token, profile: ProfileId) {
     }
     for key in former {
         for id in relay.profiles.links_of(&key) {
-            // Nothing was missed, so the client need not forget anything.
+            // No invalidation was missed, so closing this link must not invalidate all keys.
             relay.links[id].purpose = Purpose::Free;
             relay.remove_link(id);
         }
     }
 }
 
-/// The same for a node that the client speaks with already.
+/// CLIENT TRACKING with these options, for a link that is connected already.
 fn command(tracked: &Tracked) -> Vec<u8> {
     let mut words: Vec<&[u8]> = vec![b"CLIENT".as_slice(), b"TRACKING".as_slice()];
     words.extend(tracking_options(tracked));

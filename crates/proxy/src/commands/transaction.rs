@@ -3,12 +3,12 @@
 //! ```text
 //!   MULTI, commands   queued here, and answered at once
 //!   EXEC              MULTI, commands, EXEC in one piece, to the shard of their slot
-//!   WATCH             by a link of its own, which EXEC takes as well
+//!   WATCH             on a dedicated link, which EXEC uses as well
 //! ```
 //!
 //! Invariants
 //! - The commands of a transaction have their keys in one slot, unless the instance says `cross-slot-transactions yes`.
-//! - Whatever happens to the link of a client that watches keys counts as a change of them: EXEC does nothing, and says so.
+//! - The loss of the link that watches keys counts as a change of these keys: EXEC runs nothing, and replies null.
 
 use base::Slot;
 use catalog::{CommandSpec, Flag};
@@ -80,7 +80,7 @@ fn check_queued(
         Dispatch::Refused(text) => return Err(ErrorReply::new(text)),
         Dispatch::NoCluster => false,
         Dispatch::Here => matches!(spec.name, "ping" | "echo"),
-        // In a transaction they wait for nothing.
+        // Blocking commands do not block in a transaction.
         Dispatch::Session => spec.has(Flag::Blocking) || spec.name == "unwatch",
         Dispatch::All => is_alone,
         Dispatch::Any | Dispatch::Key(_) | Dispatch::Keys | Dispatch::Split => true,
@@ -129,7 +129,7 @@ pub(super) fn discard(relay: &mut Relay, token: Token, request: &Request<'_>) {
     relay.answer(token, |reply| reply.ok());
 }
 
-/// Forgets what a client watches. Nothing that it has asked may be unanswered.
+/// Ends the client's WATCH. All of its requests must be answered.
 pub(super) fn unwatch(relay: &mut Relay, token: Token) {
     let watch = relay.clients.get_mut(token).and_then(|client| client.watch.take());
     if let Some(id) = watch.and_then(|watch| watch.link) {
@@ -143,7 +143,7 @@ pub(super) fn exec(relay: &mut Relay, token: Token, request: &Request<'_>) {
         let error = ErrorReply::new("ERR EXEC without MULTI");
         return relay.answer(token, |reply| reply.error(&error));
     }
-    // What the client has done since WATCH must have been done by now.
+    // The client's commands since WATCH must have run before EXEC.
     if client.watch.is_some() && !relay.clients.begins_alone(token, request) {
         return;
     }
@@ -189,7 +189,7 @@ fn carry_out(relay: &mut Relay, token: Token, watch: Option<Watch>, transaction:
         None => relay.gather(answer, parts),
         Some(id) => {
             if has_reads {
-                // This link is not the one by which the shard remembers what is read.
+                // The shard does not track reads on this link.
                 relay.invalidate_after_reply(token);
             }
             // The parts that are sent first are for the shard of the watched keys.
@@ -236,7 +236,7 @@ pub(super) fn watch(
         client.watch = Some(Watch { slot, link });
     }
     match link {
-        // It is answered again if need be: see `break_watch`.
+        // If the link is lost, `break_watch` replies instead.
         Some(id) => relay.push(id, Due { only_reads: true, ..due }, request.bytes),
         None => relay.deliver(due.to, b"+OK\r\n"),
     }
@@ -247,7 +247,7 @@ fn open_watch(relay: &mut Relay, client: Token, place: usize) -> Option<LinkId> 
     Some(relay.open_dedicated(profile, place, Purpose::Watch { client }))
 }
 
-/// The client has selected another database: what it watches stays in the former one, and EXEC goes to this one.
+/// The client has selected another database. Its watched keys stay in the former database, and EXEC runs in the new database.
 pub(super) fn select_watched(relay: &mut Relay, token: Token, db: u16) {
     let watch = relay.clients.get(token).and_then(|client| client.watch);
     let Some(id) = watch.and_then(|watch| watch.link) else { return };

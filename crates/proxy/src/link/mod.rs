@@ -1,9 +1,9 @@
-//! Links: what a shard is asked for clients of one profile, and the connection by which it is asked.
+//! A link holds the requests for one shard from the clients of one profile, and the connection that carries them.
 //!
 //! ```text
 //!   Link { shard, profile, purpose }
-//!     |- queue        requests until they are answered; it outlives the connection
-//!     `- connection   to the master of the moment; made when there is something to ask
+//!     |- queue        requests until they are answered; outlives the connection
+//!     `- connection   to the current master; opened when there is a request to send
 //!          > POLLUX HELLO ..., POLLUX SERVE ..., request, request, ...        without waiting for an answer
 //! ```
 
@@ -30,12 +30,12 @@ use crate::scripts::Sha;
 
 /// How long requests wait for a shard that has no master, ms.
 pub(crate) const PATIENCE_MS: u64 = 10_000;
-/// Between two attempts, ms.
+/// The pause before a retry or a new attempt to connect, ms.
 pub(crate) const RETRY_MS: u64 = 20;
-/// How long a node that is no master any more may answer what it was asked, ms. It says MOVED to what it has not carried out; one
-/// that hangs says nothing.
+/// How long a former master may still answer the requests that it has received, ms. A former master replies MOVED to requests
+/// that it has not run, unless it hangs.
 pub(crate) const RETIRE_MS: u64 = 1000;
-/// To a node: the command before this one has waited enough. Without such a command it does nothing.
+/// Makes a node end the wait of the preceding blocking command. Does nothing if there is no such command.
 pub(crate) const UNBLOCK: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$7\r\nUNBLOCK\r\n";
 /// Version of the protocol between the processes of a cluster.
 const VERSION: &[u8] = b"1";
@@ -45,33 +45,33 @@ const LINK_SOCKET: &str = "link.sock";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LinkId(pub(crate) usize);
 
-/// For whom a link is.
+/// What a link is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     /// All clients of the profile.
     Shared,
-    /// The same, for what the shard may hold while it gives slots away.
+    /// All clients of the profile, for requests that the shard may hold during a slot move.
     Moving,
-    /// The same, for reads that this replica answers. All others lead to masters.
+    /// All clients of the profile, for reads that this replica answers. All other links lead to masters.
     Replica { node: NodeId },
     /// One request of the client that may take long.
     Once { client: Token },
-    /// What the client watches, until its EXEC.
+    /// The keys that the client watches, until its EXEC.
     Watch { client: Token },
-    /// That EXEC.
+    /// The EXEC of a client that watches keys.
     Exec { client: Token },
     /// Subscriptions of the client.
     Listen { client: Token },
     /// MONITOR of the client.
     Monitor { client: Token },
-    /// All requests of the client, as it tracks keys.
+    /// All requests of a client that tracks keys.
     Track { client: Token },
-    /// Whoever needs one next.
+    /// Unused, and kept for the next client.
     Free,
 }
 
 impl Purpose {
-    /// Whether many clients use it at the same time.
+    /// Whether many clients use the link at the same time.
     #[inline]
     pub(crate) fn is_for_all(self) -> bool {
         matches!(self, Purpose::Shared | Purpose::Moving | Purpose::Replica { .. })
@@ -93,7 +93,7 @@ impl Purpose {
         }
     }
 
-    /// The client without which nobody needs the link.
+    /// The client whose end also ends the link.
     pub(crate) fn owner(self) -> Option<Token> {
         match self {
             Purpose::Track { client } => Some(client),
@@ -109,21 +109,20 @@ pub(crate) struct Link {
     pub(crate) purpose: Purpose,
     pub(crate) queue: Queue,
     pub(crate) connection: Option<NodeConnection>,
-    /// How new the data at its end is.
+    /// How new the data of the node is.
     pub(crate) node_position: LinkPosition,
-    /// Replies to the next due that have come, if it brings several.
+    /// The replies received so far for the next due, if that due has several replies.
     partial: Vec<u8>,
     partial_count: u32,
-    /// The shard has another master, or none for good: this one answers what it was asked, until this time on the clock of the
-    /// worker.
+    /// The shard has another master, or is gone. Until this time, the connected node may answer the requests that it has.
     pub(crate) retired_ms: Option<u64>,
-    /// No connection is tried before this, on the same clock.
+    /// The earliest time of the next attempt to connect.
     pub(crate) retry_ms: u64,
-    /// When it was asked something, or had a node that was ready for that, on the same clock.
+    /// When the link last queued a request, or completed a greeting.
     pub(crate) used_ms: u64,
     /// Listed among the links that have something to send.
     pub(crate) is_listed: bool,
-    /// Clients that go on when the queue is shorter.
+    /// Clients that continue when the queue is shorter.
     pub(crate) waiting: Vec<Token>,
     /// Scripts that were queued for the present connection, each with its `seen_us` at that time.
     pub(crate) sent_scripts: HashMap<Sha, u64>,
@@ -154,7 +153,7 @@ impl Link {
         }
     }
 
-    /// Takes a reply to a due that brings several. Returns all of them with the last one.
+    /// Stores one reply to a due that has `count` replies. Returns all replies when the last has arrived.
     pub(crate) fn collect(&mut self, reply: &[u8], count: u32) -> Option<Vec<u8>> {
         self.partial.extend_from_slice(reply);
         self.partial_count += 1;
@@ -164,8 +163,8 @@ impl Link {
         })
     }
 
-    /// The node does no more for the request of a client that has the link for itself. It may have had it for hours (BLPOP): only
-    /// from now on the client waits for a node.
+    /// The node has stopped working on the request of a dedicated link. That request may have blocked for hours (BLPOP), so its
+    /// time without a node counts from now.
     pub(crate) fn end_service(&mut self, now_ms: u64) {
         let is_ready = self.connection.as_ref().is_some_and(|connection| connection.greetings == 0);
         if is_ready && matches!(self.purpose, Purpose::Once { .. }) {
@@ -174,7 +173,8 @@ impl Link {
         }
     }
 
-    /// The connection is gone. Returns the dues whose fate is unknown: none if its command `is_parked` at the node.
+    /// Drops the connection. Returns the dues that the node may or may not have run: none if the command `is_parked` at the
+    /// node.
     pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
         self.end_service(now_ms);
         (self.partial, self.partial_count) = (Vec::new(), 0);
@@ -187,12 +187,12 @@ impl Link {
 #[derive(Debug)]
 pub(crate) struct NodeConnection {
     pub(crate) token: Token,
-    /// Where it leads.
+    /// The node at the other end.
     pub(crate) node: NodeRoute,
     pub(crate) scanner: ReplyScanner,
-    /// Replies to POLLUX HELLO and POLLUX SERVE that are to come.
+    /// How many replies to the greeting (POLLUX HELLO, SERVE and READ) are outstanding.
     pub(crate) greetings: u32,
-    /// Bytes that had certainly not left this process when it was looked at last.
+    /// Bytes that had certainly not left this process at the last check.
     pub(crate) unsent: usize,
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn write_hello(
     encode_command(out, &words);
 }
 
-/// Makes the connection that of a client with this profile, which tracks keys if there are `options`.
+/// Sets the user, database and protocol of the connection. `options` are those of CLIENT TRACKING, if the client tracks keys.
 pub(crate) fn write_serve(out: &mut Vec<u8>, profile: &Key, options: &[&[u8]]) {
     let db = profile.db.to_string();
     let protocol: &[u8] = if profile.is_resp3 { b"3" } else { b"2" };
@@ -241,7 +241,7 @@ pub(crate) fn write_serve(out: &mut Vec<u8>, profile: &Key, options: &[&[u8]]) {
     encode_command(out, &[words.as_slice(), options].concat());
 }
 
-/// Has a replica answer reads from here on, if it has everything up to `position`, and what its master had `lag_ms_max` ago.
+/// Makes a replica answer the following reads only if it has reached `position` and lags at most `lag_ms_max`.
 pub(crate) fn write_read(out: &mut Vec<u8>, position: Position, lag_ms_max: u64) {
     let (position, lag) = (position.to_string(), lag_ms_max.to_string());
     encode_command(out, &[b"POLLUX", b"READ", position.as_bytes(), lag.as_bytes()]);

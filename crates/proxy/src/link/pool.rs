@@ -130,14 +130,14 @@ impl Links {
         }
     }
 
-    /// Has the link looked at when requests are sent, if it has any.
+    /// Lists the link if it has queued requests.
     pub(crate) fn list_if_queued(&mut self, id: LinkId) {
         if !self[id].queue.is_empty() {
             self.list(id);
         }
     }
 
-    /// Whether a link has more to send; notes what has not left yet.
+    /// Whether a link has more to send. Also notes how many bytes have not left the process.
     pub(crate) fn is_unfinished(&mut self, id: LinkId, net: &Driver) -> bool {
         let link = &mut self[id];
         link.is_listed = match &mut link.connection {
@@ -152,7 +152,7 @@ impl Links {
         link.is_listed
     }
 
-    /// When links have something to do although nothing comes, on the clock of the worker.
+    /// The earliest time at which a link needs a turn without any event: to connect, or to send more.
     pub(crate) fn next_ms(&self) -> Option<u64> {
         let next = |id: &LinkId| {
             let link = &self[*id];
@@ -164,7 +164,7 @@ impl Links {
         self.to_send.iter().filter_map(next).min()
     }
 
-    /// Whether a client has said MONITOR.
+    /// Whether one of these links carries MONITOR.
     pub(crate) fn has_monitor(&self, ids: &[LinkId]) -> bool {
         let is_it = |id: &LinkId| matches!(self[*id].purpose, Purpose::Monitor { .. });
         ids.iter().any(is_it)

@@ -1,16 +1,16 @@
-//! What clients have seen of each shard, so that no replica shows them anything older.
+//! Tracks which log position each client has seen of each shard, so that no replica shows the client older data.
 //!
 //! ```text
-//!   client    SET k 1 --> master, by now at 5-7                   GET k --> replica, if it has 5-7
-//!                                   |                                           ^
-//!   LinkPosition      POLLUX POSITION after the requests of a turn --> 5-7              |
-//!   ReadState   reply 1 of this shard shows nothing newer than that --------------'
+//!   client         SET k 1 --> master, by now at 5-7                   GET k --> replica, if it has 5-7
+//!                                        |                                           ^
+//!   LinkPosition   POLLUX POSITION after the requests of a turn --> 5-7              |
+//!   ReadState      reply 1 of this shard shows nothing newer than 5-7 ---------------'
 //! ```
 //!
 //! Invariants
 //! - When a client has received a reply, its next requests see at least what that reply has shown or written.
-//! - Requests of a client that are under way at the same time are not answered in another order than they have: what may change
-//!   something waits for its reads at replicas, and all reads of a shard go to one node.
+//! - Requests that a client has in flight together take effect in their order: a write waits for the client's reads at
+//!   replicas, and all reads of one shard go to one node.
 
 use std::mem;
 
@@ -19,31 +19,31 @@ use net::Token;
 
 use super::Purpose;
 
-/// Reads of a client that one node answers before the turn is another's, which may not have what the first one has shown.
+/// How many reads of a client one node answers in a row. The next node may lag, and then cannot answer.
 const READS_PER_TURN: u32 = 8;
-/// Reads that the master answers after a write, while that is on its way to the replicas.
+/// How many reads the master answers after a write, while the write travels to the replicas.
 const READS_AFTER_WRITE: u32 = 2;
-/// A client that sends a write before replicas have answered its reads has to wait for them. For this long, ms, its next reads go to
-/// masters, so that it does not wait again.
+/// A write waits until replicas have answered the client's earlier reads. After such a wait, the client's reads go to masters
+/// for this long, so that the client does not wait again, ms.
 const MIXED_MS: u64 = 100;
 
-/// What a request is to those who may answer it.
+/// Classifies a request by which nodes may answer it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RequestKind {
-    /// Replicas may answer it.
+    /// A read that replicas may answer.
     Read,
-    /// It changes nothing, and replicas do not answer it.
+    /// A request that changes nothing, but that only masters answer.
     Query,
-    /// It may change something.
+    /// A request that may change data.
     Change,
 }
 
-/// By which links to a shard something has come: replies of different ones may overtake each other.
+/// Which of a shard's links a reply came on. Replies on different lanes may overtake each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lane {
-    /// The first, that to a replica, or one of the client's own.
+    /// The first link, a link to a replica, or a dedicated link.
     First,
-    /// That for slots which the shard gives away.
+    /// The link for slots that are moving.
     Second,
 }
 
@@ -53,20 +53,20 @@ impl Lane {
     }
 }
 
-/// The side of a client.
+/// What one client has seen of all shards.
 #[derive(Debug, Default)]
 pub(crate) struct ReadState {
-    /// A round begins with each request that finds nothing under way.
+    /// A round begins with each request that is sent while no other request is in flight.
     round: u64,
-    /// A replica was asked in this round.
+    /// A read went to a replica in this round.
     is_at_replicas: bool,
-    /// A master was asked in this round for what is no read.
+    /// A request other than a read went to a master in this round.
     is_at_masters: bool,
-    /// Until then, on the clock of the worker, masters answer its reads.
+    /// Until this time, masters answer the client's reads.
     mixed_until_ms: u64,
-    /// There were replies that nobody has noted.
+    /// The client received replies before positions were tracked.
     has_past: bool,
-    /// In the order of their ids.
+    /// Sorted by shard id.
     shards: Vec<ShardReads>,
 }
 
@@ -74,26 +74,28 @@ pub(crate) struct ReadState {
 #[derive(Clone, Copy, Debug)]
 struct ShardReads {
     shard: ShardId,
-    /// The round in which it was asked last.
+    /// The last round with a read of this shard.
     round: u64,
-    /// Replies so far by each kind of link ([`Lane`]); and up to which of them nothing is newer than `position`.
+    /// The number of replies on each [`Lane`]. In `placed`, the number of the last reply that is known to be no newer than
+    /// `position`.
     replies: [u64; 2],
     placed: [u64; 2],
     position: Position,
-    /// The connection by which a replica was asked last; `None`: since then somebody else was.
+    /// The replica connection that got the last read. `None`: another node was used since.
     last: Option<Token>,
-    /// Whose turn it is to answer reads (`None`: the master's), and for how many more.
+    /// The node that answers reads now (`None`: the master). In `left`, for how many more reads.
     reader: Option<NodeId>,
     left: u32,
 }
 
 impl ReadState {
-    /// Of a client that was served before replies were noted.
+    /// The state of a client that was served before positions were tracked.
     pub(crate) fn with_past() -> ReadState {
         ReadState { has_past: true, ..ReadState::default() }
     }
 
-    /// Takes note of a request. `is_first`: nothing is under way. `false`: it has to wait until nothing is.
+    /// Notes a request. `is_first`: no other request is in flight. Returns `false` if the request must wait for the earlier
+    /// replies.
     pub(crate) fn begin(&mut self, kind: RequestKind, is_first: bool, now_ms: u64) -> bool {
         if is_first {
             self.round += 1;
@@ -107,12 +109,13 @@ impl ReadState {
         true
     }
 
-    /// Whether only masters may answer its reads at present.
+    /// Whether only masters may answer the client's reads at present.
     pub(crate) fn needs_masters(&self, now_ms: u64) -> bool {
         self.is_at_masters || now_ms < self.mixed_until_ms
     }
 
-    /// Whose turn it is to answer reads of this shard: that of a replica, or of the master. `next` decides when a turn is over.
+    /// The replica that answers reads of this shard now, or `None` for the master. `next` picks the next node when a turn is
+    /// over.
     pub(crate) fn reader(
         &mut self,
         shard: ShardId,
@@ -127,9 +130,9 @@ impl ReadState {
         seen.reader
     }
 
-    /// The shard is asked for a read: by this connection to a replica, or its master. Returns what the replica must have; `None`: the
-    /// master has to answer.
-    pub(crate) fn ask(&mut self, shard: ShardId, replica: Option<Token>) -> Option<Position> {
+    /// Notes a read that is about to go to this replica connection, or to the master. Returns the position that the replica
+    /// must have reached. `None`: the master must answer.
+    pub(crate) fn note_read(&mut self, shard: ShardId, replica: Option<Token>) -> Option<Position> {
         let round = self.round;
         let seen = self.seen(shard);
         let is_under_way = mem::replace(&mut seen.round, round) == round;
@@ -142,8 +145,8 @@ impl ReadState {
         needed
     }
 
-    /// A reply of this shard has come. Returns its number, for [`ReadState::place`].
-    pub(crate) fn hear(
+    /// Notes a reply of this shard. Returns the number of the reply, for [`ReadState::place`].
+    pub(crate) fn note_reply(
         &mut self,
         shard: ShardId,
         lane: Lane,
@@ -168,7 +171,7 @@ impl ReadState {
         }
     }
 
-    /// The replica did not answer: it is the turn of the master.
+    /// The replica did not answer, so the master answers the next reads.
     pub(crate) fn leave_replica(&mut self, shard: ShardId) {
         let seen = self.seen(shard);
         (seen.reader, seen.left, seen.last) = (None, READS_PER_TURN, None);
@@ -196,23 +199,24 @@ impl ReadState {
     }
 }
 
-/// The side of a link: how new the data of its node is.
+/// How new the data of a link's node is.
 #[derive(Debug, Default)]
 pub(crate) struct LinkPosition {
     /// The node has everything up to here.
     pub(crate) reached: Position,
-    /// What a replica was told to have before it answers.
+    /// The position that the replica was told to reach before it answers.
     needed: Position,
-    /// There are requests after which the position was not asked for.
+    /// Requests were sent since the last `POLLUX POSITION`.
     pub(crate) is_due: bool,
-    /// Clients that were answered since the position was told, each with the number of the reply.
+    /// Clients that got a reply since the node last reported its position, each with the number of that reply.
     pub(crate) answered: Vec<(Token, u64)>,
 }
 
 impl LinkPosition {
-    /// What the node has to be told so that it answers only if it has `position`. `None`: nothing.
+    /// The position to send with POLLUX READ, so that the node answers only if it has `position`. `None`: no new POLLUX READ is
+    /// needed.
     pub(crate) fn require(&mut self, position: Position) -> Option<Position> {
-        // What it has it will always have.
+        // A node never falls back from a position that it has reached.
         let [wanted, held] = [position, self.needed]
             .map(|needed| if needed <= self.reached { Position::default() } else { needed });
         if wanted == held {
@@ -239,7 +243,7 @@ mod tests {
         Position { epoch: Epoch(epoch), opid }
     }
 
-    /// Names of two connections.
+    /// The tokens of two connections.
     fn connections() -> [Token; 2] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -255,25 +259,29 @@ mod tests {
         let [master, replica] = connections();
         let mut reading = ReadState::default();
         assert!(reading.begin(RequestKind::Read, true, 0));
-        assert_eq!(reading.ask(SHARD, Some(replica)), Some(at(0, 0)), "it has seen nothing");
-        let reply = reading.hear(SHARD, Lane::First, replica, true);
-        // By the same connection nothing older can come.
+        assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(0, 0)), "it has seen nothing");
+        let reply = reading.note_reply(SHARD, Lane::First, replica, true);
+        // The same connection cannot return older data.
         reading.begin(RequestKind::Read, true, 0);
-        assert!(reading.ask(SHARD, Some(replica)).is_some());
+        assert!(reading.note_read(SHARD, Some(replica)).is_some());
         reading.place(SHARD, Lane::First, reply, at(5, 3));
 
         reading.begin(RequestKind::Change, true, 0);
-        let reply = reading.hear(SHARD, Lane::First, master, false);
+        let reply = reading.note_reply(SHARD, Lane::First, master, false);
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), None, "nobody knows how new its write is");
+        assert_eq!(
+            reading.note_read(SHARD, Some(replica)),
+            None,
+            "nobody knows how new its write is"
+        );
         reading.place(SHARD, Lane::First, reply, at(5, 7));
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), Some(at(5, 7)));
+        assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(5, 7)));
         // The next master has fewer ops, and newer ones.
-        let reply = reading.hear(SHARD, Lane::First, master, true);
+        let reply = reading.note_reply(SHARD, Lane::First, master, true);
         reading.place(SHARD, Lane::First, reply, at(6, 6));
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), Some(at(6, 6)));
+        assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(6, 6)));
     }
 
     #[test]
@@ -281,11 +289,11 @@ mod tests {
         let [master, replica] = connections();
         let mut reading = ReadState::with_past();
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), None);
-        let reply = reading.hear(SHARD, Lane::First, master, true);
+        assert_eq!(reading.note_read(SHARD, Some(replica)), None);
+        let reply = reading.note_reply(SHARD, Lane::First, master, true);
         reading.place(SHARD, Lane::First, reply, at(1, 1));
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), Some(at(1, 1)));
+        assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(1, 1)));
     }
 
     #[test]
@@ -293,14 +301,14 @@ mod tests {
         let [master, replica] = connections();
         let mut reading = ReadState::default();
         reading.begin(RequestKind::Read, true, 0);
-        let second = reading.hear(SHARD, Lane::Second, master, true);
-        let first = reading.hear(SHARD, Lane::First, master, true);
+        let second = reading.note_reply(SHARD, Lane::Second, master, true);
+        let first = reading.note_reply(SHARD, Lane::First, master, true);
         reading.place(SHARD, Lane::First, first, at(1, 3));
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), None, "the other reply may be newer");
+        assert_eq!(reading.note_read(SHARD, Some(replica)), None, "the other reply may be newer");
         reading.place(SHARD, Lane::Second, second, at(1, 5));
         reading.begin(RequestKind::Read, true, 0);
-        assert_eq!(reading.ask(SHARD, Some(replica)), Some(at(1, 5)));
+        assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(1, 5)));
     }
 
     #[test]
@@ -308,15 +316,15 @@ mod tests {
         let [_, replica] = connections();
         let mut reading = ReadState::default();
         reading.begin(RequestKind::Read, true, 0);
-        reading.ask(SHARD, Some(replica));
+        reading.note_read(SHARD, Some(replica));
         assert!(reading.begin(RequestKind::Query, false, 0));
         assert!(reading.needs_masters(0), "a later read must not show less than that answer");
         assert!(!reading.begin(RequestKind::Change, false, 0), "the read would see the change");
         assert!(reading.begin(RequestKind::Change, true, 0));
-        // It went to the master, and what follows does not overtake it.
-        reading.ask(SHARD, None);
-        assert_eq!(reading.ask(SHARD, Some(replica)), None);
-        // Who does so all the time does not wait each time.
+        // The read went to the master, and the next read does not overtake it.
+        reading.note_read(SHARD, None);
+        assert_eq!(reading.note_read(SHARD, Some(replica)), None);
+        // A client that always mixes reads and writes does not wait each time.
         reading.begin(RequestKind::Read, true, 1);
         assert!(reading.needs_masters(1) && !reading.needs_masters(MIXED_MS));
     }
@@ -328,14 +336,14 @@ mod tests {
         let read = |reading: &mut ReadState, next: Option<NodeId>| {
             reading.begin(RequestKind::Read, true, 0);
             let reader = reading.reader(SHARD, || next);
-            reading.ask(SHARD, None);
+            reading.note_read(SHARD, None);
             reader
         };
         for _ in 0..READS_PER_TURN {
             assert_eq!(read(&mut reading, Some(REPLICA)), Some(REPLICA));
         }
         assert_eq!(read(&mut reading, None), None);
-        reading.hear(SHARD, Lane::First, master, false);
+        reading.note_reply(SHARD, Lane::First, master, false);
         for _ in 0..READS_AFTER_WRITE {
             assert_eq!(read(&mut reading, Some(REPLICA)), None);
         }

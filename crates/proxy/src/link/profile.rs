@@ -1,7 +1,7 @@
-//! Profiles: what a connection to a node is set up with. Clients with the same user, database and protocol share theirs.
+//! A profile is the user, database and protocol of a connection to a node. Clients with the same profile share their links.
 //!
 //! ```text
-//!   (user, db, protocol) --> Profile { links: one for each shard, made when it is first asked }
+//!   (user, db, protocol) --> Profile { links: one for each shard, opened for the first request }
 //!            ^ client
 //! ```
 
@@ -16,20 +16,20 @@ use super::LinkId;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct ProfileId(usize);
 
-/// What `POLLUX SERVE` says, and for whom.
+/// Identifies a profile: the arguments of `POLLUX SERVE`, and the client that tracks keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Key {
     pub(crate) user: Box<[u8]>,
     pub(crate) db: u16,
     pub(crate) is_resp3: bool,
-    /// A client that tracks keys: shards remember what it reads by these links, so nobody else has them.
+    /// A client that tracks keys. Shards remember its reads by link, so no other client may use these links.
     pub(crate) tracker: Option<Token>,
-    /// CLIENT CACHING was said for its requests. They take the links of the same key without this.
+    /// CLIENT CACHING applies to the requests. They use the links of the same key without this flag.
     pub(crate) is_caching_said: bool,
 }
 
 impl Key {
-    /// That of the profile whose links its requests take.
+    /// The key of the profile whose links the requests use.
     pub(crate) fn without_caching(&self) -> Key {
         Key { is_caching_said: false, ..self.clone() }
     }
@@ -38,9 +38,9 @@ impl Key {
 #[derive(Debug)]
 struct Profile {
     key: Key,
-    /// Clients, links and answers in the making that need it.
+    /// How many clients, links and pending answers refer to the profile.
     holders: usize,
-    /// The link that its clients share, by the place of the shard in the map.
+    /// The shared link to each shard, by the place of the shard in the map.
     links: Vec<Option<LinkId>>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Profiles {
 }
 
 impl Profiles {
-    /// The profile of clients like this, for a new holder.
+    /// Finds or creates the profile, and counts a new holder.
     pub(crate) fn hold(&mut self, user: &[u8], db: u16, protocol: Protocol) -> ProfileId {
         let is_resp3 = protocol == Protocol::Resp3;
         self.hold_key(Key {
@@ -78,7 +78,7 @@ impl Profiles {
         id
     }
 
-    /// One holder less. Links are holders, so the last one leaves none behind.
+    /// Drops one holder. Links are holders too, so a profile without holders has no links.
     pub(crate) fn release(&mut self, id: ProfileId) {
         let profile = &mut self.profiles[id.0];
         profile.holders -= 1;
@@ -102,7 +102,7 @@ impl Profiles {
         self.profiles[id.0].links.get(place).copied().flatten()
     }
 
-    /// Whether requests of both take the same links.
+    /// Whether two profiles use the same links.
     pub(crate) fn share_links(&self, one: ProfileId, other: ProfileId) -> bool {
         self.key(one).without_caching() == self.key(other).without_caching()
     }
@@ -130,8 +130,7 @@ impl Profiles {
         }
     }
 
-    /// Shards have other places now: `place_of` tells the one of each link, if its shard is still there. Returns the links without
-    /// a shard.
+    /// Sorts the links by the new places of their shards, which `place_of` returns. Returns the links whose shard is gone.
     pub(crate) fn rearrange(
         &mut self,
         mut place_of: impl FnMut(LinkId) -> Option<usize>,

@@ -1,5 +1,4 @@
-//! What a connection to a shard was asked, until it is answered: requests in the order in which they are sent, and to whom each
-//! reply goes.
+//! The unanswered requests of a link, in the order in which they are sent, each with the recipient of its reply.
 //!
 //! ```text
 //!            answered          handed over             end
@@ -8,8 +7,7 @@
 //!         came | this process     | left it
 //! ```
 //!
-//! The requests stay here until their replies have come: a node that does not serve their keys any more says so, and then they
-//! are asked elsewhere.
+//! A request stays here until its reply has arrived. If the node no longer serves its keys, the request is retried elsewhere.
 //!
 //! Invariants
 //! - Every due is answered, handed back by [`Queue::lose_connection`] or [`Queue::take_all`], or still here.
@@ -22,46 +20,47 @@ use net::Token;
 
 use crate::metrics::Begun;
 
-/// Bytes of answered requests that are kept in front of the others, and of an empty queue that keeps its memory.
+/// How many bytes of answered requests a queue keeps, and how much capacity an empty queue keeps.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// To whom a reply goes.
+/// Where a reply goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Recipient {
-    /// It answers request `number` of a client. `is_silent`: the client wants to hear nothing (CLIENT REPLY).
+    /// The reply to request `number` of a client. `is_silent`: the client has switched replies off (CLIENT REPLY).
     Client { token: Token, number: u64, is_silent: bool, begun: Begun },
-    /// It is a part of an answer that is put together here.
+    /// A part of an answer that the proxy puts together.
     Part { gather: usize, part: usize },
-    /// It says how new the data is that the node has shown.
+    /// The log position of the node.
     Position,
-    /// It was asked for by the proxy itself.
+    /// The reply to a request of the proxy itself, which is dropped.
     Nobody,
-    /// The same, for a subscription that follows its slot. Each new connection is asked again, until one has answered.
+    /// Like `Nobody`, for a subscription that follows its slot. The request is repeated on each new connection until it is
+    /// answered.
     Follower,
-    /// It says whether the shard has the script of the lookup with this number.
+    /// Whether the shard has the script of the lookup with this number.
     Lookup(u64),
 }
 
-/// A reply that is to come.
+/// A reply that a node still owes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Due {
     pub(crate) to: Recipient,
     /// Length of its request, bytes.
     pub(crate) length: usize,
-    /// Replies that the request brings: several if it is several commands that belong together.
+    /// How many replies the request has: several if it holds several commands that must stay together.
     pub(crate) replies: u32,
     /// The request changes nothing, so it may be carried out twice.
     pub(crate) only_reads: bool,
     /// The request may hold EVALSHA.
     pub(crate) may_call_scripts: bool,
-    /// How often a node has refused to carry it out.
+    /// How often nodes have refused the request.
     pub(crate) refusals: u8,
     /// When the client's request was read, on the clock of the worker.
     pub(crate) since_ms: u64,
 }
 
 impl Due {
-    /// Of a request that the proxy makes for itself, and may make twice.
+    /// The due of a request that the proxy makes for itself, and that may run twice.
     pub(crate) fn own(length: usize, since_ms: u64) -> Due {
         let to = Recipient::Nobody;
         Due {
@@ -96,7 +95,7 @@ impl Queue {
         self.dues.len()
     }
 
-    /// Who gets the next reply.
+    /// The recipient of the next reply.
     pub(crate) fn recipient_mut(&mut self) -> Option<&mut Recipient> {
         self.dues.front_mut().map(|due| &mut due.to)
     }
@@ -107,7 +106,7 @@ impl Queue {
         self.bytes.len() - self.answered
     }
 
-    /// When the request was read that has waited longest, on the clock of the worker.
+    /// When the oldest unanswered request was read.
     pub(crate) fn oldest_ms(&self) -> Option<u64> {
         self.dues.front().map(|due| due.since_ms)
     }
@@ -125,7 +124,7 @@ impl Queue {
         self.bytes.extend_from_slice(request);
     }
 
-    /// What the connection gets next, at most `bytes_max`.
+    /// Takes the next bytes for the connection, at most `bytes_max`.
     #[inline]
     pub(crate) fn hand_over(&mut self, bytes_max: usize) -> &[u8] {
         let from = self.handed;
@@ -133,7 +132,7 @@ impl Queue {
         &self.bytes[from..self.handed]
     }
 
-    /// The due that is answered next. `None` also while its request is not sent: then nothing can be the reply to it.
+    /// The due that is answered next. `None` also while its request is not fully sent, because no reply can exist yet.
     #[inline]
     pub(crate) fn next(&self) -> Option<&Due> {
         self.dues.front().filter(|due| self.answered + due.length <= self.handed)
@@ -165,8 +164,8 @@ impl Queue {
         Some(due)
     }
 
-    /// The connection is gone; the last `unsent` bytes that it was given never left. What may be asked again stays, to be sent
-    /// from its beginning. Returns what may have been carried out, and must not be a second time.
+    /// The connection is gone, and the last `unsent` bytes that it was given never left. Requests that are safe to repeat stay
+    /// queued. Returns the dues of the other requests, which may have run already.
     pub(crate) fn lose_connection(&mut self, unsent: usize) -> Vec<Due> {
         let sent = self.handed.saturating_sub(unsent);
         let mut end = self.answered;
@@ -176,12 +175,12 @@ impl Queue {
         })
     }
 
-    /// Has all requests count as asked `ms` later.
+    /// Moves the start time of all requests `ms` later.
     pub(crate) fn delay(&mut self, ms: u64) {
         self.dues.iter_mut().for_each(|due| due.since_ms += ms);
     }
 
-    /// Takes out what was asked at `until_ms` or before.
+    /// Takes out the dues of requests that were read at `until_ms` or before.
     pub(crate) fn take_old(&mut self, until_ms: u64) -> Vec<Due> {
         let is_old = |due: &Due| due.since_ms <= until_ms;
         if self.dues.iter().any(is_old) { self.split(is_old) } else { Vec::new() }

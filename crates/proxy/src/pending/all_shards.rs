@@ -1,9 +1,9 @@
-//! Commands for all shards, while the routes of this proxy may lack one. DBSIZE must not count a part, nor FLUSHALL leave one.
+//! Commands for all shards, also while the routes of this proxy lack a shard. DBSIZE and FLUSHALL must not miss a shard.
 //!
 //! ```text
 //!   to each known shard:  DBSIZE, POLLUX MAP <version>  -->  a node with newer routes names its shards
-//!   one of them was not asked:  wait for these routes, then ask it too; without them, an error after 10 s
-//!   a node answers INFO while it loads:  ask all shards again; after 10 s, answer with `loading:1`
+//!   one of these shards was left out:  wait for those routes, then send to it too; without them, an error after 10 s
+//!   a node answers INFO while it loads:  send to all shards again; after 10 s, answer with `loading:1`
 //! ```
 
 use std::mem;
@@ -23,7 +23,7 @@ use crate::split::{Next, Part, SplitCommand};
 #[derive(Debug)]
 pub(crate) struct AllShards {
     split: SplitCommand,
-    /// What each shard is asked.
+    /// The request for each shard.
     part: Part,
     asked: Vec<ShardId>,
     replies: Vec<Vec<u8>>,
@@ -34,7 +34,7 @@ pub(crate) struct AllShards {
 }
 
 impl AllShards {
-    /// Takes the replies of shards, each of which ends with that to POLLUX MAP.
+    /// Stores the replies of shards. Each ends with the reply to POLLUX MAP.
     pub(crate) fn take(&mut self, replies: Vec<Vec<u8>>) {
         for mut bytes in replies {
             let last = last_reply(&bytes);
@@ -51,7 +51,7 @@ impl AllShards {
     }
 }
 
-/// The plan for `parts`, which are the same request for each shard. Adds the question for newer routes to them.
+/// The plan for `parts`, which hold the same request for each shard. Appends POLLUX MAP to each part.
 pub(crate) fn plan(split: SplitCommand, parts: &mut [Part], env: &Env, router: &Router) -> Plan {
     let known = env.view.routes.version.max(env.view.health.confirmed).to_string();
     for part in parts.iter_mut() {

@@ -1,13 +1,13 @@
 //! Answers that are put together from the replies to several requests.
 //!
 //! ```text
-//!   request --Plan--> parts --ask--> shards
+//!   request --Plan--> parts --send-> shards
 //!                       ^              | replies, in any order
 //!                       |              v
-//!                       '--more-- all are here --Plan--> one reply, to whoever has asked
+//!                       '--more-- all are here --Plan--> one reply, to the recipient
 //! ```
 //!
-//! Who has asked may be another answer in the making: a part whose slots have been parted since is itself put together.
+//! The recipient may be another gather: a part whose slots have since moved to several shards is split again.
 
 use std::{iter, mem};
 
@@ -23,60 +23,60 @@ use crate::request::client_filter::ClientsReply;
 use crate::request::{last_reply, split_replies};
 use crate::split::{FromEnd, Next, SplitCommand, is_nothing};
 
-/// An answer in the making.
+/// An answer that waits for the replies to its parts.
 #[derive(Debug)]
 struct Gather {
     answer: Answer,
-    /// The replies to each part that have come.
+    /// The replies received so far, by part.
     replies: Vec<Vec<u8>>,
     /// Parts that have not been answered.
     missing: usize,
 }
 
-/// What is to be answered, and how.
+/// Who gets an answer, and how the answer is made.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) to: Recipient,
-    /// The answer holds it.
+    /// The answer is a holder of this profile.
     pub(crate) profile: ProfileId,
     pub(crate) options: PartOptions,
     pub(crate) plan: Plan,
 }
 
-/// How the parts are asked.
+/// How the parts of an answer are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartOptions {
     pub(crate) only_reads: bool,
-    /// Others must not wait behind them: they get links of their own, for this client.
+    /// The parts may block, so they get dedicated links of this client.
     pub(crate) dedicated_to: Option<Token>,
-    /// Since when there are these parts, on the clock of the worker.
+    /// When the current parts were made, on the clock of the worker.
     pub(crate) since_ms: u64,
 }
 
-/// What becomes of the replies.
+/// How the replies to the parts become the answer.
 #[derive(Debug)]
 pub(crate) enum Plan {
     /// A command over several shards.
     Split(SplitCommand),
     /// A command that each shard must answer.
     AllShards(Box<AllShards>),
-    /// All replies but the first, which is that to CLIENT CACHING.
-    BehindFirst,
-    /// The last reply of the only part: that to EXEC, behind those to MULTI and to the queued commands.
+    /// All replies except the first, which is the reply to CLIENT CACHING.
+    SkipFirst,
+    /// The last reply of the only part: the reply to EXEC.
     Last,
     /// The replies to a transaction that was carried out in pieces.
     Pieces(Pieces),
     /// A command that waits for one shard after the other.
     Rounds(Rounds),
-    /// A command that waits for what comes behind the end of a stream.
+    /// A command that waits for entries after the end of a stream.
     FromEnd(FromEnd),
-    /// All replies, one behind the other.
+    /// All replies, concatenated.
     Sequence,
     /// This text, whatever the replies are.
-    Say(Vec<u8>),
-    /// The reply; or this text, if it says that there is nothing.
-    InPlaceOfNothing(Vec<u8>),
-    /// What the workers of this proxy say of their clients.
+    Fixed(Vec<u8>),
+    /// The reply, or this text if the reply is null.
+    IfNull(Vec<u8>),
+    /// The results of all workers for CLIENT LIST or CLIENT KILL.
     ClientsReply(ClientsReply),
 }
 
@@ -85,7 +85,7 @@ impl Plan {
         match self {
             Plan::Split(split) => split.next(replies),
             Plan::AllShards(command) => command.finish(),
-            Plan::BehindFirst => {
+            Plan::SkipFirst => {
                 let replies = replies.concat();
                 let replies = split_replies(&replies);
                 Next::Reply(replies.get(1..).unwrap_or_default().concat())
@@ -95,8 +95,8 @@ impl Plan {
             Plan::Rounds(rounds) => rounds.next(replies.concat()),
             Plan::FromEnd(reading) => reading.next(replies.concat()),
             Plan::Sequence => Next::Reply(replies.concat()),
-            Plan::Say(text) => Next::Reply(mem::take(text)),
-            Plan::InPlaceOfNothing(text) => {
+            Plan::Fixed(text) => Next::Reply(mem::take(text)),
+            Plan::IfNull(text) => {
                 let reply = replies.concat();
                 Next::Reply(if is_nothing(&reply) { mem::take(text) } else { reply })
             }
@@ -114,13 +114,13 @@ pub(crate) struct Gathers {
 }
 
 impl Gathers {
-    /// An answer of `parts` replies, for which the caller asks. Returns its number.
+    /// Opens an answer with this number of parts, which the caller sends. Returns the number of the gather.
     pub(crate) fn insert(&mut self, answer: Answer, parts: usize) -> usize {
         let replies = vec![Vec::new(); parts];
         self.open.insert(Gather { answer, replies, missing: parts })
     }
 
-    /// The client that waits for a reply, also if that is only a part of its answer.
+    /// The client that gets a reply in the end, also if the reply is only a part of an answer.
     pub(crate) fn client_of(&self, mut to: Recipient) -> Option<Token> {
         while let Recipient::Part { gather, .. } = to {
             to = self.open[gather].answer.to;
@@ -139,7 +139,7 @@ impl Gathers {
         })
     }
 
-    /// What a client waits for asks no shard any more that it has not asked yet.
+    /// Makes a client's blocking command end after its current round.
     pub(crate) fn end_rounds(&mut self, token: Token) {
         for (_, gather) in &mut self.open {
             if gather.answer.options.dedicated_to != Some(token) {

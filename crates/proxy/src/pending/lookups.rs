@@ -13,7 +13,7 @@ use crate::split::Raw;
 
 /// How long a client waits for shards that may have a script, ms.
 const LOOKUP_MS: u64 = 1000;
-/// Scripts that a link, or the list of failed lookups, keeps track of. Then it begins again.
+/// How many scripts a link, or the list of failed lookups, remembers. A full list is cleared.
 pub(crate) const TRACKED_COUNT_MAX: usize = 4096;
 
 /// Searches for scripts among the shards.
@@ -21,7 +21,7 @@ pub(crate) const TRACKED_COUNT_MAX: usize = 4096;
 pub(crate) struct Lookups {
     running: BTreeMap<u64, Lookup>,
     count: u64,
-    /// Scripts about which a shard could not be asked, and when they are looked for again, on the clock of the worker.
+    /// Scripts whose lookup got no answer from some shard, each with the time at which a new lookup is allowed.
     failed: HashMap<Sha, u64>,
 }
 
@@ -49,7 +49,7 @@ impl Lookups {
         self.failed.get(sha).is_some_and(|until_ms| now_ms < *until_ms)
     }
 
-    /// The reply of a shard to POLLUX SCRIPT.
+    /// Takes the reply of a shard to POLLUX SCRIPT.
     pub(crate) fn receive(&mut self, number: u64, reply: &[u8], env: &Env, clients: &mut Clients) {
         let Some(lookup) = self.running.get_mut(&number) else { return };
         lookup.missing -= 1;
@@ -64,7 +64,7 @@ impl Lookups {
         self.end(number, env, clients);
     }
 
-    /// Lets clients go on that have waited long enough for a slow shard.
+    /// Ends the lookups that have waited too long for a slow shard, and resumes their clients.
     pub(crate) fn end_overdue(&mut self, env: &Env, clients: &mut Clients) {
         while let Some((number, lookup)) = self.running.first_key_value()
             && lookup.until_ms <= env.now_ms

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! With `cross-slot-transactions` each shard carries out its commands as one, and the whole is not atomic. The shard with the
-//! watched keys goes first: if they have changed, the others are asked nothing.
+//! watched keys goes first: if they have changed, the other shards get no request.
 
 use std::mem;
 
@@ -25,27 +25,27 @@ use crate::split::{Next, Part};
 pub(crate) struct Pieces {
     /// The piece that has each command, in the order of the transaction.
     pieces: Vec<usize>,
-    /// What the pieces have brought so far.
+    /// The results of the pieces that have run so far.
     results: Vec<Results>,
-    /// Carried out when the watched keys have not changed.
+    /// The pieces that run only if the watched keys have not changed.
     others: Vec<Part>,
-    /// Published when the commands are carried out.
+    /// The messages that are published after the commands have run.
     messages: Vec<Part>,
-    /// They were asked last.
+    /// The latest parts were the messages.
     are_messages_asked: bool,
 }
 
 /// The replies to the commands of a piece.
 #[derive(Debug)]
 enum Results {
-    /// One behind the other.
+    /// One reply for each command, concatenated.
     Each(Vec<u8>),
-    /// This one for all: they were not carried out.
+    /// One reply for all commands, because they did not run.
     All(Vec<u8>),
 }
 
 impl Results {
-    /// Those in the reply to EXEC.
+    /// The results in the reply to EXEC.
     fn of_exec(replies: &[u8]) -> Results {
         let reply = last_reply(replies);
         let header = reply.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
@@ -68,7 +68,7 @@ impl Results {
 }
 
 impl Pieces {
-    /// Cuts a transaction into what each shard can carry out. `None`: the shard at `home` can do all of it. `is_watched`: that
+    /// Cuts a transaction into one piece for each shard. `None`: the shard at `home` can run all commands. `is_watched`: that
     /// shard has watched keys.
     pub(crate) fn cut(
         queue: &[Queued],
@@ -110,14 +110,14 @@ impl Pieces {
         Some((Pieces { pieces, results, others, messages, are_messages_asked: false }, parts))
     }
 
-    /// Takes the replies to the pieces that were asked last.
+    /// Takes the replies to the pieces that were sent last.
     pub(crate) fn next(&mut self, replies: &[Vec<u8>]) -> Next {
         if self.are_messages_asked {
             self.results.extend(replies.iter().cloned().map(Results::Each));
         } else {
             self.results.extend(replies.iter().map(|replies| Results::of_exec(replies)));
             if let [Results::All(refusal)] = self.results.as_slice() {
-                // What was not carried out publishes nothing.
+                // A transaction that did not run publishes nothing.
                 return Next::Reply(refusal.clone());
             }
             if !self.others.is_empty() {

@@ -8,28 +8,28 @@ use net::Token;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 
-/// A request that is to be asked again. It holds its profile.
+/// A request that is to be sent again. The retry is a holder of its profile.
 #[derive(Debug)]
 pub(crate) struct Retry {
     pub(crate) profile: ProfileId,
-    /// Where it was asked; `None`: nowhere yet.
+    /// The shard that got the request last. `None`: the request was not sent yet.
     pub(crate) shard: Option<ShardId>,
-    /// It gets a link of its own, for this client.
+    /// The request needs a dedicated link of this client.
     pub(crate) dedicated_to: Option<Token>,
     pub(crate) due: Due,
     pub(crate) request: Vec<u8>,
 }
 
-/// Those that wait, in order.
+/// The waiting retries, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Retries {
     waiting: Vec<Retry>,
-    /// When all of them are asked again, on the clock of the worker.
+    /// When all retries are sent, on the clock of the worker.
     at_ms: u64,
 }
 
 impl Retries {
-    /// A later retry joins those that wait and keeps their time. Otherwise new retries could delay them for ever.
+    /// A new retry takes the time of the retries that already wait. Otherwise new retries could delay the others for ever.
     pub(crate) fn push(&mut self, retry: Retry, at_ms: u64) {
         if self.waiting.is_empty() {
             self.at_ms = at_ms;
@@ -43,17 +43,17 @@ impl Retries {
         if self.at_ms <= now_ms { mem::take(&mut self.waiting) } else { Vec::new() }
     }
 
-    /// When they are asked again, if there are any.
+    /// When the retries are sent, if there are any.
     pub(crate) fn next_ms(&self) -> Option<u64> {
         (!self.waiting.is_empty()).then_some(self.at_ms)
     }
 
-    /// Who gets the replies to them.
+    /// The recipients of the replies.
     pub(crate) fn recipients_mut(&mut self) -> impl Iterator<Item = &mut Recipient> {
         self.waiting.iter_mut().map(|retry| &mut retry.due.to)
     }
 
-    /// What they wait for may have come.
+    /// Makes all retries due at once, because new routes have arrived.
     pub(crate) fn hurry(&mut self) {
         self.at_ms = 0;
     }

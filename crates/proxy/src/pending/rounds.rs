@@ -16,29 +16,29 @@ use crate::request::Command;
 use crate::routing::Router;
 use crate::split::{Next, Part, is_nothing};
 
-/// How long one of several shards is waited for at a time, ms.
+/// The timeout at one shard in one round, ms.
 const SLICE_MS: u64 = 100;
-/// The same in the first round, which only looks whether something is there.
+/// The timeout in the first round, which only checks whether an element is there.
 const GLANCE_MS: u64 = 1;
 
-/// A command that pops from the first of several keys that has something.
+/// A command that pops from the first non-empty key of several.
 #[derive(Debug)]
 pub(crate) struct Rounds {
     /// Neighbouring keys of one shard, with its place.
     groups: Vec<(usize, Vec<Vec<u8>>)>,
-    /// The words before and behind the keys, the time to wait excepted.
+    /// The command's name. `options` holds the words after the keys, except the timeout.
     name: Vec<u8>,
     options: Vec<Vec<u8>>,
     /// The form is `BLMPOP timeout numkeys key ... options`, and not `BLPOP key ... timeout`.
     is_counted: bool,
-    /// Groups asked so far.
+    /// How many requests were sent so far.
     asked: usize,
     /// How long the client still waits, ms; `None`: for ever.
     left_ms: Option<u64>,
 }
 
 impl Rounds {
-    /// `None`: the command pops from no list of keys.
+    /// `None`: the command is not a pop with a list of keys.
     pub(crate) fn new(
         spec: &'static CommandSpec,
         args: &Args<'_>,
@@ -73,12 +73,12 @@ impl Rounds {
         }))
     }
 
-    /// Whether there is more than one request to ask.
+    /// Whether the keys need more than one request.
     pub(crate) fn are_several(&self) -> bool {
         self.groups.len() > 1
     }
 
-    /// What is asked next.
+    /// The next request.
     pub(crate) fn ask(&mut self) -> Part {
         let (shard, keys) = &self.groups[self.asked % self.groups.len()];
         let longest = if self.asked < self.groups.len() { GLANCE_MS } else { SLICE_MS };
@@ -107,7 +107,7 @@ impl Rounds {
         self.asked = self.asked.max(self.groups.len());
     }
 
-    /// Takes the reply of the shard that was asked last.
+    /// Takes the reply to the latest request.
     pub(crate) fn next(&mut self, reply: Vec<u8>) -> Next {
         if !is_nothing(&reply) || self.left_ms == Some(0) && self.asked >= self.groups.len() {
             return Next::Reply(reply);
@@ -116,7 +116,7 @@ impl Rounds {
     }
 }
 
-/// The rounds for a request, if it is one command that pops from the first of several keys.
+/// The rounds for a request, if it is a single pop with a list of keys.
 pub(crate) fn rounds_of(commands: &[Command], router: &Router) -> Option<Rounds> {
     let [command] = commands else { return None };
     Rounds::new(command.spec?, &command.args(), &router.map).ok()?

@@ -24,7 +24,7 @@ const INCOMPLETE: ErrorReply = ErrorReply::new(
 );
 
 impl Relay {
-    /// Has the command carried out in parts, and `to` answered.
+    /// Splits a command into parts and sends them. The combined reply goes to `to`.
     pub(crate) fn divide(
         &mut self,
         to: Recipient,
@@ -36,12 +36,12 @@ impl Relay {
         let protocol = self.profiles.protocol(profile);
         match split::begin(spec, &request.args, &self.router.map, protocol) {
             Ok((mut split, mut parts)) => {
-                split.may_lag = self.replicas.answer(spec);
+                split.may_lag = self.replicas.may_answer(spec);
                 if spec.name == "info" {
                     split.add_page(self.own_info(&request.args));
                 }
                 let profile = self.profiles.share(profile);
-                // A question after a command that waits would end the wait.
+                // POLLUX MAP after a blocking command would end its wait.
                 let needs_all = self.router.dispatch.of(spec) == Dispatch::All
                     && options.dedicated_to.is_none();
                 let plan = match needs_all && split.needs_each_shard() {
@@ -59,12 +59,12 @@ impl Relay {
         }
     }
 
-    /// Asks these parts, and answers when all of them are.
+    /// Sends these parts, and completes the answer when all parts have replies.
     pub(crate) fn gather(&mut self, answer: Answer, parts: Vec<Part>) {
         self.gather_by(answer, parts, None);
     }
 
-    /// The same, but if there is a `link` it is asked, and not those of the shards.
+    /// Like [`Relay::gather`]. If there is a `link`, all parts are sent on that link.
     pub(crate) fn gather_by(&mut self, answer: Answer, parts: Vec<Part>, link: Option<LinkId>) {
         let (profile, options) = (answer.profile, answer.options);
         let may_lag = matches!(&answer.plan, Plan::Split(split) if split.may_lag);
@@ -75,7 +75,7 @@ impl Relay {
             return self.conclude(gather);
         }
         for (part, Part { shard, request, replies }) in parts.into_iter().enumerate() {
-            // Shards may have become fewer since the answer was begun: any other one says where the slots are now.
+            // A shard may have been removed since the answer began. Any other shard replies with the slot's new owner.
             let shard =
                 if shard < self.router.map.shards().len() { shard } else { self.router.map.any() };
             let due = Due {
@@ -114,7 +114,8 @@ impl Relay {
         self.gather(Answer { to: due.to, profile, options, plan }, vec![part]);
     }
 
-    /// Asks the shard at `place` first where its streams end, if a command waits for what comes behind that. `false`: it does not.
+    /// If a command waits for entries after the ends of streams, first asks the shard at `place` for these ends. Returns
+    /// `false` for any other command.
     pub(super) fn resolve_stream_ends(
         &mut self,
         client: Token,
@@ -142,14 +143,14 @@ impl Relay {
         true
     }
 
-    /// The replies to one part.
+    /// Stores the replies to one part, and completes the answer after the last part.
     pub(crate) fn take_part(&mut self, gather: usize, part: usize, replies: &[u8]) {
         if self.put_part(gather, part, replies.to_vec()) {
             self.conclude(gather);
         }
     }
 
-    /// Returns whether it was the last part.
+    /// Stores the replies to one part. Returns whether that part was the last.
     fn put_part(&mut self, gather: usize, part: usize, replies: Vec<u8>) -> bool {
         let (is_last, satisfied) = self.gathers.put(gather, part, replies);
         if let Some(client) = satisfied {
@@ -159,7 +160,7 @@ impl Relay {
         is_last
     }
 
-    /// All parts are answered. This may complete the answers above, however many there are, so it is a loop.
+    /// Completes an answer whose parts all have replies. That may complete any number of enclosing answers, so this is a loop.
     fn conclude(&mut self, mut gather: usize) {
         loop {
             let (mut answer, mut replies) = self.gathers.remove(gather);
@@ -204,14 +205,14 @@ impl Relay {
         self.gathers.unrouted.push(answer);
     }
 
-    /// Goes on with the answers that wait for routes.
+    /// Resumes the answers that wait for routes.
     pub(crate) fn resume_unrouted(&mut self) {
         for answer in mem::take(&mut self.gathers.unrouted) {
             self.gather(answer, Vec::new());
         }
     }
 
-    /// Has what a client waits for go through another answer first.
+    /// Passes the reply that a client waits for through `plan` before the client gets it.
     pub(crate) fn interpose(&mut self, token: Token, plan: Plan) {
         let Some(client) = self.clients.get(token) else { return };
         let (profile, links) = (self.profiles.share(client.profile), client.links.clone());
@@ -235,12 +236,12 @@ impl Relay {
         }
     }
 
-    /// Has shards answer at once what a client waits for.
+    /// Makes the shards end the waits of a blocked client at once.
     pub(crate) fn end_waits(&mut self, token: Token) {
         let Some(client) = self.clients.get(token) else { return };
         for id in client.links.clone() {
             let Some(link) = self.links.get(id) else { continue };
-            // With a second due it was told so already.
+            // A second due means that UNBLOCK was sent already.
             if matches!(link.purpose, Purpose::Once { .. }) && link.queue.count() == 1 {
                 self.end_wait_at(id);
             }
@@ -252,7 +253,7 @@ impl Relay {
         if link.connection.is_some() {
             return self.push(id, Due::own(UNBLOCK.len(), self.env.now_ms), UNBLOCK);
         }
-        // The shard has no master at present, so nobody was asked.
+        // The shard has no master at present, so the request was not sent.
         let protocol = self.profiles.protocol(link.profile);
         for (due, request) in link.queue.take_all() {
             self.deliver(due.to, &timeout_reply(&request, protocol));
@@ -260,7 +261,7 @@ impl Relay {
         self.release_if_done(id);
     }
 
-    /// What the proxy adds to INFO: its clients, and in the section `Reads` how many reads each node has answered for them.
+    /// The proxy's own sections of INFO: `Clients`, and `Reads` with the number of reads that each node has answered.
     fn own_info(&self, args: &Args<'_>) -> String {
         let is_wanted = |section: &[u8]| {
             let names: [&[u8]; 4] = [b"all", b"default", b"everything", section];

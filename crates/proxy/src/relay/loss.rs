@@ -13,7 +13,8 @@ use crate::link::{LinkId, PATIENCE_MS, Purpose, RETRY_MS};
 use crate::pending::retries::Retry;
 
 impl Relay {
-    /// The connection of a link is gone. What may be asked again will be; the others hear that nobody knows.
+    /// The connection of a link is gone. Requests that are safe to repeat are sent again. The others get an error that says
+    /// that they may have run.
     pub(crate) fn lose_link(&mut self, id: LinkId) {
         let blocked = self.clients.blocked_on(&self.links[id]);
         let is_parked =
@@ -21,7 +22,7 @@ impl Relay {
         let link = &mut self.links[id];
         let Some(connection) = &link.connection else { return };
         let token = connection.token;
-        // A node that has never answered is given time.
+        // If the node has not answered the greeting, the next attempt waits.
         link.retry_ms = if connection.greetings == 0 { 0 } else { self.env.now_ms + RETRY_MS };
         let (shard, purpose, is_retired) = (link.shard, link.purpose, link.retired_ms.is_some());
         let lost = link.lose_connection(self.env.now_ms, is_parked);
@@ -57,9 +58,9 @@ impl Relay {
         self.end_long_wait(id);
     }
 
-    /// Closes a link for good. What it was asked and may be asked again goes elsewhere.
+    /// Closes a link for good. Requests that are safe to repeat become retries.
     pub(crate) fn remove_link(&mut self, id: LinkId) {
-        // The end of another link may have ended its client, and this one with it.
+        // The link may be gone already: the end of another link may have closed the client of both.
         let Some(mut link) = self.links.remove(id) else { return };
         self.profiles.forget_link(link.profile, id);
         if let Some(token) = link.connection.as_ref().map(|connection| connection.token) {
@@ -86,7 +87,7 @@ impl Relay {
         let is_wanted = owner.is_none_or(|client| self.clients.get(client).is_some());
         for (due, request) in link.queue.take_all() {
             if matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. }) {
-                // No other link would pass messages on. What moves to another shard is subscribed there by `follow_channels`.
+                // A retry on another link would deliver no messages. `move_subscriptions` subscribes at the new shard.
                 self.deliver(due.to, &b"+OK\r\n".repeat(due.replies as usize));
                 continue;
             }
@@ -104,12 +105,12 @@ impl Relay {
         }
     }
 
-    /// Tells those who wait for a shard without a master that it has been too long.
+    /// Fails the requests that have waited too long for a shard without a master.
     pub(crate) fn end_long_waits(&mut self) {
         self.links.to_send.clone().into_iter().for_each(|id| self.end_long_wait(id));
     }
 
-    /// The same for one link, unless it is gone or has a connection. Also lets those go on who have waited for room in its queue.
+    /// Does so for one link, unless the link is gone or connected. Also resumes clients that wait for room in its queue.
     fn end_long_wait(&mut self, id: LinkId) {
         let Some(link) = self.links.get(id) else { return };
         // Subscribers and blocked clients wait for as long as they like.
@@ -132,7 +133,7 @@ impl Relay {
         self.release_if_done(id);
     }
 
-    /// The link by which a client watches keys is of no use any more: that counts as a change of the keys.
+    /// Closes the link on which a client watches keys. That counts as a change of the keys.
     pub(crate) fn break_watch(&mut self, id: LinkId) {
         let link = &mut self.links[id];
         let client = link.purpose.client().and_then(|token| self.clients.get_mut(token));
@@ -155,7 +156,7 @@ impl Relay {
         }
     }
 
-    /// A new connection has to be told what the client listens to.
+    /// Queues the client's subscriptions for the link's next connection.
     fn resubscribe(&mut self, token: Token, id: LinkId) {
         let place = self.router.channel_map.place_of(self.links[id].shard);
         let client = self.clients.get_mut(token);
@@ -164,7 +165,7 @@ impl Relay {
         let (Some(place), Some(subscriptions)) = (place, subscriptions) else {
             return self.remove_link(id);
         };
-        // That is what the connections before it were to be told.
+        // Drops the subscriptions that were queued for earlier connections.
         self.links[id].queue.drop_unawaited();
         for (scope, names) in subscriptions.wanted_at(&self.router.channel_map, place) {
             let names: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
@@ -172,14 +173,14 @@ impl Relay {
         }
     }
 
-    /// A new connection has to be asked as well.
+    /// Queues MONITOR for the link's next connection.
     fn monitor_again(&mut self, id: LinkId) {
         if self.links[id].queue.is_empty() {
             self.send_monitor(id, Recipient::Nobody);
         }
     }
 
-    /// Closes the links by which shards remember what a client has read.
+    /// Closes the links on which shards track the reads of a client.
     pub(crate) fn end_tracking(&mut self, keys: &[Key]) {
         for key in keys.iter().filter(|key| key.tracker.is_some()) {
             self.profiles.links_of(key).into_iter().for_each(|id| self.remove_link(id));

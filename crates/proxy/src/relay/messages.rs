@@ -15,17 +15,17 @@ use crate::client::{counted_output, output_limit};
 use crate::hub::Message;
 use crate::link::{LinkId, Purpose};
 
-/// How the push begins that names changed keys; an array of them follows.
+/// The beginning of an invalidation. An array of keys follows.
 const CHANGED: &[u8] = b">2\r\n$10\r\ninvalidate\r\n";
 /// The same for a subscriber in RESP2.
 const CHANGED_MESSAGE: &[u8] = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n";
-/// In place of the keys: all of them.
+/// Stands for all keys in an invalidation.
 pub(crate) const EVERYTHING: &[u8] = b"_\r\n";
-/// Changes that wait to be told again. Instead of more, everything is.
+/// How many invalidations may wait to be repeated. Beyond that, all keys are invalidated.
 const AGAIN_COUNT_MAX: usize = 64;
 
 impl Relay {
-    /// Whether what a node says is no answer, but meant for the client that has the link. Then the client has it.
+    /// If `reply` is a pushed message, passes it to the client of the link and returns `true`.
     pub(super) fn take_message(&mut self, id: LinkId, reply: &[u8]) -> bool {
         let link = &self.links[id];
         match link.purpose {
@@ -66,7 +66,7 @@ impl Relay {
         }
     }
 
-    /// What a shard tells a client that listens. `false`: it is the answer to something.
+    /// Passes a published message to a subscriber. Returns `false` if `reply` is the reply to a request.
     fn take_published(&mut self, token: Token, reply: &[u8]) -> bool {
         if reply[0] != b'>' || !first_word(reply).ends_with(b"message") {
             return false;
@@ -89,7 +89,7 @@ impl Relay {
         true
     }
 
-    /// Takes a push of a shard, which names keys that the client may have cached.
+    /// Passes on a shard's invalidation of keys that the client may have cached.
     fn take_invalidation(&mut self, token: Token, push: &[u8]) {
         if let Some(keys) = push.strip_prefix(CHANGED) {
             self.invalidate(token, keys);
@@ -105,7 +105,7 @@ impl Relay {
         }
     }
 
-    /// What a client reads now is remembered by nobody: it is told to forget it, behind the reply.
+    /// No shard tracks the keys that the client reads now, so all keys are invalidated after the reply.
     pub(crate) fn invalidate_after_reply(&mut self, token: Token) {
         let Some(client) = self.clients.get_mut(token) else { return };
         if let Some(tracking) =
@@ -132,7 +132,7 @@ impl Relay {
         self.send_invalidation(token, keys);
     }
 
-    /// Everything that the client has asked is answered.
+    /// Sends the invalidations again that may have overtaken a reply. All requests of the client are answered by now.
     pub(crate) fn repeat_invalidations(&mut self, token: Token) {
         let client = self.clients.get_mut(token);
         let Some(tracking) = client.and_then(|client| client.tracking.as_mut()) else { return };
@@ -149,7 +149,7 @@ impl Relay {
             None if is_resp3 => self.push_message(token, &[CHANGED, keys]),
             None => {}
             Some((worker, to)) => {
-                // As in Redis, null is that of the client that tracks.
+                // As in Redis, the null has the protocol of the tracking client.
                 let is_old_null = keys == EVERYTHING && !is_resp3;
                 let keys: &[u8] = if is_old_null { b"$-1\r\n" } else { keys };
                 let (from, keys) = ((self.env.number, token), keys.to_vec());
@@ -158,7 +158,7 @@ impl Relay {
         }
     }
 
-    /// A client is told what another one may have cached, which redirects to it.
+    /// Sends client `to` an invalidation that client `from` redirects to it.
     pub(crate) fn take_redirected(&mut self, from: (usize, Token), to: Token, keys: &[u8]) {
         let Some(client) = self.clients.get(to) else {
             return self.env.hub.post(from.0, Message::RedirectBroken { client: from.1 });
@@ -170,7 +170,7 @@ impl Relay {
         }
     }
 
-    /// The client that was to be told is gone.
+    /// The client that received this client's invalidations is gone.
     pub(crate) fn break_redirect(&mut self, token: Token) {
         let Some(client) = self.clients.get_mut(token) else { return };
         let Some(tracking) = &mut client.tracking else { return };

@@ -74,7 +74,7 @@ impl Relay {
         }
     }
 
-    /// Hands a reply to whoever has asked.
+    /// Passes a reply to its recipient.
     #[inline]
     pub(crate) fn deliver(&mut self, to: Recipient, reply: &[u8]) {
         match to {
@@ -87,7 +87,7 @@ impl Relay {
                         client.replies.put(number, reply, output.chunk());
                         output.release();
                     }
-                    // The client has gone. The rest of what it has sent is still carried out.
+                    // The client has disconnected. The rest of its requests still run.
                     None => client.replies.put(number, b"", &mut Vec::new()),
                 }
                 client.flow.adapt(reply.len());
@@ -104,7 +104,7 @@ impl Relay {
         }
     }
 
-    /// The same with an error in place of each of the replies.
+    /// Delivers an error in place of each of the `replies`.
     #[cold]
     fn deliver_error(&mut self, to: Recipient, replies: u32, error: &ErrorReply) {
         let mut text = Vec::new();
@@ -114,7 +114,7 @@ impl Relay {
         self.deliver(to, &text);
     }
 
-    /// Answers a request of a client at once; that is, behind the replies to those before it.
+    /// Answers a request in the proxy. The reply still waits for the replies to earlier requests.
     pub(crate) fn answer(&mut self, token: Token, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         let Some(client) = self.clients.get_mut(token) else { return };
         let (to, protocol) = (client.begin(), client.session.protocol);
@@ -131,7 +131,7 @@ impl Relay {
         self.forget_client(token);
     }
 
-    /// The connection of a client is gone. Links that it had for itself go too, with what it has waited for there.
+    /// Removes a client whose connection is gone, with its dedicated links and the requests on them.
     pub(crate) fn forget_client(&mut self, token: Token) {
         let Some(client) = self.clients.remove(token) else { return };
         self.env.hub.forget_client(client.id);
@@ -144,7 +144,7 @@ impl Relay {
         self.profiles.release(client.profile);
     }
 
-    /// Closes a client without an answer to the command that it waits for. Earlier replies still reach it.
+    /// Closes a client without a reply to its blocking command. Earlier replies are still sent.
     pub(crate) fn hang_up(&mut self, token: Token) {
         if let Some(client) = self.clients.get_mut(token) {
             client.flow.is_mute = true;

@@ -11,13 +11,13 @@ use crate::link::{LinkId, Purpose, RETRY_MS};
 use crate::pending::retries::Retry;
 use crate::request::refusal_among;
 
-/// How much further than it has come a reply may grow before it is looked at again (bytes).
+/// How many more bytes of an incomplete reply are read before the reply is scanned again.
 const PARTIAL_BYTES_MORE: usize = 1 << 20;
-/// Clients that have filled a queue go on when it is this short (bytes).
+/// Clients that have filled a queue continue when the queue is this short (bytes).
 const QUEUE_BYTES_LOW: usize = 8 << 20;
 
 impl Relay {
-    /// Takes what a node has said.
+    /// Processes all complete replies that a node has sent.
     pub(crate) fn receive(&mut self, id: LinkId, token: Token) {
         let input = self.net.take_input(token);
         let mut at = 0;
@@ -65,7 +65,7 @@ impl Relay {
         }
     }
 
-    /// Takes a reply to what the link was asked first.
+    /// Takes the reply to the oldest request of the link.
     #[inline]
     fn take_next(&mut self, id: LinkId, reply: &[u8]) {
         let link = &mut self.links[id];
@@ -85,7 +85,7 @@ impl Relay {
         }
     }
 
-    /// All replies to the next due are here, and one of them may say that a command was not carried out.
+    /// Takes all replies to the next due. One of the replies may be a refusal.
     #[cold]
     fn take_replies(&mut self, id: LinkId, replies: &[u8]) {
         let queue = &self.links[id].queue;
@@ -98,7 +98,7 @@ impl Relay {
         if refusal.is_some()
             && matches!(link.purpose, Purpose::Listen { .. } | Purpose::Monitor { .. })
         {
-            // It is asked again by the next connection.
+            // The next connection repeats the request.
             self.lose_link(id);
             if let Some(link) = self.links.get_mut(id) {
                 link.retry_ms = self.env.now_ms + RETRY_MS;
@@ -147,7 +147,7 @@ impl Relay {
         self.lose_link(id);
     }
 
-    /// Lets clients go on that have filled the queue of a link.
+    /// Resumes the clients that have filled the queue of a link, if that queue is short again.
     pub(super) fn wake_waiting(&mut self, id: LinkId) {
         let Some(link) = self.links.get_mut(id) else { return };
         if !link.waiting.is_empty() && link.queue.length() <= QUEUE_BYTES_LOW {

@@ -1,16 +1,16 @@
-//! Reads that replicas answer (`read-replicas`), so that a master does not have to.
+//! Sends reads to replicas (`read-replicas`), to take load off the masters.
 //!
 //! ```text
 //!   GET k --> whose turn is it?
 //!               master   --> the link that all clients share
-//!               replica  --> POLLUX READ 5-7 1000, if it was told something else before; GET k
-//!                              `- BEHIND, LAGGING, MOVED: the master is asked
-//!   after the requests of a turn: POLLUX POSITION --> what the clients have seen (`seen`)
+//!               replica  --> POLLUX READ 5-7 1000, if the required position has changed; GET k
+//!                              `- BEHIND, LAGGING, MOVED: the read goes to the master
+//!   after the requests of a turn: POLLUX POSITION --> the positions that clients have seen (`link::positions`)
 //! ```
 //!
 //! Invariants
-//! - Only replicas of the routes are asked, and only by links that are ready: nobody waits for one that is gone.
-//! - What a replica does not answer is asked of the master: a client hears of neither.
+//! - Reads go only to replicas of the routes, and only on links that are ready. No client waits for a replica that is gone.
+//! - A read that a replica does not answer goes to the master, and the client does not notice.
 
 use std::collections::HashMap;
 use std::mem;
@@ -30,32 +30,32 @@ use crate::pending::retries::Retry;
 use crate::settings::ReplicaReads;
 
 const POSITION: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$8\r\nPOSITION\r\n";
-/// A replica that leaves a read without an answer for this long is left, ms.
+/// The link to a replica is closed if a read stays unanswered for this long, ms.
 const SILENCE_MS_MAX: u64 = 1000;
 /// A link that was not used for this long is closed, ms.
 const IDLE_MS_MAX: u64 = 60_000;
-/// How long a replica is asked nothing after its link was lost, ms.
+/// How long a replica gets no reads after its link was lost, ms.
 const REST_AFTER_LOSS_MS: u64 = 1000;
-/// The same after it has said that its data is too old, or that it has none yet.
+/// How long a replica gets no reads after it has reported that its data is too old or missing, ms.
 const REST_AFTER_LAG_MS: u64 = 100;
 
-/// What a worker knows of replicas that are read from.
+/// A worker's links to replicas, and the order in which nodes answer reads.
 #[derive(Debug)]
 pub(crate) struct Replicas {
     settings: ReplicaReads,
-    /// By the id of the command: whether replicas answer it.
+    /// Whether replicas answer a command, indexed by the command's id.
     answered: Vec<bool>,
     links: HashMap<(ProfileId, NodeId), LinkId>,
-    /// Who is asked nothing until this time on the clock of the worker.
+    /// Replicas that get no reads, each until this time on the clock of the worker.
     resting: HashMap<NodeId, u64>,
-    /// The place of the next turn, by the place of the shard.
+    /// The round-robin counter of each shard, by the place of the shard.
     turns: Vec<usize>,
-    /// Reads that each node has answered, or a master was asked for, since they were reported.
+    /// The number of reads of each node since the last report to the hub.
     reads: HashMap<NodeId, u64>,
 }
 
-/// Whether replicas answer a command: it reads keys, and neither a cursor, nor a script that was loaded, nor the time of the last
-/// access has to be the same there.
+/// Whether replicas may answer a command. The command must read keys, and must not depend on a cursor, a loaded script or the
+/// time of the last access, which differ between nodes.
 fn is_answered(spec: &CommandSpec) -> bool {
     let is_of_master = spec.categories.contains(Category::Scripting)
         || spec.name.ends_with("scan")
@@ -81,9 +81,9 @@ impl Replicas {
         self.settings.are_on
     }
 
-    /// Whether replicas may be asked for this.
+    /// Whether this command may go to replicas.
     #[inline]
-    pub(crate) fn answer(&self, spec: &CommandSpec) -> bool {
+    pub(crate) fn may_answer(&self, spec: &CommandSpec) -> bool {
         self.settings.are_on && self.answered[spec.id.index()]
     }
 
@@ -91,12 +91,12 @@ impl Replicas {
         *self.reads.entry(node).or_default() += 1;
     }
 
-    /// What a replica is told first: position and lag of its data.
+    /// The arguments of the first POLLUX READ on a connection: the required position and the largest lag.
     pub(crate) fn first_terms(&self) -> (Position, u64) {
         (Position::default(), self.settings.lag_ms_max)
     }
 
-    /// The replica whose turn it is to answer reads of a shard; `None`: it is that of the master.
+    /// The replica that answers the next reads of a shard. `None`: the master answers them.
     fn next(&mut self, place: usize, route: &ShardRoute, now_ms: u64) -> Option<NodeId> {
         self.resting.retain(|_, until_ms| *until_ms > now_ms);
         let replicas = route.replicas.iter().map(|replica| replica.node);
@@ -113,13 +113,13 @@ impl Replicas {
     }
 }
 
-/// Of a request that a node answers with its position.
+/// The due of a request that a node answers with its position.
 fn position_due(request: &[u8], now_ms: u64) -> Due {
     Due { to: Recipient::Position, ..Due::own(request.len(), now_ms) }
 }
 
 impl Relay {
-    /// The instance may want reads to be answered by others.
+    /// Applies a change of `read-replicas` and its related settings.
     pub(crate) fn apply_replica_settings(&mut self) {
         let wanted = self.env.view.settings.replica_reads;
         let former = mem::replace(&mut self.replicas.settings, wanted);
@@ -131,13 +131,13 @@ impl Relay {
                 client.reading = ReadState::with_past();
             }
         }
-        // What is under way is answered before anything is asked in the new way.
+        // Each client waits for its requests in flight before it sends reads in the new way.
         self.router.epoch += 1;
         let links: Vec<LinkId> = self.replicas.links.values().copied().collect();
         links.into_iter().for_each(|id| self.leave_replica(id));
     }
 
-    /// Asks whoever is to answer a read of a client: a replica, or the master of the shard at `place`.
+    /// Sends a client's read to a replica, or to the master of the shard at `place`.
     pub(crate) fn send_read(
         &mut self,
         token: Token,
@@ -168,16 +168,16 @@ impl Relay {
         self.send_to_shard(profile, place, due, request)
     }
 
-    /// The link to the replica that is to answer; `None`: the master is.
+    /// The link to the replica that gets this read. `None`: the master gets the read.
     fn choose_replica(&mut self, token: Token, profile: ProfileId, place: usize) -> Option<LinkId> {
         let (route, now_ms) = (self.router.map.shard(place), self.env.now_ms);
         let shard = route.shard;
         let client = self.clients.get_mut(token)?;
-        // It must not read what was there before it began to watch, or before it was told of a change. And what it tracks is
-        // remembered by masters alone.
+        // Such a client must not read data that is older than its WATCH, or than a message that it has received. Also, only
+        // masters track keys.
         let is_session =
             client.watch.is_some() || client.subscriptions.is_some() || client.tracking.is_some();
-        // Replicas say nothing about slots that move.
+        // Replicas do not answer for moving slots.
         let is_for_master = is_session || self.router.map.is_second(place);
         let wanted = match is_for_master || client.reading.needs_masters(now_ms) {
             true => None,
@@ -185,13 +185,13 @@ impl Relay {
         };
         let ready = wanted.and_then(|node| self.ready_link(shard, profile, node));
         let client = self.clients.get_mut(token)?;
-        let needed = client.reading.ask(shard, ready.map(|(_, connection)| connection))?;
+        let needed = client.reading.note_read(shard, ready.map(|(_, connection)| connection))?;
         let (id, _) = ready?;
         self.require(id, needed);
         Some(id)
     }
 
-    /// The link to a replica, with its connection, if it can be asked now. Otherwise it will be a moment later.
+    /// The link to a replica and its connection, if the link is ready. Otherwise the link connects at the end of the turn.
     fn ready_link(
         &mut self,
         shard: ShardId,
@@ -216,7 +216,7 @@ impl Relay {
         None
     }
 
-    /// Has a replica answer what follows only if it has `position`.
+    /// Makes a replica answer the following reads only if it has reached `position`.
     fn require(&mut self, id: LinkId, position: Position) {
         let Some(needed) = self.links[id].node_position.require(position) else { return };
         let mut request = Vec::new();
@@ -224,7 +224,7 @@ impl Relay {
         self.push(id, position_due(&request, self.env.now_ms), &request);
     }
 
-    /// Asks a node, after the requests that it is about to get, how new the data is that its replies have shown.
+    /// Queues POLLUX POSITION after the requests of this turn, to learn how new the data in their replies is.
     pub(super) fn request_position(&mut self, id: LinkId) {
         let link = &mut self.links[id];
         if link.purpose.is_for_all() && mem::take(&mut link.node_position.is_due) {
@@ -232,13 +232,13 @@ impl Relay {
         }
     }
 
-    /// Takes the answer to POLLUX POSITION and POLLUX READ: what was answered before shows nothing newer.
+    /// Takes the reply to POLLUX POSITION or POLLUX READ. No earlier reply on the link shows newer data.
     pub(super) fn take_position(&mut self, id: LinkId, reply: &[u8]) {
         let Link { shard, purpose, node_position, .. } = &mut self.links[id];
         let lane = Lane::link(*purpose);
         let text = std::str::from_utf8(reply).ok().and_then(|text| text.strip_prefix('+'));
         let position = text.and_then(|text| text.trim_end().parse::<Position>().ok());
-        // A node of an older version does not say it, nor does one that has no role: nobody knows how new its answers are.
+        // A node of an older version, or without a role, reports no position. The age of its replies stays unknown.
         let Some(position) = position else { return node_position.answered.clear() };
         node_position.reached = position;
         for (token, reply) in node_position.answered.drain(..) {
@@ -263,7 +263,7 @@ impl Relay {
             return;
         };
         let lane = Lane::link(*purpose);
-        let number = client.reading.hear(*shard, lane, connection.token, due.only_reads);
+        let number = client.reading.note_reply(*shard, lane, connection.token, due.only_reads);
         if purpose.is_for_all() {
             node_position.answered.push((token, number));
         }
@@ -274,7 +274,7 @@ impl Relay {
 
     /// A replica has refused a read: `replies` says why.
     pub(super) fn take_refusal(&mut self, id: LinkId, due: Due, request: &[u8], replies: &[u8]) {
-        // One that has not heard of a write yet, or has slots that move, answers other reads as before.
+        // A replica that lacks one write, or has moving slots, can still answer other reads.
         let is_about_this = replies.starts_with(b"-BEHIND ") || replies.starts_with(b"-MOVED ");
         if !is_about_this && let Purpose::Replica { node } = self.links[id].purpose {
             self.replicas.resting.insert(node, self.env.now_ms + REST_AFTER_LAG_MS);
@@ -282,7 +282,7 @@ impl Relay {
         self.retry_at_master(id, due, request);
     }
 
-    /// A replica has not answered a read: the master of its shard is asked.
+    /// Sends a read that a replica has not answered to the master of the shard.
     fn retry_at_master(&mut self, id: LinkId, due: Due, request: &[u8]) {
         let link = &self.links[id];
         let (shard, profile) = (link.shard, link.profile);
@@ -303,7 +303,7 @@ impl Relay {
         }
     }
 
-    /// Closes the link to a replica. What it has not answered is asked of the master.
+    /// Closes the link to a replica. Its unanswered reads go to the master.
     pub(crate) fn leave_replica(&mut self, id: LinkId) {
         let Some(link) = self.links.get_mut(id) else { return };
         let unanswered = link.queue.take_all();
@@ -318,7 +318,7 @@ impl Relay {
         self.remove_link(id);
     }
 
-    /// The same, and it gets some time to come back.
+    /// Like [`Relay::leave_replica`]. The replica also gets no reads for a while.
     pub(super) fn lose_replica(&mut self, id: LinkId) {
         if let Purpose::Replica { node } = self.links[id].purpose {
             debug!(%node, "a replica is not read from for a while");
@@ -327,7 +327,7 @@ impl Relay {
         self.leave_replica(id);
     }
 
-    /// Leaves replicas that hang, and closes links that nobody uses. Tells the other workers who has answered how many reads.
+    /// Closes the links to replicas that hang, and unused links. Reports the numbers of reads to the hub.
     pub(crate) fn check_replicas(&mut self) {
         if !self.replicas.reads.is_empty() {
             self.env.hub.add_reads(self.replicas.reads.drain());

@@ -1,15 +1,15 @@
-//! Requests that no shard has carried out yet: they are asked again, where their keys are by then.
+//! Retries requests that no shard has run yet, at the shard that has their keys by then.
 //!
 //! ```text
-//!   MOVED, and the map has learned from it ---------------> asked again in this turn
-//!   READONLY, LOADING; a slot that nobody has at present --> RETRY_MS later, or with the next routes
-//!                                                            PATIENCE_MS after the client has asked: an error
+//!   MOVED, and the map has learned from it ---------------> retried in this turn
+//!   READONLY, LOADING; a slot that no shard serves -------> RETRY_MS later, or with the next routes
+//!                                                            PATIENCE_MS after the request was read: an error
 //! ```
 //!
 //! Invariants
-//! - They are asked again in the order in which they came back, all at once, and their clients ask nothing new before they are
-//!   answered. So of one client's requests none overtakes another.
-//! - What is in here was not carried out, or only reads.
+//! - All retries are sent together, in the order in which they were refused. Their clients send no new requests until the retries
+//!   are answered, so no request of a client overtakes another.
+//! - A request that is retried has not run, or only reads.
 
 use base::Slot;
 use catalog::CommandSpec;
@@ -31,18 +31,18 @@ use crate::split::reads_streams;
 
 /// How often a request is sent to another node without a pause.
 const REDIRECTS_MAX: u8 = 2;
-/// How often a request may be split again. Each time a slot is known better, so only a mistake gets this far.
+/// How often a request may be split again. Each split corrects a slot in the map, so only a bug reaches this bound.
 const NESTING_MAX: usize = Slot::COUNT;
 const KEYS_SCATTERED: ErrorReply =
     ErrorReply::new("TRYAGAIN The keys of this command have just been given to several shards");
 
 impl Relay {
-    /// A request has to wait for better times.
+    /// Retries a request after [`RETRY_MS`].
     pub(super) fn retry_later(&mut self, retry: Retry) {
         self.schedule_retry(retry, self.env.now_ms + RETRY_MS);
     }
 
-    /// Has a request asked when somebody serves its slots.
+    /// Keeps a request as a retry, because no shard serves its slots at present.
     pub(crate) fn postpone(
         &mut self,
         profile: ProfileId,
@@ -68,13 +68,13 @@ impl Relay {
         self.retries.push(retry, at_ms);
     }
 
-    /// A node has not carried out a request, or a part of it: `replies` says which. `first` is the first of them.
+    /// Retries the commands of a request that a node has refused. `replies` shows which commands; `first` is the first refusal.
     pub(super) fn retry_refused(&mut self, mut retry: Retry, replies: &[u8], first: Refusal) {
         retry.due.refusals = retry.due.refusals.saturating_add(1);
         let at_ms = match first {
             Refusal::Moved(slot, address) => {
                 self.router.learn(slot, address);
-                // Two nodes that send it to each other have different routes: that takes its time.
+                // Two nodes that redirect to each other have different routes, and need time to agree.
                 let is_known = retry.due.refusals <= REDIRECTS_MAX
                     && (self.router.owner_id(slot) != retry.shard || self.router.has_new_masters);
                 if is_known { self.env.now_ms } else { self.env.now_ms + RETRY_MS }
@@ -91,7 +91,7 @@ impl Relay {
         });
     }
 
-    /// Has the commands of a request asked each by itself, but for those whose reply `done` knows.
+    /// Retries each command of a request separately, except the commands for which `done` returns a reply.
     fn retry_one_by_one(
         &mut self,
         retry: Retry,
@@ -116,7 +116,7 @@ impl Relay {
         }
     }
 
-    /// Asks again what is due to be.
+    /// Sends the retries whose time has come, and fails those that have waited too long.
     pub(crate) fn send_due_retries(&mut self) {
         for retry in self.retries.take_due(self.env.now_ms) {
             let profile = retry.profile;
@@ -147,12 +147,12 @@ impl Relay {
         }
     }
 
-    /// Asks a request where its keys are now. Returns it if nobody has them.
+    /// Sends a retry to the shard that has its keys now. Returns the retry if no shard has them.
     fn send_retry(&mut self, retry: Retry) -> Option<Retry> {
         let commands = parse_commands(&retry.request);
-        let home = self.router.home(&commands, retry.shard);
+        let destination = self.router.destination(&commands, retry.shard);
         let Retry { profile, dedicated_to, due, ref request, .. } = retry;
-        match home {
+        match destination {
             Destination::Nobody => return Some(retry),
             Destination::Shard(place) => match dedicated_to {
                 None => {
@@ -177,7 +177,7 @@ impl Relay {
                     self.divide(to, profile, options, spec, &request);
                 } else if let Some(rounds) = rounds::rounds_of(&commands, &self.router) {
                     if !rounds.are_several() {
-                        // Nobody has one of the slots at present.
+                        // No shard serves one of the slots at present.
                         return Some(retry);
                     }
                     self.send_in_rounds(dedicated_to, profile, due, rounds);

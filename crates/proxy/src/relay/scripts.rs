@@ -11,7 +11,7 @@ use crate::pending::lookups::TRACKED_COUNT_MAX;
 use crate::scripts::{Sha, parse_sha};
 use crate::split::Raw;
 
-/// How a request of [`Worker::teach`] begins.
+/// The beginning of the requests that [`Relay::preload_scripts`] queues.
 const LEARN: &[u8] = b"*5\r\n$6\r\nPOLLUX\r\n$5\r\nLEARN\r\n";
 
 /// The scripts that the commands of a request call by their SHA-1.
@@ -31,7 +31,7 @@ fn called_scripts(request: &[u8]) -> Vec<Sha> {
 }
 
 impl Relay {
-    /// Queues the scripts that a request calls, unless the connection of the link has had them.
+    /// Queues the scripts that a request calls, unless they were sent on this connection already.
     #[cold]
     pub(super) fn preload_scripts(&mut self, id: LinkId, request: &[u8]) {
         let link = &mut self.links[id];
@@ -54,7 +54,7 @@ impl Relay {
         }
     }
 
-    /// The link has a new connection, perhaps to a new master, and has sent nothing on it yet.
+    /// Queues the scripts again for a new connection, which may lead to a new master and has sent nothing yet.
     pub(super) fn preload_scripts_again(&mut self, id: LinkId) {
         let link = &mut self.links[id];
         if mem::take(&mut link.sent_scripts).is_empty() {
@@ -70,7 +70,8 @@ impl Relay {
         }
     }
 
-    /// Forgets the scripts of a request that has met NOSCRIPT: they were flushed or evicted. The next call looks for them again.
+    /// Forgets the scripts of a request that failed with NOSCRIPT: they were flushed or evicted. The next call looks them up
+    /// again.
     pub(super) fn note_missing_scripts(&self, request: &[u8], replies: &[u8]) {
         const ERROR: &[u8] = b"-NOSCRIPT ";
         let called_scripts = called_scripts(request);

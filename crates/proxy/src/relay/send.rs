@@ -31,16 +31,16 @@ use crate::link::{
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::request::is_transaction;
 
-/// Requests (bytes) that wait for a shard above which who asks it is not heard.
+/// A client whose request makes a link's queue longer than this (bytes) must wait.
 pub(crate) const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// A node that is not connected to by then is tried again.
+/// The timeout of one attempt to connect to a node.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
-/// Bytes that a connection is given beyond what it has sent: the rest stays in the queue, and has certainly not left.
+/// The most unsent bytes that a connection is given. The rest stays in the queue, and has certainly not left the process.
 const HANDED_BYTES_MAX: usize = 1 << 20;
 const MONITOR: &[u8] = b"*1\r\n$7\r\nMONITOR\r\n";
 
 impl Relay {
-    /// Asks the shard at `place`, by the link that all clients of the profile share.
+    /// Queues a request for the shard at `place`, on the link that all clients of the profile share.
     #[inline]
     pub(crate) fn send_to_shard(
         &mut self,
@@ -57,7 +57,7 @@ impl Relay {
             None if self.router.map.is_second(place)
                 && self.profiles.key(profile).tracker.is_some() =>
             {
-                // Only its own requests wait behind what is held.
+                // A tracking client has its own links, so a held command delays no other client.
                 return self.send_to_shard(
                     profile,
                     self.router.map.first_place(place),
@@ -80,7 +80,7 @@ impl Relay {
         id
     }
 
-    /// Asks for a client that has said CLIENT CACHING: both go in one piece, so that also a shard that is asked again hears both.
+    /// Queues CLIENT CACHING and the request as one unit, so that a retry also repeats both.
     fn send_with_caching(
         &mut self,
         profile: ProfileId,
@@ -93,7 +93,7 @@ impl Relay {
         let is_no = client.and_then(Client::tracked).is_some_and(|it| it.mode == Mode::OptOut);
         let profile = self.profiles.hold_key(key);
         if !due.only_reads && !is_transaction(request) {
-            // Nothing that writes is remembered.
+            // Shards do not track writes.
             let link = self.send_to_shard(profile, place, due, request);
             self.profiles.release(profile);
             return link;
@@ -104,7 +104,7 @@ impl Relay {
         bytes.extend_from_slice(request);
         let Due { to, only_reads, since_ms, .. } = due;
         let options = PartOptions { only_reads, dedicated_to: None, since_ms };
-        let answer = Answer { to, profile, options, plan: Plan::BehindFirst };
+        let answer = Answer { to, profile, options, plan: Plan::SkipFirst };
         let to = Recipient::Part { gather: self.gathers.insert(answer, 1), part: 0 };
         let due = Due { to, length: bytes.len(), replies: due.replies + 1, ..due };
         self.send_to_shard(profile, place, due, &bytes)
@@ -131,7 +131,7 @@ impl Relay {
         }
     }
 
-    /// The client has filled the queue of a shard: it goes on when there is room.
+    /// The client has filled the queue of a link, and continues when there is room.
     #[cold]
     pub(crate) fn await_link(&mut self, token: Token, link: LinkId) {
         if let Some(client) = self.clients.get_mut(token) {
@@ -140,7 +140,7 @@ impl Relay {
         }
     }
 
-    /// The same for a link that was asked a part of a request.
+    /// Makes the client of a part wait, if that part has filled the queue of a link.
     fn bound_parts(&mut self, part: Recipient, link: LinkId) {
         if self.links[link].queue.length() > QUEUE_BYTES_MAX
             && let Some(token) = self.gathers.client_of(part)
@@ -159,7 +159,7 @@ impl Relay {
     ) {
         let command = scope.words()[usize::from(!begins)];
         let (mut request, mut replies) = (Vec::new(), 0);
-        // One by one, so that each has a reply, also if that is an error.
+        // One command for each name, so that each name has a reply even if that reply is an error.
         for name in names {
             if begins && to == Recipient::Follower {
                 encode_command(&mut request, &[b"POLLUX", b"MISSED"]);
@@ -177,7 +177,7 @@ impl Relay {
         self.push(id, due, MONITOR);
     }
 
-    /// Asks the shard at `place` by a link that nobody else uses meanwhile.
+    /// Queues a request for the shard at `place` on a dedicated link.
     pub(crate) fn send_dedicated(
         &mut self,
         client: Token,
@@ -186,7 +186,7 @@ impl Relay {
         due: Due,
         request: &[u8],
     ) {
-        // XREAD may need that, and it changes nothing.
+        // XREAD may need the ends of its streams first. Asking for them changes nothing.
         if due.only_reads && self.resolve_stream_ends(client, profile, place, due, request) {
             return;
         }
@@ -194,7 +194,7 @@ impl Relay {
         self.push(id, due, request);
     }
 
-    /// A link to the shard at `place` for this purpose alone.
+    /// A dedicated link to the shard at `place`: a free link, or a new link.
     pub(crate) fn open_dedicated(
         &mut self,
         profile: ProfileId,
@@ -203,7 +203,8 @@ impl Relay {
     ) -> LinkId {
         let shard = self.router.map.shard(place).shard;
         let user = &self.profiles.key(profile).user;
-        // Of the same user: should that one be gone, the link is closed, and is not that of somebody else.
+        // Only a link of the same user fits. If a user is deleted, the node closes that user's links, and no other user must be
+        // on them.
         let fits =
             |link: &Link| link.shard == shard && self.profiles.key(link.profile).user == *user;
         let id = match self.links.take_free(fits) {
@@ -232,7 +233,7 @@ impl Relay {
         id
     }
 
-    /// Takes a link back that has done what it was asked.
+    /// Releases a dedicated link whose only request is answered.
     pub(super) fn release_if_done(&mut self, id: LinkId) {
         let is_done = self.links.get(id).is_some_and(|link| {
             let is_last = matches!(link.purpose, Purpose::Once { .. } | Purpose::Exec { .. });
@@ -243,7 +244,7 @@ impl Relay {
         }
     }
 
-    /// Keeps a link for the next client, if it is of any use. No reply may be due.
+    /// Keeps a dedicated link for the next client, or closes it. No reply may be due.
     pub(crate) fn release_link(&mut self, id: LinkId) {
         let Some(former) = self.links.keep_free(id, self.env.now_ms) else {
             return self.remove_link(id);
@@ -253,7 +254,7 @@ impl Relay {
         }
     }
 
-    /// Sends what clients and nodes are to hear.
+    /// Sends the queued requests to nodes, and the written replies to clients.
     pub(crate) fn flush(&mut self) {
         let mut listed = mem::take(&mut self.links.to_send);
         for id in &listed {
@@ -262,7 +263,7 @@ impl Relay {
         self.net.flush();
         listed.retain(|id| self.links.is_unfinished(*id, &self.net));
         self.links.to_send = listed;
-        // Large buffers that were sent are freed here: a proxy has nobody else to do it.
+        // Large buffers that were sent are freed here, because a proxy has no background thread for that.
         drop(self.net.take_spent());
     }
 
@@ -275,7 +276,8 @@ impl Relay {
         }
         let Link { connection, queue, .. } = &mut self.links[id];
         let Some(connection) = connection else { return };
-        // Until `is_unfinished` looks after the flush: if that breaks the connection, nobody knows what has left.
+        // Until `is_unfinished` checks after the flush, all bytes count as sent. If the flush breaks the connection, any of
+        // them may have left.
         connection.unsent = 0;
         let room = HANDED_BYTES_MAX.saturating_sub(self.net.output_pending(connection.token));
         if queue.unhanded() == 0 || room == 0 {

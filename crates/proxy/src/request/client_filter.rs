@@ -4,19 +4,19 @@ use base::number::parse_i64;
 use catalog::Args;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
-/// What is wanted of which clients.
+/// Selects the clients that CLIENT LIST or CLIENT KILL applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ClientFilter {
-    /// They are closed and counted; else listed.
+    /// The clients are closed and counted, not listed.
     pub(crate) kills: bool,
     pub(crate) ids: Option<Vec<i64>>,
     pub(crate) kind: Option<Kind>,
     pub(crate) address: Option<Vec<u8>>,
     pub(crate) local_address: Option<Vec<u8>>,
     pub(crate) user: Option<Vec<u8>>,
-    /// This one is left out.
+    /// The id of a client that is never selected (SKIPME).
     pub(crate) spared: Option<u64>,
-    /// Who asks.
+    /// The id of the client that sent the command.
     pub(crate) caller: u64,
 }
 
@@ -92,11 +92,11 @@ pub(crate) enum Kind {
     Other,
 }
 
-/// How the answers of the workers become a reply.
+/// How the results of the workers become one reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ClientsReply {
     Listed(Protocol),
-    /// `CLIENT KILL ip:port` says OK, or that there is no such client; the other form tells how many there were.
+    /// `CLIENT KILL ip:port` replies OK or an error. The other form replies with the number of closed clients.
     Killed {
         is_old_form: bool,
     },

@@ -15,7 +15,7 @@ use crate::split::reads_streams;
 
 pub(crate) const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");
-/// For what was parsed before, by other limits.
+/// Limits for parsing a request again: the first parse has checked the real limits.
 pub(crate) const NO_LIMITS: RequestLimits = RequestLimits {
     bulk_bytes_max: usize::MAX,
     args_count_max: usize::MAX,
@@ -26,7 +26,7 @@ pub(crate) const NO_LIMITS: RequestLimits = RequestLimits {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request<'a> {
     pub(crate) args: Args<'a>,
-    /// As nodes read it: an array of strings.
+    /// The request in the form that nodes read: an array of strings.
     pub(crate) bytes: &'a [u8],
 }
 
@@ -75,13 +75,13 @@ pub(crate) fn parse_commands(request: &[u8]) -> Vec<Command> {
     found
 }
 
-/// Whether the commands of a request belong together: a transaction, or a command behind CLIENT CACHING.
+/// Whether the commands of a request must stay together: a transaction, or a command after CLIENT CACHING.
 pub(crate) fn is_transaction(request: &[u8]) -> bool {
     let first = parse_commands(request).first().and_then(|first| first.spec);
     first.is_some_and(|spec| matches!(spec.name, "multi" | "client|caching"))
 }
 
-/// Replies that stand one behind the other.
+/// Splits consecutive replies.
 pub(crate) fn split_replies(replies: &[u8]) -> Vec<&[u8]> {
     let (mut found, mut rest) = (Vec::new(), replies);
     while let Ok(Some(length)) = ReplyScanner::default().find_end(rest) {
@@ -92,12 +92,12 @@ pub(crate) fn split_replies(replies: &[u8]) -> Vec<&[u8]> {
     found
 }
 
-/// The last of some replies: that to EXEC stands behind those to MULTI and to the queued commands.
+/// The last of consecutive replies. For a transaction, that is the reply to EXEC.
 pub(crate) fn last_reply(replies: &[u8]) -> &[u8] {
     split_replies(replies).pop().unwrap_or_default()
 }
 
-/// What the first of some replies says that tells of a command that was not carried out.
+/// The first refusal among the replies to `request`.
 #[cold]
 pub(crate) fn refusal_among(replies: &[u8], request: &[u8]) -> Option<Refusal> {
     let replies = split_replies(replies);
@@ -110,18 +110,18 @@ pub(crate) fn refusal_among(replies: &[u8], request: &[u8]) -> Option<Refusal> {
     first(commands.len() == 1 && commands.iter().any(is_script))
 }
 
-/// Whether the command waits: XREAD and XREADGROUP do with BLOCK.
+/// Whether the command may block. XREAD and XREADGROUP block only with BLOCK.
 pub(crate) fn may_wait(spec: &CommandSpec, args: &Args<'_>) -> bool {
     !reads_streams(spec) || block_at(args).is_some()
 }
 
-/// What a command replies that has waited in vain, where no node can be asked.
+/// The reply of a blocking command after its timeout. The proxy uses this when no node can give the reply.
 pub(crate) fn timeout_reply(request: &[u8], protocol: Protocol) -> Vec<u8> {
     let spec = parse_commands(request).first().and_then(|first| first.spec);
     let mut text = Vec::new();
     let mut reply = ReplyWriter::new(&mut text, protocol);
     match spec.map_or("", |spec| spec.name) {
-        // Nobody has confirmed anything.
+        // No replica has confirmed anything.
         "wait" => reply.integer(0),
         "waitaof" => {
             reply.array(2);

@@ -1,5 +1,5 @@
-//! Errors by which a node says that it has not carried out a command. The client does not hear them: the command is asked
-//! elsewhere, or a little later.
+//! Errors by which a node says that it has not run a command. The client does not receive these errors: the proxy retries
+//! the command at another node, or a little later.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use base::Slot;
 
 use crate::map::parse_moved;
 
-/// Beginnings of what nodes say that cannot serve at the moment.
+/// Prefixes of the errors of a node that cannot serve at the moment.
 const NOT_NOW: &[&str] = &[
     "READONLY ",
     "LOADING ",
@@ -18,7 +18,7 @@ const NOT_NOW: &[&str] = &[
     "LAGGING ",
     "UNBLOCKED force unblock from blocking operation",
 ];
-/// The same word for word, but for what a script could say as well, after it has changed something.
+/// The exact errors that count as refusals of a script. A script can return the prefixes above itself, after it has written.
 const NOT_NOW_BEFORE_SCRIPTS: &[&str] = &[
     "READONLY Another node is the master now. Connect to the endpoint again",
     "READONLY The lease of this master has run out; another node may be the master by now",
@@ -30,14 +30,14 @@ const NOT_NOW_BEFORE_SCRIPTS: &[&str] = &[
 /// Why a command was not carried out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Refusal {
-    /// The slot is served where clients reach a node at this address.
+    /// The node with this client address serves the slot.
     Moved(Slot, SocketAddr),
     /// The node is no master, or not yet.
     NotNow,
 }
 
-/// What an error reply says of the command; `None`: it is an answer for the client. `is_script`: the command runs one, which makes
-/// errors of its own.
+/// The refusal that an error reply stands for. `None`: the reply is for the client. `is_script`: the command runs a script,
+/// which can return errors of its own.
 #[cold]
 pub(crate) fn refusal(reply: &[u8], is_script: bool) -> Option<Refusal> {
     let text = std::str::from_utf8(reply.strip_prefix(b"-")?).ok()?.trim_end_matches("\r\n");

@@ -1,4 +1,4 @@
-//! Which way each command goes: its class in the catalog, in the form in which every request asks.
+//! How each command is dispatched: its class in the catalog, in a table that is cheap to read for each request.
 
 use base::Slot;
 use catalog::routing::{Routing, routing};
@@ -6,7 +6,7 @@ use catalog::{Args, COMMANDS, Category, CommandSpec, Flag};
 
 use crate::map::Map;
 
-/// What is done with a command.
+/// Where a command goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dispatch {
     /// To the shard of the key, or channel, at this argument.
@@ -21,14 +21,14 @@ pub(crate) enum Dispatch {
     Any,
     /// The proxy answers.
     Here,
-    /// It needs a link of its own, or the proxy keeps the books.
+    /// The command needs a dedicated link, or changes state that the proxy keeps for the client.
     Session,
-    /// As an instance without support for clusters answers it.
+    /// The proxy replies like a server without cluster support.
     NoCluster,
     Refused(&'static str),
 }
 
-/// By the id of the command.
+/// The dispatch of each command, indexed by the command's id.
 #[derive(Debug)]
 pub(crate) struct DispatchTable(Vec<Dispatch>);
 
@@ -65,8 +65,8 @@ fn dispatch(spec: &CommandSpec) -> Dispatch {
     }
 }
 
-/// Whether others must not wait behind the command: it may wait for an event, for other nodes or for a disk. Nor must SCRIPT KILL
-/// wait behind the script that it is to end.
+/// Whether other requests must not queue after the command, because it may wait for an event, for other nodes or for a disk.
+/// SCRIPT KILL counts too: it must not queue after the script that it is to end.
 pub(crate) fn may_take_long(spec: &CommandSpec) -> bool {
     spec.has(Flag::Admin)
         || spec.has(Flag::Blocking)
@@ -80,14 +80,15 @@ pub(crate) fn only_reads(spec: &CommandSpec) -> bool {
     spec.has(Flag::Readonly) || !spec.has(Flag::Write) && is_question(spec)
 }
 
-/// Whether a command without flag has no effect either: scripts, transactions and messages may have.
+/// Whether a command without the flags `readonly` and `write` has no effect. Scripts, transactions and PUBLISH may have
+/// effects.
 fn is_question(spec: &CommandSpec) -> bool {
     let has_effects =
         [Category::Scripting, Category::Transaction, Category::Pubsub, Category::Admin];
     !has_effects.iter().any(|category| spec.categories.contains(*category))
 }
 
-/// Whether all that several shards are asked for the command is asked at once. Others write what they have read before.
+/// Whether all parts of a split command are sent at once. Other split commands read first, and write in a second round.
 pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
     let is_plain_write = matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "unlink");
     !spec.has(Flag::Write) || is_plain_write
@@ -96,12 +97,12 @@ pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
 /// Where the keys of a command are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Keys {
-    /// It has none, or does not say where they are: any shard can tell what is wrong.
+    /// The command has no keys, or its key positions are invalid. Any shard can reply.
     None,
     OneSlot(Slot),
     /// In several slots of the shard at this place.
     OneShard(usize),
-    /// In several shards, or in slots that nobody has at present.
+    /// In several shards, or in slots that no shard serves at present.
     Scattered,
 }
 
@@ -119,7 +120,7 @@ impl Keys {
         keys
     }
 
-    /// The same with another key, which is in `slot`.
+    /// Adds another key, which is in `slot`.
     pub(crate) fn with(self, slot: Slot, map: &Map) -> Keys {
         match self {
             Keys::None => Keys::OneSlot(slot),

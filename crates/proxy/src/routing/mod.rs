@@ -27,18 +27,18 @@ use dispatch::{Dispatch, DispatchTable, Keys};
 use crate::map::Map;
 use crate::request::{Command, parse_commands};
 
-/// Which slots a request may be about.
+/// Which slots a request may touch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reach {
-    /// Those that stay where they are.
+    /// Slots that stay at their shard.
     Staying,
-    /// Those that are about to be another shard's.
+    /// Slots that are moving to another shard.
     Moving,
     /// Both.
     All,
 }
 
-/// That of two requests together. `None`: it is about no data.
+/// The reach of two requests together. `None` stands for a request that touches no data.
 pub(crate) fn join(one: Option<Reach>, other: Option<Reach>) -> Option<Reach> {
     match (one, other) {
         (Some(one), Some(other)) if one != other => Some(Reach::All),
@@ -46,17 +46,17 @@ pub(crate) fn join(one: Option<Reach>, other: Option<Reach>) -> Option<Reach> {
     }
 }
 
-/// Whether a command may be about keys that it does not name. Shards hold it whatever slots they give away.
+/// Whether a command may touch keys that it does not name. A shard holds such a command whichever slots are moving.
 fn names_not_all_keys(spec: &CommandSpec) -> bool {
     let is_script = spec.has(Flag::NoMandatoryKeys);
     is_script || spec.keys.is_empty() && spec.has(Flag::Write)
 }
 
-/// Where a request is to be asked.
+/// Where a retry goes.
 pub(crate) enum Destination {
     /// The place of the shard.
     Shard(usize),
-    /// In several shards, or in slots that nobody has.
+    /// In several shards, or in slots that no shard serves.
     Scattered,
     Nobody,
 }
@@ -105,8 +105,8 @@ impl Router {
         self.map.owner(slot).map(|place| self.map.shard(place).shard)
     }
 
-    /// Where the keys of some commands are; without keys the shard that was asked before.
-    pub(crate) fn home(&self, commands: &[Command], shard: Option<ShardId>) -> Destination {
+    /// The shard that has the keys of these commands. Commands without keys go to the same `shard` as before.
+    pub(crate) fn destination(&self, commands: &[Command], shard: Option<ShardId>) -> Destination {
         let mut keys = Keys::None;
         for command in commands {
             let Some(spec) = command.spec else { continue };
@@ -117,7 +117,7 @@ impl Router {
                 keys = keys.with(slot, &self.map);
             } else {
                 let found = |at: usize, _| keys = keys.with(Slot::of(args.key(at)), &self.map);
-                // A command that does not say where its keys are is wrong: any shard can tell why.
+                // A command with invalid key positions goes to any shard, which replies with the error.
                 let _ = catalog::keys(spec, &args, found);
             }
         }
@@ -142,13 +142,13 @@ impl Router {
         if let Dispatch::Key(at) = self.dispatch.of(spec) {
             add(usize::from(at));
         } else {
-            // A command that does not say where its keys are is wrong: any shard can tell why.
+            // A command with invalid key positions goes to any shard, which replies with the error.
             let _ = catalog::keys(spec, args, |at, _| add(at));
         }
         reach
     }
 
-    /// The same of a command with a key in this slot.
+    /// The reach of a command with a key in this slot.
     pub(crate) fn reach_on(&self, spec: &CommandSpec, slot: Option<Slot>) -> Option<Reach> {
         let is_moving = slot.map(|slot| self.map.is_moving(slot));
         match is_moving {
@@ -159,13 +159,13 @@ impl Router {
         }
     }
 
-    /// The place by which the shard at `place` is asked for a command with a key in this slot, or without a key.
+    /// The first or second place of the shard at `place`, for a command with a key in this slot or without a key.
     #[cold]
     pub(crate) fn place_on(&self, place: usize, spec: &CommandSpec, slot: Option<Slot>) -> usize {
         self.place_for(place, self.reach_on(spec, slot))
     }
 
-    /// The same for any request.
+    /// Like [`Router::place_on`], for any request.
     pub(crate) fn place_of_request(&self, place: usize, request: &[u8]) -> usize {
         if !self.map.gives(place) {
             return place;
@@ -175,7 +175,7 @@ impl Router {
         self.place_for(place, commands.iter().map(reach).fold(None, join))
     }
 
-    /// The same for one that is asked again.
+    /// Like [`Router::place_on`], for a retry.
     pub(crate) fn place_of_retry(&self, place: usize) -> usize {
         self.place_for(place, Some(Reach::All))
     }

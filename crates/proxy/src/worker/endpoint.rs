@@ -16,18 +16,18 @@ use crate::link::positions::ReadState;
 use crate::metrics::Counts;
 use crate::relay::Relay;
 
-/// Between two lines about clients that were refused, ms.
+/// The shortest time between two log lines about refused clients, ms.
 const REFUSED_LOG_MS: u64 = 60_000;
 
-/// An address that was asked for, and the listener there.
+/// The configured address, and its listener.
 type Open = (SocketAddr, ListenerId);
 
-/// Where the worker takes clients.
+/// The listeners of a worker.
 #[derive(Debug, Default)]
 pub(crate) struct Endpoint {
     plain: Option<Open>,
     encrypted: Option<Open>,
-    /// Why one of them is missing.
+    /// Why a listener is missing.
     pub(crate) trouble: Option<String>,
     /// How many clients the access rules have refused since the last log line about them, and the time of that line.
     refused: (u64, Option<u64>),
@@ -38,10 +38,9 @@ impl Endpoint {
     pub(crate) fn listeners(&self) -> [Option<ListenerId>; 2] {
         [self.plain, self.encrypted].map(|open| open.map(|(_, listener)| listener))
     }
-}
 
-impl Endpoint {
-    /// Listens where the instance wants it; tried again at each beat. No client is taken before there are routes.
+    /// Opens and closes listeners to match the settings. Called again at each beat. The worker does not listen before it has
+    /// routes.
     pub(super) fn update(&mut self, net: &mut Driver, env: &Env) {
         let settings = &env.view.settings;
         let is_wanted = env.view.phase == Phase::Serving
@@ -70,7 +69,7 @@ impl Endpoint {
         self.trouble = trouble;
     }
 
-    /// Where clients are taken, as the agent wants to hear it: `port 0` leaves the endpoint its address.
+    /// The address that is reported to the agent. With `port 0` only TLS listens, and the configured plain address is reported.
     pub(super) fn address(&self, net: &Driver, env: &Env) -> Option<SocketAddr> {
         match self.plain {
             Some((_, listener)) => net.local_address(listener),
@@ -81,7 +80,7 @@ impl Endpoint {
         }
     }
 
-    /// The log tells of clients that were refused: at once of the first, then once a minute.
+    /// Logs refused clients: the first at once, then once a minute.
     pub(super) fn log_refused(&mut self, net: &mut Driver, env: &Env, counts: &mut Counts) {
         let refused = net.take_refused();
         counts.connections_denied += refused.count;
@@ -96,7 +95,7 @@ impl Endpoint {
     }
 }
 
-/// Listens at the `wanted` address, and no more at another one; says why it cannot.
+/// Replaces the `open` listener by one at the `wanted` address, if they differ. The error says why listening failed.
 fn open_listener(
     open: Option<Open>,
     wanted: Option<SocketAddr>,
@@ -114,7 +113,7 @@ fn open_listener(
     let options = TcpOptions {
         backlog: env.view.settings.backlog,
         keepalive: env.view.settings.keepalive,
-        // Other workers are there, and other proxies of this host.
+        // Other workers and other proxies of this host listen at the same address.
         shares_address: true,
         is_guarded: true,
         ..TcpOptions::default()
@@ -128,7 +127,7 @@ fn open_listener(
     Ok(Some((address, listener)))
 }
 
-/// Lets a new connection in, or not.
+/// Admits or refuses a new connection.
 pub(super) fn accept(relay: &mut Relay, token: Token, peer: Address) {
     let settings = &relay.env.view.settings;
     let count = relay.env.hub.clients.fetch_add(1, Ordering::Relaxed);
@@ -148,7 +147,7 @@ pub(super) fn accept(relay: &mut Relay, token: Token, peer: Address) {
     if let Some(error) = refusal {
         relay.env.hub.clients.fetch_sub(1, Ordering::Relaxed);
         if relay.net.is_encrypted(token) {
-            // Nothing can be said before the handshake, and nobody shall make the proxy wait for that.
+            // No error can be sent before the TLS handshake, and a refused client must not make the proxy wait for a handshake.
             return relay.net.close(token);
         }
         if let Some(output) = relay.net.output(token) {

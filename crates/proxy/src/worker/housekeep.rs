@@ -10,9 +10,9 @@ use crate::relay::Relay;
 
 /// Buffers of a client that was silent for this long are given back, ms.
 const TRIM_AFTER_MS: u64 = 2000;
-/// Who is leaving, and takes none of its last replies for this long, does not hear the rest, ms.
+/// A client that is being closed has this long to read its last replies, ms.
 const LEAVING_MS_MAX: u64 = 60_000;
-/// Clients looked at per beat, at least; all of them are seen once a second.
+/// The minimum number of clients that a beat checks. Every client is checked once a second.
 const CLIENTS_PER_BEAT_MIN: usize = 64;
 
 impl Worker {
@@ -44,18 +44,14 @@ impl Worker {
         let trouble = unfit
             .or_else(|| self.endpoint.trouble.clone().or_else(|| self.relay.links.trouble.clone()));
         let paused = count_paused(&self.relay);
-        self.relay.env.hub.report(
-            self.relay.env.number,
-            Report {
-                listens: self.endpoint.address(&self.relay.net, &self.relay.env),
-                trouble,
-                paused,
-            },
-        );
-        self.relay.env.hub.publish_counts(self.relay.env.number, &self.relay.counts);
+        let Relay { net, env, counts, .. } = &self.relay;
+        let listens = self.endpoint.address(net, env);
+        env.hub.report(env.number, Report { listens, trouble, paused });
+        env.hub.publish_counts(env.number, counts);
     }
 
-    /// The beat's share of the clients: closes those that are idle, or do not read; gives memory of silent ones back.
+    /// Checks this beat's share of the clients. Closes clients that are idle or do not read, and frees the buffers of silent
+    /// clients.
     fn check_clients(&mut self) {
         let places = self.relay.clients.places();
         let beats = usize::try_from(1000 / BEAT_MS).expect("few beats a second");
@@ -99,12 +95,12 @@ fn is_idle(relay: &Relay, client: &Client, silent_ms: u64) -> bool {
     !timeout.is_zero() && !is_waiting && u128::from(silent_ms) > timeout.as_millis()
 }
 
-/// Whether a client that is leaving takes its last replies no more.
+/// Whether a client that is being closed has stopped reading its last replies.
 fn is_stuck(relay: &Relay, client: &Client) -> bool {
     client.flow.leaving_ms.is_some_and(|since| relay.env.now_ms - since > LEAVING_MS_MAX)
 }
 
-/// Closes clients that wait for nothing: the proxy is to end.
+/// Closes the clients that wait for nothing, because the proxy is draining.
 fn drain(relay: &mut Relay) {
     let is_free = |client: &&Client| {
         client.replies.due() == 0

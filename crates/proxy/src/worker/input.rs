@@ -1,9 +1,9 @@
-//! What clients send: request after request, as far as each client may go.
+//! Parses the input of clients and runs their requests, as far as flow control allows.
 //!
 //! ```text
 //!   input --parse--> request --perform--> a link, or an answer at once
-//!     ^                 `- deferred: begins when all before it are answered
-//!     `--- what may not be looked at yet waits here, then in the sockets, and at last at the client
+//!     ^                 `- deferred: begins when all earlier requests are answered
+//!     `--- input that may not be processed yet waits here, then in the sockets, and at last at the client
 //! ```
 
 use std::mem;
@@ -21,26 +21,26 @@ use crate::relay::Relay;
 use crate::request::{NO_LIMITS, Request};
 use crate::settings::OutputLimit;
 
-/// Unread output (bytes) above which the requests of a client wait for it to read.
+/// With more unread output than this (bytes), the requests of a client wait until the client reads.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
-/// A client that reads nothing for this long sends its whole pipeline first, ms. Its requests wait no longer.
+/// A client that reads nothing for this long is taken to send its whole pipeline first, and its requests continue, ms.
 const READS_LATER_MS: u64 = 100;
-/// Unread output (bytes) at which they wait again, unless `client-output-buffer-limit` sets a hard limit. A client that reads nothing
-/// for [`PATIENCE_MS`] then is closed.
+/// With this much unread output (bytes), the requests wait again, unless `client-output-buffer-limit` sets a hard limit. A
+/// client that then reads nothing for [`PATIENCE_MS`] is closed.
 const PIPELINE_BYTES_MAX: usize = 1 << 30;
-/// How much further than it has come an unfinished request may grow before it is looked at again (bytes).
+/// How many more bytes of an incomplete request are read before the request is parsed again.
 const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
-/// Why the next request of an input is not looked at.
+/// Why the parsing of a client's input has stopped.
 enum InputEnd {
     /// The client has to wait.
     Stopped,
-    /// It is not there, or not whole.
+    /// The next request is missing or incomplete.
     Partial,
     Broken(ProtocolError),
 }
 
-/// Looks at what clients have sent that may go on.
+/// Processes the input of all ready clients.
 pub(super) fn process_ready(relay: &mut Relay) {
     let mut ready = mem::take(&mut relay.clients.ready);
     for token in ready.drain(..) {
@@ -49,7 +49,7 @@ pub(super) fn process_ready(relay: &mut Relay) {
             process_client(relay, token);
         }
     }
-    // Who may go on already has its turn in the next one.
+    // Clients that became ready during this pass are processed in the next turn.
     ready.append(&mut relay.clients.ready);
     relay.clients.ready = ready;
 }
@@ -80,7 +80,7 @@ fn process_client(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     client.parser = parser;
     match rest {
-        // The next reply has it looked at again.
+        // The next reply lists the client again.
         InputEnd::Stopped => client.flow.is_stopped = true,
         InputEnd::Partial => await_input(relay, token, left, expected),
         InputEnd::Broken(error) => {
@@ -90,7 +90,7 @@ fn process_client(relay: &mut Relay, token: Token) {
     }
 }
 
-/// Does what had to wait for earlier replies. Whether the input of the client may be looked at then.
+/// Does the work that had to wait for earlier replies. Returns whether the client's input may be processed.
 fn may_process(relay: &mut Relay, token: Token) -> bool {
     perform_deferred(relay, token);
     let Some(client) = relay.clients.get_mut(token) else { return false };
@@ -102,7 +102,8 @@ fn may_process(relay: &mut Relay, token: Token) -> bool {
         return false;
     }
     if client.flow.has_ended && client.flow.is_blocked && !is_settled {
-        // Nothing shall be popped for a client that is gone. Redis, too, ends who waits and sends no more.
+        // No element must be popped for a client that is gone. Redis also closes a blocked client that has closed its sending
+        // side.
         relay.close_client(token);
         return false;
     }
@@ -116,7 +117,7 @@ fn may_process(relay: &mut Relay, token: Token) -> bool {
     has_read(relay, token)
 }
 
-/// Whether a client has read enough of what it was answered. If not, it is looked after.
+/// Whether a client has read enough of its output. If not, the client is listed for [`check_unread`].
 fn has_read(relay: &mut Relay, token: Token) -> bool {
     let unread = relay.net.output_pending(token);
     if unread > UNREAD_BYTES_MAX && is_slow(relay, token) {
@@ -137,7 +138,7 @@ fn is_pipeline_full(relay: &Relay, unread: usize) -> bool {
     relay.env.view.settings.replies.hard_bytes == 0 && unread > PIPELINE_BYTES_MAX
 }
 
-/// The limits of the next request; `None`: it may not be looked at yet.
+/// The limits for the next request. `None`: the request may not be processed yet.
 #[inline]
 fn next_limits(relay: &mut Relay, token: Token) -> Option<RequestLimits> {
     let client = relay.clients.get_mut(token)?;
@@ -162,7 +163,7 @@ fn perform_parsed(relay: &mut Relay, token: Token, bytes: &[u8], parser: &Reques
     dispatch::perform(relay, token, &Request { args, bytes: &encoded });
 }
 
-/// A request that had to wait until all before it were answered.
+/// Runs the deferred request of a client, if all earlier requests are answered.
 fn perform_deferred(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let flow = &client.flow;
@@ -177,7 +178,7 @@ fn perform_deferred(relay: &mut Relay, token: Token) {
     }
 }
 
-/// Everything whole has been looked at; `left` bytes of a request are here.
+/// All complete requests are processed, and `left` bytes of the next request have arrived.
 fn await_input(relay: &mut Relay, token: Token, left: usize, expected: usize) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     if client.flow.has_ended {
@@ -191,7 +192,8 @@ fn await_input(relay: &mut Relay, token: Token, left: usize, expected: usize) {
     }
 }
 
-/// Lets clients go on that have read what they had left unread, or that read only later. Looks at a part of them in each turn.
+/// Resumes clients that have caught up on their output, or that read only after their whole pipeline. Checks some clients in
+/// each turn.
 pub(super) fn check_unread(relay: &mut Relay) {
     const CLIENTS_MAX: usize = 256;
     for _ in 0..relay.clients.unread.len().min(CLIENTS_MAX) {

@@ -26,7 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, mem};
 
-use endpoint::Endpoint;
 use net::{CloseReason, Driver, Event, Token};
 use tracing::warn;
 
@@ -35,9 +34,10 @@ use crate::conf::Conf;
 use crate::env::Env;
 use crate::hub::{Hub, Message, Phase};
 use crate::relay::Relay;
+use endpoint::Endpoint;
 
-/// Periodic work comes this often.
-pub(crate) const BEAT_MS: u64 = 100;
+/// The time between two rounds of periodic work, ms.
+const BEAT_MS: u64 = 100;
 
 /// The state of one thread.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl Worker {
         Ok(())
     }
 
-    /// One turn; waits at its beginning when there is nothing to do.
+    /// Runs one turn. Waits at the beginning if there is nothing to do.
     pub(crate) fn turn(&mut self) -> io::Result<()> {
         let patience = self.patience();
         self.relay.net.wait(Some(patience), &mut self.events)?;
@@ -91,7 +91,7 @@ impl Worker {
         Ok(())
     }
 
-    /// How long the turn may wait for something to do.
+    /// How long the turn may wait for events.
     fn patience(&self) -> Duration {
         if !self.relay.clients.ready.is_empty() {
             return Duration::ZERO;
@@ -101,7 +101,7 @@ impl Worker {
         Duration::from_millis(next_ms.saturating_sub(self.relay.env.now_ms))
     }
 
-    /// Sorts what has happened: replies are handed on at once, and clients are looked at after all of them.
+    /// Handles the events of the turn. Replies are delivered at once; clients with input are only listed as ready.
     fn read_events(&mut self) {
         let mut events = mem::take(&mut self.events);
         for event in events.drain(..) {
@@ -148,7 +148,7 @@ impl Worker {
         self.relay.lose_link(id);
     }
 
-    /// Takes what other workers have said.
+    /// Handles the messages of other workers.
     fn read_messages(&mut self) {
         for message in self.relay.env.hub.take_messages(self.relay.env.number) {
             match message {

@@ -12,7 +12,7 @@ use crate::relay::Relay;
 /// Links that were not used for this long are closed, ms.
 const LINK_IDLE_MS: u64 = 60_000;
 
-/// Leaves nodes that are no masters any more, and asks again what was refused.
+/// Retires links to nodes that have lost their role, and sends the retries that are due.
 pub(super) fn follow_masters(relay: &mut Relay) {
     if mem::take(&mut relay.router.has_new_masters) {
         let is_elsewhere = |(id, link): (LinkId, &Link)| {
@@ -35,13 +35,13 @@ pub(super) fn follow_masters(relay: &mut Relay) {
         };
         let left: Vec<LinkId> = relay.links.iter().filter_map(is_elsewhere).collect();
         left.into_iter().for_each(|id| retire(relay, id));
-        // A shard that had no master may have one.
+        // A shard that had no master may have a master now.
         relay.links.iter_mut().for_each(|(_, link)| link.retry_ms = 0);
     }
     relay.send_due_retries();
 }
 
-/// Uses a link no more for what is new.
+/// Stops sending new requests on this link.
 pub(super) fn retire(relay: &mut Relay, id: LinkId) {
     let Some(link) = relay.links.get_mut(id) else { return };
     match link.purpose {
@@ -70,8 +70,8 @@ pub(super) fn retire(relay: &mut Relay, id: LinkId) {
     }
 }
 
-/// The shard of a link by which a client listens is gone. What it has published before is on its way: it comes before the answer to
-/// one more request, and then the link is closed.
+/// The shard of a subscriber's link is gone, but published messages may be on their way. They arrive before the reply to one
+/// more PING, and then the link is closed.
 fn drain_subscriptions(relay: &mut Relay, id: LinkId) {
     let link = &mut relay.links[id];
     if link.connection.is_none() {
@@ -83,7 +83,7 @@ fn drain_subscriptions(relay: &mut Relay, id: LinkId) {
     relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
 }
 
-/// Closes links that have done what they were left for.
+/// Closes retired links that have no unanswered requests, or whose time is over.
 pub(super) fn end_retired(relay: &mut Relay) {
     let now_ms = relay.env.now_ms;
     let is_over = |(id, link): (LinkId, &Link)| {
@@ -109,7 +109,7 @@ pub(super) fn end_idle_links(relay: &mut Relay) {
     idle.into_iter().for_each(|id| relay.remove_link(id));
 }
 
-/// Ends the connections to silent nodes. Their requests then fare as when a shard has no master.
+/// Closes the connections to silent nodes. Their requests are then treated as if the shard had no master.
 pub(super) fn leave_silent_nodes(relay: &mut Relay) {
     let ids: Vec<LinkId> = relay.links.iter().map(|(id, _)| id).collect();
     for id in ids {

@@ -13,7 +13,7 @@ use crate::link::Purpose;
 use crate::relay::Relay;
 
 impl Worker {
-    /// Acts upon the newest view, if it is news.
+    /// Applies the newest view, if it has changed.
     pub(super) fn apply_view(&mut self) {
         let Some((version, view)) = self.relay.env.hub.news(self.view_version) else { return };
         let former = mem::replace(&mut self.relay.env.view, view);
@@ -23,55 +23,56 @@ impl Worker {
         if self.relay.env.pause.is_none() {
             self.wake_deferred();
         }
-        if !Arc::ptr_eq(&former.settings, &self.relay.env.view.settings) {
-            self.relay.net.set_keepalive(self.relay.env.view.settings.keepalive);
-            self.relay.net.set_pace(self.relay.env.view.settings.pace.clone());
-            let tls = self.relay.env.view.settings.tls.as_ref();
+        let relay = &mut self.relay;
+        if !Arc::ptr_eq(&former.settings, &relay.env.view.settings) {
+            relay.net.set_keepalive(relay.env.view.settings.keepalive);
+            relay.net.set_pace(relay.env.view.settings.pace.clone());
+            let tls = relay.env.view.settings.tls.as_ref();
             if let Some(acceptor) = tls.and_then(|tls| tls.acceptor.as_ref()) {
-                // Connections that are open go on as they began.
-                self.relay.net.set_tls(acceptor);
+                // Open connections keep their TLS settings.
+                relay.net.set_tls(acceptor);
             }
-            apply_users(&mut self.relay);
+            apply_users(relay);
         }
-        if !Arc::ptr_eq(&former.access, &self.relay.env.view.access) {
-            apply_access(&mut self.relay);
+        if !Arc::ptr_eq(&former.access, &relay.env.view.access) {
+            apply_access(relay);
         }
-        self.relay.apply_replica_settings();
-        // Routes without a shard help nobody: clients that are here go by those before.
-        let has_shards = !self.relay.env.view.routes.shards.is_empty();
-        if has_shards && !Arc::ptr_eq(&former.routes, &self.relay.env.view.routes) {
-            self.relay.router.set_routes(&self.relay.env.view.routes);
-            self.relay.retries.hurry();
-            let (links, map) = (&self.relay.links, &self.relay.router.map);
-            let gone = self.relay.profiles.rearrange(|id| {
+        relay.apply_replica_settings();
+        // Routes without shards are ignored: connected clients keep using the previous routes.
+        let has_shards = !relay.env.view.routes.shards.is_empty();
+        if has_shards && !Arc::ptr_eq(&former.routes, &relay.env.view.routes) {
+            relay.router.set_routes(&relay.env.view.routes);
+            relay.retries.hurry();
+            let (links, map) = (&relay.links, &relay.router.map);
+            let gone = relay.profiles.rearrange(|id| {
                 let place = map.place_of(links[id].shard)?;
                 let is_second = links[id].purpose == Purpose::Moving;
                 Some(if is_second { map.second_place(place) } else { place })
             });
-            gone.into_iter().for_each(|id| routes::retire(&mut self.relay, id));
-            pubsub::move_subscriptions(&mut self.relay);
-            // Before the requests that are asked again: they came later.
-            self.relay.resume_unrouted();
+            gone.into_iter().for_each(|id| routes::retire(relay, id));
+            pubsub::move_subscriptions(relay);
+            // These answers began before the waiting retries, so they are sent first.
+            relay.resume_unrouted();
         }
-        if former.health.silent != self.relay.env.view.health.silent {
-            routes::leave_silent_nodes(&mut self.relay);
+        if former.health.silent != relay.env.view.health.silent {
+            routes::leave_silent_nodes(relay);
         }
-        self.endpoint.update(&mut self.relay.net, &self.relay.env);
+        self.endpoint.update(&mut relay.net, &relay.env);
     }
 
-    /// Looks again at the clients that may have been held back.
+    /// Lists the clients that a pause may have held back.
     pub(super) fn wake_deferred(&mut self) {
         let held = self.relay.clients.iter().filter(|client| client.deferred.is_some());
         let held: Vec<Token> = held.map(|client| client.token).collect();
         if !held.is_empty() {
-            // INFO counts them as blocked until the next beat has told otherwise.
+            // INFO counts these clients as blocked until the next beat reports otherwise.
             self.next_beat_ms = self.relay.env.now_ms;
         }
         held.into_iter().for_each(|token| self.relay.clients.list(token));
     }
 }
 
-/// The access rules are others: clients that are not allowed any more are closed.
+/// Applies new access rules, and closes the clients that the rules no longer allow.
 fn apply_access(relay: &mut Relay) {
     let access = Arc::clone(&relay.env.view.access);
     relay.net.set_admission(Some(Arc::clone(&access)));
@@ -80,8 +81,8 @@ fn apply_access(relay: &mut Relay) {
     out.into_iter().for_each(|token| relay.close_client(token));
 }
 
-/// Users have changed: clients have the new rules of theirs. Those whose user is gone are closed, and those that listen to what
-/// they may not hear any more.
+/// Gives each client the new rules of its user. Closes clients whose user is gone, or that are subscribed to a channel that is
+/// now forbidden.
 fn apply_users(relay: &mut Relay) {
     let acl = &relay.env.view.settings.acl;
     let mut closed = Vec::new();
@@ -102,7 +103,7 @@ fn apply_users(relay: &mut Relay) {
     closed.into_iter().for_each(|token: Token| relay.close_client(token));
 }
 
-/// Whether a client may listen to everything that it listens to.
+/// Whether the client's user allows all of the client's subscriptions.
 fn may_listen(client: &Client, acl: &Acl) -> bool {
     let (Some(subscriptions), Some(user)) =
         (&client.subscriptions, acl.user(client.session.user.name()))
