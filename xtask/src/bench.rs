@@ -139,13 +139,8 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         fs::create_dir_all(folder)?;
         report.write(folder)?;
     }
-    print(&if options.json { report.json() } else { report.table() });
+    println!("{}", if options.json { report.json() } else { report.table() });
     report.check_bounds()
-}
-
-#[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
-fn print(text: &str) {
-    println!("{text}");
 }
 
 /// The command as others can repeat it: without places on this machine.

@@ -1,9 +1,16 @@
-//! Compares measurements with the bounds that SPECIFICATION.md promises.
+//! Takes medians of measurements, and compares them with the bounds that SPECIFICATION.md promises.
 
 use anyhow::{Result, ensure};
 
 /// The number of keys that the promises speak of. With fewer keys fixed costs dominate, so no bound applies.
 pub(crate) const KEYS_PROMISED: u64 = 5_000_000;
+
+/// Panics if there are no values.
+pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.into_iter().collect();
+    values.sort_unstable_by(f64::total_cmp);
+    values[values.len() / 2]
+}
 
 /// Collects exceeded bounds, so that a task prints all of its figures before it fails.
 #[derive(Default)]

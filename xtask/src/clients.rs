@@ -35,7 +35,6 @@ pub(crate) struct Options {
     bin: Binary,
 }
 
-#[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let (rounds, python, node) = (options.rounds, options.python.clone(), options.node.clone());
     ensure!(rounds > 0, "--rounds must be positive");

@@ -69,7 +69,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
 }
 
 /// Seeds until enough commands were answered, or one was not.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn play_through_proxy(bin: &Path, options: &Options) -> Result<()> {
     let proxy = ThroughProxy::start(bin.to_str().context("the path of the binary")?);
     let (started, mut commands, mut seeds) = (Instant::now(), 0, 0_u64);
@@ -87,7 +86,6 @@ fn play_through_proxy(bin: &Path, options: &Options) -> Result<()> {
 }
 
 /// Seeds until enough commands were said or something differs.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     let redis = RedisServer::start().context("starting redis-server")?;
     let mut pollux = start_pollux_anywhere(bin, scratch)?;
@@ -147,7 +145,6 @@ fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
 }
 
 /// Totals, and everything that was not answered, with the reason.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn report_coverage(sum: &Report) {
     for (what, of_options) in [("commands", false), ("options", true)] {
         let [all, said, answered] = sum.coverage.totals(of_options);

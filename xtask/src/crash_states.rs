@@ -22,7 +22,6 @@ pub(crate) struct Options {
     life: u64,
 }
 
-#[expect(clippy::print_stdout, reason = "the figure is what the task is asked for")]
 pub(crate) fn run(options: &Options) -> Result<()> {
     let &Options { states, seed, life } = options;
     let plan = Plan { seed, life, states, mistake: None };

@@ -64,7 +64,6 @@ struct Count {
     sent: u64,
 }
 
-#[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
 fn cycles(bin: &Path, options: &Options) -> Result<()> {
     let scratch = scratch()?;
     let mut counts = vec![Count { first: 1, ..Count::default() }; options.writers];

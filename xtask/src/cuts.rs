@@ -48,7 +48,6 @@ fn simulations(root: &Path, seed: u64, seeds: u64) -> Result<()> {
     Ok(())
 }
 
-#[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
 fn processes(binary: PathBuf, seed: u64, lasts: Duration) -> Result<()> {
     let begun = Instant::now();
     let report = cuts::run(&Plan { binary, seed, lasts });

@@ -26,9 +26,9 @@ use testkit::client::Client;
 use testkit::cluster::running;
 use testkit::site::Site;
 
+use crate::bounds::median;
 use crate::full_load::FullLoad;
 use crate::servers::{Binary, pin, scratch};
-use crate::stalls::median;
 
 /// What is wanted: the others keep so much of their throughput (percent).
 const KEPT_MIN: f64 = 90.0;
@@ -149,7 +149,6 @@ fn networks() -> String {
     lines.join("\n")
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn compare(binary: &str, list: &Path, strangers: impl Fn(&Site) -> Strangers) -> Result<()> {
     println!("{HEADER}");
     let cluster = || running(binary, &["--shards", "3", "--proxies", "2"]);
@@ -169,7 +168,6 @@ fn compare(binary: &str, list: &Path, strangers: impl Fn(&Site) -> Strangers) ->
 }
 
 /// Prints the line of an instance; whether it did as is wanted.
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result<bool> {
     site.pids().into_iter().try_for_each(|pid| pin(pid, "0"))?;
     pin(std::process::id(), "1")?;
@@ -202,7 +200,7 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
     let Outcome { told, closed, unanswered, failed } = outcome;
     // Within a round: the speed of a machine may change between them.
     let kept: Vec<f64> = iter::zip(&flooded, &alone).map(|(with, alone)| with / alone).collect();
-    let (alone, flooded, kept) = (median(&alone), median(&flooded), 100.0 * median(&kept));
+    let (alone, flooded, kept) = (median(alone), median(flooded), 100.0 * median(kept));
     let rate = (told + closed + unanswered) as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
     let [open, listed] = [open, listed].map(|time| time.as_micros());
     let [new_alone, new_flooded] =

@@ -64,7 +64,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     result
 }
 
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     let redis = RedisServer::start().context("starting redis-server")?;
     let pollux = start_pollux_anywhere(bin, scratch)?;

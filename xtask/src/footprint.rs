@@ -115,7 +115,6 @@ fn send(server: &Server, count: u64, command: impl Fn(u64, &mut Vec<u8>)) -> Res
 }
 
 /// Returns the resident bytes with keys, and the bytes that connections add: for redis-server, then for Pollux.
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<[(f64, f64); 2]> {
     println!(
         "| server | empty MB | with {keys} keys MB | bytes per key | {connections} idle connections MB | CPU while idle ms/s |"

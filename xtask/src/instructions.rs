@@ -76,7 +76,6 @@ fn count(program: &Path, scratch: &Path, command: &str, pipeline: u64) -> Result
     Ok(instructions / commands)
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn compare(counts: &Counts, bounds: &Counts) -> Result<()> {
     println!("| command | pipeline | instructions | bound |\n|---|---|---|---|");
     let mut faults = Vec::new();

@@ -15,7 +15,7 @@ use testkit::client::{Client, Response};
 use testkit::wait::try_within;
 use wire::rdb::save::{Head, Usage, Writer};
 
-use crate::bounds::{Bounds, KEYS_PROMISED};
+use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, cpu_seconds, resident_bytes, scratch};
 
 const VALUE_BYTES_PROMISED: usize = 64;
@@ -66,7 +66,6 @@ struct Start {
     resident_bytes: u64,
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     let image = scratch.join("image.rdb");
     write_image(options, &image)?;
@@ -87,7 +86,7 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     );
     println!("| | s | of redis-server | CPU s | resident MB |");
     println!("|---|---|---|---|---|");
-    let redis_seconds = median(&by_redis, |start| start.seconds);
+    let redis_seconds = median(by_redis.iter().map(|start| start.seconds));
     let rows =
         [("redis-server", by_redis), ("Pollux, taking it over", taken_over), ("Pollux", own)];
     let is_promised = options.keys >= KEYS_PROMISED
@@ -95,9 +94,9 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
         && !options.is_compressible;
     let mut bounds = Bounds::default();
     for (name, starts) in rows {
-        let seconds = median(&starts, |start| start.seconds);
-        let cpu = median(&starts, |start| start.cpu_seconds);
-        let resident = median(&starts, |start| start.resident_bytes as f64) / 1e6;
+        let seconds = median(starts.iter().map(|start| start.seconds));
+        let cpu = median(starts.iter().map(|start| start.cpu_seconds));
+        let resident = median(starts.iter().map(|start| start.resident_bytes as f64)) / 1e6;
         println!(
             "| {name} | {seconds:.2} | 1/{:.1} | {cpu:.2} | {resident:.0} |",
             redis_seconds / seconds
@@ -108,12 +107,6 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
         }
     }
     bounds.verdict()
-}
-
-fn median(starts: &[Start], of: impl Fn(&Start) -> f64) -> f64 {
-    let mut values: Vec<f64> = starts.iter().map(of).collect();
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 /// A directory that holds the image.

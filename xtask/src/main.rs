@@ -1,5 +1,7 @@
 //! The project's own tools: `cargo xtask <task>`.
 
+#![expect(clippy::print_stdout, reason = "tasks print their results")]
+
 mod alarms;
 mod awake;
 mod bench;

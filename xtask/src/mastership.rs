@@ -20,7 +20,7 @@ use testkit::site::{Site, discarded_ops, master, node_of, pid, signal};
 use testkit::wait::{DEADLINE, within};
 use wire::resp::response::Response;
 
-use crate::bounds::Bounds;
+use crate::bounds::{Bounds, median};
 use crate::servers::Binary;
 
 /// Pause of the prober between two attempts.
@@ -70,7 +70,6 @@ impl Options {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
 pub(crate) fn failover(root: &Path, options: &Options) -> Result<()> {
     let is_kill = options.signal == "kill";
     let (site, oracle) = options.start(root)?;
@@ -117,11 +116,10 @@ pub(crate) fn failover(root: &Path, options: &Options) -> Result<()> {
     ensure!(verdict.lost <= told, "a loss that nobody was told of");
     ensure!(verdict.lost == 0 || !options.durability.waits(), "a loss where none may be");
     ensure!(verdict.doubled + verdict.reordered + verdict.invented == 0, "history is wrong");
-    writes.sort_unstable();
     let longest = |times: &[Duration]| times.iter().max().map_or(0.0, Duration::as_secs_f64);
     let mut bounds = Bounds::default();
     if is_kill {
-        let median = writes[writes.len() / 2].as_secs_f64();
+        let median = median(writes.iter().map(Duration::as_secs_f64));
         bounds.at_most("median seconds to the first good write", median, KILLED_SECONDS_MAX);
     } else {
         bounds.at_most("seconds to the first good write", longest(&writes), STOPPED_SECONDS_MAX);
@@ -132,7 +130,6 @@ pub(crate) fn failover(root: &Path, options: &Options) -> Result<()> {
     bounds.verdict()
 }
 
-#[expect(clippy::print_stdout, reason = "the rounds are what the task is asked for")]
 pub(crate) fn switchover(root: &Path, options: &Options) -> Result<()> {
     let (site, oracle) = options.start(root)?;
     let (mut gaps, mut times) = (Vec::new(), Vec::new());

@@ -94,7 +94,6 @@ fn kinds(cases: &[Case]) -> usize {
     cases.iter().enumerate().filter(is_new).count()
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure(site: &Site, options: &Options, cases: &[Case]) -> Result<()> {
     let rounds = options.rounds.unwrap_or_else(|| kinds(cases));
     let dataset = Dataset { keys: options.keys, fields: 0 };

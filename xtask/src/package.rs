@@ -67,7 +67,6 @@ pub(crate) struct Options {
     out: Option<PathBuf>,
 }
 
-#[expect(clippy::print_stdout, reason = "the names of the packages are what the task is asked for")]
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let (program, out) = (options.binary.clone(), options.out.clone());
     let program = match program {

@@ -60,7 +60,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     measure(&site, dataset, options.writers)
 }
 
-#[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
 fn measure(site: &Site, dataset: Dataset, writers: usize) -> Result<()> {
     let begun = Instant::now();
     dataset.fill(&mut site.client());

@@ -119,7 +119,6 @@ fn quiet(machine: &Machine, stretch: Duration) -> Result<()> {
     Ok(())
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn provoke<S: Place>(
     place: &mut S,
     faults: &[Fault<S>],

@@ -24,9 +24,10 @@ use testkit::site::{Site, master, pid};
 
 use super::cases::{VALUE_BYTES, simple};
 use super::load::{Generator, redis_benchmark};
-use super::report::{Report, median};
+use super::report::Report;
 use super::subjects::Subject;
-use super::{Bench, Progress, measure, print};
+use super::{Bench, Progress, measure};
+use crate::bounds::median;
 use crate::servers::{Server, pin, scratch, start_nutcracker};
 
 const PIPELINES: &[usize] = &[1, 16];
@@ -82,7 +83,7 @@ fn measure_proxies(site: &Site, instance: &Instance<'_>, bench: &Bench) -> Resul
     let subjects = subjects.iter().map(|subject| subject.name.clone()).collect();
     let report =
         Report { keys: bench.keys, rounds: bench.rounds, subjects, rows, ..Report::default() };
-    print(&format!("Two shards, one core for the proxy.\n{}", report.table()));
+    println!("Two shards, one core for the proxy.\n{}", report.table());
     Ok(())
 }
 
@@ -112,7 +113,6 @@ fn check_routing(nutcracker: &Server, keys: u64) -> Result<()> {
 }
 
 /// Clients that know the cluster speak with the shards themselves, so that these are what limits them.
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn measure_shards(site: &Site, two: &Instance<'_>, bench: &Bench, cores: &str) -> Result<()> {
     let port = free_address().port().to_string();
     let shape = ["--edition", "cluster", "--shards", "1", "--proxies", "1", "--replicas", "0"];
@@ -158,7 +158,7 @@ fn measure_shards(site: &Site, two: &Instance<'_>, bench: &Bench, cores: &str) -
                 seconds.push(start.elapsed().as_secs_f64());
             }
         }
-        let [one, two] = seconds.map(|seconds| requests as f64 / median(seconds.into_iter()));
+        let [one, two] = seconds.map(|seconds| requests as f64 / median(seconds));
         println!("| {} | {one:.0} | {two:.0} | {:.2} |", command.to_uppercase(), two / one);
     }
     Ok(())

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::cases::{Case, VALUE_BYTES};
 use super::load::Generator;
 use super::{BUSY_MIN, chart};
-use crate::bounds::Bounds;
+use crate::bounds::{Bounds, median};
 
 /// Smaller differences are noise.
 const BEHIND_MIN: f64 = 1.02;
@@ -53,12 +53,6 @@ pub(super) struct Report {
     /// The one before ours is an older Pollux.
     pub(super) has_before: bool,
     pub(super) rows: Vec<Row>,
-}
-
-pub(super) fn median(values: impl Iterator<Item = f64>) -> f64 {
-    let mut values: Vec<f64> = values.collect();
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 impl Row {

@@ -65,7 +65,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     rounds(&options.bin.path(root)?.to_string_lossy(), options)
 }
 
-#[expect(clippy::print_stdout, reason = "the figures are what the task is asked for")]
 fn rounds(bin: &str, options: &Options) -> Result<()> {
     let begin = Instant::now();
     let once = if options.only.is_some() { 1 } else { KINDS.len() as u64 };

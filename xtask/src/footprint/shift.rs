@@ -27,7 +27,6 @@ const VALUE_BYTES_MIN: usize = 40;
 /// A server may tidy up for so long.
 const TIDY: Duration = Duration::from_secs(60);
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 pub(super) fn table(bin: &Path, scratch: &Path, keys: u64) -> Result<()> {
     println!("\nsizes shift: resident memory for each byte in use, and both in MB\n");
     println!(

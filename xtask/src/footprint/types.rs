@@ -29,7 +29,6 @@ const KINDS: [(&str, u64); 13] = [
     ("element of a large list", 1),
 ];
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 pub(super) fn table(bin: &Path, scratch: &Path, keys: u64) -> Result<()> {
     println!("\nbytes for each:\n");
     println!(

@@ -58,7 +58,6 @@ pub(crate) struct Options {
     check: Option<String>,
 }
 
-#[expect(clippy::print_stdout, reason = "the verdicts are what the task is asked for")]
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let Options { only, check } = options;
     let is_wanted = |mistake: &Mistake| {

@@ -71,7 +71,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     play(&options.bin.path(root)?.to_string_lossy(), options)
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn play(binary: &str, options: &Options) -> Result<()> {
     println!("seed {}", options.seed);
     let mut site = start(binary, options.is_cluster)?;
@@ -121,7 +120,6 @@ fn start(binary: &str, is_cluster: bool) -> Result<Site> {
 }
 
 /// Lets the minutes pass, with a change of the instance now and then.
-#[expect(clippy::print_stdout, reason = "it takes minutes")]
 fn live(site: &mut Site, options: &Options) -> Result<Archive> {
     let changes = if options.is_cluster { Change::OF_CLUSTER } else { Change::OF_STANDARD };
     let (begun, time) = (Instant::now(), Duration::from_secs(60 * options.minutes));

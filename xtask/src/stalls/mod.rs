@@ -23,7 +23,7 @@ pub(crate) use subject::settle;
 use subject::{Instance, PATIENCE, Pair, Subject, is_saved, ok, resident};
 use testkit::wait::try_within;
 
-use crate::bounds::{Bounds, KEYS_PROMISED};
+use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, scratch};
 
 /// Share of the highest load.
@@ -101,7 +101,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     bounds.verdict()
 }
 
-#[expect(clippy::print_stdout, reason = "the table is what the task is asked for")]
 fn table(bin: &Path, data: Data, options: &Options, bounds: &mut Bounds) -> Result<()> {
     println!("\n{}, batches of {BATCH}, half of the commands write\n", data.name());
     println!("{}", head(&["server", "phase"]));
@@ -137,7 +136,6 @@ struct Costs {
 }
 
 /// Runs all phases at one server, and prints their rows.
-#[expect(clippy::print_stdout, reason = "the rows are what the task is asked for")]
 fn phases(subject: &dyn Subject, data: Data, options: &Options) -> Result<Costs> {
     let (name, address) = (subject.name(), subject.address());
     let calm = || -> Result<()> {
@@ -152,7 +150,8 @@ fn phases(subject: &dyn Subject, data: Data, options: &Options) -> Result<Costs>
         calm()?;
         alone.push(sync_alone(subject)?.as_secs_f64());
     }
-    println!("| {name} | full synchronisation without clients | {:.1} |", median(&alone));
+    let sync_seconds = median(alone);
+    println!("| {name} | full synchronisation without clients | {sync_seconds:.1} |");
     calm()?;
     let rate = match options.load {
         Some(load) => load,
@@ -187,11 +186,10 @@ fn phases(subject: &dyn Subject, data: Data, options: &Options) -> Result<Costs>
     if subject.makes_backups() {
         println!("| {name} | backup | {} |", cells(&backups));
     }
-    let p99 = |rounds: &[Outcome]| {
-        median(&rounds.iter().map(|round| round.share(0.99).as_secs_f64()).collect::<Vec<f64>>())
-    };
+    let p99 =
+        |rounds: &[Outcome]| median(rounds.iter().map(|round| round.share(0.99).as_secs_f64()));
     Ok(Costs {
-        sync_seconds: median(&alone),
+        sync_seconds,
         save_p99: p99(&saves) / p99(&quiet),
         sync_p99: p99(&syncs) / p99(&quiet),
     })
@@ -222,12 +220,6 @@ fn highest_even(subject: &dyn Subject, data: Data) -> Result<f64> {
     Ok(low)
 }
 
-pub(crate) fn median(values: &[f64]) -> f64 {
-    let mut values = values.to_vec();
-    values.sort_unstable_by(f64::total_cmp);
-    values[values.len() / 2]
-}
-
 /// The first two lines of a table whose rows are `first` and [`cells`].
 fn head(first: &[&str]) -> String {
     let names: Vec<&str> = first.iter().chain(&COLUMNS).copied().collect();
@@ -236,8 +228,7 @@ fn head(first: &[&str]) -> String {
 
 fn cells(rounds: &[Outcome]) -> String {
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
-    let median =
-        |of: &dyn Fn(&Outcome) -> f64| median(&rounds.iter().map(of).collect::<Vec<f64>>());
+    let median = |of: &dyn Fn(&Outcome) -> f64| median(rounds.iter().map(of));
     let share = |share: f64| format!("{:.2}", median(&|outcome| ms(outcome.share(share))));
     let own_share = |share: f64| format!("{:.2}", median(&|outcome| ms(outcome.own_share(share))));
     let longest = |of: fn(&Outcome) -> Duration| {

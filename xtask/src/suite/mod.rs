@@ -112,7 +112,6 @@ pub(crate) struct Options {
     files: Vec<String>,
 }
 
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let modes = if options.cluster { vec![Mode::Proxy, Mode::Nodes] } else { vec![options.mode] };
     let lists = root.join("xtask/suite");
@@ -132,7 +131,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
 }
 
 /// Returns how many things are not as expected, and prints them.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 fn run_mode(options: &Options, mode: Mode, server: &Path, lists: &Path) -> Result<usize> {
     let out = if options.cluster { options.out.join(mode.name()) } else { options.out.clone() };
     fs::create_dir_all(&out)?;
@@ -167,7 +165,6 @@ const LONG_FILES: [&str; 8] = [
 ];
 
 /// Runs the files, so many at a time as asked for; each worker has a copy of the suite of its own. By name.
-#[expect(clippy::print_stdout, reason = "progress of a long run")]
 fn run_all(
     options: &Options,
     mode: Mode,

@@ -13,7 +13,6 @@ use super::verdict::Expected;
 /// as often as time allows (psync2), and what is expected must not be luck. For the same reason it keeps its number when a
 /// test of it failed: a real server fails when the machine is too busy. A file of which nothing passed is left out. To record all
 /// anew, remove the list first.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 pub(super) fn write(lists: &Path, mode: Mode, tallies: &[(String, Tally)]) -> Result<()> {
     let path = lists.join(format!("{}.tsv", mode.name()));
     let mut counts = Expected::read(&path)?;

@@ -157,7 +157,6 @@ fn counted(names: &[String]) -> BTreeMap<&str, usize> {
 }
 
 /// Prints the sums, and how they compare with a real server's over the same files.
-#[expect(clippy::print_stdout, reason = "the report is what the task is asked for")]
 pub(super) fn summarize(tallies: &[(String, Tally)], expected: &Expected, misses: &Misses) {
     let passed: usize = tallies.iter().map(|(_, tally)| tally.passed.len()).sum();
     let failed: usize = tallies.iter().map(|(_, tally)| tally.failed.len()).sum();
