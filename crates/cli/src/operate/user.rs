@@ -85,7 +85,7 @@ async fn add(args: options::AddPerson) -> Result<()> {
     match client.person(&args.name).await {
         Ok(person) => {
             let remedy = format!("`pollux user set {}` changes them", person.name);
-            bail!(Trouble::new(format!("there is a person {} already", person.name), remedy));
+            bail!(Trouble::new(format!("there is a user {} already", person.name), remedy));
         }
         Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
         Err(error) => return Err(unreachable(dir, error)),
@@ -209,7 +209,7 @@ fn people_text(people: &[Person]) -> String {
         return "there is nobody yet; `pollux user add NAME --role administrator` adds somebody"
             .to_owned();
     }
-    let mut table = table(&["PERSON", "ROLE", "INSTANCES", "DATA", "PASSWORD", "LAST SIGN-IN"]);
+    let mut table = table(&["USER", "ROLE", "INSTANCES", "DATA", "PASSWORD", "LAST SIGN-IN"]);
     for person in people {
         table.add_row([
             person.name.clone(),
@@ -227,7 +227,7 @@ fn sessions_text(sessions: &[OpenSession]) -> String {
     if sessions.is_empty() {
         return "nobody is signed in".to_owned();
     }
-    let mut table = table(&["SESSION", "PERSON", "FROM", "SINCE", "LAST USED", "UNTIL"]);
+    let mut table = table(&["SESSION", "USER", "FROM", "SINCE", "LAST USED", "UNTIL"]);
     for session in sessions {
         table.add_row([
             session.id.clone(),
