@@ -18,6 +18,7 @@ const MODULES: &str = "<!-- modules -->";
 /// Modules there are fetched when somebody goes to their page.
 const PAGES: &str = "js/pages/";
 const PAGE: &str = "index.html";
+const FILES: &str = "/console/files/";
 
 /// One file.
 #[derive(Clone, Debug)]
@@ -31,99 +32,18 @@ pub struct File {
 }
 
 macro_rules! embed {
-    ($($path:literal,)*) => {
-        &[$(($path, include_bytes!(concat!("../web/", $path)).as_slice()),)*]
+    ($($path:literal),*) => {
+        &[$(($path, include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/web/", $path)).as_slice()),)*]
     };
 }
 
-/// Everything in `web/`, as a test checks.
-const TABLE: &[(&str, &[u8])] = embed![
-    "arrow.svg",
-    "css/base.css",
-    "css/controls.css",
-    "css/data.css",
-    "css/figures.css",
-    "css/frame.css",
-    "index.html",
-    "js/actions/backup.js",
-    "js/actions/data.js",
-    "js/actions/fit.js",
-    "js/actions/instance.js",
-    "js/actions/settings.js",
-    "js/api/data.js",
-    "js/api/instances.js",
-    "js/api/operation.js",
-    "js/api/people.js",
-    "js/core/api.js",
-    "js/core/bytes.js",
-    "js/core/clock.js",
-    "js/core/command-line.js",
-    "js/core/edits.js",
-    "js/core/events.js",
-    "js/core/feeds.js",
-    "js/core/format.js",
-    "js/core/health.js",
-    "js/core/live.js",
-    "js/core/prefs.js",
-    "js/core/router.js",
-    "js/core/session.js",
-    "js/core/view.js",
-    "js/frame.js",
-    "js/instance-head.js",
-    "js/main.js",
-    "js/pages.js",
-    "js/pages/access.js",
-    "js/pages/account.js",
-    "js/pages/alarms.js",
-    "js/pages/audit.js",
-    "js/pages/backups.js",
-    "js/pages/charts.js",
-    "js/pages/commands.js",
-    "js/pages/create.js",
-    "js/pages/data.js",
-    "js/pages/deleted.js",
-    "js/pages/events.js",
-    "js/pages/host.js",
-    "js/pages/hosts.js",
-    "js/pages/instance-settings.js",
-    "js/pages/instance.js",
-    "js/pages/overview.js",
-    "js/pages/people.js",
-    "js/pages/settings.js",
-    "js/pages/sign-in.js",
-    "js/pages/usage.js",
-    "js/parts/basics.js",
-    "js/parts/bytes-view.js",
-    "js/parts/chart.js",
-    "js/parts/charts.js",
-    "js/parts/dialog.js",
-    "js/parts/figures.js",
-    "js/parts/form.js",
-    "js/parts/happened.js",
-    "js/parts/icon-button.js",
-    "js/parts/icon.js",
-    "js/parts/instance-select.js",
-    "js/parts/key-search.js",
-    "js/parts/moment.js",
-    "js/parts/painter.js",
-    "js/parts/plot.js",
-    "js/parts/preview.js",
-    "js/parts/range.js",
-    "js/parts/search.js",
-    "js/parts/sessions.js",
-    "js/parts/sparkline.js",
-    "js/parts/table.js",
-    "js/parts/terminal.js",
-    "js/parts/toast.js",
-    "js/parts/value.js",
-    "logo.svg",
-    "theme.js",
-];
+/// Path and content of each file in `web/`. The build script lists them.
+const TABLE: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
 
 #[derive(Debug)]
 struct Console {
     version: String,
-    page: File,
+    page: String,
     files: Vec<File>,
 }
 
@@ -135,8 +55,8 @@ static CONSOLE: LazyLock<Console> = LazyLock::new(|| {
         TABLE.iter().map(|(path, bytes)| embedded(path, Cow::Borrowed(*bytes))).collect();
     let text = files.iter().find(|file| file.path == PAGE).map(|file| &*file.bytes);
     let text = String::from_utf8_lossy(text.unwrap_or_default());
-    let text = text.replace(MODULES, &preloads()).replace(VERSION, &version);
-    Console { version, page: embedded(PAGE, Cow::Owned(text.into_bytes())), files }
+    let page = text.replace(MODULES, &preloads()).replace(VERSION, &version);
+    Console { version, page, files }
 });
 
 fn embedded(path: &'static str, bytes: Cow<'static, [u8]>) -> File {
@@ -159,14 +79,16 @@ fn content_type(path: &str) -> &'static str {
 fn preloads() -> String {
     let is_module = |path: &&str| path.starts_with("js/") && !path.starts_with(PAGES);
     let modules = TABLE.iter().map(|(path, _)| *path).filter(is_module);
-    let link =
-        |path| format!("<link rel=\"modulepreload\" href=\"/console/files/{VERSION}/{path}\" />");
+    let link = |path| format!("<link rel=\"modulepreload\" href=\"{FILES}{VERSION}/{path}\" />");
     modules.map(link).collect::<Vec<String>>().join("\n    ")
 }
 
 /// The page that browsers begin with, whatever its address.
-pub fn page() -> &'static File {
-    &CONSOLE.page
+///
+/// `prefix` is the path below which a reverse proxy serves the console, or empty. It is put into HTML without escaping.
+pub fn page(prefix: &str) -> File {
+    let text = CONSOLE.page.replace(FILES, &format!("{prefix}{FILES}"));
+    embedded(PAGE, Cow::Owned(text.into_bytes()))
 }
 
 /// The file at `VERSION/PATH`, and whether it is that of this version. Otherwise a config server of another version has sent the page.
@@ -178,34 +100,7 @@ pub fn file(address: &str) -> Option<(&'static File, bool)> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::path::{Path, PathBuf};
-
     use super::*;
-
-    fn web() -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("web")
-    }
-
-    fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() { collect(&path, found) } else { found.push(path) }
-        }
-    }
-
-    #[test]
-    fn the_table_names_every_file() {
-        let (root, mut found) = (web(), Vec::new());
-        collect(&root, &mut found);
-        let mut found: Vec<String> = found
-            .iter()
-            .map(|path| path.strip_prefix(&root).unwrap().to_string_lossy().into_owned())
-            .collect();
-        found.sort();
-        let named: Vec<&str> = TABLE.iter().map(|(path, _)| *path).collect();
-        assert_eq!(named, found, "web/ and TABLE differ");
-    }
 
     /// Browsers are to ask nobody else, and examples are to lead nowhere.
     #[test]
@@ -226,7 +121,8 @@ mod tests {
 
     #[test]
     fn the_page_leads_to_files_of_this_version_and_runs_nothing_of_its_own() {
-        let page = str::from_utf8(&page().bytes).unwrap();
+        let page = page("");
+        let page = str::from_utf8(&page.bytes).unwrap();
         assert!(!page.contains(VERSION) && !page.contains(MODULES), "{page}");
         let addresses: Vec<&str> = page
             .split("/console/files/")

@@ -24,6 +24,8 @@ use super::listener::Caller;
 
 /// Longest name that a caller with the secret can give itself.
 const BY_BYTES_MAX: usize = 128;
+/// Longest path below which a reverse proxy may serve the config server.
+const PREFIX_BYTES_MAX: usize = 128;
 /// Random bytes in the public part of a token.
 pub(super) const TOKEN_ID_BYTES: usize = 4;
 
@@ -44,7 +46,7 @@ pub(crate) struct Actor {
     pub(crate) session: Option<String>,
     /// The request named what only pages of ours know.
     pub(crate) is_from_own_page: bool,
-    /// Where the browser has called, without a slash at the end: `https://10.0.0.1:7379`.
+    /// Where the browser has called, without a slash at the end: `https://10.0.0.1:7379`, `https://example.com/pollux`.
     pub(crate) site: String,
 }
 
@@ -147,7 +149,7 @@ impl Claim {
             return Err(ApiError::new(ErrorCode::Unauthorized, text));
         }
         let origin = origin.to_str().unwrap_or_default().split_once("://");
-        let own = self.site.split_once("://").map_or("", |(_, host)| host);
+        let (own, _) = host_and_prefix(&self.site);
         let is_own = origin.is_some_and(|(scheme, host)| {
             // In front of a server without TLS there may be a proxy that speaks it.
             let own = without_usual_port(scheme == "https", own);
@@ -281,7 +283,27 @@ fn site_of(app: &App, headers: &HeaderMap) -> String {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let is_secure = app.signer.is_some() || text("x-forwarded-proto").is_some_and(is_https);
     let host = without_usual_port(is_secure, text("host").unwrap_or_default());
-    format!("{}://{host}", if is_secure { "https" } else { "http" })
+    let host = host.split('/').next().unwrap_or_default();
+    let prefix = plain_prefix(text("x-forwarded-prefix").unwrap_or_default());
+    format!("{}://{host}{prefix}", if is_secure { "https" } else { "http" })
+}
+
+/// The value of `X-Forwarded-Prefix` without a slash at its end. Empty unless the value is a plain path: the prefix goes into HTML,
+/// cookies and redirects.
+fn plain_prefix(text: &str) -> &str {
+    let prefix = text.strip_suffix('/').unwrap_or(text);
+    let is_plain = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+    };
+    let is_path = prefix.strip_prefix('/').is_some_and(|path| path.split('/').all(is_plain));
+    if is_path && prefix.len() <= PREFIX_BYTES_MAX { prefix } else { "" }
+}
+
+/// Splits `https://example.com/pollux` into `example.com` and `/pollux`.
+fn host_and_prefix(site: &str) -> (&str, &str) {
+    let rest = site.split_once("://").map_or("", |(_, rest)| rest);
+    rest.split_at(rest.find('/').unwrap_or(rest.len()))
 }
 
 /// Whether the browser speaks HTTPS, by what proxies say. The first of them is the one that it speaks with.
@@ -373,6 +395,11 @@ impl Actor {
         self.session.as_ref().map(|_| self.who.as_str())
     }
 
+    /// The path below which a reverse proxy serves this config server, such as `/pollux`. Usually empty.
+    pub(super) fn prefix(&self) -> &str {
+        plain_prefix(host_and_prefix(&self.site).1)
+    }
+
     /// Whether cookies may be kept to encrypted connections.
     pub(super) fn is_secure(&self) -> bool {
         self.site.starts_with("https://")
@@ -388,6 +415,20 @@ pub(crate) fn is_same_secret(theirs: &[u8], ours: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_plain_path_is_a_prefix() {
+        for (sent, expect) in [("/pollux", "/pollux"), ("/db/pollux-2/", "/db/pollux-2"), ("/", "")]
+        {
+            assert_eq!(plain_prefix(sent), expect, "{sent}");
+        }
+        let long = "/a".repeat(PREFIX_BYTES_MAX);
+        for sent in ["", "pollux", "//example.com", "/a/../b", "/a\"b", "/a;b", "/a, /b", &long] {
+            assert_eq!(plain_prefix(sent), "", "{sent}");
+        }
+        assert_eq!(host_and_prefix("https://example.com/a/b"), ("example.com", "/a/b"));
+        assert_eq!(host_and_prefix("http://[::1]:7379"), ("[::1]:7379", ""));
+    }
 
     #[test]
     fn roles_may_what_their_rules_say() {

@@ -8,11 +8,13 @@
 //! What the pages show comes from `/v1/...`, with the rights of the person who has signed in.
 
 use api::{ApiError, ErrorCode, routes};
+use axum::Extension;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use console::File;
 
+use super::actor::Actor;
 use super::failure::Failure;
 use super::table::Table;
 
@@ -33,8 +35,8 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::CONSOLE_FILE, file)
 }
 
-async fn page(headers: HeaderMap) -> Response {
-    answer(console::page(), &headers, ASK)
+async fn page(Extension(actor): Extension<Actor>, headers: HeaderMap) -> Response {
+    answer(&console::page(actor.prefix()), &headers, ASK)
 }
 
 async fn file(Path(path): Path<String>, headers: HeaderMap) -> Result<Response, Failure> {
@@ -49,7 +51,7 @@ async fn file(Path(path): Path<String>, headers: HeaderMap) -> Result<Response, 
     }
 }
 
-fn answer(file: &'static File, headers: &HeaderMap, keep: &'static str) -> Response {
+fn answer(file: &File, headers: &HeaderMap, keep: &'static str) -> Response {
     let own = [
         (header::CONTENT_TYPE, file.content_type),
         (header::ETAG, file.etag.as_str()),
@@ -62,7 +64,7 @@ fn answer(file: &'static File, headers: &HeaderMap, keep: &'static str) -> Respo
     ];
     match is_known(headers, &file.etag) {
         true => (StatusCode::NOT_MODIFIED, own).into_response(),
-        false => (own, &*file.bytes).into_response(),
+        false => (own, file.bytes.clone()).into_response(),
     }
 }
 

@@ -277,7 +277,7 @@ fn encoded(text: &str) -> String {
 pub(super) async fn start(State(app): State<App>, Extension(actor): Extension<Actor>) -> Response {
     match lead_there(&app, &actor).await {
         Ok(response) => response,
-        Err(why) => page(&why),
+        Err(why) => page(&actor, &why),
     }
 }
 
@@ -315,24 +315,24 @@ pub(super) async fn end(
 ) -> Response {
     let answer = match answer(&headers, &uri) {
         Ok(answer) => answer,
-        Err(why) => return page(&why),
+        Err(why) => return page(&actor, &why),
     };
     // Each of these makes us call the provider.
     let attempt = attempt(&actor, "");
     if let Err(error) = app.sign_ins.begin(&attempt) {
-        return page(&error.message);
+        return page(&actor, &error.message);
     }
     let session = match let_in(&app, &actor, &answer).await {
         Ok(session) => session,
         Err(why) => {
             trail::signed_in(&app, &actor, "somebody", HOW, &why);
-            return page(&why);
+            return page(&actor, &why);
         }
     };
     app.sign_ins.succeeded(&attempt);
     let done = session::cookie(&actor, COOKIE, "", COOKIE_PATH, 0);
-    let headers =
-        AppendHeaders([(SET_COOKIE, session), (SET_COOKIE, done), (LOCATION, "/".to_owned())]);
+    let home = format!("{}/", actor.prefix());
+    let headers = AppendHeaders([(SET_COOKIE, session), (SET_COOKIE, done), (LOCATION, home)]);
     (StatusCode::SEE_OTHER, headers).into_response()
 }
 
@@ -388,7 +388,8 @@ async fn let_in(app: &App, actor: &Actor, answer: &Answer) -> Result<String, Str
 }
 
 /// Tells a person why they are not signed in.
-fn page(why: &str) -> Response {
+fn page(actor: &Actor, why: &str) -> Response {
+    let prefix = actor.prefix();
     let mut text = String::new();
     for letter in why.chars().take(TEXT_LENGTH_MAX) {
         match letter {
@@ -402,7 +403,7 @@ fn page(why: &str) -> Response {
         "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\n\
          <title>Not signed in</title>\n\
          <style>body{{font:16px/1.5 system-ui;max-width:36rem;margin:15vh auto;padding:0 1rem;color-scheme:light dark}}</style>\n\
-         <h1>You are not signed in</h1>\n<p>{text}</p>\n<p><a href=\"/\">Back to the console</a></p>\n</html>\n"
+         <h1>You are not signed in</h1>\n<p>{text}</p>\n<p><a href=\"{prefix}/\">Back to the console</a></p>\n</html>\n"
     );
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
     let headers = [(CONTENT_SECURITY_POLICY, policy)];
@@ -421,7 +422,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_page_shows_what_others_have_sent_as_text() {
-        let response = page("<script>x</script>");
+        let response = page(&Actor::default(), "<script>x</script>");
         assert_eq!(response.status(), StatusCode::FORBIDDEN);
         let body = axum::body::to_bytes(response.into_body(), 10_000).await.expect("a page");
         let text = String::from_utf8_lossy(&body);

@@ -180,8 +180,9 @@ pub(super) async fn begin(
 pub(super) fn cookie(actor: &Actor, name: &str, value: &str, path: &str, seconds: u64) -> String {
     let same_site = if name.starts_with(SESSION_COOKIE) { "Strict" } else { "Lax" };
     let secure = if actor.is_secure() { "; Secure" } else { "" };
+    let prefix = actor.prefix();
     format!(
-        "{name}={value}; Path={path}; Max-Age={seconds}; HttpOnly; SameSite={same_site}{secure}"
+        "{name}={value}; Path={prefix}{path}; Max-Age={seconds}; HttpOnly; SameSite={same_site}{secure}"
     )
 }
 

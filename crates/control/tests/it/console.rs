@@ -42,6 +42,13 @@ async fn a_browser_gets_the_page_and_its_files() {
     let other = get("/console/files/0/js/main.js").await;
     assert_eq!((other.status().as_u16(), header(&other, "cache-control")), (200, "no-cache"));
 
+    // Below the path of a reverse proxy, the page names its files with that path.
+    for (prefix, expect) in [("/pollux/", "\"/pollux/console/"), ("//example.com", "\"/console/")] {
+        let page = http.get(url("/")).header("x-forwarded-prefix", prefix).send().await;
+        let page = page.expect("an answer").text().await.expect("text");
+        assert_eq!(page, text.replace("\"/console/", expect), "{prefix}");
+    }
+
     for missing in ["/console/files/0/js/none.js", "/v1/nothing", "/nothing"] {
         let answer = get(missing).await;
         assert_eq!(answer.status().as_u16(), 404, "{missing}");
