@@ -59,6 +59,9 @@ pub struct KeyInfo {
 }
 
 /// `GET /v1/instances/{name}/value?db=0&key=...&cursor=&limit=100`. `limit` counts elements; strings come in parts of 64 KiB.
+///
+/// With `find=BYTES` the page has only elements that contain these bytes; of a string it has the next match with its surroundings. Such
+/// a page may be empty and still have a cursor. `newest=true` reads a stream from its end.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ValuePage {
     #[serde(flatten)]
@@ -72,6 +75,25 @@ pub struct ValuePage {
     /// Items of this page of which only the beginning is here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut: Vec<CutItem>,
+    /// The consumer groups of a stream. Only the first page has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<StreamGroup>,
+    /// Elements that were read for this page, matching or not; bytes of a string.
+    #[serde(default)]
+    pub scanned: u64,
+}
+
+/// A consumer group of a stream.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct StreamGroup {
+    pub name: Bytes,
+    pub consumers: u64,
+    /// Entries that were delivered and are not yet acknowledged.
+    pub pending: u64,
+    pub last_delivered_id: String,
+    /// Entries that are not yet delivered. Unknown after entries were deleted from the middle of the stream.
+    #[serde(default)]
+    pub lag: Option<u64>,
 }
 
 /// An element that is too long to be shown in a list.

@@ -66,7 +66,7 @@ pub use backup::{
 pub use browse::{
     Bytes, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest, CutItem,
     DeleteKeys, FindPrefixes, HashItem, Items, KeyInfo, KeyPage, KeysDeleted, ListItem, Prefix,
-    Prefixes, Reply, ScoredItem, SlowCommand, StreamItem, ValuePage,
+    Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
 };
 pub use drill::{DrillKind, DrillOrder, DrillPlan, DrillRequest, Victim};
 pub use error::{ApiError, ErrorCode};

@@ -5,11 +5,15 @@
 //! | string | GETRANGE | a byte |
 //! | list, sorted set | LRANGE, ZRANGE | a place in it |
 //! | hash, set | HSCAN, SSCAN | that of the scan |
-//! | stream | XRANGE | the last ID |
+//! | stream | XRANGE, XREVRANGE | the last ID |
+//!
+//! A search reads the same pages and filters them here, so each step costs a node no more than a page does.
+
+use std::time::{Duration, Instant};
 
 use api::{
-    ApiError, Bytes, CutItem, ErrorCode, HashItem, Items, ListItem, ScoredItem, StreamItem,
-    ValuePage,
+    ApiError, Bytes, CutItem, ErrorCode, HashItem, Items, ListItem, ScoredItem, StreamGroup,
+    StreamItem, ValuePage,
 };
 use base::Slot;
 use wire::resp::response::Response;
@@ -27,6 +31,11 @@ const ELEMENT_BYTES_MAX: usize = 16 << 10;
 /// What a node may say for one page; if that is not enough, the page has fewer elements.
 const PAGE_BYTES_MAX: usize = 2 << 20;
 const LIMIT_MAX: usize = 1000;
+const FIND_BYTES_MAX: usize = 256;
+/// A search returns a cursor after this time, even without a match.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
+/// Bytes of a string that are shown on each side of a match.
+const CONTEXT_BYTES: usize = 60;
 
 /// Which part is wanted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,13 +46,21 @@ pub struct Part {
     pub cursor: String,
     /// Elements.
     pub limit: usize,
+    /// Only elements that contain these bytes are returned. Empty: all elements.
+    pub find: Vec<u8>,
+    /// Whether a stream is read from its end.
+    pub is_newest_first: bool,
 }
 
 pub async fn page(asker: &Asker, part: &Part) -> Result<ValuePage, ApiError> {
     if !(1..=LIMIT_MAX).contains(&part.limit) {
         return Err(ApiError::new(ErrorCode::Invalid, format!("limit: 1 to {LIMIT_MAX}")));
     }
-    let reader = Reader { asker, part };
+    if part.find.len() > FIND_BYTES_MAX {
+        let text = format!("find: at most {FIND_BYTES_MAX} bytes");
+        return Err(ApiError::new(ErrorCode::Invalid, text));
+    }
+    let mut reader = Reader { asker, part, cursor: part.cursor.clone() };
     let key = part.key.as_slice();
     let mut about = Batch::of(&[b"TYPE", key]);
     about.add(&[b"PTTL", key]);
@@ -65,15 +82,27 @@ pub async fn page(asker: &Asker, part: &Part) -> Result<ValuePage, ApiError> {
         _ => b"XLEN",
     };
     let length = number(&reader.ask(&Batch::of(&[length, key])).await?.first());
-    let Read { items, cursor, cut } = match found.kind.as_str() {
-        "string" => reader.string(length).await?,
-        "list" => reader.list(length).await?,
-        "set" => reader.set().await?,
-        "zset" => reader.sorted_set(length).await?,
-        "hash" => reader.hash().await?,
-        _ => reader.stream().await?,
-    };
-    Ok(ValuePage { info: found, encoding, length, items, cursor, cut })
+    let has_groups = found.kind == "stream" && part.cursor.is_empty();
+    let groups = if has_groups { reader.groups().await? } else { Vec::new() };
+    let (begun, mut scanned) = (Instant::now(), 0);
+    loop {
+        let mut read = match found.kind.as_str() {
+            "string" => reader.string(length).await?,
+            "list" => reader.list(length).await?,
+            "set" => reader.set().await?,
+            "zset" => reader.sorted_set(length).await?,
+            "hash" => reader.hash().await?,
+            _ => reader.stream().await?,
+        };
+        let (count, has_match) = read.keep_matches(&part.find);
+        scanned += count as u64;
+        let Read { items, cursor, cut } = read;
+        if has_match || cursor.is_empty() || begun.elapsed() >= SEARCH_TIME_MAX {
+            let info = found;
+            return Ok(ValuePage { info, encoding, length, items, cursor, cut, groups, scanned });
+        }
+        reader.cursor = cursor;
+    }
 }
 
 /// What a page has besides the description of the key.
@@ -84,10 +113,102 @@ struct Read {
     cut: Vec<CutItem>,
 }
 
+impl Read {
+    /// Removes the elements that do not contain `find`. Returns how many elements were searched, and whether one of them matches.
+    /// An empty `find` matches every page.
+    fn keep_matches(&mut self, find: &[u8]) -> (usize, bool) {
+        let has = |bytes: &Bytes| {
+            find.is_empty() || position(&bytes.to_vec().unwrap_or_default(), find).is_some()
+        };
+        let pair_has = |pair: &HashItem| has(&pair.field) || has(&pair.value);
+        let cut = &mut self.cut;
+        let (count, kept) = match &mut self.items {
+            Items::String { offset, value } => {
+                return keep_first_match(offset, value, &mut self.cursor, find);
+            }
+            Items::List(items) => retain(items, cut, |item| has(&item.value)),
+            Items::Set(items) => retain(items, cut, has),
+            Items::Hash(items) => retain(items, cut, pair_has),
+            Items::Zset(items) => retain(items, cut, |item| has(&item.member)),
+            Items::Stream(items) => retain(items, cut, |item| {
+                has(&Bytes::of(item.id.as_bytes())) || item.fields.iter().any(pair_has)
+            }),
+        };
+        (count, find.is_empty() || kept > 0)
+    }
+}
+
+/// `find` must not be empty.
+fn position(bytes: &[u8], find: &[u8]) -> Option<usize> {
+    bytes.windows(find.len()).position(|window| window == find)
+}
+
+/// Keeps the matching items, and renumbers `cut` to fit. Returns the number of items before and after.
+fn retain<T>(
+    items: &mut Vec<T>,
+    cut: &mut Vec<CutItem>,
+    is_match: impl Fn(&T) -> bool,
+) -> (usize, usize) {
+    let (all, all_cut) = (std::mem::take(items), std::mem::take(cut));
+    let count = all.len();
+    for (index, item) in all.into_iter().enumerate().filter(|(_, item)| is_match(item)) {
+        let own = all_cut.iter().find(|known| known.item == place(index));
+        cut.extend(own.map(|own| CutItem { item: place(items.len()), bytes: own.bytes }));
+        items.push(item);
+    }
+    (count, items.len())
+}
+
+/// Shortens a part of a string to the first match with its surroundings, and moves the cursor to where the search continues. Returns
+/// how many bytes the cursor has passed, and whether there is a match.
+fn keep_first_match(
+    offset: &mut u64,
+    value: &mut Bytes,
+    cursor: &mut String,
+    find: &[u8],
+) -> (usize, bool) {
+    let bytes = value.to_vec().unwrap_or_default();
+    if find.is_empty() {
+        return (bytes.len(), true);
+    }
+    let Some(at) = position(&bytes, find) else {
+        *value = Bytes::of(b"");
+        if cursor.is_empty() {
+            return (bytes.len(), false);
+        }
+        // A match may begin in this part and end in the next.
+        let passed = bytes.len().saturating_sub(find.len() - 1).max(1);
+        *cursor = offset.saturating_add(passed as u64).to_string();
+        return (passed, false);
+    };
+    let (first, end) = (at.saturating_sub(CONTEXT_BYTES), at + find.len());
+    let is_inside_character = |index: &usize| bytes[*index] & 0xc0 == 0x80;
+    let first = (first..at).find(|index| !is_inside_character(index)).unwrap_or(at);
+    let after = whole_characters(&bytes[end..bytes.len().min(end + CONTEXT_BYTES)]);
+    *value = Bytes::of(&bytes[first..end + after.len()]);
+    *cursor = offset.saturating_add(end as u64).to_string();
+    *offset = offset.saturating_add(first as u64);
+    (end, true)
+}
+
+/// One element of the reply to XINFO GROUPS. `None` if the reply was cut off before the element's end.
+fn stream_group(reply: &Response) -> Option<StreamGroup> {
+    let lag = reply.get("lag")?;
+    Some(StreamGroup {
+        name: Bytes::of(reply.get("name")?.as_bytes()?),
+        consumers: number(reply.get("consumers")?),
+        pending: number(reply.get("pending")?),
+        last_delivered_id: text(reply.get("last-delivered-id")?),
+        lag: matches!(lag, Response::Integer(_)).then(|| number(lag)),
+    })
+}
+
 #[derive(Debug)]
 struct Reader<'a> {
     asker: &'a Asker,
     part: &'a Part,
+    /// Where the next read begins.
+    cursor: String,
 }
 
 impl Reader<'_> {
@@ -98,7 +219,7 @@ impl Reader<'_> {
 
     /// A cursor that is a number.
     fn place(&self) -> Result<u64, ApiError> {
-        match self.part.cursor.as_str() {
+        match self.cursor.as_str() {
             "" => Ok(0),
             text => text.parse().map_err(|_| wrong_cursor()),
         }
@@ -205,14 +326,25 @@ impl Reader<'_> {
         Ok(Read { items: Items::Hash(items), cursor, cut: page.cut })
     }
 
+    async fn groups(&self) -> Result<Vec<StreamGroup>, ApiError> {
+        let words = [b"XINFO".as_slice(), b"GROUPS", &self.part.key];
+        let groups = whole_items(self.ask(&Batch::of(&words)).await?.first())?;
+        Ok(groups.iter().take(LIMIT_MAX).filter_map(stream_group).collect())
+    }
+
     async fn stream(&self) -> Result<Read, ApiError> {
-        let start = match self.part.cursor.as_str() {
-            "" => "-".to_owned(),
+        let (command, first, end) = match self.part.is_newest_first {
+            true => ("XREVRANGE", "+", "-"),
+            false => ("XRANGE", "-", "+"),
+        };
+        let start = match self.cursor.as_str() {
+            "" => first.to_owned(),
             id if id.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-') => format!("({id}"),
             _ => return Err(wrong_cursor()),
         };
         let (key, count) = (self.part.key.as_slice(), self.part.limit.to_string());
-        let words = [b"XRANGE".as_slice(), key, start.as_bytes(), b"+", b"COUNT", count.as_bytes()];
+        let words =
+            [command.as_bytes(), key, start.as_bytes(), end.as_bytes(), b"COUNT", count.as_bytes()];
         let heard = self.ask(&Batch::of(&words)).await?;
         let is_cut = heard.is_cut;
         let entries = whole_items(heard.first())?;
@@ -359,6 +491,37 @@ mod tests {
         // If there is no other, the next page would be the same.
         assert_eq!(whole_items(entry(vec![part.clone(), cut(5)])).unwrap(), [part]);
         assert!(whole_items(Response::Error("WRONGTYPE".to_owned())).is_err());
+    }
+
+    #[test]
+    fn a_search_keeps_matching_elements_and_renumbers_those_that_are_cut() {
+        let set = |members: &[&str]| {
+            Items::Set(members.iter().map(|member| Bytes::of(member.as_bytes())).collect())
+        };
+        let cut = vec![CutItem { item: 0, bytes: 5 }, CutItem { item: 2, bytes: 7 }];
+        let mut read = Read { items: set(&["a", "xb", "bx"]), cursor: String::new(), cut };
+        assert_eq!(read.keep_matches(b""), (3, true));
+        assert_eq!(read.keep_matches(b"b"), (3, true));
+        assert_eq!(read.items, set(&["xb", "bx"]));
+        assert_eq!(read.cut, [CutItem { item: 1, bytes: 7 }]);
+        assert_eq!(read.keep_matches(b"xbx"), (2, false));
+    }
+
+    #[test]
+    fn a_search_in_a_string_misses_no_match_between_two_parts() {
+        let part =
+            |offset: u64, text: &str| Items::String { offset, value: Bytes::of(text.as_bytes()) };
+        let search = |text: &str, cursor: &str| {
+            let mut read = Read { items: part(100, text), cursor: cursor.to_owned(), cut: vec![] };
+            let (_, has_match) = read.keep_matches(b"pin");
+            (has_match, read.items, read.cursor)
+        };
+        assert_eq!(search("a hairpi", "108"), (false, part(100, ""), "106".to_owned()));
+        assert_eq!(search("a hairpi", ""), (false, part(100, ""), String::new()));
+        assert_eq!(search("a pin, a pin", ""), (true, part(100, "a pin, a pin"), "105".to_owned()));
+        // The surroundings begin and end with whole characters.
+        let around = |count: usize| format!("{0}-pin-{0}", "\u{20ac}".repeat(count));
+        assert_eq!(search(&around(30), ""), (true, part(133, &around(19)), "194".to_owned()));
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub const VALUE: Call<(), ValuePage> =
         query::KEY,
         query::CURSOR,
         query::LIMIT,
+        query::FIND,
+        query::NEWEST,
     ]);
 /// A command that writes adds its own entry to the audit log.
 pub const COMMAND: Call<CommandRequest, CommandAnswer> =

@@ -34,6 +34,8 @@ pub(super) const ERROR: Parameter =
     text("error", "Why the provider refuses the sign-in, as a code.");
 pub(super) const ERROR_DESCRIPTION: Parameter =
     text("error_description", "Why the provider refuses the sign-in, as a sentence.");
+pub(super) const FIND: Parameter =
+    text("find", "Only elements that contain these bytes, percent-encoded; at most 256 bytes.");
 pub(super) const FORCE: Parameter = boolean("force", "`true`: go ahead although a check fails.");
 pub(super) const FORMAT: Parameter =
     text("format", "`jsonl`: all matching entries, one on each line, oldest first.");
@@ -51,6 +53,8 @@ pub(super) const LOST: Parameter = boolean(
 );
 pub(super) const MATCH: Parameter = text("match", "Only keys that match this pattern, as in KEYS.");
 pub(super) const NAMES: Parameter = text("names", "Names of metrics, separated by commas.");
+pub(super) const NEWEST: Parameter =
+    boolean("newest", "`true`: read a stream from its newest entry.");
 pub(super) const NOW: Parameter = boolean(
     "now",
     "`true`: remove the data for good, also the data of an instance that was deleted before. The name is free when the \

@@ -63,10 +63,13 @@ async fn value(
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<ValuePage>, Failure> {
-    let query = Query::parse(query.as_deref())?.only(&["db", "key", "cursor", "limit"])?;
+    let query = Query::parse(query.as_deref())?
+        .only(&["db", "key", "cursor", "limit", "find", "newest"])?;
     let part = Part {
         db: query.value("db", 0)?,
         key: query.bytes("key").unwrap_or_default().to_vec(),
+        find: query.bytes("find").unwrap_or_default().to_vec(),
+        is_newest_first: query.value("newest", false)?,
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };

@@ -187,6 +187,18 @@ fn values_are_shown_page_by_page(rest: &Rest, client: &mut Client) {
     assert_eq!(distinct(&stream, &|item| &item["id"]), COUNT);
     assert_eq!(stream[0]["fields"][0]["field"], json!({"base64": "/zA="}));
 
+    let newest = pages(rest, "big:stream&newest=true", "stream");
+    assert!(newest.iter().eq(stream.iter().rev()));
+    for kind in ["hash", "set", "list", "zset", "stream"] {
+        let found = pages(rest, &format!("big:{kind}&find=%FF777"), kind);
+        assert_eq!(found.len(), 1, "{kind}: {found:?}");
+    }
+    client.say("XGROUP CREATE big:stream readers 0");
+    until_replicated(client);
+    let page = rest.get(&format!("{API}/value?key=big:stream")).good();
+    let group = &page["groups"][0];
+    assert_eq!((&group["name"], &group["lag"]), (&json!({"text": "readers"}), &json!(COUNT)));
+
     let parts = pages(rest, "big:string", "string");
     let whole: String = parts.iter().map(|part| part["value"]["text"].as_str().unwrap()).collect();
     assert!(parts.len() > 4 && whole == long);
