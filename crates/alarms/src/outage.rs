@@ -88,7 +88,7 @@ fn tell(state: &State, servers: &ClusterStatus, away: &mut JoinSet<()>) {
     let raised = vec![shown(&state.alarms, &alarm, at)];
     let message = Arc::new(Message::of(servers.cluster, News { raised, over: Vec::new() }));
     for recipient in state.alarms.recipients.values() {
-        if recipient.severity > setting.severity {
+        if !recipient.wants(&alarm.what) {
             continue;
         }
         let destination = Destination::of(&state.alarms, recipient);

@@ -1,6 +1,6 @@
 //! Alarms: what is wrong, since when, what it means, what to do, and who is told.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::UnixMs;
 use schemars::JsonSchema;
@@ -88,6 +88,9 @@ pub struct Alarms {
     pub over: Vec<Alarm>,
     pub rules: Vec<AlarmRule>,
     pub silences: Vec<Silence>,
+    /// Rules that single instances have changed, as they are in effect there.
+    #[serde(default)]
+    pub instance_rules: Vec<AlarmRule>,
 }
 
 /// When an alarm is raised.
@@ -105,6 +108,12 @@ pub struct AlarmRule {
     pub unit: String,
     /// How long it must be so before the alarm is raised.
     pub seconds: u64,
+    /// Whether an instance can have its own version of this rule. Rules about hosts and config servers cannot.
+    #[serde(default)]
+    pub per_instance: bool,
+    /// The instance that these values apply to. Empty: the whole cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub instance: String,
 }
 
 /// Body of `PATCH /v1/alarms/{rule}`: what is not named stays. `"default": true` takes all changes back.
@@ -121,6 +130,9 @@ pub struct ChangeAlarm {
     pub severity: Option<Severity>,
     #[serde(default, rename = "default", skip_serializing_if = "std::ops::Not::not")]
     pub is_default: bool,
+    /// Changes the rule for this instance only. Empty: for the whole cluster.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub instance: String,
 }
 
 /// The body that a webhook gets.
@@ -203,6 +215,9 @@ pub struct Contact {
     /// Names of the extra headers of a webhook. Their values are never shown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<String>,
+    /// The contact receives only the alarms of these instances. Empty: all alarms.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub instances: BTreeSet<String>,
 }
 
 /// Body of `POST /v1/contacts`: `webhook` or `email`.
@@ -224,6 +239,9 @@ pub struct AddContact {
     /// Extra headers of each request to the webhook, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
+    /// Sends only the alarms of these instances. Empty: all alarms.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub instances: BTreeSet<String>,
 }
 
 /// Without the webhook and its headers: they may hold a token.

@@ -9,9 +9,18 @@ pub const ALARMS: Call<(), Alarms> = get(
     Anyone,
     "What is wrong, since when, what it means and what to do; and the rules",
 )
-.scope(Scope::Lists(&[("/raised", "instance"), ("/over", "instance"), ("/silences", "instance")]));
-pub const CHANGE_ALARM: Call<ChangeAlarm, AlarmRule> =
-    patch("/v1/alarms/{rule}", OPERATOR, "Change when an alarm is raised");
+.scope(Scope::Lists(&[
+    ("/raised", "instance"),
+    ("/over", "instance"),
+    ("/silences", "instance"),
+    ("/instance_rules", "instance"),
+]));
+pub const CHANGE_ALARM: Call<ChangeAlarm, AlarmRule> = patch(
+    "/v1/alarms/{rule}",
+    OPERATOR,
+    "Change when an alarm is raised, for the cluster or for one instance",
+)
+.scope(Scope::Unlimited);
 pub const TEST_ALARM: Call<(), Vec<Contact>> =
     post("/v1/alarms/{rule}/test", OPERATOR, "Send this alarm to all contacts, as a test");
 pub const CONTACTS: Call<(), Vec<Contact>> = get("/v1/contacts", OPERATOR, "Who receives alarms");

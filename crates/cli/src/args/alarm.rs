@@ -89,6 +89,9 @@ pub(crate) struct SetAlarm {
     /// Never raise this alarm
     #[arg(long, group = "change")]
     pub(crate) off: bool,
+    /// Change the alarm for this instance only
+    #[arg(long, value_name = "NAME")]
+    pub(crate) instance: Option<String>,
     /// Reset the alarm to its defaults, before other options are applied
     #[arg(long, group = "change")]
     pub(crate) default: bool,
@@ -140,6 +143,9 @@ pub(crate) enum Notify {
         /// Only alarms of at least this severity: info, warning or critical
         #[arg(long, value_name = "SEVERITY", default_value = "info")]
         severity: Severity,
+        /// Only alarms of this instance; may be repeated
+        #[arg(long, value_name = "NAME")]
+        instance: Vec<String>,
         /// Name of the contact in `pollux notify list`
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         name: String,

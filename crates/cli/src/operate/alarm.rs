@@ -26,7 +26,7 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
             let found = found.map_err(|error| unreachable(&at.dir, error))?;
             match (json, rules, over) {
                 (true, _, _) => say_json(&found),
-                (false, true, _) => say(rules_text(&found.rules)),
+                (false, true, _) => say(rules_text(&[found.rules, found.instance_rules].concat())),
                 (false, false, true) => say(over_text(&found.over)),
                 (false, false, false) => say(raised_text(&found)),
             }
@@ -54,14 +54,15 @@ pub(crate) async fn alarm(command: args::Alarm) -> Result<()> {
 
 pub(crate) async fn notify(command: args::Notify) -> Result<()> {
     match command {
-        args::Notify::Add { kind, to, at, severity, name, format, header, json } => {
+        args::Notify::Add { kind, to, at, severity, instance, name, format, header, json } => {
             let to = if to == "-" { from_input()? } else { to };
             let (webhook, email) = match kind {
                 ContactKind::Webhook => (Some(to), None),
                 ContactKind::Email => (None, Some(to)),
             };
             let headers = headers(&header)?;
-            let request = AddContact { webhook, email, severity, name, format, headers };
+            let instances = instance.into_iter().collect();
+            let request = AddContact { webhook, email, severity, name, format, headers, instances };
             let client = connect(&at.dir)?;
             let added = client.add_contact(&request).await;
             let added = added.map_err(|error| unreachable(&at.dir, error))?;
@@ -147,6 +148,7 @@ async fn set(args: &SetAlarm) -> Result<()> {
         seconds: args.lasts,
         severity: args.severity,
         is_default: args.default,
+        instance: args.instance.clone().unwrap_or_default(),
     };
     let rule = connect(&args.at.dir)?.change_alarm(&args.rule, &change).await;
     let rule = rule.map_err(|error| unreachable(&args.at.dir, error))?;
@@ -311,7 +313,11 @@ fn rules_text(rules: &[AlarmRule]) -> String {
     let mut table = table(&["ALARM", "SEVERITY", "RAISED WHEN"]);
     for rule in rules {
         let about = if rule.on { rule.about.clone() } else { format!("off ({})", rule.about) };
-        table.add_row([rule.name.clone(), rule.severity.to_string(), about]);
+        let name = match rule.instance.as_str() {
+            "" => rule.name.clone(),
+            instance => format!("{} of {instance}", rule.name),
+        };
+        table.add_row([name, rule.severity.to_string(), about]);
     }
     trimmed(&table)
 }
@@ -320,8 +326,10 @@ fn contacts_text(contacts: &[Contact]) -> String {
     if contacts.is_empty() {
         return "nobody is told of alarms: see `pollux notify add --help`".to_owned();
     }
-    let mut table = table(&["ID", "NAME", "KIND", "FORMAT", "TO", "FROM SEVERITY", "TROUBLE"]);
+    let mut table =
+        table(&["ID", "NAME", "KIND", "FORMAT", "TO", "FROM SEVERITY", "INSTANCES", "TROUBLE"]);
     for contact in contacts {
+        let instances: Vec<&str> = contact.instances.iter().map(String::as_str).collect();
         table.add_row([
             contact.id.to_string(),
             contact.name.clone(),
@@ -329,6 +337,7 @@ fn contacts_text(contacts: &[Contact]) -> String {
             or_dash(contact.format.map(|format| format.to_string())),
             contact.to.clone(),
             contact.severity.to_string(),
+            if instances.is_empty() { "all".to_owned() } else { instances.join(",") },
             or_dash(contact.trouble.clone()),
         ]);
     }
@@ -370,6 +379,7 @@ mod tests {
             trouble: trouble.map(str::to_owned),
             format: None,
             headers: Vec::new(),
+            instances: Default::default(),
         };
         assert!(check_arrived(&[contact(None)]).is_ok());
         assert!(check_arrived(&[]).is_err(), "there is nobody");

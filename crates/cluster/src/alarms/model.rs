@@ -28,6 +28,9 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 pub struct AlarmState {
     /// Rules that people have changed, by name.
     pub rules: BTreeMap<String, RuleChange>,
+    /// The changes that single instances make on top of `rules`: by rule, then by instance.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub instance_rules: BTreeMap<String, BTreeMap<String, RuleChange>>,
     /// Who is told, by number.
     pub recipients: BTreeMap<u64, Recipient>,
     pub mail: Option<Mail>,
@@ -82,6 +85,17 @@ pub struct Recipient {
     pub name: String,
     #[serde(default, skip_serializing_if = "WebhookOptions::is_empty")]
     pub options: WebhookOptions,
+    /// Only alarms of these instances are sent. Empty: all alarms.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub instances: BTreeSet<String>,
+}
+
+impl Recipient {
+    /// Whether the alarm passes the recipient's filters for severity and instances.
+    pub fn wants(&self, alarm: &NewAlarm) -> bool {
+        let is_own = alarm.instance.as_ref().is_some_and(|name| self.instances.contains(name));
+        alarm.severity >= self.severity && (self.instances.is_empty() || is_own)
+    }
 }
 
 /// The server that sends email.
@@ -223,4 +237,21 @@ pub enum ContactChange {
     },
     /// Sets the mail server, and the name for EHLO.
     SetMail { mail: Mail, ehlo_name: String },
+}
+
+/// A change of the alarm rules or contacts of single instances. Raft names these by their number: new ones come last.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum InstanceAlarmChange {
+    /// With an empty `change`, the instance follows the cluster's rule again.
+    SetRule { instance: String, rule: String, change: RuleChange },
+    /// Adds a contact that receives only the alarms of these instances.
+    AddContact {
+        instances: BTreeSet<String>,
+        /// May be empty.
+        name: String,
+        address: Address,
+        shown: String,
+        severity: Severity,
+        options: WebhookOptions,
+    },
 }

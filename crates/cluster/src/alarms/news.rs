@@ -43,7 +43,7 @@ impl News {
 
 /// What the recipient is to hear now.
 pub fn news(state: &AlarmState, recipient: &Recipient, at: UnixMs) -> News {
-    let is_meant = |alarm: &&RaisedAlarm| alarm.what.severity >= recipient.severity;
+    let is_meant = |alarm: &&RaisedAlarm| recipient.wants(&alarm.what);
     let is_new = |alarm: &&RaisedAlarm| {
         !recipient.told.contains(&alarm.number) && state.silence_of(&alarm.what, at).is_none()
     };
@@ -186,6 +186,7 @@ mod tests {
             trouble: None,
             name: String::new(),
             options: Default::default(),
+            instances: Default::default(),
         }
     }
 
@@ -221,6 +222,11 @@ mod tests {
         assert_eq!(numbers(&over, &recipient(&[], 0), late), (vec![], vec![]));
         let strict = Recipient { severity: Severity::Critical, ..recipient(&[], 0) };
         assert_eq!(numbers(&raised, &strict, at), (vec![], vec![]));
+        for (instance, expect) in [("shop", vec![1]), ("other", vec![])] {
+            let limited =
+                Recipient { instances: [instance.to_owned()].into(), ..recipient(&[], 0) };
+            assert_eq!(numbers(&raised, &limited, at), (expect, vec![]), "{instance}");
+        }
     }
 
     #[test]

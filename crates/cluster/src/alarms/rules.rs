@@ -24,6 +24,8 @@ pub struct Rule {
     pub is_moment: bool,
     /// The status has the same fact in its own words, as long as it is so.
     pub is_in_status: bool,
+    /// Whether the rule is about instances, so that each instance can change it.
+    pub is_per_instance: bool,
     /// What raises it; `{}` stands for the threshold.
     pub about: &'static str,
     /// What it means for clients and data.
@@ -49,6 +51,7 @@ const PLAIN: Rule = Rule {
     over_seconds: 10,
     is_moment: false,
     is_in_status: false,
+    is_per_instance: true,
     about: "",
     means: "",
     advice: "",
@@ -56,6 +59,9 @@ const PLAIN: Rule = Rule {
     unless: &[],
     look: |_| Vec::new(),
 };
+
+/// The defaults of rules about hosts and config servers.
+const OF_CLUSTER: Rule = Rule { is_per_instance: false, ..PLAIN };
 
 pub const RULES: &[Rule] = &[
     // --- who serves clients
@@ -336,7 +342,7 @@ pub const RULES: &[Rule] = &[
         advice: "Start the host or its agent again. If it is lost for good: `pollux host remove HOST --lost`.",
         excuse: Excuse::Stops,
         look: hosts::host_silent,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "disk-low",
@@ -348,7 +354,7 @@ pub const RULES: &[Rule] = &[
         advice: "Free space, or keep fewer backups there: `pollux backup policy NAME`. Or empty the host: `pollux host drain HOST`.",
         unless: &["disk-full"],
         look: hosts::disk_low,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "disk-full",
@@ -359,7 +365,7 @@ pub const RULES: &[Rule] = &[
         means: "Masters there refuse commands that add data, until a replica with a better disk takes over.",
         advice: "Free space on it. Delete nothing in the directories of nodes: `pollux log prune` knows what can go.",
         look: hosts::disk_full,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "disk-fails",
@@ -370,7 +376,7 @@ pub const RULES: &[Rule] = &[
         means: "What is written there may not last. A replica with a better disk takes over.",
         advice: "Empty the host, and replace the disk: `pollux host drain HOST`.",
         look: hosts::disk_fails,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "disk-slow",
@@ -381,7 +387,7 @@ pub const RULES: &[Rule] = &[
         advice: "See what else uses the disk. If it stays so: `pollux host drain HOST`.",
         unless: &["disk-full", "disk-fails"],
         look: hosts::disk_slow,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "host-memory",
@@ -392,7 +398,7 @@ pub const RULES: &[Rule] = &[
         means: "The kernel may kill a node soon.",
         advice: "Lower maxmemory of instances there, or move some away: `pollux host drain HOST`.",
         look: hosts::host_memory,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "cpu-stolen",
@@ -403,7 +409,7 @@ pub const RULES: &[Rule] = &[
         means: "Nodes there are slow, and masters may lose their leases.",
         advice: "Ask who runs the machine for another one, then `pollux host drain HOST`.",
         look: hosts::cpu_stolen,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "clock-wrong",
@@ -414,7 +420,7 @@ pub const RULES: &[Rule] = &[
         means: "Keys with a deadline (EXPIREAT) may expire early or late. Far off, certificates are not accepted.",
         advice: "Let NTP keep the clocks of all hosts right.",
         look: hosts::clock_wrong,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     // --- certificates
     Rule {
@@ -427,7 +433,7 @@ pub const RULES: &[Rule] = &[
         advice: "See which ones: `pollux trust status`. Agents renew them as long as they reach the config servers.",
         unless: &["certificate-ended"],
         look: hosts::certificate_ends,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "certificate-ended",
@@ -440,7 +446,7 @@ pub const RULES: &[Rule] = &[
         means: "The process cannot make new connections to others.",
         advice: "See which ones: `pollux trust status`. Check the clock of the host, then start its agent again.",
         look: hosts::certificate_ended,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     // --- backups
     Rule {
@@ -497,7 +503,7 @@ pub const RULES: &[Rule] = &[
         advice: "Start it again, or let another one join: `pollux config list` shows them.",
         excuse: Excuse::Stops,
         look: hosts::server_missing,
-        ..PLAIN
+        ..OF_CLUSTER
     },
     Rule {
         name: "no-majority",
@@ -507,7 +513,7 @@ pub const RULES: &[Rule] = &[
         means: "Masters go on. Nobody replaces one that fails, and nothing can be changed.",
         advice: "Start the config servers again. If most are lost for good: `pollux config restore --help`.",
         look: hosts::no_majority,
-        ..PLAIN
+        ..OF_CLUSTER
     },
 ];
 

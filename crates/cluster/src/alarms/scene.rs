@@ -16,12 +16,16 @@ pub(crate) struct Scene<'a> {
     pub(super) facts: &'a Facts<'a>,
     /// Of the rule that looks.
     pub(super) bound: Bound,
+    /// Limits the rule to one instance.
+    pub(super) only: Option<&'a str>,
 }
 
 impl<'a> Scene<'a> {
     /// Instances that have clients.
     pub(super) fn instances(&self) -> impl Iterator<Item = &'a InstanceStatus> + use<'a> {
+        let only = self.only;
         let all = self.facts.status.instances.iter();
+        let all = all.filter(move |instance| only.is_none_or(|name| name == instance.name));
         all.filter(|instance| !instance.deleting && instance.restoring.is_none())
     }
 

@@ -1,4 +1,4 @@
-//! Rules as people want them: what is preset, and what they have changed.
+//! The values of a rule in effect: its preset, then the cluster's changes, then the changes of one instance.
 
 use api::{AlarmRule, ChangeAlarm, Severity};
 
@@ -21,22 +21,33 @@ pub struct Setting {
     pub seconds: u64,
 }
 
+/// The rule as it is in effect for the cluster.
 pub fn setting(state: &AlarmState, rule: &'static Rule) -> Setting {
-    with_change(rule, state.rules.get(rule.name).copied().unwrap_or_default())
+    Setting::preset(rule).with(state.rule_change(rule.name, ""))
 }
 
-fn with_change(rule: &'static Rule, change: RuleChange) -> Setting {
-    let threshold = change.threshold.map(|thousandths| thousandths as f64 / THOUSAND);
-    Setting {
-        rule,
-        on: change.on.unwrap_or(true),
-        severity: change.severity.unwrap_or(rule.severity),
-        bound: threshold.map_or(rule.bound, |threshold| rule.bound.at(threshold)),
-        seconds: change.seconds.unwrap_or(rule.seconds),
-    }
+/// The rule as it is in effect for one instance; with an empty name, for the cluster.
+pub fn instance_setting(state: &AlarmState, rule: &'static Rule, instance: &str) -> Setting {
+    setting(state, rule).with(state.rule_change(rule.name, instance))
 }
 
 impl Setting {
+    fn preset(rule: &'static Rule) -> Setting {
+        let Rule { severity, bound, seconds, .. } = *rule;
+        Setting { rule, on: true, severity, bound, seconds }
+    }
+
+    fn with(self, change: RuleChange) -> Setting {
+        let threshold = change.threshold.map(|thousandths| thousandths as f64 / THOUSAND);
+        Setting {
+            rule: self.rule,
+            on: change.on.unwrap_or(self.on),
+            severity: change.severity.unwrap_or(self.severity),
+            bound: threshold.map_or(self.bound, |threshold| self.bound.at(threshold)),
+            seconds: change.seconds.unwrap_or(self.seconds),
+        }
+    }
+
     /// What raises the alarm, in words.
     pub fn about(&self) -> String {
         let about = self.rule.about.replace("{}", &self.bound.text());
@@ -46,7 +57,8 @@ impl Setting {
         }
     }
 
-    pub fn shown(&self) -> AlarmRule {
+    /// `instance`: the instance that the setting is for; empty for the cluster.
+    pub fn shown(&self, instance: &str) -> AlarmRule {
         AlarmRule {
             name: self.rule.name.to_owned(),
             severity: self.severity,
@@ -55,17 +67,24 @@ impl Setting {
             threshold: self.bound.threshold(),
             unit: self.bound.unit().to_owned(),
             seconds: self.seconds,
+            per_instance: self.rule.is_per_instance,
+            instance: instance.to_owned(),
         }
     }
 }
 
-/// What is otherwise than preset after a request. The error is for the person who made it.
+/// The change to store after a request, for the cluster or for the request's instance. The error is a message for the user.
 pub fn changed(
     state: &AlarmState,
     rule: &'static Rule,
     request: &ChangeAlarm,
 ) -> Result<RuleChange, String> {
-    let known = state.rules.get(rule.name).copied().unwrap_or_default();
+    let inherited = match request.instance.as_str() {
+        "" => Setting::preset(rule),
+        _ if rule.is_per_instance => setting(state, rule),
+        _ => return Err(format!("{} is about the whole cluster, not one instance", rule.name)),
+    };
+    let known = state.rule_change(rule.name, &request.instance);
     let before = if request.is_default { RuleChange::default() } else { known };
     if let Some(threshold) = request.threshold {
         if rule.bound == Bound::None {
@@ -91,17 +110,17 @@ pub fn changed(
         seconds: request.seconds.or(before.seconds),
         severity: request.severity.or(before.severity),
     };
-    Ok(without_presets(rule, wanted))
+    Ok(without_inherited(inherited, wanted))
 }
 
-/// What is as preset is no change: later versions may know better.
-fn without_presets(rule: &Rule, change: RuleChange) -> RuleChange {
-    let preset = rule.bound.threshold().map(|value| (value * THOUSAND).round() as u64);
+/// Drops the values that equal the inherited ones, so that they follow later changes of the preset or of the cluster's rule.
+fn without_inherited(inherited: Setting, change: RuleChange) -> RuleChange {
+    let threshold = inherited.bound.threshold().map(|value| (value * THOUSAND).round() as u64);
     RuleChange {
-        on: change.on.filter(|on| !on),
-        threshold: change.threshold.filter(|threshold| Some(*threshold) != preset),
-        seconds: change.seconds.filter(|seconds| *seconds != rule.seconds),
-        severity: change.severity.filter(|severity| *severity != rule.severity),
+        on: change.on.filter(|on| *on != inherited.on),
+        threshold: change.threshold.filter(|own| Some(*own) != threshold),
+        seconds: change.seconds.filter(|seconds| *seconds != inherited.seconds),
+        severity: change.severity.filter(|severity| *severity != inherited.severity),
     }
 }
 
@@ -151,5 +170,10 @@ mod tests {
         let seconds = |value: u64| ChangeAlarm { seconds: Some(value), ..ChangeAlarm::default() };
         refuse("memory-high", seconds(SECONDS_MAX + 1), "at most");
         refuse("failover", seconds(5), "does not last");
+        refuse(
+            "disk-low",
+            ChangeAlarm { instance: "shop".to_owned(), ..seconds(5) },
+            "whole cluster",
+        );
     }
 }

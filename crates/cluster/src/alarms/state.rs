@@ -200,6 +200,7 @@ impl AlarmState {
             trouble: None,
             name,
             options: WebhookOptions::default(),
+            instances: BTreeSet::new(),
         };
         let id = self.next_number();
         Ok(self.recipients.entry(id).or_insert(recipient))

@@ -1,12 +1,13 @@
 //! Alarms as people see them.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
-use api::{Alarm, Alarms, Silence};
+use api::{Alarm, AlarmRule, Alarms, Silence};
 use base::UnixMs;
 
 use super::rules::{self, RULES};
-use super::settings::setting;
+use super::settings::{instance_setting, setting};
 use crate::alarms::model::{AlarmState, RaisedAlarm};
 
 /// The alarms that hold, the worst first.
@@ -22,9 +23,19 @@ pub fn view(state: &AlarmState, at: UnixMs) -> Alarms {
     Alarms {
         raised: raised(state, at),
         over: state.over.iter().rev().map(|alarm| shown(state, alarm, at)).collect(),
-        rules: RULES.iter().map(|rule| setting(state, rule).shown()).collect(),
+        rules: RULES.iter().map(|rule| setting(state, rule).shown("")).collect(),
         silences: silences(state, at),
+        instance_rules: instance_rules(state),
     }
+}
+
+fn instance_rules(state: &AlarmState) -> Vec<AlarmRule> {
+    let mut shown = Vec::new();
+    for rule in RULES {
+        let names = state.instance_rules.get(rule.name).into_iter().flat_map(BTreeMap::keys);
+        shown.extend(names.map(|name| instance_setting(state, rule, name).shown(name)));
+    }
+    shown
 }
 
 /// Those that are not over.

@@ -15,7 +15,7 @@ use super::memory::Memory;
 use super::planned::Planned;
 use super::rules::{self, RULES};
 use super::scene::Scene;
-use super::settings::{Setting, setting};
+use super::settings::{Setting, instance_setting};
 use super::sign::{Limit, Sign};
 use crate::alarms::model::{
     AlarmChange, AlarmState, NewAlarm, RAISED_COUNT_MAX, RaisedAlarm, shortened,
@@ -69,7 +69,7 @@ impl Watch {
         self.forgive_pause(facts.now);
         self.memory.note(facts);
         let state = &facts.desired.alarms;
-        let signs = self.signs(facts);
+        let signs = signs(facts);
         let (mut raised, held) = self.compare(facts, &signs);
         raised.sort_by_key(|alarm| Reverse(alarm.severity));
         let over = self.ended(facts, &held);
@@ -85,16 +85,6 @@ impl Watch {
             self.gone.clear();
         }
         self.looked = now;
-    }
-
-    /// What all rules see that are on.
-    fn signs(&self, facts: &Facts<'_>) -> Vec<(Setting, Sign)> {
-        let settings = RULES.iter().map(|rule| setting(&facts.desired.alarms, rule));
-        let look = |setting: Setting| {
-            let scene = Scene { facts, bound: setting.bound };
-            (setting.rule.look)(&scene).into_iter().map(move |sign| (setting, sign))
-        };
-        settings.filter(|setting| setting.on).flat_map(look).collect()
     }
 
     /// Returns what is to be raised, and the raised alarms that still hold, with what is seen of them now.
@@ -211,6 +201,27 @@ impl Watch {
     }
 }
 
+/// The signs of all rules that are on. An instance that has changed a rule is checked with its own setting.
+fn signs(facts: &Facts<'_>) -> Vec<(Setting, Sign)> {
+    let state = &facts.desired.alarms;
+    let mut signs = Vec::new();
+    for rule in RULES {
+        let changes = state.instance_rules.get(rule.name);
+        let names = changes.into_iter().flat_map(BTreeMap::keys).map(|name| Some(name.as_str()));
+        let has_own = |name: &&str| changes.is_some_and(|changes| changes.contains_key(*name));
+        for only in [None].into_iter().chain(names) {
+            let setting = instance_setting(state, rule, only.unwrap_or_default());
+            if !setting.on {
+                continue;
+            }
+            let seen = (rule.look)(&Scene { facts, bound: setting.bound, only }).into_iter();
+            let seen = seen.filter(|sign| sign.instance.as_deref().filter(has_own) == only);
+            signs.extend(seen.map(|sign| (setting, sign)));
+        }
+    }
+    signs
+}
+
 fn alarm_of(setting: &Setting, sign: &Sign) -> NewAlarm {
     NewAlarm {
         rule: setting.rule.name.to_owned(),
@@ -245,7 +256,9 @@ fn is_told(state: &AlarmState, what: &NewAlarm, at: UnixMs) -> bool {
 
 /// How long an alarm must not be seen until it is over, ms.
 fn over_ms(state: &AlarmState, alarm: &RaisedAlarm, at: UnixMs) -> u64 {
-    let rule = rules::find(&alarm.what.rule).filter(|rule| setting(state, rule).on);
+    let instance = alarm.what.instance.as_deref().unwrap_or_default();
+    let rule =
+        rules::find(&alarm.what.rule).filter(|rule| instance_setting(state, rule, instance).on);
     let Some(rule) = rule.filter(|rule| !rule.is_moment) else { return 0 };
     let recent = all_of(state, &alarm.what)
         .filter(|known| known.until.is_some_and(|until| age_ms(until, at) < RETURNS_MS));

@@ -103,6 +103,7 @@ impl State {
             Command::ChangeAdministration(change) => self.change_administration(at, change),
             Command::ChangeRecovery(change) => self.change_recovery(at, change),
             Command::ChangeContacts(change) => self.alarms.change_contacts(change),
+            Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
         }
     }
 

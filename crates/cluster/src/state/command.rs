@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use trust::Authority;
 
 use crate::access::model::AccessChange;
-use crate::alarms::model::{AlarmChange, ContactChange};
+use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
 use crate::config_recovery::model::EndpointOwner;
 use crate::drills::model::Drill;
@@ -492,6 +492,14 @@ pub enum Command {
     ChangeContacts(ContactChange),
     /// A lost shard is replaced, or a scaling is forced or given up.
     ChangeShards(ShardChange),
+    /// Alarm rules and contacts of single instances.
+    ChangeInstanceAlarms(InstanceAlarmChange),
+}
+
+impl From<InstanceAlarmChange> for Command {
+    fn from(change: InstanceAlarmChange) -> Command {
+        Command::ChangeInstanceAlarms(change)
+    }
 }
 
 impl From<BackupChange> for Command {

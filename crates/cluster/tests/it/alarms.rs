@@ -20,7 +20,7 @@ use api::{
     LatestMetrics, MemberStatus, MoveRecord, ProcessId,
 };
 use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
-use cluster::alarms::model::{AlarmChange, RuleChange};
+use cluster::alarms::model::{AlarmChange, InstanceAlarmChange, RuleChange};
 use cluster::alarms::{Facts, Gap, RULES, Watch};
 use cluster::backups::model::Backups;
 use cluster::drills::model::Drill;
@@ -269,6 +269,37 @@ fn an_alarm_waits_before_it_is_raised_and_before_it_is_over() {
     assert_eq!(until_other(&mut scene, 50.0), Some(60));
     let kinds: Vec<EventKind> = scene.world.desired.events.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [EventKind::AlarmRaised, EventKind::AlarmOver].repeat(2));
+}
+
+#[test]
+fn the_rule_of_an_instance_overrides_the_rule_of_the_cluster() {
+    let none = RuleChange::default();
+    let at = |percent: u64| RuleChange { threshold: Some(percent * 1000), ..none };
+    let on = |on: bool| RuleChange { on: Some(on), ..none };
+    for (of_cluster, instance, change, is_raised) in [
+        (none, "a", at(70), true),
+        (none, "other", at(70), false),
+        (at(70), "a", at(95), false),
+        (at(70), "a", on(false), false),
+        (at(70), "other", on(false), true),
+        (at(70), "a", none, true),
+        (RuleChange { on: Some(false), ..at(70) }, "a", on(true), true),
+    ] {
+        let mut scene = Scene::read(WELL);
+        let mut watch = Watch::new(scene.world.now);
+        scene.set("node-1", "memory_limit_bytes", 100.0);
+        scene.set("node-1", "memory_used_bytes", 80.0);
+        let rule = "memory-high".to_owned();
+        scene.world.desired.alarms.rules.insert(rule.clone(), of_cluster);
+        let command = InstanceAlarmChange::SetRule { instance: instance.to_owned(), rule, change };
+        scene.world.desired.apply(&Proposal { at: AT, command: command.into() }).expect("applied");
+        for _ in 0..10 {
+            scene.pass(1000);
+            scene.step(&mut watch);
+        }
+        let expect: &[&str] = if is_raised { &["memory-high a"] } else { &[] };
+        assert_eq!(raised(&scene.world.desired), expect, "{of_cluster:?} {instance} {change:?}");
+    }
 }
 
 /// The alarms after 20 s in which the master never rests, and tells its figures in every fourth second only.

@@ -13,10 +13,10 @@ use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use base::{UnixMs, clock};
 use cluster::alarms::model::{
-    Address, AlarmChange, AlarmState, ContactChange, Mail, MailSecurity, NewAlarm, RaisedAlarm,
-    Recipient, WebhookOptions,
+    Address, AlarmChange, AlarmState, ContactChange, InstanceAlarmChange, Mail, MailSecurity,
+    NewAlarm, RaisedAlarm, Recipient, RuleChange, WebhookOptions,
 };
-use cluster::alarms::{Rule as AlarmPreset, changed, find, setting, shown, view};
+use cluster::alarms::{Rule as AlarmPreset, changed, find, instance_setting, setting, shown, view};
 use cluster::state::Command;
 use cluster::users::model::Hidden;
 use futures_util::future::join_all;
@@ -68,13 +68,20 @@ fn preset(name: &str) -> Result<&'static AlarmPreset, ApiError> {
     })
 }
 
-/// Whoever is limited to some instances silences only their alarms.
-fn check_own(actor: &Actor, silence: &Silence) -> Result<(), ApiError> {
-    if actor.sees(&silence.instance) {
+/// A user who is limited to some instances may silence and change only their alarms. An empty `instance` means all.
+fn check_own(actor: &Actor, instance: &str) -> Result<(), ApiError> {
+    if actor.sees(instance) {
         return Ok(());
     }
     let text = format!("{} is limited to {}", actor.who, actor.instances.join(", "));
-    Err(forbidden(text).hint("name one of these instances in the silence"))
+    Err(forbidden(text).hint("name one of these instances in the field `instance`"))
+}
+
+fn check_exists(app: &App, instance: &str) -> Result<(), ApiError> {
+    match app.controller.with(|state, _, _| state.instances.contains_key(instance))? {
+        true => Ok(()),
+        false => Err(super::instances::no_instance(instance)),
+    }
 }
 
 async fn list(State(app): State<App>) -> Result<Json<Alarms>, Failure> {
@@ -84,17 +91,29 @@ async fn list(State(app): State<App>) -> Result<Json<Alarms>, Failure> {
 async fn change(
     State(app): State<App>,
     Path(name): Path<String>,
+    Extension(actor): Extension<Actor>,
     body: Bytes,
 ) -> Result<Json<AlarmRule>, Failure> {
     let (rule, request) = (preset(&name)?, parse::<ChangeAlarm>(&body)?);
-    let known = |state: &AlarmState| state.rules.get(rule.name).copied().unwrap_or_default();
+    let instance = request.instance.as_str();
+    check_own(&actor, instance)?;
+    let known = |state: &AlarmState| state.rule_change(rule.name, instance);
     let (before, wanted) = look(&app, |state, _| (known(state), changed(state, rule, &request)))?;
     let change = wanted.map_err(invalid)?;
+    // The rules of a deleted instance can still be changed and removed.
+    if !instance.is_empty() && before == RuleChange::default() {
+        check_exists(&app, instance)?;
+    }
     if change != before {
-        commit(&app, AlarmChange::SetRule { rule: name, change }).await?;
+        let command: Command = match instance {
+            "" => AlarmChange::SetRule { rule: name, change }.into(),
+            _ => InstanceAlarmChange::SetRule { instance: instance.to_owned(), rule: name, change }
+                .into(),
+        };
+        commit(&app, command).await?;
     }
     let state = app.controller.consensus.state();
-    Ok(Json(setting(&state.alarms, rule).shown()))
+    Ok(Json(instance_setting(&state.alarms, rule, instance).shown(instance)))
 }
 
 /// What a contact would get.
@@ -184,6 +203,7 @@ fn contact(id: u64, recipient: &Recipient) -> Contact {
         trouble: recipient.trouble.clone(),
         format,
         headers: recipient.options.headers.keys().cloned().collect(),
+        instances: recipient.instances.clone(),
     }
 }
 
@@ -207,7 +227,8 @@ async fn contacts(State(app): State<App>) -> Result<Json<Vec<Contact>>, Failure>
 }
 
 async fn add_contact(State(app): State<App>, body: Bytes) -> Result<Json<Contact>, Failure> {
-    let AddContact { webhook, email, severity, name, format, headers } = parse(&body)?;
+    let AddContact { webhook, email, severity, name, format, headers, instances } = parse(&body)?;
+    instances.iter().try_for_each(|instance| check_exists(&app, instance))?;
     let name = name.trim().to_owned();
     if name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
         return Err(invalid(format!("name: one line, at most {NAME_BYTES_MAX} bytes")).into());
@@ -229,6 +250,10 @@ async fn add_contact(State(app): State<App>, body: Bytes) -> Result<Json<Contact
     };
     // The oldest command that will do: config servers of an older version may take part.
     let change: Command = match address.clone() {
+        address if !instances.is_empty() => {
+            InstanceAlarmChange::AddContact { instances, name, address, shown, severity, options }
+                .into()
+        }
         Address::Webhook(url) if !options.is_empty() => {
             ContactChange::AddWebhook { name, url, shown, severity, options }.into()
         }
@@ -309,7 +334,7 @@ async fn add_silence(
     if !wanted.rule.is_empty() {
         preset(&wanted.rule)?;
     }
-    check_own(&actor, &wanted)?;
+    check_own(&actor, &wanted.instance)?;
     let now = clock::unix_ms();
     if wanted.until_ms <= now || wanted.until_ms > now.plus_ms(SILENCE_MS_MAX) {
         return Err(invalid("until_ms: a time within the next year").into());
@@ -317,11 +342,8 @@ async fn add_silence(
     if wanted.why.len() > WHY_BYTES_MAX {
         return Err(invalid(format!("why: at most {WHY_BYTES_MAX} bytes")).into());
     }
-    let is_known = app.controller.with(|state, _, _| {
-        wanted.instance.is_empty() || state.instances.contains_key(&wanted.instance)
-    })?;
-    if !is_known {
-        return Err(super::instances::no_instance(&wanted.instance).into());
+    if !wanted.instance.is_empty() {
+        check_exists(&app, &wanted.instance)?;
     }
     commit(&app, AlarmChange::Silence { silence: wanted.clone() }).await?;
     let state = app.controller.consensus.state();
@@ -338,7 +360,7 @@ async fn remove_silence(
 ) -> Result<Json<Vec<Silence>>, Failure> {
     let known = look(&app, |state, _| state.silences.get(&id).cloned())?;
     if let Some(known) = known {
-        check_own(&actor, &known)?;
+        check_own(&actor, &known.instance)?;
     }
     commit(&app, AlarmChange::Unsilence { id }).await?;
     let mut left = look(&app, view)?.silences;
@@ -366,6 +388,7 @@ mod tests {
                 trouble: None,
                 name: name.to_owned(),
                 options: WebhookOptions::default(),
+                instances: Default::default(),
             };
             assert_eq!(name_of(&recipient), expect, "{path}");
         }

@@ -272,6 +272,37 @@ async fn rules_can_be_changed_and_mistakes_are_named() {
     world.server.stop().await;
 }
 
+#[tokio::test]
+async fn an_instance_has_its_own_rules_and_contacts() {
+    let world = single().await;
+    let client = &world.client;
+    Host::new("h").exchange(client).await.expect("join");
+    client.create_instance(&instance("cache", 0, 7000)).await.expect("create");
+    let of = |name: &str| ChangeAlarm { instance: name.to_owned(), ..ChangeAlarm::default() };
+    let lower = |name: &str| ChangeAlarm { threshold: Some(70.0), ..of(name) };
+    let rule = client.change_alarm("memory-high", &lower("cache")).await.expect("changed");
+    assert_eq!((rule.instance.as_str(), rule.threshold), ("cache", Some(70.0)));
+    let alarms = client.alarms().await.expect("alarms");
+    let of_cluster = alarms.rules.iter().find(|rule| rule.name == "memory-high");
+    assert_eq!(of_cluster.and_then(|rule| rule.threshold), Some(90.0));
+    assert_eq!(alarms.instance_rules, [rule]);
+    assert_eq!(code(client.change_alarm("memory-high", &lower("none")).await), ErrorCode::NotFound);
+    assert_eq!(code(client.change_alarm("disk-low", &lower("cache")).await), ErrorCode::Invalid);
+    let back = ChangeAlarm { is_default: true, ..of("cache") };
+    client.change_alarm("memory-high", &back).await.expect("changed");
+    assert!(client.alarms().await.expect("alarms").instance_rules.is_empty());
+
+    let contact = |name: &str| AddContact {
+        email: Some("ops@example.org".to_owned()),
+        instances: [name.to_owned()].into(),
+        ..AddContact::default()
+    };
+    assert_eq!(code(client.add_contact(&contact("none")).await), ErrorCode::NotFound);
+    let added = client.add_contact(&contact("cache")).await.expect("added");
+    assert_eq!(added.instances, contact("cache").instances);
+    world.server.stop().await;
+}
+
 /// Alarms are open as the status is; who is told is not.
 #[tokio::test]
 async fn contacts_are_for_operators() {

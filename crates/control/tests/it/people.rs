@@ -228,6 +228,11 @@ async fn somebody_of_another_instance_sees_nothing_of_this_one() {
     }
     let status: Value = otto.get("/v1/status").await.json().await.expect("a status");
     assert_eq!(status["instances"][0]["name"], "other");
+    for (instance, expect) in [("other", 200), ("cache", 403), ("", 403)] {
+        let change = json!({"threshold": 70, "instance": instance});
+        let request = otto.request(Method::PATCH, "/v1/alarms/memory-high").json(&change);
+        assert_eq!(request.send().await.expect("an answer").status().as_u16(), expect, "{change}");
+    }
     // Of the whole cluster they change nothing, whatever their role.
     for path in ["/v1/instances", "/v1/tokens", "/v1/links"] {
         let response = otto.request(Method::POST, path).body("{}").send().await.expect("answer");
