@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use api::{AccessRules, HostOrders, NodeRole, NodeState};
+use protocol::Verb;
 
 use crate::link::{Link, LinkError};
 use crate::obey::in_words;
@@ -137,7 +138,7 @@ impl Told {
         }
         if self.rules.as_ref() != Some(rules) {
             let json = serde_json::to_string(&**rules).expect("rules are plain data");
-            self.problem = match link.order(&["POLLUX", "ACCESS", &json]).await {
+            self.problem = match link.order(Verb::Access, &[&json]).await {
                 Ok(()) => None,
                 Err(LinkError::Refused(why)) => Some(in_words(&why)),
                 Err(error) => return Err(error),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::client::Client;
 use api::{AccessRules, LeaseGrant, LogNeed, NodeOrder, NodeState, ProcessId};
 use base::routes::Routes;
+use protocol::Verb;
 use tokio::sync::watch;
 use trust::Credentials;
 
@@ -153,7 +154,7 @@ impl NodeProtocol {
             LogNeed::Nothing => "-".to_owned(),
             LogNeed::After(op) => op.to_string(),
         };
-        match within_patience(link.order(&["POLLUX", "KEEP", &op])).await {
+        match within_patience(link.order(Verb::Keep, &[&op])).await {
             Ok(()) => {}
             // One of an older version keeps its log by its own rules.
             Err(LinkError::Refused(why)) => tracing::debug!(op, why, "KEEP refused"),
@@ -176,9 +177,8 @@ impl NodeProtocol {
                 // The node hears no older ones, should this agent go back to some because it could not write these down.
                 words.push(revision.to_string());
             }
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
             let order = command.to_string();
-            match within_patience(link.order(&words)).await {
+            match within_patience(link.send(&words)).await {
                 Ok(()) => self.note(command, &order),
                 Err(LinkError::Refused(why)) => {
                     // A lease that came too late is replaced by the next one; everything else is news.
@@ -241,7 +241,7 @@ impl Protocol for NodeProtocol {
         loop {
             let now = self.assignment.borrow_and_update().clone();
             let done = if now.ending {
-                within_patience(link.order(&["POLLUX", "SHUTDOWN"])).await
+                within_patience(link.order(Verb::Shutdown, &[])).await
             } else {
                 self.attend(link, &now, news).await
             };

@@ -7,6 +7,9 @@ use std::io;
 use std::sync::Arc;
 
 use base::{ClusterId, Incarnation, NodeId, ProxyId, ShardId};
+use protocol::Verb;
+use protocol::client::Client;
+use protocol::handshake::{Hello, Peer, check_node, hello_to_proxy};
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -14,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use trust::{Credentials, Name, Role};
-use wire::resp::response::{Response, ResponseError, ResponseLimits, decode, encode_command};
+use wire::resp::response::{Response, ResponseError, ResponseLimits};
 
 use crate::obey::in_words;
 
@@ -68,7 +71,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + std::fmt::Debug> Stream for T {}
 #[derive(Debug)]
 pub(crate) struct Link {
     stream: Box<dyn Stream>,
-    input: Vec<u8>,
+    client: Client,
 }
 
 impl Link {
@@ -84,31 +87,12 @@ impl Link {
             None => Box::new(stream),
             Some(credentials) => Box::new(secure(stream, expected, credentials).await?),
         };
-        let mut link = Link { stream, input: Vec::new() };
-        let cluster = expected.cluster.to_string();
-        let shard = expected.shard.to_string();
-        let incarnation = expected.incarnation.to_string();
-        let answer = link
-            .call(&[
-                "POLLUX",
-                "HELLO",
-                "1",
-                &cluster,
-                &shard,
-                FROM,
-                &incarnation,
-                "0",
-                &expected.secret,
-            ])
-            .await?;
-        let found = answer.get("node").and_then(Response::as_bytes).unwrap_or_default();
-        if found != expected.node.to_string().as_bytes() {
-            return Err(LinkError::Stranger {
-                address: address.to_owned(),
-                found: String::from_utf8_lossy(found).into_owned(),
-                expected: expected.node.to_string(),
-            });
-        }
+        let mut link = Link { stream, client: Client::new(LIMITS) };
+        let Expected { cluster, shard, node, incarnation, secret } = expected;
+        let hello = Hello::new(Peer::Agent, *cluster, *shard, *incarnation, secret.as_bytes());
+        check_node(&link.call(&hello.words()).await?, *node).map_err(|found| {
+            LinkError::Stranger { address: address.to_owned(), found, expected: node.to_string() }
+        })?;
         Ok(link)
     }
 
@@ -119,52 +103,52 @@ impl Link {
     ) -> Result<Link, LinkError> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let mut link = Link { stream: Box::new(stream), input: Vec::new() };
+        let mut link = Link { stream: Box::new(stream), client: Client::new(LIMITS) };
         let ExpectedProxy { cluster, proxy, secret } = expected;
-        let (cluster, proxy) = (cluster.to_string(), proxy.to_string());
-        link.order(&["POLLUX", "HELLO", "1", &cluster, &proxy, secret]).await?;
+        link.send(&hello_to_proxy(*cluster, *proxy, secret.as_bytes())).await?;
         Ok(link)
     }
 
     /// `POLLUX STATE`: what the process says of itself, in JSON.
     pub(crate) async fn state<S: DeserializeOwned>(&mut self) -> Result<S, LinkError> {
-        self.ask("STATE").await
+        self.ask(Verb::State).await
     }
 
     /// `POLLUX <question>`: an answer in JSON.
     pub(crate) async fn ask<S: DeserializeOwned>(
         &mut self,
-        question: &'static str,
+        question: Verb,
     ) -> Result<S, LinkError> {
-        match self.call(&["POLLUX", question]).await? {
+        match self.call(&[Verb::COMMAND, question.name()]).await? {
             Response::Bulk(json) => serde_json::from_slice(&json).map_err(LinkError::State),
-            _ => Err(LinkError::Unexpected(question)),
+            _ => Err(LinkError::Unexpected(question.name())),
         }
     }
 
-    /// Sends a command and expects `OK`.
-    pub(crate) async fn order(&mut self, args: &[&str]) -> Result<(), LinkError> {
-        match self.call(args).await? {
+    /// Sends `POLLUX <verb> <args>` and expects `OK`.
+    pub(crate) async fn order(&mut self, verb: Verb, args: &[&str]) -> Result<(), LinkError> {
+        self.send(&verb.words(args)).await
+    }
+
+    /// Sends a whole command and expects `OK`.
+    pub(crate) async fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), LinkError> {
+        match self.call(words).await? {
             Response::Simple(_) => Ok(()),
             _ => Err(LinkError::Unexpected("an order")),
         }
     }
 
     /// One question, one answer; an error reply is `Refused`.
-    async fn call(&mut self, args: &[&str]) -> Result<Response, LinkError> {
-        let args: Vec<&[u8]> = args.iter().map(|arg| arg.as_bytes()).collect();
-        let mut output = Vec::new();
-        encode_command(&mut output, &args);
-        self.stream.write_all(&output).await?;
+    async fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, LinkError> {
+        self.client.queue(words);
+        self.stream.write_all(&self.client.take_requests()).await?;
         loop {
-            if let Some((response, length)) = decode(&self.input, &LIMITS)? {
-                self.input.drain(..length);
-                return match response {
-                    Response::Error(text) => Err(LinkError::Refused(text)),
-                    other => Ok(other),
-                };
+            match self.client.next_reply()? {
+                Some(Response::Error(text)) => return Err(LinkError::Refused(text)),
+                Some(reply) => return Ok(reply),
+                None => {}
             }
-            if self.stream.read_buf(&mut self.input).await? == 0 {
+            if self.stream.read_buf(self.client.input()).await? == 0 {
                 return Err(LinkError::Closed);
             }
         }
@@ -181,6 +165,3 @@ async fn secure(
     let connector = TlsConnector::from(Arc::new(credentials.connector(Role::Node)));
     Ok(connector.connect(name, stream).await?)
 }
-
-/// Our name in `POLLUX HELLO`; an agent is no node and has no number.
-const FROM: &str = "agent";

@@ -11,6 +11,7 @@ use api::{
 };
 use base::routes::Routes;
 use base::{Epoch, InSyncSet, NodeId};
+use protocol::Verb;
 
 use crate::moves;
 
@@ -55,39 +56,37 @@ impl Command {
     /// The words of the command.
     pub(crate) fn words(&self) -> Vec<String> {
         let (set, json);
-        let words: &[&dyn ToString] = match self {
+        let (verb, args): (Verb, &[&dyn std::fmt::Display]) = match self {
             Command::Master { epoch, endpoint, set } if set.version == 0 => {
-                &[&"ROLE", &"MASTER", epoch, endpoint]
+                (Verb::Role, &[&"MASTER", epoch, endpoint])
             }
             Command::Master { epoch, endpoint, set: told } => {
                 set = told.words();
                 let [version, durability, members, joining] = &set;
-                &[&"ROLE", &"MASTER", epoch, endpoint, version, durability, members, joining]
+                (Verb::Role, &[&"MASTER", epoch, endpoint, version, durability, members, joining])
             }
             Command::Replica { epoch, master, address } => {
-                &[&"ROLE", &"REPLICA", epoch, master, address]
+                (Verb::Role, &[&"REPLICA", epoch, master, address])
             }
-            Command::Fence { epoch, timeout_ms } => &[&"FENCE", epoch, timeout_ms],
-            Command::Unfence { epoch } => &[&"UNFENCE", epoch],
-            Command::Scrub { epoch, order } => &[&"SCRUB", epoch, order],
-            Command::Source(None) => &[&"SOURCE", &"-"],
+            Command::Fence { epoch, timeout_ms } => (Verb::Fence, &[epoch, timeout_ms]),
+            Command::Unfence { epoch } => (Verb::Unfence, &[epoch]),
+            Command::Scrub { epoch, order } => (Verb::Scrub, &[epoch, order]),
+            Command::Source(None) => (Verb::Source, &[&"-"]),
             Command::Source(Some(source)) => {
                 json = serde_json::to_string(source).expect("a source is plain data");
-                &[&"SOURCE", &json]
+                (Verb::Source, &[&json])
             }
             Command::Routes(routes) => {
                 json = serde_json::to_string(&**routes).expect("routes are plain data");
-                &[&"ROUTES", &json]
+                (Verb::Routes, &[&json])
             }
             Command::Moves(moves) => {
                 json = serde_json::to_string(moves).expect("orders are plain data");
-                &[&"MOVES", &json]
+                (Verb::Moves, &[&json])
             }
-            Command::Lease { nonce, epoch, ttl_ms } => &[&"LEASE", nonce, epoch, ttl_ms],
+            Command::Lease { nonce, epoch, ttl_ms } => (Verb::Lease, &[nonce, epoch, ttl_ms]),
         };
-        std::iter::once("POLLUX".to_owned())
-            .chain(words.iter().map(|word| word.to_string()))
-            .collect()
+        verb.words(args)
     }
 }
 

@@ -10,13 +10,12 @@
 //! - A node is told its settings before its role, so that it never serves by old ones.
 //! - A client hears of success when its node goes by the change.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use api::client::{Client, ClientError};
-use api::{ChangeInstance, NodeOrder, NodeState, Role, Wish};
-use serde::Serialize;
+use api::{ChangeInstance, NodeOrder, NodeState, Role};
+use protocol::Verb;
+use protocol::message::{ChangeRequest, NodeSettings};
 use tokio::task::JoinHandle;
 
 use crate::link::{Link, LinkError};
@@ -47,16 +46,6 @@ impl Drop for Asked {
     }
 }
 
-#[derive(Serialize)]
-struct Told<'a> {
-    instance: &'a str,
-    params: &'a BTreeMap<String, String>,
-    users: &'a BTreeMap<String, String>,
-    /// Where clients reach the master.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    endpoint: Option<SocketAddr>,
-}
-
 impl Settings {
     /// Makes the node go by the settings of its order, and carries its wishes on. Returns what the node cannot follow.
     pub(crate) async fn tend(
@@ -68,14 +57,14 @@ impl Settings {
     ) -> Result<Option<String>, LinkError> {
         let (true, Some(version)) = (state.takes_settings, order.settings) else { return Ok(None) };
         if !self.said.as_ref().is_some_and(|said| has_same_settings(said, order)) {
-            let told = Told {
-                instance: &order.instance,
-                params: &order.params,
-                users: &order.users,
+            let told = NodeSettings {
+                instance: order.instance.clone(),
+                params: order.params.clone(),
+                users: order.users.clone(),
                 endpoint: order.endpoint,
             };
             let told = serde_json::to_string(&told).expect("plain data always has a JSON form");
-            self.problem = match link.order(&["POLLUX", "SETTINGS", &told]).await {
+            self.problem = match link.order(Verb::Settings, &[&told]).await {
                 Ok(()) => None,
                 Err(LinkError::Refused(why)) => Some(in_words(&why)),
                 Err(error) => return Err(error),
@@ -93,11 +82,11 @@ impl Settings {
                 }
             }
             Some((number, Some(Err(why)))) => {
-                link.order(&["POLLUX", "SETTLED", &number, why]).await?;
+                link.order(Verb::Settled, &[&number, why]).await?;
                 self.asked = None;
             }
             Some((number, Some(Ok(needed)))) if *needed <= version => {
-                link.order(&["POLLUX", "SETTLED", &number]).await?;
+                link.order(Verb::Settled, &[&number]).await?;
                 self.asked = None;
             }
             // The config servers have not answered, or the orders with the change are on their way.
@@ -139,8 +128,12 @@ fn knows_endpoint(said: &NodeOrder, order: &NodeOrder) -> bool {
     }
 }
 
-async fn ask(client: Arc<Client>, instance: String, wish: Wish) -> Result<u64, ClientError> {
-    let Wish { set, users, by, .. } = wish;
+async fn ask(
+    client: Arc<Client>,
+    instance: String,
+    wish: ChangeRequest,
+) -> Result<u64, ClientError> {
+    let ChangeRequest { set, users, by, .. } = wish;
     let request = ChangeInstance { set, users, by, ..ChangeInstance::default() };
     client.change_instance(&instance, &request).await?;
     Ok(client.instance_settings(&instance).await?.version)

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::{TopKeys, TopKeysAnswer};
+use protocol::Verb;
 
 use crate::conversation::within_patience;
 use crate::courier::Peer;
@@ -10,7 +11,7 @@ use crate::link::{Link, LinkError};
 
 /// Asks the node, and passes its answer on.
 pub(crate) async fn answer(link: &mut Link, peer: &Peer, number: u64) -> Result<(), LinkError> {
-    let keys: TopKeys = match within_patience(link.ask("TOPKEYS")).await {
+    let keys: TopKeys = match within_patience(link.ask(Verb::TopKeys)).await {
         Ok(keys) => keys,
         // One of an earlier version does not know them.
         Err(LinkError::Refused(why)) => {

@@ -630,18 +630,3 @@ pub struct Undelete {
     pub name: Option<String>,
     pub port: Option<u16>,
 }
-
-/// Many keys went at once; of the state of a node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Removal {
-    /// The last op before it: what `pollux restore --op` takes.
-    pub before: Position,
-    pub at_ms: UnixMs,
-    /// `FLUSHALL`, `EVAL`, ...
-    pub command: String,
-    pub user: String,
-    /// `ip:port` of the client.
-    pub client: String,
-    pub keys: u64,
-    pub keys_before: u64,
-}

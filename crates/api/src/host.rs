@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use base::routes::Routes;
 use base::{ClusterId, Epoch, InSyncSet, Incarnation, NodeId, ShardId, UnixMs};
+use protocol::message::{MoveOrder, NodeState, ProxyOrder, Source};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use trust::{CertificateStatus, Name};
@@ -17,10 +18,7 @@ use super::access::AccessRules;
 use super::backup::{ArchiveOrder, LogNeed, Seed, TransferJob};
 use super::drill::DrillOrder;
 use super::join::Place;
-use super::moves::MoveOrder;
-use super::node::NodeState;
-use super::proxy::{ProxyOrder, ProxyReport};
-use super::source::Source;
+use super::proxy::ProxyReport;
 use super::vip::Vips;
 use super::worker::SeedProgress;
 

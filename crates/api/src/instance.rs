@@ -6,11 +6,11 @@ use std::ops::RangeInclusive;
 
 use base::endpoint::VIP;
 use base::{Durability, NodeId, ShardId};
+use protocol::message::ChangeUser;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::Event;
-use super::settings::ChangeUser;
 
 /// Body of `POST /v1/instances`. Names and endpoints are unique: one that is taken is refused (409).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

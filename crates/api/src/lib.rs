@@ -23,25 +23,22 @@ mod error;
 mod event;
 mod health;
 mod host;
+mod import;
 mod instance;
 mod join;
 mod lost;
 pub mod majority;
 mod metrics;
-mod moves;
-mod node;
 mod people;
 mod proxy;
 mod recovery;
 pub mod routes;
 mod scaling;
 mod settings;
-mod source;
 mod spec;
 mod status;
 mod store_name;
 mod summons;
-mod top_keys;
 mod trust;
 mod vip;
 mod worker;
@@ -59,7 +56,7 @@ pub use backup::{
     ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy, ChangeBackupPolicy,
     Check, CheckOutcome, DeletedInstance, Description, Destination, Examples, ExportBackup,
     Exported, FindBackups, FormerName, JobResult, JobState, JobStatus, KeysOutcome, KeysRequest,
-    LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, Removal, RestoreRequest, Restored,
+    LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, RestoreRequest, Restored,
     Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob, TransferReport,
     TransferTask, Undelete, is_shared,
 };
@@ -76,6 +73,7 @@ pub use host::{
     Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
     NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,
 };
+pub use import::{CutoverOutcome, CutoverRequest, ImportRequest};
 pub use instance::shards_text;
 pub use instance::{
     ChangeInstance, CreateInstance, Edition, FailoverOutcome, FailoverRequest, HOST_BIND,
@@ -88,29 +86,22 @@ pub use join::{
     is_name,
 };
 pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
-pub use metrics::{LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series};
-pub use moves::{MoveOrder, MoveState, MoveTask};
-pub use node::{
-    DISK_WELL_AGAIN_MS, DiskRoom, DiskState, FullSync, LinkState, NodePhase, NodeRole, NodeState,
-    ReplicaState, ScrubState, SyncState,
+pub use metrics::{
+    LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series, TopKeysAnswer,
 };
 pub use people::{
     ApiToken, BY_HEADER, CSRF_HEADER, ChangePerson, CreateLink, CreateToken, Link, OpenId,
     OpenSession, Person, PersonRole, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,
     TokenCreated, is_person_name,
 };
-pub use proxy::{
-    ProxyOrder, ProxyReport, ProxyState, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest,
-};
+// The REST API passes on what nodes and proxies report.
+pub use protocol::message::*;
+pub use proxy::{ProxyReport, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest};
 pub use recovery::{
     BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
 };
-pub use scaling::{MoveStatus, ScalingStatus, Usage};
-pub use settings::{ChangeUser, InstanceSettings, SettingsChange, Wish};
-pub use source::{
-    COMPARING_MS_MAX, CutoverOutcome, CutoverRequest, Ending, ImportRequest, Source, SourceState,
-    SourceStop, ValueCheck,
-};
+pub use scaling::{MoveStatus, ScalingStatus};
+pub use settings::{InstanceSettings, ParameterInfo, SettingsChange};
 pub use spec::{ChangeSpec, Spec};
 pub use status::{
     ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus, NodeStatus, ShardStatus,
@@ -118,7 +109,6 @@ pub use status::{
 };
 pub use store_name::StoreName;
 pub use summons::Summons;
-pub use top_keys::{BigKey, BigKeys, HotKey, HotKeys, TopKeys, TopKeysAnswer};
 pub use vip::{Network, Vips};
 pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use base::{ClusterId, UnixMs};
+use base::{ClusterId, NodeId, UnixMs};
+use protocol::message::TopKeys;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,14 @@ pub struct MetricsSample {
     pub process: u64,
     /// By name; what is 0 may be left out.
     pub values: BTreeMap<String, u64>,
+}
+
+/// `POST /v1/hosts/{host}/topkeys`: a node of the host has answered the question of this number.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TopKeysAnswer {
+    pub node: NodeId,
+    pub number: u64,
+    pub keys: TopKeys,
 }
 
 /// `GET /v1/metrics?subjects=a,b&names=x,y&from_ms=&to_ms=&points=`. A subject may also be `instance/shop`: all of its

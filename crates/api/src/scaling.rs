@@ -27,49 +27,6 @@ pub struct ScalingStatus {
     pub given_up: Option<String>,
 }
 
-/// The memory of a node as `maxmemory` counts it, and its keys.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Usage {
-    /// What the node takes without data.
-    pub base_bytes: u64,
-    pub data_bytes: u64,
-    pub keys: u64,
-    pub keys_with_expiry: u64,
-}
-
-impl Usage {
-    /// What is compared with `maxmemory`.
-    pub fn used_bytes(&self) -> u64 {
-        self.base_bytes.saturating_add(self.data_bytes)
-    }
-
-    /// A node with `part` of `whole` of this data.
-    pub fn part(self, part: u64, whole: u64) -> Usage {
-        let share = |number: u64| {
-            let share =
-                (u128::from(number) * u128::from(part.min(whole))).checked_div(whole.into());
-            share.and_then(|share| u64::try_from(share).ok()).unwrap_or(0)
-        };
-        Usage {
-            base_bytes: self.base_bytes,
-            data_bytes: share(self.data_bytes),
-            keys: share(self.keys),
-            keys_with_expiry: share(self.keys_with_expiry),
-        }
-    }
-
-    /// A node with the data of both.
-    pub fn plus(self, other: Usage) -> Usage {
-        Usage {
-            base_bytes: self.base_bytes.max(other.base_bytes),
-            data_bytes: self.data_bytes.saturating_add(other.data_bytes),
-            keys: self.keys.saturating_add(other.keys),
-            keys_with_expiry: self.keys_with_expiry.saturating_add(other.keys_with_expiry),
-        }
-    }
-}
-
 /// Slots on their way.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MoveStatus {

@@ -3,20 +3,11 @@
 use std::collections::BTreeMap;
 
 use base::UnixMs;
+use protocol::parameters::{PARAMETERS, Parameter, check_change};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::spec::Spec;
-
-/// A user of an instance is to be another: part of [`ChangeInstance`](super::ChangeInstance).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ChangeUser {
-    pub name: String,
-    /// Rules of ACL SETUSER, added to those that the user has. `None`: the user is removed.
-    #[serde(default)]
-    pub rules: Option<Vec<String>>,
-}
 
 /// `GET /v1/instances/{name}/settings`: anybody may read it, so it holds no secret.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -44,17 +35,34 @@ pub struct SettingsChange {
     pub by: String,
 }
 
-/// A change that a client wants at the endpoint: part of a node's answer to `POLLUX STATE`. The agent asks the config servers
-/// for it, and answers with `POLLUX SETTLED <number> [error]`.
+/// An element of `GET /v1/parameters`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Wish {
-    /// Counts them in the life of the process, from 1.
-    pub number: u64,
-    #[serde(default)]
-    pub set: BTreeMap<String, String>,
-    #[serde(default)]
-    pub users: Vec<ChangeUser>,
-    /// The command, and whose it is.
-    #[serde(default)]
-    pub by: String,
+pub struct ParameterInfo {
+    pub name: String,
+    pub description: String,
+    /// `boolean`, `integer`, `size`, `duration`, `choice`, `list` or `text`.
+    pub kind: String,
+    /// The allowed values in words. Also says if a running instance cannot change the parameter.
+    pub allowed: String,
+    pub default: String,
+    /// All values of a boolean or a choice; empty for other kinds.
+    pub choices: Vec<String>,
+}
+
+impl ParameterInfo {
+    /// All parameters by name, except the hidden ones.
+    pub fn all() -> Vec<ParameterInfo> {
+        let info = |row: &Parameter| {
+            let restriction = check_change(row.name).err().map(|why| format!("; {why}"));
+            ParameterInfo {
+                name: row.name.to_owned(),
+                description: row.description(),
+                kind: row.kind.name().to_owned(),
+                allowed: row.kind.allowed() + &restriction.unwrap_or_default(),
+                default: row.default.to_owned(),
+                choices: row.kind.choices().iter().map(|&word| word.to_owned()).collect(),
+            }
+        };
+        PARAMETERS.iter().filter(|row| !row.is_hidden).map(info).collect()
+    }
 }

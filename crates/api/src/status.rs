@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{ClusterId, Durability, Epoch, NodeId, ProxyId, ShardId, SlotSet};
+use protocol::message::{ScrubState, SourceState, SyncState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +11,8 @@ use super::alarm::Alarm;
 use super::backup::{RecoveryStatus, Restoring};
 use super::instance::Edition;
 use super::join::Place;
-use super::node::{ScrubState, SyncState};
 use super::proxy::{ProxyStatus, ProxyWord};
 use super::scaling::ScalingStatus;
-use super::source::SourceState;
 
 /// `GET /v1/status`, and what `pollux status --json` prints.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]

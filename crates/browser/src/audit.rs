@@ -2,7 +2,7 @@
 
 use api::{ApiError, AuditEntry, CommandAnswer, Reply};
 use base::text::shortened;
-use cluster::instances::settings::{HIDDEN, Rules};
+use cluster::instances::settings::HIDDEN;
 
 use super::command::Typed;
 
@@ -14,7 +14,6 @@ pub fn audit_entry(
     entry: AuditEntry,
     typed: &Typed,
     outcome: &Result<CommandAnswer, ApiError>,
-    rules: &dyn Rules,
 ) -> Option<AuditEntry> {
     if !typed.is_change() {
         return None;
@@ -24,7 +23,7 @@ pub fn audit_entry(
         Ok(_) => "ok".to_owned(),
         Err(error) => error.to_string(),
     };
-    let words = readable(typed, rules);
+    let words = readable(typed);
     // The command's name, followed by its first key or else its first argument.
     let has_script_keys = typed.spec.name == "eval" && words.len() > 3 && words[2] != "0";
     let what = match words.get(if has_script_keys { 3 } else { 1 }) {
@@ -35,7 +34,7 @@ pub fn audit_entry(
 }
 
 /// The words without passwords, each on one short line.
-fn readable(typed: &Typed, rules: &dyn Rules) -> Vec<String> {
+fn readable(typed: &Typed) -> Vec<String> {
     let text = |word: &[u8]| {
         let text = String::from_utf8_lossy(word);
         let is_plain =
@@ -47,8 +46,7 @@ fn readable(typed: &Typed, rules: &dyn Rules) -> Vec<String> {
             at > 2 && matches!(typed.words[at].first(), Some(b'>' | b'<' | b'#' | b'!'))
         }
         "config|set" if at > 2 && at % 2 == 1 => {
-            let name = str::from_utf8(&typed.words[at - 1]).ok().and_then(|name| rules.name(name));
-            name.is_none_or(|name| rules.is_secret(name))
+            !str::from_utf8(&typed.words[at - 1]).is_ok_and(protocol::parameters::is_public)
         }
         _ => false,
     };
@@ -61,49 +59,16 @@ fn readable(typed: &Typed, rules: &dyn Rules) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use api::{Bytes, CommandRequest};
 
     use super::*;
-
-    #[derive(Debug)]
-    struct Known;
-
-    impl Rules for Known {
-        fn name(&self, name: &str) -> Option<&'static str> {
-            ["maxmemory", "requirepass"].into_iter().find(|known| known.eq_ignore_ascii_case(name))
-        }
-
-        fn is_secret(&self, name: &str) -> bool {
-            name == "requirepass"
-        }
-
-        fn value(&self, _: &str, value: &str, _: Option<&str>) -> Result<String, String> {
-            Ok(value.to_owned())
-        }
-
-        fn check_change(&self, _: &str) -> Result<(), String> {
-            Ok(())
-        }
-
-        fn user(
-            &self,
-            _: &BTreeMap<String, String>,
-            _: &str,
-            _: Option<&str>,
-            rules: &[String],
-        ) -> Result<String, String> {
-            Ok(rules.join(" "))
-        }
-    }
 
     #[test]
     fn commands_are_told_without_passwords_and_in_short() {
         let check = |words: &[&str], expect: &str| {
             let words = words.iter().map(|word| Bytes::Text((*word).to_owned())).collect();
             let typed = Typed::new(&CommandRequest { db: 0, words, confirm: String::new() });
-            assert_eq!(readable(&typed.unwrap(), &Known).join(" "), expect);
+            assert_eq!(readable(&typed.unwrap()).join(" "), expect);
         };
         check(&["SET", "a b", "1\n2"], r#"SET "a b" "1\n2""#);
         check(

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use api::ApiError;
 use base::{ClusterId, Tick};
-use cluster::instances::settings::Rules;
 use cluster::observed::Observed;
 use cluster::state::State;
 use trust::Credentials;
@@ -23,8 +22,6 @@ const TOTAL_KEPT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Browser {
     server: Arc<dyn ConfigServer>,
-    /// Knows which parameters are secret.
-    pub(crate) rules: &'static dyn Rules,
     pub(crate) links: Arc<Links>,
     /// By instance.
     paces: Mutex<HashMap<String, Arc<Pace>>>,
@@ -40,12 +37,11 @@ impl Browser {
         server_id: u64,
         secret: &str,
         credentials: Option<Arc<Credentials>>,
-        rules: &'static dyn Rules,
     ) -> Arc<Browser> {
         let links =
             Links::new(Own { cluster, server: server_id, secret: secret.into(), credentials });
         let (paces, totals) = (Mutex::default(), Mutex::default());
-        Arc::new(Browser { server, rules, links, paces, totals })
+        Arc::new(Browser { server, links, paces, totals })
     }
 
     /// Runs `look` on the leader's view of the cluster. Fails if this config server does not lead.

@@ -222,8 +222,7 @@ pub async fn carry_out(
     let begun = Instant::now();
     let (node, mut reply) = send(asker, typed).await?;
     if typed.spec.name == "config|get" && role < Some(PersonRole::Administrator) {
-        let rules = asker.browser.rules;
-        let is_secret = |name: &str| rules.name(name).is_none_or(|known| rules.is_secret(known));
+        let is_secret = |name: &str| !protocol::parameters::is_public(name);
         reply = without_secrets(reply, &is_secret);
     }
     let took_us = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);

@@ -1,7 +1,7 @@
 //! The connection of this config server to one node, on which it speaks as a client who may do everything.
 //!
 //! ```text
-//!   > POLLUX HELLO 1 <cluster> <shard> config-<n> <incarnation> 0 <secret>      < map: node, ...
+//!   > POLLUX HELLO ...                                                          < map: node, ...
 //!   > POLLUX CLIENT                                                             < +OK
 //!   > HELLO 3 SETNAME pollux-console, CLIENT NO-TOUCH ON, READONLY              looking at a key does not count as using it
 //! ```
@@ -14,6 +14,9 @@ use std::{fmt, io};
 
 use base::ClusterId;
 use futures_util::FutureExt as _;
+use protocol::Verb;
+use protocol::client::Client;
+use protocol::handshake::{Hello, Peer, check_node};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -22,7 +25,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use trust::{Credentials, Name, Role};
 use wire::resp::response::{
-    Response, ResponseError, ResponseLimits, decode, decode_beginning, encode_command,
+    Response, ResponseError, ResponseLimits, decode_beginning, encode_command,
 };
 
 use super::target::Target;
@@ -105,7 +108,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug> Stream for T {}
 #[derive(Debug)]
 pub(super) struct Link {
     stream: Box<dyn Stream>,
-    input: Vec<u8>,
+    client: Client,
     /// The selected database.
     db: u16,
 }
@@ -128,24 +131,17 @@ impl Link {
                 Box::new(secured.map_err(|error| LinkError::Refused(trust::why_failed(&error)))?)
             }
         };
-        let mut link = Link { stream, input: Vec::new(), db: 0 };
+        let mut link = Link { stream, client: Client::default(), db: 0 };
         link.introduce(own, target).await?;
         Ok(link)
     }
 
     async fn introduce(&mut self, own: &Own, target: &Target) -> Result<(), LinkError> {
-        let (cluster, shard) = (own.cluster.to_string(), target.shard.to_string());
-        let (from, incarnation) =
-            (format!("config-{}", own.server), target.incarnation.to_string());
-        let hello =
-            ["POLLUX", "HELLO", "1", &cluster, &shard, &from, &incarnation, "0", &own.secret];
-        let answer = self.greet(&hello).await?;
-        let found = answer.get("node").and_then(Response::as_bytes).unwrap_or_default();
-        if found != target.node.to_string().as_bytes() {
-            let found = String::from_utf8_lossy(found);
-            return Err(LinkError::Unreachable(format!("{} is {found}", target.address)));
-        }
-        self.greet(&["POLLUX", "CLIENT"]).await?;
+        let (from, secret) = (Peer::Config(own.server), own.secret.as_bytes());
+        let hello = Hello::new(from, own.cluster, target.shard, target.incarnation, secret);
+        check_node(&self.greet(&hello.words()).await?, target.node)
+            .map_err(|found| LinkError::Unreachable(format!("{} is {found}", target.address)))?;
+        self.greet(&[Verb::COMMAND, Verb::Client.name()]).await?;
         self.greet(&["HELLO", "3", "SETNAME", "pollux-console"]).await?;
         let mut manners = Batch::of(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
         // An instance without shards refuses it, and needs none.
@@ -155,8 +151,8 @@ impl Link {
     }
 
     /// Says something that must not be refused.
-    async fn greet(&mut self, words: &[&str]) -> Result<Response, LinkError> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    async fn greet(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, LinkError> {
+        let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
         let answers = self.exchange(&Batch::of(&words), GREETING_BYTES_MAX).await;
         match answers.map_err(|error| broken(&error))?.replies.pop() {
             // It takes our name for that of a node.
@@ -168,7 +164,8 @@ impl Link {
 
     /// Whether the node has not closed it meanwhile.
     pub(super) fn is_alive(&mut self) -> bool {
-        self.input.is_empty() && self.stream.read_buf(&mut self.input).now_or_never().is_none()
+        let input = self.client.input();
+        input.is_empty() && self.stream.read_buf(input).now_or_never().is_none()
     }
 
     /// Sends a batch to a database, and waits for the answers. Each may have `bytes_max`; one that is larger ends the connection.
@@ -196,19 +193,17 @@ impl Link {
         self.stream.write_all(&batch.bytes).await?;
         self.stream.flush().await?;
         let limits = ResponseLimits { bytes_max, depth_max: DEPTH_MAX };
+        self.client.limits = limits;
         let mut replies = Vec::with_capacity(batch.count);
         while replies.len() < batch.count {
-            match decode(&self.input, &limits) {
-                Ok(Some((reply, length))) => {
-                    self.input.drain(..length);
-                    replies.push(reply);
-                }
+            match self.client.next_reply() {
+                Ok(Some(reply)) => replies.push(reply),
                 Ok(None) => self.fill(bytes_max).await?,
                 Err(ResponseError::TooLarge(_)) => {
-                    while self.input.len() < bytes_max {
+                    while self.client.input().len() < bytes_max {
                         self.fill(bytes_max).await?;
                     }
-                    let beginning = decode_beginning(&self.input, &limits);
+                    let beginning = decode_beginning(self.client.input(), &limits);
                     replies.push(beginning.map_err(io::Error::other)?);
                     return Ok(Answers { replies, is_cut: true });
                 }
@@ -220,14 +215,14 @@ impl Link {
 
     /// Reads what is there, or waits for something.
     async fn fill(&mut self, bytes_max: usize) -> io::Result<()> {
-        self.input.reserve(READ_BYTES);
-        if self.stream.read_buf(&mut self.input).await? == 0 {
+        self.client.input().reserve(READ_BYTES);
+        if self.stream.read_buf(self.client.input()).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         // Or a long reply would be decoded again for each packet.
-        while self.input.len() < bytes_max {
-            self.input.reserve(READ_BYTES);
-            let read = self.stream.read_buf(&mut self.input).now_or_never();
+        while self.client.input().len() < bytes_max {
+            self.client.input().reserve(READ_BYTES);
+            let read = self.stream.read_buf(self.client.input()).now_or_never();
             if !matches!(read, Some(Ok(1..))) {
                 break;
             }

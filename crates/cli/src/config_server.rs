@@ -24,7 +24,6 @@ use crate::dns::Zone;
 use crate::layout::raft_dir;
 use crate::membership::{self, CONFIG_FILE as FILE, CONFIG_PORT, Membership};
 use crate::out::Trouble;
-use crate::rules::NodeRules;
 
 /// The port of Redis Sentinel.
 const SENTINEL_PORT: u16 = 26379;
@@ -150,7 +149,6 @@ impl ConfigServer {
                 password: self.sentinel_password,
                 dns: self.dns.map(|zone| zone.options(self.address.ip())),
             },
-            rules: &NodeRules,
             probes: true,
         })
     }

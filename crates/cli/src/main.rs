@@ -16,7 +16,6 @@ mod out;
 mod own_log;
 mod ports;
 mod roles;
-mod rules;
 mod secrets;
 mod server;
 mod shape;
@@ -28,12 +27,11 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use args::{Cli, Command};
 use clap::Parser;
 use store::memory::CountingAllocator;
 use tikv_jemallocator::Jemalloc;
 use tracing_subscriber::fmt::MakeWriter;
-
-use args::{Cli, Command};
 
 /// Counts what is in use, for INFO and `maxmemory`.
 #[global_allocator]

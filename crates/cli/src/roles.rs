@@ -17,7 +17,6 @@ use crate::layout::{self, Found, Layout};
 use crate::membership;
 use crate::out::Trouble;
 use crate::own_log;
-use crate::rules::NodeRules;
 use crate::server::on_signals;
 
 /// Connections that a config server may have at all of its ports.
@@ -130,7 +129,6 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
             // One of them is enough, and they share an address.
             dns: layout.dns.as_ref().filter(|_| id == 1).map(|zone| zone.options(layout.listen)),
         },
-        rules: &NodeRules,
         probes: true,
     })
 }

@@ -23,7 +23,9 @@ use std::process::Command;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use base::text_file;
-use kernel::config::is_secret;
+use hidden::hidden;
+pub(crate) use hidden::{is_about_secret, without_secrets};
+use protocol::parameters::is_secret;
 use rustix::io::{FdFlags, fcntl_setfd};
 
 use crate::args::default_dir;
@@ -31,8 +33,6 @@ use crate::config_server;
 use crate::layout::{Found, Layout};
 use crate::membership::Membership;
 use crate::out::{Trouble, say_error};
-use hidden::hidden;
-pub(crate) use hidden::{is_about_secret, without_secrets};
 
 /// Tells the process with this id which of its descriptors has its arguments: `<pid>:<descriptor>`.
 const HANDED_OVER: &str = "POLLUX_ARGUMENTS";

@@ -2,6 +2,7 @@
 
 use api::Edition;
 use clap::Args;
+use protocol::parameters::is_without_effect;
 use serde::{Deserialize, Serialize};
 
 use crate::args::value::{keyword, number};
@@ -86,6 +87,13 @@ pub(crate) fn edition(text: &str) -> Result<Edition, String> {
         "cluster" => Ok(Edition::Cluster),
         _ => Err("standard, single or cluster".into()),
     }
+}
+
+/// A warning that lists the parameters without effect among `names`; `None` if there are none.
+pub(crate) fn without_effect<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {
+    let names: Vec<&str> = names.filter(|name| is_without_effect(name)).collect();
+    let names = (!names.is_empty()).then(|| names.join(", "))?;
+    Some(format!("no effect on an instance: {names} (docs/settings.md says why)"))
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use base::ClusterId;
-use cluster::instances::settings::Rules;
 use discovery::SentinelOptions;
 use trust::Name;
 
@@ -31,8 +30,6 @@ pub struct Options {
     pub authority: Option<PathBuf>,
     /// Where clients that speak the protocol of Redis Sentinel are served.
     pub sentinel: SentinelOptions,
-    /// What nodes know of parameters and users.
-    pub rules: &'static dyn Rules,
     /// Whether processes on silent hosts are asked if they still serve. Tests with made-up addresses say no.
     pub probes: bool,
 }

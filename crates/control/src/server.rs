@@ -63,7 +63,6 @@ impl Options {
             controller: Arc::clone(controller),
             cluster: self.cluster,
             secret: self.secret.as_str().into(),
-            rules: self.rules,
             sentinel_password: self.sentinel.password.as_deref().map(Into::into),
             browser: Browser::new(
                 controller.clone(),
@@ -71,7 +70,6 @@ impl Options {
                 self.server_id,
                 &self.secret,
                 credentials.cloned(),
-                self.rules,
             ),
             signer,
             peers,

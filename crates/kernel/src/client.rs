@@ -15,7 +15,7 @@ use catalog::CommandSpec;
 use catalog::tracking::Tracked;
 use hashbrown::HashMap;
 use net::{Address, Token};
-use replication::handshake::Peer;
+use protocol::handshake::Peer;
 use wire::resp::reply::Protocol;
 use wire::resp::request::RequestParser;
 

@@ -1,7 +1,7 @@
 //! Settings that belong to the instance and not to this process: parameters and users live in the config servers.
 //!
 //! ```text
-//!   CONFIG SET, ACL SETUSER ... --> Wish --POLLUX STATE--> agent --REST--> config servers
+//!   CONFIG SET, ACL SETUSER ... --> here --POLLUX STATE--> agent --REST--> config servers
 //!          client is parked                                                  |
 //!          reply <-- POLLUX SETTLED <-- agent <-- POLLUX SETTINGS <-- orders for all nodes
 //! ```
@@ -17,11 +17,11 @@ use std::net::SocketAddr;
 use std::ops::Range;
 
 use net::Token;
-use serde::Serialize;
+use protocol::message::ChangeRequest;
+use protocol::parameters::known_name;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::client::Session;
-use crate::config::instance::known_name;
 use crate::node::{Node, NodeTurn, Request};
 use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 
@@ -45,7 +45,7 @@ pub(crate) struct InstanceSettings {
     wishes: VecDeque<Waiting>,
     wishes_made: u64,
     /// The changes of the transaction that runs, and where their replies are.
-    gathered: Option<(Wish, Vec<Range<usize>>)>,
+    gathered: Option<(ChangeRequest, Vec<Range<usize>>)>,
     /// Replies of EXEC that wait, by the number of their change.
     held: BTreeMap<u64, HeldReply>,
     /// The JSON of the newest `POLLUX SETTINGS`.
@@ -65,27 +65,11 @@ struct HeldReply {
 
 #[derive(Debug)]
 struct Waiting {
-    wish: Wish,
+    wish: ChangeRequest,
     client: Token,
     /// What the client hears when it is done. `None`: the change is of a transaction, and holds here already. So it is asked for also
     /// when the client is gone.
     reply: Option<TimeoutReply>,
-}
-
-/// A change for the config servers; the agent reads it as `api::Wish`.
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Wish {
-    pub(crate) number: u64,
-    pub(crate) set: BTreeMap<String, String>,
-    pub(crate) users: Vec<ChangeUser>,
-    pub(crate) by: String,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct ChangeUser {
-    pub(crate) name: String,
-    /// `None`: it is removed.
-    pub(crate) rules: Option<Vec<String>>,
 }
 
 impl Node {
@@ -104,7 +88,7 @@ impl Node {
     }
 
     /// The oldest change that a client waits for.
-    pub(crate) fn wish(&self) -> Option<Wish> {
+    pub(crate) fn wish(&self) -> Option<ChangeRequest> {
         let waits = |waiting: &&Waiting| {
             waiting.reply.is_none()
                 || is_waiting(self.clients.get(waiting.client), waiting.wish.number)
@@ -167,7 +151,11 @@ fn is_waiting(session: Option<&Session>, number: u64) -> bool {
 /// Parks the client until the config servers have made the change, or not. `reply`: what it hears then.
 ///
 /// Inside MULTI the caller has made the change on this node, and [`end_transaction`] asks for it.
-pub(crate) fn ask_for(cx: &mut NodeTurn<'_>, wish: Wish, reply: TimeoutReply) -> CmdResult {
+pub(crate) fn ask_for(
+    cx: &mut NodeTurn<'_>,
+    wish: ChangeRequest,
+    reply: TimeoutReply,
+) -> CmdResult {
     if !cx.turn.session.runs_transaction {
         return Err(Stop::Block(wait_for(cx, wish, Some(reply))));
     }
@@ -205,7 +193,7 @@ pub(crate) fn end_transaction(cx: &mut NodeTurn<'_>, begin: usize) -> CmdResult 
     Err(Stop::Block(on))
 }
 
-fn wait_for(cx: &mut NodeTurn<'_>, wish: Wish, reply: Option<TimeoutReply>) -> BlockOn {
+fn wait_for(cx: &mut NodeTurn<'_>, wish: ChangeRequest, reply: Option<TimeoutReply>) -> BlockOn {
     let client = cx.turn.session.token;
     let clients = &cx.node.clients;
     let instance = cx.node.instance.as_mut().expect("only the node of an instance asks");
@@ -216,7 +204,7 @@ fn wait_for(cx: &mut NodeTurn<'_>, wish: Wish, reply: Option<TimeoutReply>) -> B
         waiting.reply.is_none() || is_waiting(clients.get(waiting.client), waiting.wish.number)
     });
     instance.held.retain(|number, held| is_waiting(clients.get(held.client), *number));
-    instance.wishes.push_back(Waiting { wish: Wish { number, ..wish }, client, reply });
+    instance.wishes.push_back(Waiting { wish: ChangeRequest { number, ..wish }, client, reply });
     BlockOn {
         keys: Vec::new(),
         awaited: Awaited::List,

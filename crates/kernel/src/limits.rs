@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::{self, Config, Settings};
+use crate::config::{Config, Settings};
 
 /// Largest request, or transaction that is being queued, whatever is configured (bytes): what it writes is one
 /// group of the log, and must fit a frame of a replication link.
@@ -42,7 +42,7 @@ impl OutputLimit {
         }
     }
 
-    fn of(limit: config::OutputLimit) -> OutputLimit {
+    fn of(limit: protocol::parameters::OutputLimit) -> OutputLimit {
         OutputLimit {
             hard_bytes: limit.hard_bytes,
             soft_bytes: limit.soft_bytes,

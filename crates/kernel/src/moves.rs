@@ -25,12 +25,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use base::routes::NodeRoute;
-use base::{Awake, ShardId, SlotSet, Tick};
+use base::{Awake, SlotSet, Tick};
 use give::{Fence, Give, Given};
+use protocol::message::{MoveOrder, MoveState, MoveTask};
 use release::Release;
 use replication::slots::SlotsRequest;
-use serde::{Deserialize, Serialize};
 use take::{Order, Take};
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
@@ -47,44 +46,6 @@ const FOLLOW_SLICE: Duration = Duration::from_millis(1);
 const LOOK: Duration = Duration::from_millis(50);
 
 const NO_ROOM: &str = "maxmemory leaves no room for these slots";
-
-/// The part of this shard in a move. The agent writes it as `api::MoveOrder`.
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
-struct MoveOrder {
-    id: u64,
-    slots: SlotSet,
-    #[serde(flatten)]
-    task: Task,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
-#[serde(tag = "do", rename_all = "lowercase")]
-enum Task {
-    Give { fenced: bool },
-    Take { from: NodeRoute, shard: ShardId },
-    Drop,
-}
-
-impl MoveOrder {
-    /// Whether work for the other goes on with this one.
-    fn continues(&self, other: &MoveOrder) -> bool {
-        let is_task = std::mem::discriminant(&self.task) == std::mem::discriminant(&other.task);
-        self.id == other.id && is_task && self.slots == other.slots
-    }
-}
-
-/// How far a master is with its part; the agent reads it as `api::MoveState`.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct MoveReport {
-    id: u64,
-    #[serde(rename = "do")]
-    task: &'static str,
-    stage: &'static str,
-    keys: u64,
-    keys_total: u64,
-    op: u64,
-    error: Option<String>,
-}
 
 #[derive(Debug)]
 enum Work {
@@ -146,7 +107,7 @@ impl Moves {
         (self.version, self.is_news) = (version, true);
         let mut former = std::mem::take(&mut self.all);
         let renewed = orders.into_iter().map(|order| {
-            let has_taken = matches!(order.task, Task::Take { .. })
+            let has_taken = matches!(order.task, MoveTask::Take { .. })
                 || former.iter().any(|one| one.order.id == order.id && one.has_taken);
             let at = former.iter().position(|one| order.continues(&one.order));
             let work = at.and_then(|at| former.swap_remove(at).work);
@@ -184,19 +145,19 @@ impl Moves {
             let is_served = keys.serves_any(&order.slots);
             match &order.task {
                 _ if !is_master => *work = None,
-                Task::Give { .. } if !is_served => *work = None,
-                Task::Take { .. } if is_served => {
+                MoveTask::Give { .. } if !is_served => *work = None,
+                MoveTask::Take { .. } if is_served => {
                     // What it has told stays true: the order goes when the config servers know.
                     if let Some(Work::Take(take)) = work {
                         take.end();
                     }
                 }
-                Task::Drop if is_served => *work = None,
+                MoveTask::Drop if is_served => *work = None,
                 _ if work.is_some() => {}
-                Task::Give { .. } => *work = Some(Work::Give(Give::new(keys.newest_op()))),
-                Task::Take { .. } => *work = Some(Work::Take(Box::default())),
-                Task::Drop if *has_taken => *work = Some(Work::Drop(Release::at_once(keys))),
-                Task::Drop => *work = Some(Work::Drop(Release::default())),
+                MoveTask::Give { .. } => *work = Some(Work::Give(Give::new(keys.newest_op()))),
+                MoveTask::Take { .. } => *work = Some(Work::Take(Box::default())),
+                MoveTask::Drop if *has_taken => *work = Some(Work::Drop(Release::at_once(keys))),
+                MoveTask::Drop => *work = Some(Work::Drop(Release::default())),
             }
         }
     }
@@ -210,7 +171,7 @@ impl Moves {
         let mut begun = Vec::new();
         for Move { order, work, .. } in &mut self.all {
             let Some(Work::Give(give)) = work else { continue };
-            let is_wanted = matches!(order.task, Task::Give { fenced: true });
+            let is_wanted = matches!(order.task, MoveTask::Give { fenced: true });
             if is_wanted != give.is_fenced && (!is_wanted || may_begin) {
                 (give.is_fenced, is_changed) = (is_wanted, true);
                 match is_wanted {
@@ -280,7 +241,7 @@ impl Moves {
             let is_taken = self.is_taken(at);
             let Move { order, work, .. } = &mut self.all[at];
             match (&order.task, work) {
-                (Task::Take { from, shard }, Some(Work::Take(take))) => {
+                (MoveTask::Take { from, shard }, Some(Work::Take(take))) => {
                     if keys.serves_any(&order.slots) {
                         continue;
                     }
@@ -302,11 +263,11 @@ impl Moves {
                         taking.is_fenced |= take.is_fenced();
                     }
                 }
-                (Task::Give { .. }, Some(Work::Give(give))) => {
+                (MoveTask::Give { .. }, Some(Work::Give(give))) => {
                     waits = true;
                     give.take_digests(keys, &order.slots);
                 }
-                (Task::Drop, Some(Work::Drop(release)))
+                (MoveTask::Drop, Some(Work::Drop(release)))
                     if !is_taken && keys.count_in(&order.slots) > 0 =>
                 {
                     waits = true;
@@ -331,13 +292,13 @@ impl Moves {
     /// Whether slots that are to be dropped are being copied anew: whoever does that removes what is left of them.
     fn is_taken(&self, at: usize) -> bool {
         let Move { order, .. } = &self.all[at];
-        let is_take = |other: &Move| matches!(other.order.task, Task::Take { .. });
-        order.task == Task::Drop
+        let is_take = |other: &Move| matches!(other.order.task, MoveTask::Take { .. });
+        order.task == MoveTask::Drop
             && self.all.iter().any(|other| is_take(other) && other.order.slots.meets(&order.slots))
     }
 
     /// What STATE says of them.
-    pub(crate) fn report(&self, keys: &Keyspace, replication: &Replication) -> Vec<MoveReport> {
+    pub(crate) fn report(&self, keys: &Keyspace, replication: &Replication) -> Vec<MoveState> {
         if !replication.is_master() {
             return Vec::new();
         }
@@ -346,32 +307,40 @@ impl Moves {
             let keys_here = keys.count_in(&order.slots) as u64;
             let is_served = keys.serves_any(&order.slots);
             let (task, stage, keys, keys_total, op, error) = match (&order.task, work) {
-                (Task::Give { .. }, Some(Work::Give(give))) => {
+                (MoveTask::Give { .. }, Some(Work::Give(give))) => {
                     let (fence, sent) =
                         (give.given.fence().op, give.given.sent.load(Ordering::Relaxed));
                     let stage = if fence == 0 { "open" } else { "fenced" };
                     ("give", stage, sent, keys_here, fence, None)
                 }
-                (Task::Give { .. }, _) => ("give", "open", 0, keys_here, 0, None),
-                (Task::Take { .. }, Some(Work::Take(take))) => {
+                (MoveTask::Give { .. }, _) => ("give", "open", 0, keys_here, 0, None),
+                (MoveTask::Take { .. }, Some(Work::Take(take))) => {
                     let op = take.op(monotonic_clock(), is_held);
                     let error = take.error.clone();
                     ("take", take.stage(), keys_here, take.keys_total, op, error)
                 }
-                (Task::Take { .. }, _) => ("take", "cleaning", keys_here, 0, 0, None),
-                (Task::Drop, _) if is_served => {
+                (MoveTask::Take { .. }, _) => ("take", "cleaning", keys_here, 0, 0, None),
+                (MoveTask::Drop, _) if is_served => {
                     let error = "the newest routes give these slots to this shard".to_owned();
                     ("drop", "dropping", keys_here, 0, 0, Some(error))
                 }
-                (Task::Drop, _) if keys_here == 0 || self.is_taken(at) => {
+                (MoveTask::Drop, _) if keys_here == 0 || self.is_taken(at) => {
                     ("drop", "done", keys_here, 0, 0, None)
                 }
-                (Task::Drop, Some(Work::Drop(release))) => {
+                (MoveTask::Drop, Some(Work::Drop(release))) => {
                     ("drop", "dropping", keys_here, 0, 0, release.error.clone())
                 }
-                (Task::Drop, _) => ("drop", "dropping", keys_here, 0, 0, None),
+                (MoveTask::Drop, _) => ("drop", "dropping", keys_here, 0, 0, None),
             };
-            MoveReport { id: order.id, task, stage, keys, keys_total, op, error }
+            MoveState {
+                id: order.id,
+                task: task.into(),
+                stage: stage.into(),
+                keys,
+                keys_total,
+                op,
+                error,
+            }
         };
         self.all.iter().enumerate().map(report).collect()
     }
@@ -391,10 +360,10 @@ mod tests {
         );
         let orders: Vec<MoveOrder> = serde_json::from_str(&text).unwrap();
         let theirs: Vec<api::MoveOrder> = serde_json::from_str(&text).unwrap();
-        assert_eq!(orders[0].task, Task::Give { fenced: true });
-        let Task::Take { from, shard } = &orders[1].task else { panic!("{:?}", orders[1]) };
-        assert_eq!((from.address.port(), *shard), (1, ShardId(1)));
-        assert_eq!(orders[2].task, Task::Drop);
+        assert_eq!(orders[0].task, MoveTask::Give { fenced: true });
+        let MoveTask::Take { from, shard } = &orders[1].task else { panic!("{:?}", orders[1]) };
+        assert_eq!((from.address.port(), *shard), (1, base::ShardId(1)));
+        assert_eq!(orders[2].task, MoveTask::Drop);
         let written = serde_json::to_string(&theirs).unwrap();
         assert_eq!(serde_json::from_str::<Vec<MoveOrder>>(&written).unwrap(), orders);
     }
@@ -402,7 +371,7 @@ mod tests {
     #[test]
     fn older_orders_do_not_count() {
         let mut moves = Moves::default();
-        let order = |id| MoveOrder { id, slots: SlotSet::all(), task: Task::Drop };
+        let order = |id| MoveOrder { id, slots: SlotSet::all(), task: MoveTask::Drop };
         for (id, version, expect) in [(1, 5, 1), (2, 4, 1), (3, 5, 3), (4, 9, 4)] {
             moves.hear(vec![order(id)], version);
             assert_eq!(moves.all[0].order.id, expect);

@@ -8,10 +8,10 @@
 
 use std::collections::VecDeque;
 
-use base::{Position, UnixMs};
+use base::UnixMs;
 use catalog::CommandSpec;
 use net::Token;
-use serde::Serialize;
+use protocol::message::Removal;
 
 use crate::keyspace::Keyspace;
 use crate::node::Node;
@@ -19,19 +19,6 @@ use crate::node::Node;
 /// The newest ones are enough, and the newest hour: who needs more looks into the archive.
 const KEPT: usize = 8;
 const KEPT_MS: u64 = 3_600_000;
-
-/// Of the same form as `api::Removal`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Removal {
-    /// The last op before it.
-    before: Position,
-    at_ms: UnixMs,
-    command: String,
-    user: String,
-    client: String,
-    keys: u64,
-    keys_before: u64,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Removals(VecDeque<Removal>);
@@ -81,7 +68,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use base::Epoch;
+    use base::{Epoch, Position};
 
     use super::*;
 

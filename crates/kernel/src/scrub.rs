@@ -30,7 +30,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base::{SlotSet, Tick, UnixMs};
-use serde::Serialize;
+use protocol::message::ScrubState;
 use store::digest::{Adding, Differences, SlotDigests};
 use store::{Progress, Store};
 use wire::effect::Effect;
@@ -48,37 +48,10 @@ const SLOTS_NAMED_MAX: usize = 64;
 /// After a round was given up, none is begun for so long, ms.
 const RETRY_AFTER_MS: u64 = 1_000;
 
-/// What is known of the newest round, and of all; part of `POLLUX STATE` (`api::ScrubState`).
-#[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct ScrubReport {
-    /// The newest order that a round of this node has answered, well or not; 0: none.
-    pub(crate) order: u64,
-    /// Of the round that runs: percent of the keys.
-    pub(crate) percent: Option<u8>,
-    /// The newest round that was completed was about the data behind this op.
-    pub(crate) op: u64,
-    /// When it was complete; 0: never.
-    pub(crate) at_ms: u64,
-    /// Slots that have keys.
-    pub(crate) slots: usize,
-    /// Slots that are not as the master's, all of them; and the first of them by number. On a master: none.
-    pub(crate) differing: usize,
-    pub(crate) differing_slots: Vec<u16>,
-    /// The libraries of functions differ.
-    pub(crate) libraries_differ: bool,
-    /// Rounds that were completed since the process began, and those of them that found a difference.
-    pub(crate) rounds: u64,
-    pub(crate) mismatches: u64,
-    /// Why the newest round says nothing about this node.
-    pub(crate) missed: Option<String>,
-}
-
-impl ScrubReport {
-    /// The last order in the log counts, not the highest: see [`Scrub::answered`].
-    fn hear(&mut self, order: u64) {
-        if order != 0 {
-            self.order = order;
-        }
+/// Records the order that a round answers. The last order in the log counts, not the highest: see [`Scrub::answered`].
+fn note_order(report: &mut ScrubState, order: u64) {
+    if order != 0 {
+        report.order = order;
     }
 }
 
@@ -156,21 +129,21 @@ pub(crate) struct Scrub {
     /// When a master last began a round, or became one; none begins before `not_before`.
     begun_at: Option<Tick>,
     not_before: Tick,
-    report: ScrubReport,
+    report: ScrubState,
 }
 
 impl Scrub {
-    pub(crate) fn report(&self) -> ScrubReport {
+    pub(crate) fn report(&self) -> ScrubState {
         let is_round = matches!(self.stage, Stage::Walking { .. });
         let percent = self.progress().filter(|_| is_round).map(|(done, total)| {
             let percent = (done * 100).checked_div(total).unwrap_or(100);
             u8::try_from(percent).expect("the part is at most the whole")
         });
-        ScrubReport { percent, ..self.report.clone() }
+        ScrubState { percent, ..self.report.clone() }
     }
 
-    pub(crate) fn report_of_master(&self) -> ScrubReport {
-        ScrubReport { order: self.answered, ..self.report() }
+    pub(crate) fn report_of_master(&self) -> ScrubState {
+        ScrubState { order: self.answered, ..self.report() }
     }
 
     /// Of the walk that runs: keys visited, and keys in all.
@@ -200,7 +173,7 @@ impl Scrub {
 
     fn miss(&mut self, order: u64, why: &str) {
         tracing::warn!(why, "the scrub says nothing about this node");
-        self.report.hear(order);
+        note_order(&mut self.report, order);
         self.report.missed = Some(why.to_owned());
     }
 
@@ -296,7 +269,7 @@ impl Scrub {
 
     fn note(&mut self, round: Round, slots: usize, found: &Differences, now: UnixMs) {
         let report = &mut self.report;
-        report.hear(round.order);
+        note_order(report, round.order);
         (report.op, report.at_ms, report.slots) = (round.at, now.0, slots);
         report.differing = found.slots.len();
         report.differing_slots =

@@ -4,8 +4,6 @@ use std::collections::VecDeque;
 
 use catalog::{Args, CommandSpec};
 
-use crate::config;
-
 /// Arguments kept of a command, and bytes kept of an argument.
 const ARGS_COUNT_MAX: usize = 32;
 const ARG_BYTES_MAX: usize = 128;
@@ -105,7 +103,7 @@ pub(crate) fn is_secret(spec: &CommandSpec, args: &Args<'_>, at: usize) -> bool 
     match spec.name {
         "auth" => at > 0,
         "acl|setuser" => at > 1,
-        "config|set" => at > 2 && at % 2 == 1 && config::is_secret(&args[at - 1]),
+        "config|set" => at > 2 && at % 2 == 1 && protocol::parameters::is_secret(&args[at - 1]),
         "hello" => follows("auth", 1) || follows("auth", 2),
         "migrate" => follows("auth", 1) || follows("auth2", 1) || follows("auth2", 2),
         _ => false,

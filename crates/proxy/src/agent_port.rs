@@ -22,6 +22,9 @@ use base::access::AccessRules;
 use base::routes::Routes;
 use catalog::Args;
 use net::{Driver, Event, Token};
+use protocol::Verb;
+use protocol::handshake::{VERSION, differs};
+use protocol::message::{ProxyOrder, ProxyState};
 use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
 use tracing::{info, warn};
@@ -30,10 +33,8 @@ use wire::resp::request::{Progress, RequestLimits, RequestParser};
 
 use crate::conf::Conf;
 use crate::hub::{Hub, Phase};
-use crate::order::{ProxyOrder, ProxyState};
 use crate::settings::Settings;
 
-const VERSION: &[u8] = b"1";
 /// Connections at once: there is one agent, and one that it has forgotten perhaps.
 const PEERS_MAX: usize = 16;
 /// Longest order (bytes): the users of an instance may be many.
@@ -173,10 +174,11 @@ impl AgentPort {
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorReply> {
         let mut reply = ReplyWriter::new(out, Protocol::Resp2);
-        if !args.is(0, "POLLUX") || args.len() < 2 {
+        if !args.is(0, Verb::COMMAND) || args.len() < 2 {
             return Err(FOREIGN);
         }
-        if args.is(1, "HELLO") {
+        let verb = Verb::parse(args.key(1));
+        if verb == Some(Verb::Hello) {
             self.check(&args.from(2))?;
             *is_known = true;
             reply.ok();
@@ -185,32 +187,32 @@ impl AgentPort {
         if !*is_known {
             return Err(NO_HELLO);
         }
-        match args.key(1).to_ascii_uppercase().as_slice() {
-            b"STATE" => {
+        match verb {
+            Some(Verb::State) => {
                 let state = serde_json::to_vec(&self.state()).expect("a state is plain data");
                 reply.bulk(&state);
                 return Ok(());
             }
-            b"METRICS" => {
+            Some(Verb::Metrics) => {
                 let metrics = self.hub.metrics();
                 reply.bulk(&serde_json::to_vec(&metrics).expect("figures are plain data"));
                 return Ok(());
             }
-            b"SETTINGS" => self.take_settings(json(args)?)?,
-            b"ROUTES" => {
+            Some(Verb::Settings) => self.take_settings(json(args)?)?,
+            Some(Verb::Routes) => {
                 let routes: Arc<Routes> = Arc::new(json(args)?);
                 info!(version = routes.version, shards = routes.shards.len(), "new routes");
                 self.hub.change(|view| view.routes = routes);
             }
-            b"ACCESS" => self.take_access(&json(args)?),
-            b"DRAIN" => {
+            Some(Verb::Access) => self.take_access(&json(args)?),
+            Some(Verb::Drain) => {
                 info!("takes no new clients, and ends with the last one");
                 self.draining_since.get_or_insert_with(Instant::now);
                 self.hub.change(|view| view.phase = Phase::Draining);
             }
-            b"SHUTDOWN" => self.hub.change(|view| view.phase = Phase::Ended),
-            other => {
-                let name = String::from_utf8_lossy(other);
+            Some(Verb::Shutdown) => self.hub.change(|view| view.phase = Phase::Ended),
+            _ => {
+                let name = String::from_utf8_lossy(args.key(1)).to_ascii_uppercase();
                 return Err(format!("ERR unknown order '{name}'").into());
             }
         }
@@ -227,14 +229,13 @@ impl AgentPort {
             return Err(ErrorReply::new("IDENTITY secret differs"));
         }
         let own = [
-            ("version", VERSION.to_vec()),
-            ("cluster", self.conf.cluster.to_string().into_bytes()),
-            ("proxy", self.conf.proxy.to_string().into_bytes()),
+            ("version", VERSION.to_string()),
+            ("cluster", self.conf.cluster.to_string()),
+            ("proxy", self.conf.proxy.to_string()),
         ];
         for ((what, own), said) in own.iter().zip([version, cluster, proxy]) {
-            if own != said {
-                let (own, said) = (String::from_utf8_lossy(own), String::from_utf8_lossy(said));
-                return Err(format!("IDENTITY {what} is {own}, not {said}").into());
+            if own.as_bytes() != *said {
+                return Err(differs(what, own, &String::from_utf8_lossy(said)));
             }
         }
         Ok(())
@@ -295,7 +296,7 @@ impl AgentPort {
             clients: self.hub.clients.load(Ordering::Relaxed),
             routes: view.routes.version,
             settings: view.settings.version,
-            access: view.access.version(),
+            access: Some(view.access.version()),
             draining: view.phase != Phase::Serving,
             error: report.trouble,
         }

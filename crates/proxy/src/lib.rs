@@ -29,7 +29,6 @@ mod hub;
 mod link;
 mod map;
 mod metrics;
-mod order;
 mod pending;
 mod prober;
 mod process;

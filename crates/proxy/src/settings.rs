@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use acl::Acl;
-use base::duration::parse_ms;
-use base::limits::{BULK_BYTES_DEFAULT, DATABASES_MAX};
-use base::number::parse_memory;
+use base::ProxyId;
 use net::{Backend, Pace};
+use protocol::message::ProxyOrder;
+use protocol::parameters::{self, Values};
 
-use crate::order::ProxyOrder;
 use crate::tls::Tls;
 
 /// Worker threads unless `proxy-threads` says otherwise, on a host with as many cores.
@@ -85,28 +83,41 @@ impl OutputLimit {
         OutputLimit { hard_bytes: 17 << 10, soft_bytes: 0, soft_ms: 0 };
 }
 
+impl From<parameters::OutputLimit> for OutputLimit {
+    fn from(limit: parameters::OutputLimit) -> OutputLimit {
+        let parameters::OutputLimit { hard_bytes, soft_bytes, soft_seconds } = limit;
+        OutputLimit { hard_bytes, soft_bytes, soft_ms: soft_seconds.saturating_mul(1000) }
+    }
+}
+
+/// An order with these parameters, no users and a free port on loopback.
+pub(crate) fn plain_order(params: BTreeMap<String, String>) -> ProxyOrder {
+    let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+    let (instance, users) = (String::new(), BTreeMap::new());
+    ProxyOrder { proxy: ProxyId(0), instance, listen, params, users, settings: 0 }
+}
+
 impl Settings {
     /// Before there was an order.
     pub(crate) fn none() -> Settings {
-        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let order =
-            ProxyOrder { listen, params: BTreeMap::new(), users: BTreeMap::new(), settings: 0 };
-        Settings { is_told: false, ..Settings::of(&order).0 }
+        Settings { is_told: false, ..Settings::of(&plain_order(BTreeMap::new())).0 }
     }
 
     /// The settings of an order, and the problems in it. A value that cannot be used is replaced by its default.
     pub(crate) fn of(order: &ProxyOrder) -> (Settings, Vec<String>) {
-        let mut params = Params { values: &order.params, problems: Vec::new() };
-        let opens_channels = params.text("acl-pubsub-default") == Some("allchannels");
-        let requirepass = params.text("requirepass").unwrap_or_default();
+        // The nodes report unknown parameters.
+        let known = order.params.iter().filter(|(name, _)| parameters::known_name(name).is_some());
+        let (values, mut problems) = Values::with(known);
+        let opens_channels = values.text("acl-pubsub-default") == "allchannels";
+        let requirepass = values.text("requirepass");
         let (users, wrong) = acl::users_of_instance(&order.users, requirepass, opens_channels);
         let mut acl = Acl::default();
         for user in users {
             acl.insert(Arc::new(user));
         }
-        let (tls, is_tls_only) = params.tls(order.listen);
+        let (tls, is_tls_only) = tls(&values, order.listen, &mut problems);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let [replies, messages] = params.output_limits();
+        let [replies, _, messages] = values.output_limits().map(OutputLimit::from);
         let settings = Settings {
             is_told: true,
             version: order.settings,
@@ -114,109 +125,48 @@ impl Settings {
             tls,
             is_tls_only,
             acl,
-            maxclients: params.number("maxclients", 10_000),
-            pace: Pace::new(params.bytes("client-bytes-per-second", 0) as u64),
-            timeout: Duration::from_secs(params.number("timeout", 0)),
-            is_protected: params.is_on("protected-mode", true),
-            databases: params.number("databases", 16).clamp(1, DATABASES_MAX),
-            bulk_bytes_max: params.bytes("proto-max-bulk-len", BULK_BYTES_DEFAULT),
-            request_bytes_max: params.bytes("client-query-buffer-limit", 1 << 30),
+            maxclients: values.number("maxclients"),
+            pace: Pace::new(values.number("client-bytes-per-second")),
+            timeout: Duration::from_secs(values.number("timeout")),
+            is_protected: values.is_on("protected-mode"),
+            databases: values.number("databases"),
+            bulk_bytes_max: values.number("proto-max-bulk-len"),
+            request_bytes_max: values.number("client-query-buffer-limit"),
             replies,
             messages,
-            keepalive: Duration::from_secs(params.number("tcp-keepalive", 300)),
-            backlog: params.number("tcp-backlog", 511),
-            splits_transactions: params.is_on("cross-slot-transactions", false),
+            keepalive: Duration::from_secs(values.number("tcp-keepalive")),
+            backlog: values.number("tcp-backlog"),
+            splits_transactions: values.is_on("cross-slot-transactions"),
             replica_reads: ReplicaReads {
-                are_on: params.is_on("read-replicas", false),
-                lag_ms_max: params.read("read-replicas-max-lag", 1000, parse_ms),
-                master_weight: params.number("read-replicas-weight-master", 1),
+                are_on: values.is_on("read-replicas"),
+                lag_ms_max: values.number("read-replicas-max-lag"),
+                master_weight: values.number("read-replicas-weight-master"),
             },
-            threads: match params.number("proxy-threads", 0_usize) {
+            threads: match values.number::<usize>("proxy-threads") {
                 0 => cores.min(THREADS_DEFAULT_MAX),
                 threads => threads.min(THREADS_MAX),
             },
-            backend: params.read("net", Backend::Auto, Backend::parse),
+            backend: Backend::parse(values.text("net")).expect("the table lists these names"),
         };
-        let problems = wrong.into_iter().chain(params.problems).collect();
-        (settings, problems)
+        (settings, wrong.into_iter().chain(problems).collect())
     }
 }
 
-/// Parameters by name, and what was wrong with those that were asked for.
-struct Params<'a> {
-    values: &'a BTreeMap<String, String>,
-    problems: Vec<String>,
-}
-
-impl<'a> Params<'a> {
-    fn text(&self, name: &str) -> Option<&'a str> {
-        self.values.get(name).map(String::as_str)
+/// Where clients are served with TLS, and whether that is the only way.
+fn tls(values: &Values, listen: SocketAddr, problems: &mut Vec<String>) -> (Option<Tls>, bool) {
+    let port: u16 = values.number("tls-port");
+    if port == 0 {
+        return (None, false);
     }
-
-    /// What `read` makes of a value that is there; else, and if it makes nothing, `default`.
-    fn read<T>(&mut self, name: &str, default: T, read: impl Fn(&str) -> Option<T>) -> T {
-        let Some(text) = self.text(name) else { return default };
-        read(text).unwrap_or_else(|| {
-            self.problems.push(format!("'{name}' has no such value: {text}"));
-            default
-        })
+    let is_only_port = values.text("port") == "0";
+    if port == listen.port() && !is_only_port {
+        let text =
+            "'tls-port' is the port of the endpoint, which is without TLS unless 'port' is 0";
+        problems.push(text.to_owned());
+        return (None, false);
     }
-
-    fn number<T: FromStr>(&mut self, name: &str, default: T) -> T {
-        self.read(name, default, |text| text.parse().ok())
-    }
-
-    fn bytes(&mut self, name: &str, default: usize) -> usize {
-        self.read(name, default, |text| parse_memory(text).and_then(|n| usize::try_from(n).ok()))
-    }
-
-    fn is_on(&mut self, name: &str, default: bool) -> bool {
-        self.read(name, default, |text| match text.to_ascii_lowercase().as_str() {
-            "yes" => Some(true),
-            "no" => Some(false),
-            _ => None,
-        })
-    }
-
-    /// Where clients are served with TLS, and whether that is the only way.
-    fn tls(&mut self, listen: SocketAddr) -> (Option<Tls>, bool) {
-        let port = self.number("tls-port", 0_u16);
-        if port == 0 {
-            return (None, false);
-        }
-        let is_alone = self.text("port") == Some("0");
-        if port == listen.port() && !is_alone {
-            let text =
-                "'tls-port' is the port of the endpoint, which is without TLS unless 'port' is 0";
-            self.problems.push(text.to_owned());
-            return (None, false);
-        }
-        let address = SocketAddr::new(listen.ip(), port);
-        let tls = Tls::read(address, |name| self.text(name).unwrap_or_default());
-        (Some(tls), is_alone)
-    }
-
-    /// Those of normal clients and of subscribers.
-    fn output_limits(&mut self) -> [OutputLimit; 2] {
-        let messages = OutputLimit { hard_bytes: 32 << 20, soft_bytes: 8 << 20, soft_ms: 60_000 };
-        let defaults = [OutputLimit::default(), messages];
-        self.read("client-output-buffer-limit", defaults, |text| {
-            let words: Vec<&str> = text.split_ascii_whitespace().collect();
-            let mut limits = defaults;
-            for (name, limit) in ["normal", "pubsub"].into_iter().zip(&mut limits) {
-                let Some(at) = words.iter().position(|word| word.eq_ignore_ascii_case(name)) else {
-                    continue;
-                };
-                let number = |offset: usize| words.get(at + offset).and_then(|n| parse_memory(n));
-                *limit = OutputLimit {
-                    hard_bytes: number(1)?,
-                    soft_bytes: number(2)?,
-                    soft_ms: number(3)?.saturating_mul(1000),
-                };
-            }
-            Some(limits)
-        })
-    }
+    let address = SocketAddr::new(listen.ip(), port);
+    (Some(Tls::read(address, |name| values.text(name))), is_only_port)
 }
 
 #[cfg(test)]
@@ -227,9 +177,8 @@ mod tests {
         let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         Settings::of(&ProxyOrder {
             listen: "127.0.0.1:6379".parse().unwrap(),
-            params: params.iter().map(own).collect(),
-            users: BTreeMap::new(),
             settings: 7,
+            ..plain_order(params.iter().map(own).collect())
         })
     }
 
@@ -276,8 +225,9 @@ mod tests {
 
     #[test]
     fn what_cannot_be_followed_is_told() {
-        let (settings, problems) = settings(&[("maxclients", "many"), ("timeout", "1")]);
+        let (settings, problems) =
+            settings(&[("maxclients", "many"), ("timeout", "1"), ("newer", "1")]);
         assert_eq!((settings.maxclients, settings.timeout.as_secs()), (10_000, 1));
-        assert_eq!(problems, ["'maxclients' has no such value: many"]);
+        assert_eq!(problems, ["'maxclients': argument couldn't be parsed into an integer"]);
     }
 }

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use base::routes::{NodeRoute, Routes};
 use base::{Epoch, NodeId, ShardId};
 use net::{Backend, CloseReason, Driver, Event, Output, TcpOptions, Token, Wake};
+use protocol::Verb;
 use tracing::{debug, warn};
 use trust::Name;
 use wire::resp::response::{Response, encode_command};
@@ -424,7 +425,7 @@ impl Worker {
         let Some(link) = link else { return };
         if let Some(output) = self.net.output(link.token) {
             let listens: &[u8] = if self.listens { b"1" } else { b"0" };
-            encode_command(output.chunk(), &[b"POLLUX", b"LISTENS", listens]);
+            Verb::Listens.encode(output.chunk(), &[listens]);
             output.release();
         }
         link.knows = link.knows.filter(|known| *known == self.listens);
@@ -445,9 +446,7 @@ impl Worker {
         let Some((link, output)) = self.link_to(node, now) else { return false };
         let version = message.version.to_string();
         let (channel, text) = (&*message.channel, &*message.text);
-        let words: [&[u8]; 6] =
-            [b"POLLUX", b"PUBLISH", audience.word(), version.as_bytes(), channel, text];
-        encode_command(output.chunk(), &words);
+        Verb::Publish.encode(output.chunk(), &[audience.word(), version.as_bytes(), channel, text]);
         output.release();
         link.unsent += 1;
         true
@@ -478,7 +477,7 @@ impl Worker {
                 return self.end_questions(Answers::Missing);
             };
             let words = words.iter().map(Vec::as_slice);
-            let words: Vec<&[u8]> = [b"POLLUX".as_slice()].into_iter().chain(words).collect();
+            let words: Vec<&[u8]> = [Verb::COMMAND.as_bytes()].into_iter().chain(words).collect();
             encode_command(output.chunk(), &words);
             output.release();
             link.due.push_back(Due::Question(number));

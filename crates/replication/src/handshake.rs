@@ -1,16 +1,14 @@
-//! The words that open an internal link, and what follows from them. Pure: no socket, no clock.
+//! The identity check of an internal link, and the start of replication. Pure: no socket, no clock.
 //!
 //! ```text
-//!   > POLLUX HELLO 1 <cluster> <shard> <from> <incarnation> <epoch> <secret>
-//!   < map: version, node, incarnation, epoch            or -IDENTITY <what differs>
+//!   > POLLUX HELLO ...                                  see protocol::handshake
 //!   > POLLUX SYNC <epoch-opid> <history> [FULL <code>] [PART <epoch-opid> <bytes> <offset> <crc>] [NOT <epoch-opid>]
 //!       [READS <ip:port>]
 //!   < +CONTINUE <opid>                                  cut your log after opid; frames follow
 //!   < +FULL <opid> <history> <code> <reason ...>        your history is ours up to opid; a snapshot follows
 //! ```
 //!
-//! `<from>` is `agent`, a config server or a proxy (then the incarnation is that of the node it means) or the node that
-//! speaks (then it is its own). `FULL` is said by a replica that cannot go on from the common point, `PART` by one that has the first bytes of
+//! `FULL` is said by a replica that cannot go on from the common point, `PART` by one that has the first bytes of
 //! an image, and `NOT` by one that could not load the image at that position. `READS` says where clients read from the
 //! replica; a master that takes it has `reads` in its answer to HELLO.
 //!
@@ -19,15 +17,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{ClusterId, Epoch, Incarnation, NodeId, OpId, Position, ProxyId, ShardId};
+use base::{Epoch, OpId, Position, ShardId};
 use binlog::{History, Owner};
 use net::{TlsAcceptor, TlsConnector};
+use protocol::Verb;
+use protocol::handshake::{Hello, Peer, differs, word};
 use subtle::ConstantTimeEq as _;
 use trust::{Credentials, Name, Peers, Role};
 use wire::resp::reply::ErrorReply;
-
-/// Version of the internal protocol. Both ends must speak the same.
-pub const VERSION: u64 = 1;
 
 /// Who this node is, and what its peers must know.
 #[derive(Clone, Debug)]
@@ -64,133 +61,43 @@ impl Identity {
             secret: self.secret.clone(),
         }
     }
-}
 
-/// The other end of an internal link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Peer {
-    Agent,
-    Node(NodeId),
-    Proxy(ProxyId),
-    /// The config server with this number.
-    Config(u64),
-}
-
-/// How a config server begins its name here.
-const CONFIG: &str = "config-";
-
-/// The arguments of `POLLUX HELLO`.
-#[derive(Clone, Debug)]
-pub struct Hello {
-    pub cluster: ClusterId,
-    pub shard: ShardId,
-    pub from: Peer,
-    pub incarnation: Incarnation,
-    pub epoch: Epoch,
-    pub secret: Vec<u8>,
-}
-
-fn refuse(text: String) -> ErrorReply {
-    ErrorReply::from(text)
-}
-
-pub(crate) fn word<T: std::str::FromStr>(bytes: &[u8], what: &str) -> Result<T, ErrorReply> {
-    let text = std::str::from_utf8(bytes).ok();
-    let parsed = text.and_then(|text| text.parse().ok());
-    parsed.ok_or_else(|| refuse(format!("ERR invalid {what}")))
-}
-
-impl Hello {
-    /// Reads the words behind `POLLUX HELLO`.
-    pub fn parse(words: &[&[u8]]) -> Result<Hello, ErrorReply> {
-        let [version, cluster, shard, from, incarnation, epoch, secret] = words else {
-            return Err(ErrorReply::wrong_arity("pollux|hello"));
-        };
-        let version: u64 = word(version, "version")?;
-        if version != VERSION {
-            return Err(refuse(format!("IDENTITY version is {VERSION}, not {version}")));
-        }
-        let from = match *from {
-            b"agent" => Peer::Agent,
-            proxy if proxy.starts_with(b"proxy-") => Peer::Proxy(word(proxy, "proxy")?),
-            config if config.starts_with(CONFIG.as_bytes()) => {
-                Peer::Config(word(&config[CONFIG.len()..], "config server")?)
-            }
-            node => Peer::Node(word(node, "node")?),
-        };
-        Ok(Hello {
-            cluster: word(cluster, "cluster")?,
-            shard: word(shard, "shard")?,
-            from,
-            incarnation: word(incarnation, "incarnation").map(Incarnation)?,
-            epoch: word(epoch, "epoch").map(Epoch)?,
-            secret: secret.to_vec(),
-        })
-    }
-
-    /// The words of the whole command, as a replica sends them.
-    pub fn words(&self) -> Vec<Vec<u8>> {
-        let from = match self.from {
-            Peer::Agent => "agent".to_owned(),
-            Peer::Node(node) => node.to_string(),
-            Peer::Proxy(proxy) => proxy.to_string(),
-            Peer::Config(server) => format!("{CONFIG}{server}"),
-        };
-        let texts = [
-            "POLLUX".to_owned(),
-            "HELLO".to_owned(),
-            VERSION.to_string(),
-            self.cluster.to_string(),
-            self.shard.to_string(),
-            from,
-            self.incarnation.to_string(),
-            self.epoch.to_string(),
-        ];
-        let mut words: Vec<Vec<u8>> = texts.into_iter().map(String::into_bytes).collect();
-        words.push(self.secret.clone());
-        words
-    }
-
-    /// Compares what is said with the name in the speaker's certificate.
-    pub fn check_name(&self, name: &Name) -> Result<(), ErrorReply> {
-        let is_true = match self.from {
-            Peer::Agent => name.role == Role::Agent,
-            Peer::Node(node) => *name == Name::node(self.cluster, node),
-            Peer::Proxy(proxy) => *name == Name::proxy(self.cluster, proxy),
-            Peer::Config(server) => *name == Name::config(self.cluster, server),
-        };
-        let refusal = || refuse(format!("IDENTITY the certificate is that of {name}"));
-        is_true.then_some(()).ok_or_else(refusal)
-    }
-
-    /// Compares the speaker's facts with ours.
-    pub fn check(&self, ours: &Identity) -> Result<(), ErrorReply> {
-        if !bool::from(self.secret.as_slice().ct_eq(&ours.secret)) {
+    /// Compares the facts in a HELLO with those of this node.
+    pub fn check(&self, hello: &Hello) -> Result<(), ErrorReply> {
+        if !bool::from(hello.secret.as_slice().ct_eq(&self.secret)) {
             return Err(ErrorReply::new("IDENTITY secret differs"));
         }
-        let owner = &ours.owner;
-        let differs = |what: &str, ours: String, theirs: String| -> Result<(), ErrorReply> {
-            Err(refuse(format!("IDENTITY {what} is {ours}, not {theirs}")))
-        };
-        if self.cluster != owner.cluster {
-            return differs("cluster", owner.cluster.to_string(), self.cluster.to_string());
+        let owner = &self.owner;
+        if hello.cluster != owner.cluster {
+            return Err(differs("cluster", &owner.cluster, &hello.cluster));
         }
-        if self.shard != owner.shard {
-            return differs("shard", owner.shard.to_string(), self.shard.to_string());
+        if hello.shard != owner.shard {
+            return Err(differs("shard", &owner.shard, &hello.shard));
         }
-        match self.from {
+        match hello.from {
             Peer::Agent | Peer::Proxy(_) | Peer::Config(_)
-                if self.incarnation != owner.incarnation =>
+                if hello.incarnation != owner.incarnation =>
             {
-                let (ours, theirs) = (owner.incarnation, self.incarnation);
-                differs("incarnation", ours.to_string(), theirs.to_string())
+                Err(differs("incarnation", &owner.incarnation, &hello.incarnation))
             }
             Peer::Node(node) if node == owner.node => {
-                Err(refuse(format!("IDENTITY this node is {node} itself")))
+                Err(format!("IDENTITY this node is {node} itself").into())
             }
             Peer::Agent | Peer::Node(_) | Peer::Proxy(_) | Peer::Config(_) => Ok(()),
         }
     }
+}
+
+/// Compares the sender in a HELLO with the name in its certificate.
+pub fn check_name(hello: &Hello, name: &Name) -> Result<(), ErrorReply> {
+    let is_true = match hello.from {
+        Peer::Agent => name.role == Role::Agent,
+        Peer::Node(node) => *name == Name::node(hello.cluster, node),
+        Peer::Proxy(proxy) => *name == Name::proxy(hello.cluster, proxy),
+        Peer::Config(server) => *name == Name::config(hello.cluster, server),
+    };
+    let refusal = || format!("IDENTITY the certificate is that of {name}").into();
+    is_true.then_some(()).ok_or_else(refusal)
 }
 
 /// The beginning of an image that a replica has received already.
@@ -272,12 +179,7 @@ impl SyncRequest {
 
     /// The words of the whole command.
     pub fn words(&self) -> Vec<Vec<u8>> {
-        let mut words = vec![
-            "POLLUX".to_owned(),
-            "SYNC".to_owned(),
-            self.position.to_string(),
-            self.history.to_string(),
-        ];
+        let mut words = Verb::Sync.words([self.position.to_string(), self.history.to_string()]);
         if let Some(reason) = self.wants {
             words.extend(["FULL".to_owned(), reason.code().to_owned()]);
         }
@@ -433,6 +335,8 @@ impl ReceivedAnswer {
 
 #[cfg(test)]
 mod tests {
+    use base::{ClusterId, Incarnation, NodeId, ProxyId};
+
     use super::*;
 
     fn identity() -> Identity {
@@ -463,7 +367,7 @@ mod tests {
             let words: Vec<&[u8]> = words[2..].iter().map(Vec::as_slice).collect();
             let parsed = Hello::parse(&words).unwrap();
             assert_eq!((parsed.from, parsed.epoch), (from, Epoch(3)));
-            parsed.check(&identity()).unwrap();
+            identity().check(&parsed).unwrap();
             assert!(Hello::parse(&words[..6]).is_err());
         }
     }
@@ -473,7 +377,7 @@ mod tests {
         let check = |change: fn(&mut Hello), expect: &str| {
             let mut hello = hello(Peer::Agent);
             change(&mut hello);
-            let refused = hello.check(&identity()).unwrap_err();
+            let refused = identity().check(&hello).unwrap_err();
             assert_eq!(refused.0, expect);
         };
         check(|hello| hello.secret = b"guess".to_vec(), "IDENTITY secret differs");
@@ -499,9 +403,9 @@ mod tests {
     fn proxies_and_config_servers_show_their_own_certificates() {
         let check = |from: Peer, own: fn(ClusterId, u32) -> Name| {
             let hello = hello(from);
-            hello.check_name(&own(hello.cluster, 2)).unwrap();
+            check_name(&hello, &own(hello.cluster, 2)).unwrap();
             for name in [own(hello.cluster, 1), Name::node(hello.cluster, NodeId(2))] {
-                assert!(hello.check_name(&name).is_err(), "{name}");
+                assert!(check_name(&hello, &name).is_err(), "{name}");
             }
         };
         check(Peer::Proxy(ProxyId(2)), |cluster, id| Name::proxy(cluster, ProxyId(id)));

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use base::Awake;
-use serde::Serialize;
+use protocol::message::FullSync;
 
 use crate::handshake::FullReason;
 
@@ -145,16 +145,6 @@ impl SyncRestart {
     }
 }
 
-/// A full synchronization that this node needed, as STATE shows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub struct FullSync {
-    /// Number within the life of the process, from 1.
-    number: u64,
-    reason: &'static str,
-    /// The reason in words.
-    why: &'static str,
-}
-
 /// Counts the full synchronizations of this process by their reasons.
 #[derive(Clone, Debug, Default)]
 pub struct FullSyncCounters {
@@ -167,13 +157,14 @@ impl FullSyncCounters {
     /// Counts one that this node needs.
     pub fn count_needed(&mut self, reason: FullReason) {
         self.count(reason);
-        let number = self.needed.map_or(1, |newest| newest.number + 1);
-        self.needed = Some(FullSync { number, reason: reason.code(), why: reason.text() });
+        let number = self.needed.as_ref().map_or(1, |newest| newest.number + 1);
+        self.needed =
+            Some(FullSync { number, reason: reason.code().into(), why: reason.text().into() });
     }
 
     /// The newest one that this node needed.
     pub fn needed(&self) -> Option<FullSync> {
-        self.needed
+        self.needed.clone()
     }
 
     /// Counts one, of this node or of a replica.

@@ -438,11 +438,7 @@ pub(crate) fn take_answer(input: &mut Vec<u8>) -> Result<Option<Response>, LinkE
 
 /// Whether it is `node` that has answered HELLO.
 pub(crate) fn check_greeting(answer: &Response, node: NodeId) -> Result<(), LinkError> {
-    let found = answer.get("node").and_then(Response::as_bytes).unwrap_or_default();
-    if found != node.to_string().as_bytes() {
-        return Err(LinkError::Stranger(String::from_utf8_lossy(found).into_owned()));
-    }
-    Ok(())
+    protocol::handshake::check_node(answer, node).map_err(LinkError::Stranger)
 }
 
 /// Encodes a command.

@@ -28,14 +28,16 @@ use std::time::{Duration, Instant};
 use base::{Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
 use crossbeam_channel::{Receiver, SendTimeoutError, Sender, bounded};
 use net::{ReadHalf, Wake, WriteHalf};
+pub use owners::OwnerCheck;
+use protocol::Verb;
+use protocol::handshake::word;
 use wire::frame::Frame;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;
 
-use crate::handshake::{Identity, word};
+use crate::handshake::Identity;
 use crate::link::{DIAL_TIMEOUT, LinkError, SILENCE_MAX, lock, secure};
 use crate::protocol::{check_greeting, fill, forget, take_answer, write_command};
-pub use owners::OwnerCheck;
 
 /// Events that may wait for the executor; each holds a frame's worth of records.
 const EVENTS_COUNT_MAX: usize = 16;
@@ -74,10 +76,13 @@ impl SlotsRequest {
 
     /// The words of the whole command.
     pub fn words(&self) -> Vec<Vec<u8>> {
-        let words = ["POLLUX".to_owned(), "SLOTS".to_owned(), self.id.to_string()];
-        let more = [self.slots.to_string(), self.position.to_string()];
+        let words = Verb::Slots.words([
+            self.id.to_string(),
+            self.slots.to_string(),
+            self.position.to_string(),
+        ]);
         let compare = self.compares.then(|| COMPARE.to_owned());
-        words.into_iter().chain(more).chain(compare).map(String::into_bytes).collect()
+        words.into_iter().chain(compare).map(String::into_bytes).collect()
     }
 }
 

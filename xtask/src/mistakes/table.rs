@@ -185,14 +185,14 @@ pub(super) const MISTAKES: &[Mistake] = &[
         check: Check::Replication,
         what: "a node of another cluster is let in",
         file: "replication/src/handshake.rs",
-        right: "self.cluster != owner.cluster",
+        right: "hello.cluster != owner.cluster",
         wrong: "false",
     },
     Mistake {
         check: Check::Replication,
         what: "a node of another shard is let in",
         file: "replication/src/handshake.rs",
-        right: "self.shard != owner.shard",
+        right: "hello.shard != owner.shard",
         wrong: "false",
     },
     Mistake {

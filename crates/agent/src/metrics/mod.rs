@@ -21,6 +21,7 @@ use api::{MetricsReport, MetricsSample, ProcessId};
 use base::clock::{awake, unix_ms};
 use machine::Machine;
 use process::Watch;
+use protocol::Verb;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -78,7 +79,7 @@ impl Asker {
             return Ok(());
         }
         self.asked = round;
-        match within_patience(link.ask::<Values>("METRICS")).await {
+        match within_patience(link.ask::<Values>(Verb::Metrics)).await {
             Ok(values) => {
                 self.board.told().insert(self.name.clone(), (self.process, values));
             }

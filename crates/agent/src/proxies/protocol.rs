@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use api::{AccessRules, ProxyOrder, ProxyState};
 use base::routes::Routes;
+use protocol::Verb;
 use tokio::sync::watch;
 
 use crate::conversation::{LOOK, News, Protocol, within_patience};
@@ -56,23 +57,23 @@ enum Command {
 impl Command {
     fn words(&self) -> Vec<String> {
         let json;
-        let words: &[&str] = match self {
+        let (verb, args): (Verb, &[&str]) = match self {
             Command::Routes(routes) => {
                 json = serde_json::to_string(&**routes).expect("routes are plain data");
-                &["ROUTES", &json]
+                (Verb::Routes, &[&json])
             }
             Command::Access(rules) => {
                 json = serde_json::to_string(&**rules).expect("rules are plain data");
-                &["ACCESS", &json]
+                (Verb::Access, &[&json])
             }
             Command::Settings(order) => {
                 json = serde_json::to_string(&**order).expect("an order is plain data");
-                &["SETTINGS", &json]
+                (Verb::Settings, &[&json])
             }
-            Command::Drain => &["DRAIN"],
-            Command::Shutdown => &["SHUTDOWN"],
+            Command::Drain => (Verb::Drain, &[]),
+            Command::Shutdown => (Verb::Shutdown, &[]),
         };
-        ["POLLUX"].iter().chain(words).map(|word| (*word).to_owned()).collect()
+        verb.words(args)
     }
 }
 
@@ -192,9 +193,8 @@ impl ProxyProtocol {
                 continue;
             }
             let words = command.words();
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
             let proxy = self.expected.proxy;
-            match within_patience(link.order(&words)).await {
+            match within_patience(link.send(&words)).await {
                 Ok(()) => {
                     tracing::debug!(%proxy, %command, "accepted");
                     self.note(command);

@@ -8,8 +8,8 @@ use super::query;
 use crate::{
     Access, AccessGroup, AccessGroups, ChangeAccess, ChangeGroup, ChangeInstance, ChangeSpec,
     CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan, DrillRequest, FailoverOutcome,
-    FailoverRequest, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary, ScalePlan,
-    ScaleRequest, Spec, VerifyOrdered,
+    FailoverRequest, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary,
+    ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
 };
 
 pub const INSTANCES: Call<(), Vec<InstanceStatus>> =
@@ -31,6 +31,10 @@ pub const INSTANCE_SETTINGS: Call<(), InstanceSettings> = get(
     Anyone,
     "Parameters and users, with their history, without secrets",
 );
+pub const PARAMETERS: Call<(), Vec<ParameterInfo>> =
+    get("/v1/parameters", Anyone, "The parameters of an instance, with their allowed values")
+        .local()
+        .scope(Scope::Unlimited);
 pub const SCALE: Call<ScaleRequest, ScalePlan> = post(
     "/v1/instances/{name}/scale",
     OPERATOR,

@@ -8,14 +8,14 @@ use anyhow::{Result, bail};
 use api::client::Client;
 use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use base::Durability;
-use kernel::config::instance::is_without_effect;
+use protocol::parameters::is_without_effect;
 
 use super::connection::{connect, unreachable};
 use super::{access, settings, watch};
 use crate::args;
 use crate::layout::{Found, INSTANCE, Layout};
 use crate::out::{Trouble, keep_for_json, say, say_json};
-use crate::rules::without_effect;
+use crate::shape::without_effect;
 
 /// Between two looks at the instance.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

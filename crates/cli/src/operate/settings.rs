@@ -10,7 +10,7 @@ use api::client::Client;
 use api::{ChangeInstance, ChangeUser, Edition, InstanceSettings, InstanceStatus, size_text};
 use cluster::access::has_password;
 use cluster::placement::addresses;
-use kernel::config::instance::is_without_effect;
+use protocol::parameters::is_without_effect;
 
 use super::access;
 use super::connection::{connect, unreachable};

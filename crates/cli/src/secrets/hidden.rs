@@ -11,8 +11,7 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
-use kernel::config::instance::known_name;
-use kernel::config::is_secret;
+use protocol::parameters::{is_secret, known_name};
 
 use super::is_secret_option;
 

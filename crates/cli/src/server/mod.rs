@@ -16,20 +16,20 @@ use std::process;
 use std::thread;
 
 use anyhow::{Context as _, Result};
+use command_line::{CommandLine, Instead};
+use journal::Sink;
 use kernel::alone::{Alone, AloneError, Stage};
 use kernel::boot::ListenError;
 use kernel::config::file::{self, Directive, Place, ReadError};
 use kernel::config::{Config, DirectiveError};
 use kernel::stopper::Stopper;
+pub(crate) use owner::OWNER_VARIABLE;
+use service::{PidFile, Supervisor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::out::{self, Trouble};
 use crate::secrets::is_about_secret;
-use command_line::{CommandLine, Instead};
-use journal::Sink;
-pub(crate) use owner::OWNER_VARIABLE;
-use service::{PidFile, Supervisor};
 
 /// Names under which this program behaves as `pollux server`, for scripts that start redis-server.
 const NAMES: [&str; 2] = ["redis-server", "valkey-server"];
@@ -217,7 +217,7 @@ fn configure(words: &[String]) -> Result<Config> {
         let directive = directives.clone().nth(at);
         let told = directive.map_or_else(|| error.to_string(), |it| without_secrets(it, &error));
         let misspelt = directive.filter(|_| matches!(error, DirectiveError::Unknown(_)));
-        let remedy = match misspelt.and_then(|it| kernel::config::similar_name(&it.name)) {
+        let remedy = match misspelt.and_then(|it| protocol::parameters::similar_name(&it.name)) {
             Some(name) => format!("did you mean {name}? {PARAMETERS_REMEDY}"),
             None => PARAMETERS_REMEDY.to_owned(),
         };

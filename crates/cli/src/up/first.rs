@@ -11,7 +11,6 @@ use cluster::state::State;
 
 use crate::layout::{INSTANCE, Layout};
 use crate::out::Trouble;
-use crate::rules::NodeRules;
 use crate::shape::Shape;
 
 pub(super) fn request(layout: &Layout, params: BTreeMap<String, String>) -> CreateInstance {
@@ -44,7 +43,7 @@ pub(super) fn check_params(
     let refused = |why| Trouble::usage(why, "docs/settings.md names the parameters of an instance");
     let valid = request(layout, params.clone()).validate();
     valid.map_err(|error| refused(error.to_string()))?;
-    let params = first_params(params, &NodeRules).map_err(refused)?;
+    let params = first_params(params).map_err(refused)?;
     Ok(addresses::tls_port(&params))
 }
 

@@ -38,7 +38,7 @@ use crate::layout::{self, INSTANCE, Layout};
 use crate::membership::Membership;
 use crate::operate;
 use crate::out::{Trouble, say, time_of_day};
-use crate::rules::without_effect;
+use crate::shape::without_effect;
 
 /// Stands for `--requirepass`.
 const PASSWORD_VARIABLE: &str = "POLLUX_REQUIREPASS";

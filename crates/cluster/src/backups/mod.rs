@@ -32,7 +32,6 @@ pub use due::{id_now, is_made, trouble};
 pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
-pub use secrets::SECRET_PARAMS;
 pub use seen::{SeenBackups, has_all_until, has_op};
 
 use crate::backups::model::BackupChange;

@@ -1,11 +1,8 @@
 //! Keeps the secrets of an instance out of its store, which others may be able to read.
 
 use api::Description;
+use protocol::parameters::is_secret;
 use sha2::{Digest as _, Sha256};
-
-/// The parameters whose values are secret, sorted.
-pub const SECRET_PARAMS: [&str; 5] =
-    ["masterauth", "masteruser", "requirepass", "tls-client-key-file-pass", "tls-key-file-pass"];
 
 /// The description as a store may have it. `requirepass` becomes the hash of the default user's password, so it still works after a restore.
 pub(super) fn without_secrets(mut instance: Description) -> Description {
@@ -22,9 +19,7 @@ pub(super) fn without_secrets(mut instance: Description) -> Description {
             take(&format!("{prefix}-cert-file"));
         }
     }
-    for name in SECRET_PARAMS {
-        take(name);
-    }
+    instance.params.retain(|name, _| !is_secret(name.as_bytes()));
     // The users of an aclfile, also the default one, come from that file.
     if let Some(password) = password.filter(|_| !instance.params.contains_key("aclfile")) {
         let hash = base::hex::encode(&Sha256::digest(password));

@@ -1,10 +1,11 @@
 //! Plans a change of the settings of an instance: is it possible, and what becomes of parameters and users? Pure.
-//!
-//! What a parameter or a rule may be is known to the data plane; it is told here as [`Rules`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{ChangeUser, Edition, InstanceSettings};
+use protocol::parameters::{
+    check_change, check_value, is_public, is_secret, known_name, similar_name,
+};
 
 use crate::state::{Command, Instance};
 
@@ -18,36 +19,6 @@ const USERS_BYTES_MAX: usize = 16 << 20;
 const DEFAULT_USER: &str = "default";
 /// Stands for a secret, or for what may be one.
 pub const HIDDEN: &str = "(hidden)";
-
-/// What a node knows of parameters and users. Errors are for the person who asked.
-pub trait Rules: std::fmt::Debug + Sync {
-    /// The name that a parameter has in the table of nodes; `None`: they know none of this name.
-    fn name(&self, name: &str) -> Option<&'static str>;
-
-    /// The parameter that an unknown name most likely means.
-    fn similar_name(&self, _name: &str) -> Option<&'static str> {
-        None
-    }
-
-    /// Whether the value must not be shown.
-    fn is_secret(&self, name: &str) -> bool;
-
-    /// The value as it is to be kept. `current`: what the instance has, if it has the parameter.
-    fn value(&self, name: &str, value: &str, current: Option<&str>) -> Result<String, String>;
-
-    /// Whether the parameter can change while the nodes run.
-    fn check_change(&self, name: &str) -> Result<(), String>;
-
-    /// The rules of a user after these were added to `current`; `None`: there is no such user yet. `params` are those of the
-    /// instance.
-    fn user(
-        &self,
-        params: &BTreeMap<String, String>,
-        name: &str,
-        current: Option<&str>,
-        rules: &[String],
-    ) -> Result<String, String>;
-}
 
 /// What is wanted of an instance.
 #[derive(Clone, Debug, Default)]
@@ -66,15 +37,12 @@ impl Wanted<'_> {
 }
 
 /// The parameters of a new instance, with the names of the table; an error for the person who asked.
-pub fn first_params(
-    params: &BTreeMap<String, String>,
-    rules: &dyn Rules,
-) -> Result<BTreeMap<String, String>, String> {
+pub fn first_params(params: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
     let mut kept = BTreeMap::new();
     for (name, value) in params {
         check_length(name, value)?;
-        let known = known_name(name, rules)?;
-        let value = rules.value(known, value, None).map_err(|why| format!("{known}: {why}"))?;
+        let known = checked_name(name)?;
+        let value = check_value(known, value, None).map_err(|why| format!("{known}: {why}"))?;
         if kept.insert(known.to_owned(), value).is_some() {
             return Err(format!("{known} is given twice"));
         }
@@ -83,13 +51,8 @@ pub fn first_params(
 }
 
 /// The command that makes the instance what is wanted; `None`: it is so already.
-pub fn change(
-    instance: &Instance,
-    wanted: &Wanted<'_>,
-    rules: &dyn Rules,
-) -> Result<Option<Command>, String> {
+pub fn change(instance: &Instance, wanted: &Wanted<'_>) -> Result<Option<Command>, String> {
     let mut plan = Plan {
-        rules,
         name: &instance.name,
         has_proxies: instance.edition == Edition::Cluster,
         params: instance.params.clone(),
@@ -134,10 +97,9 @@ pub fn change(
 }
 
 /// What everybody may see. The specification is for the caller to add.
-pub fn shown(instance: &Instance, rules: &dyn Rules) -> InstanceSettings {
+pub fn shown(instance: &Instance) -> InstanceSettings {
     let params = instance.params.iter().map(|(name, value)| {
-        let is_plain = rules.name(name).is_some_and(|known| !rules.is_secret(known));
-        (name.clone(), if is_plain { value.clone() } else { HIDDEN.to_owned() })
+        (name.clone(), if is_public(name) { value.clone() } else { HIDDEN.to_owned() })
     });
     let users = instance.settings.users.iter().map(|(name, rules)| {
         let words = rules.split(' ').map(|word| if word.starts_with('#') { "#..." } else { word });
@@ -153,7 +115,6 @@ pub fn shown(instance: &Instance, rules: &dyn Rules) -> InstanceSettings {
 }
 
 struct Plan<'a> {
-    rules: &'a dyn Rules,
     /// That of the instance.
     name: &'a str,
     has_proxies: bool,
@@ -167,10 +128,10 @@ struct Plan<'a> {
 impl Plan<'_> {
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         check_length(name, value)?;
-        let known = known_name(name, self.rules)?;
+        let known = checked_name(name)?;
         let failed = |why| format!("{known}: {why}");
         let before = self.take(known);
-        let value = self.rules.value(known, value, before.as_deref()).map_err(failed)?;
+        let value = check_value(known, value, before.as_deref()).map_err(failed)?;
         if before.as_ref() != Some(&value) {
             self.check_change(known, Some(&value)).map_err(failed)?;
         }
@@ -178,7 +139,7 @@ impl Plan<'_> {
             self.is_renewal = true;
             self.what.push(format!("{known} is read again"));
         } else if before.as_ref() != Some(&value) {
-            let shown = |value: &str| match self.rules.is_secret(known) {
+            let shown = |value: &str| match is_secret(known.as_bytes()) {
                 true => HIDDEN.to_owned(),
                 false if value.is_empty() => "\"\"".to_owned(),
                 false => value.to_owned(),
@@ -192,14 +153,14 @@ impl Plan<'_> {
     }
 
     fn unset(&mut self, name: &str) -> Result<(), String> {
-        let known = match self.rules.name(name) {
+        let known = match known_name(name) {
             Some(known) => {
                 self.check_change(known, None).map_err(|why| format!("{known}: {why}"))?;
                 known
             }
             // What an older version took although no node knows it can be taken out.
             None if self.params.contains_key(name) => name,
-            None => return Err(unknown(name, self.rules)),
+            None => return Err(unknown(name)),
         };
         if self.take(known).is_some() {
             self.follow_password(known, "")?;
@@ -218,13 +179,13 @@ impl Plan<'_> {
                 "only proxies can serve clients with TLS alone. Use: pollux instance set {} --edition cluster",
                 self.name
             )),
-            _ => self.rules.check_change(known),
+            _ => check_change(known),
         }
     }
 
     /// The value so far. Older versions kept names as they were written.
     fn take(&mut self, known: &str) -> Option<String> {
-        let is_it = |name: &&String| *name == known || self.rules.name(name) == Some(known);
+        let is_it = |name: &&String| *name == known || known_name(name) == Some(known);
         let names: Vec<String> = self.params.keys().filter(is_it).cloned().collect();
         names.into_iter().filter_map(|name| self.params.remove(&name)).next_back()
     }
@@ -243,7 +204,9 @@ impl Plan<'_> {
 
     fn add_rules(&mut self, name: &str, rules: &[String]) -> Result<(), String> {
         let current = self.users.get(name).map(String::as_str);
-        let rules = self.rules.user(&self.params, name, current, rules)?;
+        let param = |name: &str| self.params.get(name).map_or("", String::as_str);
+        let opens_channels = param("acl-pubsub-default").eq_ignore_ascii_case("allchannels");
+        let rules = acl::changed_rules(name, current, rules, param("requirepass"), opens_channels)?;
         check_length(name, "")?;
         self.users.insert(name.to_owned(), rules);
         Ok(())
@@ -273,12 +236,12 @@ impl Plan<'_> {
     }
 }
 
-fn known_name(name: &str, rules: &dyn Rules) -> Result<&'static str, String> {
-    rules.name(name).ok_or_else(|| unknown(name, rules))
+fn checked_name(name: &str) -> Result<&'static str, String> {
+    known_name(name).ok_or_else(|| unknown(name))
 }
 
-fn unknown(name: &str, rules: &dyn Rules) -> String {
-    let suggestion = rules.similar_name(name).map(|similar| format!("; did you mean {similar}?"));
+fn unknown(name: &str) -> String {
+    let suggestion = similar_name(name).map(|similar| format!("; did you mean {similar}?"));
     format!("there is no parameter {name:?}{}", suggestion.unwrap_or_default())
 }
 

@@ -1,50 +1,13 @@
 //! Changes of parameters and users: what becomes of them, and when they are refused.
 
-use std::collections::BTreeMap;
-
 use api::{ChangeUser, Edition};
 use base::UnixMs;
-use cluster::instances::settings::{Rules, Wanted, change, first_params, shown};
+use cluster::instances::settings::{Wanted, change, first_params, shown};
 use cluster::state::{Command, Proposal, Rejected, State};
 
 use crate::state::{apply, create, world};
 
-/// Parameters `limit`, `tls-file`, `requirepass` (a secret), and `fixed` and ports, which stay as they are; a user has the rules that were added, in order.
-#[derive(Debug)]
-struct Few;
-
-impl Rules for Few {
-    fn name(&self, name: &str) -> Option<&'static str> {
-        let known = ["limit", "tls-file", "requirepass", "fixed", "port", "tls-port"];
-        known.into_iter().find(|known| known.eq_ignore_ascii_case(name))
-    }
-
-    fn is_secret(&self, name: &str) -> bool {
-        name == "requirepass"
-    }
-
-    fn value(&self, _: &str, value: &str, _: Option<&str>) -> Result<String, String> {
-        if value == "bad" { Err("no value".into()) } else { Ok(value.into()) }
-    }
-
-    fn check_change(&self, name: &str) -> Result<(), String> {
-        let is_fixed = matches!(name, "fixed" | "port" | "tls-port");
-        if is_fixed { Err("only at the start".into()) } else { Ok(()) }
-    }
-
-    fn user(
-        &self,
-        _: &BTreeMap<String, String>,
-        _: &str,
-        current: Option<&str>,
-        rules: &[String],
-    ) -> Result<String, String> {
-        let rules = rules.iter().map(String::as_str);
-        Ok(current.into_iter().chain(rules).collect::<Vec<_>>().join(" "))
-    }
-}
-
-/// `limit=1 -fixed alice:on alice:-`: set, unset, change a user, remove one.
+/// `timeout=1 -databases alice:on alice:-`: set, unset, change a user, remove one.
 fn wanted(words: &str) -> Wanted<'static> {
     let mut wanted = Wanted { by: "a person", ..Wanted::default() };
     for word in words.split_whitespace() {
@@ -63,7 +26,7 @@ fn wanted(words: &str) -> Wanted<'static> {
 /// Makes the changes one after another; what the instance has then, or the refusal.
 fn after(state: &mut State, changes: &[&str]) -> Result<String, String> {
     for words in changes {
-        if let Some(command) = change(&state.instances["cache"], &wanted(words), &Few)? {
+        if let Some(command) = change(&state.instances["cache"], &wanted(words))? {
             apply(state, command).map_err(|rejected| rejected.to_string())?;
         }
     }
@@ -76,21 +39,27 @@ fn after(state: &mut State, changes: &[&str]) -> Result<String, String> {
 #[test]
 fn the_table() {
     for (changes, want) in [
-        (&["LIMIT=1"][..], Ok("1: limit=1")),
-        (&["limit=1", "limit=1"], Ok("1: limit=1")),
-        (&["limit=1", "limit=2 requirepass=s"], Ok("2: limit=2, requirepass=s")),
-        (&["limit=1", "-Limit"], Ok("2: ")),
-        (&["-limit"], Ok("0: ")),
+        (&["TIMEOUT=1"][..], Ok("1: timeout=1")),
+        (&["timeout=1", "timeout=1"], Ok("1: timeout=1")),
+        (&["timeout=1", "timeout=2 requirepass=s"], Ok("2: requirepass=s, timeout=2")),
+        (&["timeout=1", "-Timeout"], Ok("2: ")),
+        (&["-timeout"], Ok("0: ")),
         // Files are read again.
-        (&["tls-file=f", "tls-file=f"], Ok("2: tls-file=f")),
-        (&["alice:on", "alice:+get", "bob:off", "bob:-"], Ok("4: alice=on +get")),
+        (&["tls-cert-file=f", "tls-cert-file=f"], Ok("2: tls-cert-file=f")),
+        (
+            &["alice:on", "alice:+get", "bob:off", "bob:-"],
+            Ok("4: alice=on sanitize-payload resetchannels -@all +get"),
+        ),
         // The password of the default user follows `requirepass`, whatever rules that one has.
-        (&["default:on", "requirepass=s", "-requirepass"], Ok("3: default=on resetpass >s nopass")),
-        (&["limmit=1"], Err("there is no parameter \"limmit\"")),
-        (&["-limmit"], Err("there is no parameter \"limmit\"")),
-        (&["limit=bad"], Err("limit: no value")),
-        (&["fixed=1"], Err("fixed: only at the start")),
-        (&["limit=1 -limit"], Err("limit is to be set and unset")),
+        (
+            &["default:on", "requirepass=s", "-requirepass"],
+            Ok("3: default=on nopass sanitize-payload ~* &* +@all"),
+        ),
+        (&["timout=1"], Err("there is no parameter \"timout\"; did you mean timeout?")),
+        (&["-nonsense"], Err("there is no parameter \"nonsense\"")),
+        (&["timeout=bad"], Err("timeout: argument couldn't be parsed into an integer")),
+        (&["databases=1"], Err("databases: it can be set only when an instance is created")),
+        (&["timeout=1 -timeout"], Err("timeout is to be set and unset")),
         (&["bob:-"], Err("there is no user \"bob\"")),
         (&["default:-"], Err("the default user cannot be removed; `off` closes it")),
     ] {
@@ -101,7 +70,11 @@ fn the_table() {
 
 #[test]
 fn ports_change_where_there_are_proxies() {
-    let at_start = Err("tls-port: only at the start");
+    let at_start = Err(
+        "tls-port: it is set when an instance is created; with proxies also by `pollux instance set NAME tls-port=N`",
+    );
+    let other_port =
+        Err("port: the port of an instance is changed with `pollux instance set NAME --port N`");
     let alone = Err(
         "port: only proxies can serve clients with TLS alone. Use: pollux instance set cache --edition cluster",
     );
@@ -109,7 +82,7 @@ fn ports_change_where_there_are_proxies() {
         (&["tls-port=6401"][..], at_start, Ok("1: tls-port=6401")),
         (&["port=0"], alone, Ok("1: port=0")),
         (&["port=0 tls-port=6401", "-port"], alone, Ok("2: tls-port=6401")),
-        (&["port=7"], Err("port: only at the start"), Err("port: only at the start")),
+        (&["port=7"], other_port, other_port),
     ] {
         for (edition, want) in [(Edition::Standard, without), (Edition::Cluster, with)] {
             let mut state = world();
@@ -124,14 +97,14 @@ fn ports_change_where_there_are_proxies() {
 fn what_an_older_version_took_stays_and_can_be_taken_out() {
     let mut state = world();
     let params = &mut state.instances.get_mut("cache").expect("instance").params;
-    params.extend([("Limit".into(), "1".into()), ("wrong".into(), "1".into())]);
+    params.extend([("Timeout".into(), "1".into()), ("wrong".into(), "1".into())]);
     assert_eq!(
         after(&mut state, &["requirepass=s"]).expect("changed"),
-        "1: Limit=1, requirepass=s, wrong=1"
+        "1: Timeout=1, requirepass=s, wrong=1"
     );
     assert_eq!(
-        after(&mut state, &["limit=2 -wrong"]).expect("changed"),
-        "2: limit=2, requirepass=s"
+        after(&mut state, &["timeout=2 -wrong"]).expect("changed"),
+        "2: requirepass=s, timeout=2"
     );
 }
 
@@ -139,9 +112,9 @@ fn what_an_older_version_took_stays_and_can_be_taken_out() {
 fn of_two_changes_at_a_time_none_is_lost() {
     let mut state = world();
     let plan = |state: &State, words| {
-        change(&state.instances["cache"], &wanted(words), &Few).expect("possible").expect("new")
+        change(&state.instances["cache"], &wanted(words)).expect("possible").expect("new")
     };
-    let (first, second) = (plan(&state, "limit=1"), plan(&state, "requirepass=s"));
+    let (first, second) = (plan(&state, "timeout=1"), plan(&state, "requirepass=s"));
     apply(&mut state, first).expect("applied");
     let refused = apply(&mut state, second).expect_err("it does not know of the first");
     assert!(matches!(refused, Rejected::Conflict(_)), "{refused}");
@@ -150,19 +123,22 @@ fn of_two_changes_at_a_time_none_is_lost() {
 #[test]
 fn secrets_are_in_no_history_and_no_event() {
     let mut state = world();
-    after(&mut state, &["requirepass=s3cret limit=7", "alice:#s3cret"]).expect("changed");
-    let shown = shown(&state.instances["cache"], &Few);
+    after(&mut state, &["requirepass=s3cret timeout=7", "alice:>s3cret"]).expect("changed");
+    let shown = shown(&state.instances["cache"]);
     let text = format!("{shown:?} {:?}", state.events);
-    assert!(text.contains("limit 7 (was the default)") && !text.contains("s3cret"), "{text}");
-    assert_eq!(shown.users["alice"], "#...");
+    assert!(text.contains("timeout 7 (was the default)") && !text.contains("s3cret"), "{text}");
+    assert!(shown.users["alice"].contains(" #... "), "{text}");
 }
 
 #[test]
 fn parameters_of_a_new_instance_are_checked() {
     let first =
-        |name: &str, value: &str| first_params(&[(name.to_owned(), value.to_owned())].into(), &Few);
-    assert_eq!(first("FIXED", "1").expect("at the start"), [("fixed".into(), "1".into())].into());
-    assert!(first("limmit", "1").is_err() && first("limit", "bad").is_err());
+        |name: &str, value: &str| first_params(&[(name.to_owned(), value.to_owned())].into());
+    assert_eq!(
+        first("DATABASES", "1").expect("at the start"),
+        [("databases".into(), "1".into())].into()
+    );
+    assert!(first("timout", "1").is_err() && first("timeout", "bad").is_err());
 }
 
 #[test]
@@ -175,7 +151,7 @@ fn a_state_of_an_earlier_version_has_no_history() {
     json["instances"]["cache"].as_object_mut().expect("an object").remove("settings");
     let mut old: State = serde_json::from_value(json).expect("an older state");
     assert_eq!(old, state);
-    let command = change(&old.instances["cache"], &wanted("limit=1"), &Few).expect("possible");
+    let command = change(&old.instances["cache"], &wanted("timeout=1")).expect("possible");
     old.apply(&Proposal { at: UnixMs(1), command: command.expect("new") }).expect("applied");
 }
 

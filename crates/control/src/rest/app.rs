@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use base::ClusterId;
 use browser::Browser;
-use cluster::instances::settings::Rules;
 use tokio::sync::watch;
 
 use super::join::Admissions;
@@ -22,8 +21,6 @@ pub(crate) struct App {
     pub(crate) controller: Arc<Controller>,
     pub(crate) cluster: ClusterId,
     pub(crate) secret: Arc<str>,
-    /// What nodes know of parameters and users.
-    pub(crate) rules: &'static dyn Rules,
     /// What the Sentinel ports ask for.
     pub(crate) sentinel_password: Option<Arc<str>>,
     /// `None`: links inside of the cluster are plain.

@@ -89,8 +89,7 @@ async fn command(
     // In a task of its own: what was sent is carried out, also when nobody waits for the answer any more, and the log must say so.
     let work = async move {
         let outcome = carry_out(&app, &actor, &name, &request, &typed).await;
-        if let Some(entry) = browser::audit_entry(entry(&actor, &name), &typed, &outcome, app.rules)
-        {
+        if let Some(entry) = browser::audit_entry(entry(&actor, &name), &typed, &outcome) {
             app.records.audit(entry);
         }
         outcome

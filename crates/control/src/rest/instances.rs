@@ -67,7 +67,7 @@ pub(super) async fn create_from(
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
-    let params = settings::first_params(&request.params, app.rules)
+    let params = settings::first_params(&request.params)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;

@@ -24,6 +24,7 @@ fn of_instances(table: Table) -> Table {
         .add(routes::CHANGE_INSTANCE, instances::change)
         .add(routes::DELETE_INSTANCE, instances::delete)
         .add(routes::INSTANCE_SETTINGS, settings::show)
+        .add(routes::PARAMETERS, settings::parameters)
         .add(routes::HOT_KEYS, top_keys::hot)
         .add(routes::BIG_KEYS, top_keys::big)
         .add(routes::SCALE, scale::scale)

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings};
+use api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
 use axum::extract::{Path, State};
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::placement::model::Proxy;
 use cluster::state::{Command, Node, Rejected};
+use protocol::parameters::known_name;
 
 use super::app::App;
 use super::commit::{UPGRADE_HINT, check_understood, not_proposed};
@@ -27,6 +28,10 @@ const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 const VIP_TIMEOUT: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
+pub(super) async fn parameters() -> Json<Vec<ParameterInfo>> {
+    Json(ParameterInfo::all())
+}
+
 /// What an instance was set to, without secrets.
 pub(super) async fn show(
     State(app): State<App>,
@@ -35,7 +40,7 @@ pub(super) async fn show(
     let shown = app.controller.with(|state, _, _| {
         let instance = state.instances.get(&name)?;
         let spec = state.limits.get(&name).map(|limits| limits.spec.clone());
-        Some(InstanceSettings { spec, ..settings::shown(instance, app.rules) })
+        Some(InstanceSettings { spec, ..settings::shown(instance) })
     })?;
     Ok(Json(shown.ok_or_else(|| no_instance(&name))?))
 }
@@ -54,9 +59,9 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
     let (command, endpoint) = app.controller.with(|state, _, _| {
         let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
         let set = wanted.set.iter();
-        let set = set.filter_map(|(name, value)| Some((app.rules.name(name)?, value)));
+        let set = set.filter_map(|(name, value)| Some((known_name(name)?, value)));
         check_params(state.limits.get(name), set)?;
-        let command = settings::change(instance, &wanted, app.rules)
+        let command = settings::change(instance, &wanted)
             .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
         Ok::<_, ApiError>((command, instance.endpoint.clone()))
     })??;

@@ -8,7 +8,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::response::Response;
 use base::UnixMs;
-use cluster::instances::settings::{HIDDEN, Rules};
+use cluster::instances::settings::HIDDEN;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
@@ -50,7 +50,6 @@ pub(super) struct Draft {
 impl Draft {
     /// `None`: the request leaves no entry.
     pub(super) fn of(
-        app: &App,
         actor: &Actor,
         route: &Route,
         parts: &Parts,
@@ -70,7 +69,7 @@ impl Draft {
         let mut entry = entry(actor, actor.who.clone());
         entry.what = format!("{} {path}", route.method);
         entry.instance = instance_of(route.path, parts.uri.path()).or(new);
-        let mut redaction = Redaction::new(route, app.rules);
+        let mut redaction = Redaction::new(route);
         entry.details = json.map(|json| redaction.details(json)).unwrap_or_default();
         Some(Draft { entry, hidden: redaction.hidden })
     }
@@ -125,21 +124,20 @@ pub(super) fn entry(actor: &Actor, who: String) -> AuditEntry {
 }
 
 /// Takes secrets out of a body. A text is shown only in a field that is known: a secret may stand under a mistyped name.
-struct Redaction<'a> {
+struct Redaction {
     /// Fields that the route takes, at any depth.
     fields: BTreeSet<String>,
-    rules: &'a dyn Rules,
     /// The texts that were taken out.
     hidden: Vec<String>,
 }
 
-impl Redaction<'_> {
-    fn new<'a>(route: &Route, rules: &'a dyn Rules) -> Redaction<'a> {
+impl Redaction {
+    fn new(route: &Route) -> Redaction {
         let (mut generator, mut fields) = (SchemaGenerator::default(), BTreeSet::new());
         let body = route.request.map(|describe| describe(&mut generator));
         let schemas = body.iter().map(Schema::as_value).chain(generator.definitions().values());
         schemas.for_each(|schema| add_fields(schema, &mut fields));
-        Redaction { fields, rules, hidden: Vec::new() }
+        Redaction { fields, hidden: Vec::new() }
     }
 
     /// A body without secrets. What is too long is cut when it is written down.
@@ -178,8 +176,7 @@ impl Redaction<'_> {
     /// That something was changed shall be seen, though not to what.
     fn hide_field(&mut self, name: &str, value: &mut Value) {
         let name = name.to_ascii_lowercase();
-        let is_known = self.fields.contains(&name)
-            || self.rules.name(&name).is_some_and(|known| !self.rules.is_secret(known));
+        let is_known = self.fields.contains(&name) || protocol::parameters::is_public(&name);
         let is_secret = !is_known || SECRET_WORDS.iter().any(|word| name.contains(word));
         match value {
             Value::Array(rules) if name == USER_RULES => {
@@ -238,40 +235,8 @@ mod tests {
 
     use super::*;
 
-    /// Knows the parameter `maxmemory`.
-    #[derive(Debug)]
-    struct OneParameter;
-
-    impl Rules for OneParameter {
-        fn name(&self, name: &str) -> Option<&'static str> {
-            (name == "maxmemory").then_some("maxmemory")
-        }
-
-        fn is_secret(&self, _: &str) -> bool {
-            false
-        }
-
-        fn value(&self, _: &str, _: &str, _: Option<&str>) -> Result<String, String> {
-            unreachable!()
-        }
-
-        fn check_change(&self, _: &str) -> Result<(), String> {
-            unreachable!()
-        }
-
-        fn user(
-            &self,
-            _: &std::collections::BTreeMap<String, String>,
-            _: &str,
-            _: Option<&str>,
-            _: &[String],
-        ) -> Result<String, String> {
-            unreachable!()
-        }
-    }
-
-    fn redaction() -> Redaction<'static> {
-        Redaction::new(&routes::CHANGE_INSTANCE.route, &OneParameter)
+    fn redaction() -> Redaction {
+        Redaction::new(&routes::CHANGE_INSTANCE.route)
     }
 
     fn details(body: Value) -> String {

@@ -288,7 +288,7 @@ async fn settings_of_an_instance_reach_all_its_nodes_and_are_shown_without_secre
     host.exchange(client).await.expect("orders");
     for order in &host.orders.nodes {
         assert_eq!((&*order.params["maxmemory"], &*order.params["requirepass"]), ("1gb", "s3cret"));
-        assert_eq!((&*order.users["alice"], order.settings), ("on", Some(1)));
+        assert_eq!((order.users["alice"].starts_with("on "), order.settings), (true, Some(1)));
     }
     let shown = client.instance_settings("cache").await.expect("settings");
     assert_eq!((&*shown.params["maxmemory"], shown.changes.len()), ("1gb", 1));

@@ -46,41 +46,7 @@ pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {
         secret: SECRET.into(),
         authority: Some(authority_file(parent)),
         sentinel,
-        rules: &AnyParameter,
         probes: false,
-    }
-}
-
-/// Knows `maxmemory`, `requirepass`, `port` and `tls-port`. A user has the rules of the last change.
-#[derive(Debug)]
-struct AnyParameter;
-
-impl cluster::instances::settings::Rules for AnyParameter {
-    fn name(&self, name: &str) -> Option<&'static str> {
-        let all = ["maxmemory", "requirepass", "port", "tls-port"];
-        all.into_iter().find(|known| known.eq_ignore_ascii_case(name))
-    }
-
-    fn is_secret(&self, name: &str) -> bool {
-        name == "requirepass"
-    }
-
-    fn value(&self, _: &str, value: &str, _: Option<&str>) -> Result<String, String> {
-        Ok(value.to_owned())
-    }
-
-    fn check_change(&self, _: &str) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn user(
-        &self,
-        _: &BTreeMap<String, String>,
-        _: &str,
-        _: Option<&str>,
-        rules: &[String],
-    ) -> Result<String, String> {
-        Ok(rules.join(" "))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use acl::{LogEntry, User};
 use base::number::format_double;
 use catalog::{COMMANDS as CATALOG, Category};
+use protocol::message::{ChangeRequest, ChangeUser};
 use tracing::warn;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
@@ -12,7 +13,7 @@ use super::help::wrong_form;
 use super::table::Binding;
 use super::{Args, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
 use crate::clock::Times;
-use crate::instance::{ChangeUser, Wish, ask_for, asker};
+use crate::instance::{ask_for, asker};
 use crate::users::aclfile;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -83,7 +84,11 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             cx.node.check_wishes()?;
             cx.replace_user(user);
         }
-        return ask_for(cx, Wish { users: vec![change], by, ..Wish::default() }, TimeoutReply::Ok);
+        return ask_for(
+            cx,
+            ChangeRequest { users: vec![change], by, ..ChangeRequest::default() },
+            TimeoutReply::Ok,
+        );
     }
     cx.turn.reply.ok();
     Ok(())
@@ -119,7 +124,7 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             }
             return ask_for(
                 cx,
-                Wish { users, by, ..Wish::default() },
+                ChangeRequest { users, by, ..ChangeRequest::default() },
                 TimeoutReply::Count(removed),
             );
         }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use acl::User;
 use net::TlsError;
+use protocol::message::ChangeRequest;
+use protocol::parameters;
 use tracing::{info, warn};
 use wire::resp::reply::ErrorReply;
 
@@ -11,8 +13,8 @@ use super::table::Binding;
 use super::{Args, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
 use crate::admit::LOADING;
 use crate::boot::{self, ListenError};
-use crate::config::{Config, instance};
-use crate::instance::{Wish, ask_for, asker};
+use crate::config::Config;
+use crate::instance::{ask_for, asker};
 use crate::metrics;
 use crate::node::Node;
 
@@ -71,7 +73,7 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
     let mut next = cx.node.config.clone();
     let changed = next.set(pairs, is_local)?;
     for name in &changed {
-        if let Some(why) = instance::elsewhere(name) {
+        if let Some(why) = parameters::elsewhere(name) {
             let own = cx.node.instance.as_ref().map_or("NAME", |instance| &instance.instance);
             return failed(name, &why.replace("NAME", own));
         }
@@ -84,7 +86,7 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
     }
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let is_news = |name: &[u8]| {
-        let known = instance::known_name(&text(name));
+        let known = parameters::known_name(&text(name));
         is_of_tls(name) || known.is_some_and(|known| changed.contains(&known))
     };
     let news = pairs.iter().filter(|(name, _)| is_news(name));
@@ -100,7 +102,7 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
         enact(cx, before, &changed, &changed)?;
     }
     let by = asker(cx, "CONFIG SET");
-    ask_for(cx, Wish { set, by, ..Wish::default() }, TimeoutReply::Ok)
+    ask_for(cx, ChangeRequest { set, by, ..ChangeRequest::default() }, TimeoutReply::Ok)
 }
 
 /// Makes the node go by parameters that have `changed`; after an error it goes by those of `before`. `said`: all that were named,

@@ -1,31 +1,17 @@
 //! POLLUX SETTINGS: parameters and users of the instance become those of this node.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use acl::User;
-use serde::Deserialize;
+use protocol::message::NodeSettings;
 use tracing::{info, warn};
 use wire::resp::reply::ErrorReply;
 
 use super::config::enact;
 use super::{NodeTurn, Stop};
 
-/// Parameters and users as the config servers keep them: `POLLUX SETTINGS <JSON>`.
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
-pub(crate) struct Told {
-    instance: String,
-    params: BTreeMap<String, String>,
-    /// Rules by name.
-    users: BTreeMap<String, String>,
-    /// Where clients reach the master.
-    #[serde(default)]
-    endpoint: Option<SocketAddr>,
-}
-
 /// Makes parameters and users those of the instance.
-pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &Told) -> Result<(), ErrorReply> {
+pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &NodeSettings) -> Result<(), ErrorReply> {
     let (next, mut problems) = cx.node.config.with_instance(&told.params);
     // No listener moves: the next master reads it when it opens the endpoint.
     cx.node.config.take_from(&next, &["tls-port"]);
@@ -64,7 +50,7 @@ pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &Told) -> Result<(), ErrorReply
     )))
 }
 
-fn adopt_users(cx: &mut NodeTurn<'_>, told: &Told, problems: &mut Vec<String>) {
+fn adopt_users(cx: &mut NodeTurn<'_>, told: &NodeSettings, problems: &mut Vec<String>) {
     let settings = cx.node.config.settings();
     let (requirepass, opens_channels) = (&settings.requirepass, settings.acl_pubsub_opens);
     let (users, wrong) = acl::users_of_instance(&told.users, requirepass, opens_channels);

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   HELLO 1 <cluster> <shard> <from> <incarnation> <epoch> <secret>      first; identity goes both ways
-//!   STATE                                            bulk: JSON of api::NodeState
-//!   TOPKEYS                                          bulk: JSON of api::TopKeys
+//!   STATE                                            bulk: JSON of protocol::message::NodeState
+//!   TOPKEYS                                          bulk: JSON of protocol::message::TopKeys
 //!   METRICS                                          bulk: JSON object with figures by name: see base::metric
 //!   CLIENT                                           by an agent or a config server: the connection becomes that of a client who may do
 //!                                                    everything
@@ -58,8 +58,9 @@ use acl::{Context, Incident, Reason, User};
 use base::{Epoch, InSyncSet, SlotSet};
 use catalog::tracking::Tracked;
 use net::Address;
+use protocol::handshake::{Hello, Peer, VERSION};
 use replication::bus::Audience;
-use replication::handshake::{Hello, Peer, SyncRequest, VERSION};
+use replication::handshake::{SyncRequest, check_name};
 use replication::slots::SlotsRequest;
 use trust::Name;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -196,12 +197,12 @@ fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let is_link = matches!(cx.turn.session.peer, Address::Unix(_));
     let shown = cx.node.net.peer_certificate(cx.turn.session.token).map(Name::of);
     let checked = Hello::parse(&args.from(2)).and_then(|hello| {
-        hello.check(replication(cx).identity())?;
+        replication(cx).identity().check(&hello)?;
         if is_link && !matches!(hello.from, Peer::Proxy(_)) {
             return Err(ONLY_PROXIES);
         }
         match shown {
-            Some(Ok(name)) => hello.check_name(&name)?,
+            Some(Ok(name)) => check_name(&hello, &name)?,
             Some(Err(error)) => return Err(ErrorReply::from(format!("IDENTITY {error}"))),
             None => {}
         }

@@ -15,8 +15,9 @@ use std::time::{Duration, Instant};
 
 use image::encode;
 use net::{Stream, TlsConnector};
+use protocol::client::Client;
 use wire::resp::reply::ErrorReply;
-use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
+use wire::resp::response::{Response, encode_command};
 
 use super::table::Binding;
 use super::{Args, Awaited, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
@@ -239,7 +240,7 @@ enum Failure {
 /// The other server.
 struct Target {
     socket: Stream,
-    input: Vec<u8>,
+    client: Client,
     /// Longest wait for a single step.
     timeout: Duration,
 }
@@ -253,7 +254,7 @@ impl Target {
         let socket = TcpStream::connect_timeout(&address, timeout).map_err(failed)?;
         socket.set_nodelay(true).map_err(failed)?;
         let socket = Stream::begin(socket, transfer.tls.as_ref(), timeout).map_err(failed)?;
-        Ok(Target { socket, input: Vec::new(), timeout })
+        Ok(Target { socket, client: Client::default(), timeout })
     }
 
     fn expect_ok(&mut self) -> Result<(), Failure> {
@@ -270,24 +271,13 @@ impl Target {
     /// The next reply, for which the other server has `timeout` in all, however slowly its bytes come.
     fn answer(&mut self) -> io::Result<Response> {
         let deadline = Instant::now() + self.timeout;
-        let mut chunk = [0; 4096];
-        loop {
-            let decoded = decode(&self.input, &ResponseLimits::default());
-            if let Some((response, length)) = decoded.map_err(|_| io::ErrorKind::InvalidData)? {
-                self.input.drain(..length);
-                return Ok(response);
-            }
+        self.client.receive(|buffer| {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             self.socket.socket().set_read_timeout(Some(left))?;
-            match self.socket.read(&mut chunk) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(count) => self.input.extend_from_slice(&chunk[..count]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
+            self.socket.read(buffer)
+        })
     }
 }

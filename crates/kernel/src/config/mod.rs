@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!   redis.conf, --name value, CONFIG SET
-//!        |  kind.rs: is it a value? which form is kept?
+//!        |  protocol::parameters checks and normalizes the value
 //!        v
-//!   values: one text a row of table.rs   <--- CONFIG GET, CONFIG REWRITE
+//!   values: one text for each parameter  <--- CONFIG GET, CONFIG REWRITE
 //!        |  Settings::read (after each change, all of it)
 //!        v
 //!   Settings { maxmemory, timeout_seconds, ... }   <--- the hot path: fields, no look-up
@@ -15,30 +15,26 @@
 //! - A change of several parameters happens as a whole or not at all.
 
 pub mod file;
-pub mod instance;
-mod kind;
-mod others;
+mod instance;
 mod settings;
-mod table;
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use base::glob;
-use wire::resp::reply::ErrorReply;
-
-pub use kind::OutputLimit;
+use protocol::parameters::{
+    Change, PARAMETERS, Parameter, Values, index_of, is_of_another_version, table_name,
+};
 pub use settings::{
     AppendFsync, DefragSettings, FullSyncSettings, LocalAccess, LogLevel, OomScoring, OutputLimits,
     SavePoint, Settings, ShutdownWords,
 };
-use table::{Change, PARAMETERS, Parameter};
+use wire::resp::reply::ErrorReply;
 
 /// All parameters of one node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// In the order of `PARAMETERS`, in the form that CONFIG GET shows.
-    values: Vec<String>,
+    values: Values,
     settings: Settings,
     /// The `user` lines, each a name and its rules.
     users: Vec<Vec<String>>,
@@ -66,8 +62,8 @@ pub enum DirectiveError {
 
 impl Default for Config {
     fn default() -> Config {
-        let values: Vec<String> = PARAMETERS.iter().map(|row| row.default.to_owned()).collect();
-        let settings = Settings::read(&Values(&values));
+        let values = Values::default();
+        let settings = Settings::read(&values);
         Config {
             values,
             settings,
@@ -158,7 +154,7 @@ impl Config {
         for (at, directive) in directives.into_iter().enumerate() {
             next.obey(directive, &mut seen).map_err(|error| (at, error))?;
         }
-        next.settings = Settings::read(&Values(&next.values));
+        next.settings = Settings::read(&next.values);
         *self = next;
         Ok(())
     }
@@ -182,11 +178,11 @@ impl Config {
         if name.eq_ignore_ascii_case("loadmodule") {
             return Err(DirectiveError::NotAvailable(directive.name.clone()));
         }
-        if others::is_of_another_version(name) {
+        if is_of_another_version(name) {
             self.without_effect.push(directive.shown(&directive.words.join(" ")));
             return Ok(());
         }
-        let index = index_of(others::known(name.as_bytes())).ok_or_else(unknown)?;
+        let index = index_of(table_name(name.as_bytes())).ok_or_else(unknown)?;
         let row = &PARAMETERS[index];
         let old = &self.values[index];
         let text = match directive.words.as_slice() {
@@ -204,10 +200,7 @@ impl Config {
                 _ => unknown(),
             })?;
         }
-        if value != row.default
-            && (others::WITHOUT_EFFECT.contains(&row.name)
-                || matches!(row.change, Change::Pinned | Change::Fixed))
-        {
+        if value != row.default && row.is_without_effect() {
             self.without_effect.push(directive.shown(&value));
         }
         if row.name == "save" && seen[index] && !value.is_empty() && !old.is_empty() {
@@ -293,8 +286,8 @@ impl Config {
         self.take(next);
     }
 
-    fn take(&mut self, values: Vec<String>) {
-        self.settings = Settings::read(&Values(&values));
+    fn take(&mut self, values: Values) {
+        self.settings = Settings::read(&values);
         self.values = values;
     }
 
@@ -312,7 +305,7 @@ impl Config {
         };
         PARAMETERS
             .iter()
-            .zip(&self.values)
+            .zip(self.values.iter())
             .flat_map(|(row, value)| {
                 let names = std::iter::once(row.name).chain(row.alias);
                 names.map(move |name| (name, row.is_hidden, row.kind.shown(value)))
@@ -362,54 +355,6 @@ fn declare(
 fn set_failed(name: &[u8], problem: &str) -> ErrorReply {
     let name = String::from_utf8_lossy(name);
     format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {problem}").into()
-}
-
-/// Whether the value of this parameter must not be shown in logs.
-pub fn is_secret(name: &[u8]) -> bool {
-    index_of(name).is_some_and(|index| PARAMETERS[index].is_secret)
-}
-
-/// The parameter that a mistyped name most likely means. `None`: the name is known, or no parameter is close to it.
-pub fn similar_name(name: &str) -> Option<&'static str> {
-    /// Longer than any parameter; bounds the time of the comparisons.
-    const NAME_BYTES_MAX: usize = 64;
-    if name.len() > NAME_BYTES_MAX || index_of(others::known(name.as_bytes())).is_some() {
-        return None;
-    }
-    let name = name.trim().trim_start_matches('-').to_ascii_lowercase().replace('_', "-");
-    let names = PARAMETERS.iter().flat_map(|row| std::iter::once(row.name).chain(row.alias));
-    let (edits, closest) = names.map(|known| (strsim::osa_distance(&name, known), known)).min()?;
-    (edits <= name.len().div_ceil(4)).then_some(closest)
-}
-
-/// By name or older name, in any case.
-fn index_of(name: &[u8]) -> Option<usize> {
-    PARAMETERS.iter().position(|row| {
-        row.name.as_bytes().eq_ignore_ascii_case(name)
-            || row.alias.is_some_and(|alias| alias.as_bytes().eq_ignore_ascii_case(name))
-    })
-}
-
-/// The kept texts, read by name. A wrong name or kind is a bug of `Settings::read`, which every test
-/// of this module runs.
-struct Values<'a>(&'a [String]);
-
-impl Values<'_> {
-    fn text(&self, name: &str) -> &str {
-        let index = PARAMETERS
-            .binary_search_by(|row| row.name.cmp(name))
-            .unwrap_or_else(|_| panic!("no parameter '{name}' in the table"));
-        &self.0[index]
-    }
-
-    fn number<T: std::str::FromStr>(&self, name: &str) -> T {
-        let text = self.text(name);
-        text.parse().unwrap_or_else(|_| panic!("'{name}' does not hold '{text}'"))
-    }
-
-    fn is_on(&self, name: &str) -> bool {
-        self.text(name) == "yes"
-    }
 }
 
 #[cfg(test)]

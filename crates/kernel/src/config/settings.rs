@@ -5,11 +5,9 @@ use std::path::Path;
 use base::UnixMs;
 use binlog::{Margin, Retention, SyncPolicy};
 use net::{Backend, TlsOptions};
+use protocol::parameters::{OutputLimit, Values};
 use store::evict::Policy;
 use store::{Access, Thresholds};
-
-use super::Values;
-use super::kind::{OutputLimit, read_output_limits};
 
 /// What the node acts upon; read again as a whole after each change.
 #[derive(Clone, PartialEq, Debug)]
@@ -179,7 +177,7 @@ pub struct DefragSettings {
 }
 
 impl DefragSettings {
-    fn read(values: &Values<'_>) -> DefragSettings {
+    fn read(values: &Values) -> DefragSettings {
         DefragSettings {
             is_on: values.is_on("activedefrag"),
             ignore_bytes: values.number("active-defrag-ignore-bytes"),
@@ -361,7 +359,7 @@ impl Settings {
     }
 
     #[expect(clippy::too_many_lines, reason = "a table: a line for each parameter")]
-    pub(super) fn read(values: &Values<'_>) -> Settings {
+    pub(super) fn read(values: &Values) -> Settings {
         let maxmemory = values.number("maxmemory");
         Settings {
             maxmemory,
@@ -394,7 +392,7 @@ impl Settings {
             tcp_keepalive_seconds: values.number("tcp-keepalive"),
             proto_max_bulk_len: values.number("proto-max-bulk-len"),
             client_query_buffer_limit: values.number("client-query-buffer-limit"),
-            output_limits: OutputLimits::read(values.text("client-output-buffer-limit")),
+            output_limits: OutputLimits::read(values),
             maxmemory_clients: memory_share(values.text("maxmemory-clients"), maxmemory),
             net: Backend::parse(values.text("net")).expect("the kind lists these names"),
             port: values.number("port"),
@@ -468,14 +466,14 @@ impl Settings {
 }
 
 impl OutputLimits {
-    fn read(text: &str) -> OutputLimits {
-        let [normal, replica, pubsub] = read_output_limits(text);
+    fn read(values: &Values) -> OutputLimits {
+        let [normal, replica, pubsub] = values.output_limits();
         OutputLimits { normal, replica, pubsub }
     }
 }
 
 impl ProcessSettings {
-    fn read(values: &Values<'_>) -> ProcessSettings {
+    fn read(values: &Values) -> ProcessSettings {
         let words = |name| {
             let text = values.text(name);
             ShutdownWords::new(|word| text.split(' ').any(|said| said == word))
@@ -498,7 +496,7 @@ impl ProcessSettings {
 }
 
 impl SyncSettings {
-    fn read(values: &Values<'_>) -> SyncSettings {
+    fn read(values: &Values) -> SyncSettings {
         SyncSettings {
             bind_source_addr: values.text("bind-source-addr").to_owned(),
             delay_seconds: match values.is_on("repl-diskless-sync") {
@@ -512,7 +510,7 @@ impl SyncSettings {
 }
 
 impl FullSyncSettings {
-    fn read(values: &Values<'_>) -> FullSyncSettings {
+    fn read(values: &Values) -> FullSyncSettings {
         FullSyncSettings {
             bytes_per_second: values.number("full-sync-bytes-per-second"),
             streams_max: values.number("full-sync-streams-max"),
@@ -573,7 +571,7 @@ pub struct TlsLinks {
 }
 
 impl TlsLinks {
-    fn of(values: &Values<'_>) -> TlsLinks {
+    fn of(values: &Values) -> TlsLinks {
         let is_on = |name| values.is_on(name);
         TlsLinks { replication: is_on("tls-replication"), cluster: is_on("tls-cluster") }
     }

@@ -16,55 +16,19 @@
 
 mod turn;
 
-use serde::{Deserialize, Serialize};
+use protocol::message::{Ending, Source, SourceState};
 use wire::resp::reply::ErrorReply;
 
 use super::probe::{Findings, Probe};
-use super::sink::StopReason;
-use super::values::ValueCheck;
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::replicate::Replication;
 
-/// Whom the instance follows: `POLLUX SOURCE` with this as JSON.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
-pub(crate) struct Order {
-    host: String,
-    port: u16,
-    #[serde(default)]
-    user: String,
-    #[serde(default)]
-    password: String,
-    /// Its last write is to be waited for.
-    #[serde(default)]
-    ending: Ending,
-}
-
-/// Who sees to it that the server takes no more writes.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Ending {
-    /// It goes on.
-    #[default]
-    No,
-    /// This node.
-    Fence,
-    /// A person has.
-    Stopped,
-}
-
-impl std::fmt::Debug for Order {
-    /// Without the password.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}:{} (ending: {:?})", self.host, self.port, self.ending)
-    }
-}
-
 /// What is known of the server, and how far the instance is.
 #[derive(Debug)]
 pub(crate) struct Adoption {
-    order: Order,
+    order: Source,
     probe: Option<Probe>,
     /// The newest op when the server's last write had come.
     last_op: Option<u64>,
@@ -72,36 +36,8 @@ pub(crate) struct Adoption {
     differing_keys: Option<i64>,
 }
 
-/// The same for `POLLUX STATE`; see `api::SourceState`.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Report {
-    host: String,
-    port: u16,
-    /// Whom the server follows in turn: `host:port`.
-    master: Option<String>,
-    ending: Ending,
-    /// `waiting`, or in the words of ROLE: `connect`, `connecting`, `handshake`, `sync`, `connected`.
-    link: &'static str,
-    percent: u8,
-    lag_bytes: Option<u64>,
-    keys: u64,
-    source_keys: Option<u64>,
-    differing_keys: Option<i64>,
-    is_complete: bool,
-    /// Keys of an image are taking the place of those that were here.
-    is_replacing: bool,
-    /// Since the server, or its master, last said anything; `None`: it never did to this process.
-    silent_ms: Option<u64>,
-    problem: Option<String>,
-    stopped: Option<StopReason>,
-    values: Option<ValueCheck>,
-    /// What the data takes as eviction counts it, and `maxmemory`.
-    data_bytes: u64,
-    maxmemory: u64,
-}
-
 impl Adoption {
-    fn new(order: Order) -> Adoption {
+    fn new(order: Source) -> Adoption {
         Adoption { order, probe: None, last_op: None, differing_keys: None }
     }
 
@@ -115,7 +51,7 @@ impl Adoption {
 }
 
 impl Node {
-    /// `POLLUX SOURCE`: `-`, or an [`Order`].
+    /// `POLLUX SOURCE`: `-`, or a [`Source`] as JSON.
     pub(crate) fn order_adoption(&mut self, word: &[u8]) -> Result<(), ErrorReply> {
         if word == b"-" {
             if let Some(adoption) = self.adoption.take() {
@@ -123,7 +59,7 @@ impl Node {
             }
             return Ok(());
         }
-        let order: Order =
+        let order: Source =
             serde_json::from_slice(word).map_err(|_| ErrorReply::new("ERR invalid source"))?;
         match &mut self.adoption {
             Some(adoption) if adoption.is_of(&order) => {
@@ -146,19 +82,19 @@ impl Node {
         &self,
         keys: &Keyspace,
         replication: &Replication,
-    ) -> Option<Report> {
+    ) -> Option<SourceState> {
         let adoption = self.adoption.as_deref()?;
         let facts = self.sink.as_ref().map(|sink| sink.facts(self));
         let link = facts.as_ref().map_or("waiting", |facts| facts.state);
         let is_up = link == "connected";
         let findings = adoption.findings();
         let state = findings.state(keys.stream().id()).filter(|_| is_up);
-        Some(Report {
+        Some(SourceState {
             host: adoption.order.host.clone(),
             port: adoption.order.port,
             master: findings.master.as_ref().map(|(host, port)| format!("{host}:{port}")),
             ending: adoption.order.ending,
-            link,
+            link: link.to_owned(),
             percent: self.sink.as_ref().map_or(0, |sink| sink.percent()),
             lag_bytes: state.map(|(offset, _)| offset.saturating_sub(keys.stream().offset())),
             keys: keys.store().len() as u64,
@@ -178,8 +114,8 @@ impl Node {
 }
 
 impl Adoption {
-    fn is_of(&self, order: &Order) -> bool {
-        let Order { host, port, user, password, .. } = &self.order;
+    fn is_of(&self, order: &Source) -> bool {
+        let Source { host, port, user, password, .. } = &self.order;
         (host, port, user, password) == (&order.host, &order.port, &order.user, &order.password)
     }
 

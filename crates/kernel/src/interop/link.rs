@@ -23,8 +23,9 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use net::{Stream, TlsConnector, Wake};
+use protocol::client::Client;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
-use wire::resp::response::{Response, ResponseLimits, decode};
+use wire::resp::response::{Response, ResponseLimits};
 
 /// Said when an image begins to be the data.
 pub(super) const LOADING: &str = "MASTER <-> REPLICA sync: Loading DB in memory";
@@ -36,8 +37,8 @@ const OFFSET_MAX: u64 = u64::MAX / 2;
 /// A line of the handshake is not longer (bytes).
 const LINE_BYTES_MAX: usize = 64 << 10;
 const ID_DIGITS: usize = 40;
-/// Bytes of a string, and strings of an array, in an answer that is no image.
-const ANSWER_MAX: usize = 1 << 20;
+/// Bounds on the reply to INFO, CONFIG or CLUSTER NODES.
+const REPLY: ResponseLimits = ResponseLimits { bytes_max: 1 << 20, depth_max: 1 };
 /// Of an answer in a pipeline: the DUMP of the longest string fits.
 const PIPELINED: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 2 };
 /// Length of the mark behind an image of unknown length (bytes).
@@ -210,7 +211,7 @@ struct Talk {
 /// A connection to the master, and what was read ahead from it.
 pub(super) struct Input {
     socket: Stream,
-    bytes: Vec<u8>,
+    client: Client,
     timeout: Duration,
     progress: Arc<Progress>,
 }
@@ -227,7 +228,7 @@ impl Input {
             match self.socket.read(&mut buffer) {
                 Ok(0) => return Err("the master closed the connection".to_owned()),
                 Ok(count) => {
-                    self.bytes.extend_from_slice(&buffer[..count]);
+                    self.client.input().extend_from_slice(&buffer[..count]);
                     return Ok(());
                 }
                 Err(error) if is_to_be_repeated(&error) => {
@@ -250,14 +251,14 @@ impl Input {
     /// A line without its end. Empty ones are signs of life, and are passed over.
     fn line(&mut self) -> Result<String, String> {
         loop {
-            if let Some(end) = self.bytes.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.bytes.drain(..=end).collect();
+            if let Some(end) = self.client.input().iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.client.input().drain(..=end).collect();
                 let line = String::from_utf8_lossy(&line).trim_end().to_owned();
                 if !line.is_empty() {
                     self.progress.is_heard.store(true, Ordering::Relaxed);
                     return Ok(line);
                 }
-            } else if self.bytes.len() > LINE_BYTES_MAX {
+            } else if self.client.input().len() > LINE_BYTES_MAX {
                 return Err("the master's answer has no end".to_owned());
             } else {
                 self.fill()?;
@@ -265,12 +266,21 @@ impl Input {
         }
     }
 
-    /// Says a command and waits for the whole answer: its strings, from all levels of arrays.
+    /// Sends a command and returns the strings of its reply. An error reply is an error.
     pub(super) fn ask(&mut self, words: &[&str]) -> Result<Vec<String>, String> {
-        let head = self.say(words)?;
-        let mut answer = Vec::new();
-        self.take_answer(&head, &mut answer)?;
-        Ok(answer)
+        self.send(words)?;
+        let items = match self.reply(REPLY)? {
+            Response::Array(items) => items,
+            reply => vec![reply],
+        };
+        let text = |item: Response| match item {
+            Response::Error(text) => Err(text),
+            Response::Integer(number) => Ok(number.to_string()),
+            Response::Simple(text) => Ok(text),
+            Response::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+            _ => Err("the master's answer has an unexpected type".to_owned()),
+        };
+        items.into_iter().filter(|item| *item != Response::Null).map(text).collect()
     }
 
     /// Sends `count` encoded commands at once, and returns their answers. An error reply is an answer.
@@ -279,64 +289,35 @@ impl Input {
         commands: &[u8],
         count: usize,
     ) -> Result<Vec<Response>, String> {
-        self.socket
-            .write_all(commands)
-            .map_err(|error| format!("the connection failed: {error}"))?;
-        let (mut answers, mut taken) = (Vec::with_capacity(count), 0);
-        while answers.len() < count {
-            match decode(&self.bytes[taken..], &PIPELINED).map_err(|error| error.to_string())? {
-                Some((answer, length)) => {
-                    answers.push(answer);
-                    taken += length;
-                }
-                None => {
-                    self.bytes.drain(..std::mem::take(&mut taken));
-                    self.fill()?;
-                }
-            }
-        }
-        self.bytes.drain(..taken);
-        self.progress.is_heard.store(true, Ordering::Relaxed);
-        Ok(answers)
+        self.write(commands)?;
+        (0..count).map(|_| self.reply(PIPELINED)).collect()
     }
 
-    fn take_answer(&mut self, head: &str, answer: &mut Vec<String>) -> Result<(), String> {
-        let length = || head[1..].parse::<usize>().ok().filter(|length| *length <= ANSWER_MAX);
-        let malformed = || format!("the master answered '{head:.100}'");
-        match head.as_bytes().first() {
-            Some(b'-') => return Err(head[1..].to_owned()),
-            Some(b'+' | b':') => answer.push(head[1..].to_owned()),
-            Some(b'$') if head == "$-1" => {}
-            Some(b'$') => {
-                let length = length().ok_or_else(malformed)?;
-                while self.bytes.len() < length + 2 {
-                    self.fill()?;
-                }
-                let bytes: Vec<u8> = self.bytes.drain(..length + 2).take(length).collect();
-                answer.push(String::from_utf8_lossy(&bytes).into_owned());
+    fn reply(&mut self, limits: ResponseLimits) -> Result<Response, String> {
+        self.client.limits = limits;
+        loop {
+            if let Some(reply) = self.client.next_reply().map_err(|error| error.to_string())? {
+                self.progress.is_heard.store(true, Ordering::Relaxed);
+                return Ok(reply);
             }
-            Some(b'*') => {
-                for _ in 0..length().ok_or_else(malformed)? {
-                    let head = self.line()?;
-                    if head.starts_with('*') {
-                        return Err(malformed());
-                    }
-                    self.take_answer(&head, answer)?;
-                }
-            }
-            _ => return Err(malformed()),
+            self.fill()?;
         }
-        Ok(())
     }
 
+    /// Sends a command of the handshake, whose reply is one line.
     fn say(&mut self, words: &[&str]) -> Result<String, String> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        let mut command = Vec::new();
-        super::translate::command(&mut command, &words);
-        self.socket
-            .write_all(&command)
-            .map_err(|error| format!("the connection failed: {error}"))?;
+        self.send(words)?;
         self.line()
+    }
+
+    fn send(&mut self, words: &[&str]) -> Result<(), String> {
+        self.client.queue(words);
+        let request = self.client.take_requests();
+        self.write(&request)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.socket.write_all(bytes).map_err(|error| format!("the connection failed: {error}"))
     }
 }
 
@@ -436,12 +417,13 @@ impl Talk {
     fn bytes(&self, input: &mut Input, length: u64, file: &mut File) -> Result<(), String> {
         let mut missing = length;
         while missing > 0 {
-            if input.bytes.is_empty() {
+            if input.client.input().is_empty() {
                 input.fill()?;
             }
-            let count = usize::try_from(missing).unwrap_or(usize::MAX).min(input.bytes.len());
-            self.write(file, &input.bytes[..count])?;
-            input.bytes.drain(..count);
+            let count =
+                usize::try_from(missing).unwrap_or(usize::MAX).min(input.client.input().len());
+            self.write(file, &input.client.input()[..count])?;
+            input.client.input().drain(..count);
             missing -= count as u64;
         }
         Ok(())
@@ -449,16 +431,16 @@ impl Talk {
 
     /// Up to the mark, behind which the master says nothing until it hears of us.
     fn until_mark(&self, input: &mut Input, mark: &[u8], file: &mut File) -> Result<(), String> {
-        while !input.bytes.ends_with(mark) {
+        while !input.client.input().ends_with(mark) {
             // What may be the beginning of the mark stays.
-            let count = input.bytes.len().saturating_sub(MARK_BYTES);
-            self.write(file, &input.bytes[..count])?;
-            input.bytes.drain(..count);
+            let count = input.client.input().len().saturating_sub(MARK_BYTES);
+            self.write(file, &input.client.input()[..count])?;
+            input.client.input().drain(..count);
             input.fill()?;
         }
-        let count = input.bytes.len() - MARK_BYTES;
-        self.write(file, &input.bytes[..count])?;
-        input.bytes.clear();
+        let count = input.client.input().len() - MARK_BYTES;
+        self.write(file, &input.client.input()[..count])?;
+        input.client.input().clear();
         Ok(())
     }
 
@@ -502,7 +484,7 @@ impl Request {
         let socket = Stream::begin(socket, tls.as_ref(), *timeout)?;
         socket.socket().set_read_timeout(Some(POLL))?;
         let progress = Arc::clone(progress);
-        Ok(Input { socket, bytes: Vec::new(), timeout: *timeout, progress })
+        Ok(Input { socket, client: Client::default(), timeout: *timeout, progress })
     }
 
     fn log_in(&self, input: &mut Input) -> Result<(), String> {
@@ -527,8 +509,8 @@ impl Request {
 }
 
 impl Input {
-    fn into_attached(self) -> Attached {
-        Attached { socket: self.socket, rest: self.bytes }
+    fn into_attached(mut self) -> Attached {
+        Attached { rest: std::mem::take(self.client.input()), socket: self.socket }
     }
 }
 

@@ -29,7 +29,7 @@ mod translate;
 mod unpack;
 mod values;
 
-pub(crate) use adopt::{Adoption, Report as AdoptionReport};
+pub(crate) use adopt::Adoption;
 pub(crate) use failover::{Failover, Order, Target};
 pub(crate) use link::is_id;
 pub(crate) use sink::{ROLE_CHANGED, Sink};

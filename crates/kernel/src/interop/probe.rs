@@ -27,10 +27,10 @@ use std::time::Duration;
 use base::Tick;
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use net::Wake;
+use protocol::message::{Ending, ValueCheck};
 
-use super::adopt::Ending;
 use super::link::{Input, Progress, Request};
-use super::values::{Sample, ValueCheck, Values};
+use super::values::{Sample, Values};
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
 

@@ -23,6 +23,7 @@ use std::time::Duration;
 use base::Tick;
 use image::FileLoader;
 use net::Token;
+use protocol::message::SourceStop;
 use store::Store;
 use wire::resp::reply::ErrorReply;
 
@@ -34,7 +35,6 @@ use crate::config::Settings;
 use crate::info::MasterFacts;
 use crate::keyspace::Keyspace;
 use crate::node::Node;
-pub(crate) use stop::StopReason;
 
 /// Pause before the master is asked again.
 const RETRY_MS: u64 = 1000;
@@ -103,7 +103,7 @@ pub(crate) struct Sink {
     login: Option<(String, String)>,
     /// Why it is not connected.
     problem: Option<String>,
-    stopped: Option<StopReason>,
+    stopped: Option<SourceStop>,
 }
 
 impl Sink {

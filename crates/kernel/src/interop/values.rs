@@ -12,7 +12,7 @@
 use std::time::{Duration, Instant};
 
 use image::decode;
-use serde::Serialize;
+use protocol::message::{COMPARING_MS_MAX, ValueCheck};
 use store::{Thresholds, Value};
 use wire::hyperloglog;
 use wire::rdb::dump;
@@ -27,18 +27,8 @@ const BATCH_KEYS_MAX: usize = 256;
 const BATCH_BYTES: usize = 1 << 20;
 /// The scan ends when so many keys are suspect.
 const SUSPECTS_MAX: usize = 10_000;
-/// The scan ends after this time; `api::COMPARING_MS_MAX`.
-const SCAN_MAX: Duration = Duration::from_secs(600);
-
-/// What is known of the values; `api::ValueCheck`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub(super) struct ValueCheck {
-    pub(super) is_scanning: bool,
-    compared: u64,
-    differing: u64,
-    first_differing: Option<String>,
-    incomplete: Option<String>,
-}
+/// The scan ends after this time.
+const SCAN_MAX: Duration = Duration::from_millis(COMPARING_MS_MAX);
 
 /// A key of the source.
 #[derive(Clone, Debug)]

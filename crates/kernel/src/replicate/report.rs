@@ -1,198 +1,61 @@
 //! What the node says about itself: `POLLUX STATE`, and the facts of INFO and ROLE.
-//!
-//! The agent reads the same JSON as `api::NodeState`, and its documentation holds here. The
-//! data plane does not depend on the control plane, so the form is written down on both sides; the
-//! tests of this crate read it through the other one.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use base::{ClusterId, Epoch, Incarnation, NodeId, Position, ShardId, Tick};
-use binlog::Health;
-use replication::handshake::FullReason;
-use replication::progress::{FullSync, SyncProgress, SyncStage};
+use base::{Position, Tick};
+use binlog::{Health, Room};
+use protocol::message::{
+    DiskRoom, DiskState, LinkState, NodePhase, NodeRole, NodeState, ReplicaState, SyncState, Usage,
+};
+use replication::progress::{SyncProgress, SyncStage};
 use replication::replicas::ReplicaReport;
-use serde::Serialize;
 
 use super::follow::Upstream;
 use super::{Data, Replication, Role};
-use crate::disk::{DiskFacts, room_name};
+use crate::disk::DiskFacts;
 use crate::info::{MasterFacts, ReplicaFacts, ReplicationFacts};
-use crate::instance::Wish;
-use crate::interop::AdoptionReport;
 use crate::keyspace::Keyspace;
-use crate::moves::MoveReport;
 use crate::node::Node;
-use crate::removals::Removal;
-use crate::scrub::ScrubReport;
 use crate::turn::awake_clock;
 
-/// One look at the node between two commands.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct State {
-    cluster: ClusterId,
-    shard: ShardId,
-    node: NodeId,
-    incarnation: Incarnation,
-    epoch: Epoch,
-    role: &'static str,
-    phase: &'static str,
-    /// 0 to 100.
-    phase_percent: u8,
-    /// Of loading what is on its disk, if it goes on like this.
-    phase_seconds_left: Option<u64>,
-    /// Progress of the checkpoint that is being made, if one is.
-    checkpoint_percent: Option<u8>,
-    opid: u64,
-    opid_epoch: Epoch,
-    followed: Epoch,
-    written: u64,
-    durable: u64,
-    fenced: bool,
-    lease_ms_left: Option<i64>,
-    endpoint_bound: bool,
-    /// Where it is bound.
-    endpoint: Option<SocketAddr>,
-    /// Of a replica: where clients may read.
-    readable: Option<String>,
-    nonce: u64,
-    set_version: u64,
-    set_held: u64,
-    promised_ms: u64,
-    turns: u64,
-    discarded_ops: u64,
-    last_discarded_ops: u64,
-    link: Option<LinkState>,
-    replicas: Vec<ReplicaState>,
-    /// Of a replica: how far it is on its way to the master's data.
-    sync: Option<SyncState>,
-    /// How often there was a full synchronization, by reason.
-    full_syncs: BTreeMap<String, u64>,
-    /// The newest one of those that this node needed.
-    full_sync: Option<FullSync>,
-    /// What became of those that were cut off.
-    sync_restarts: BTreeMap<String, u64>,
-    scrub: ScrubReport,
-    clock_ahead_ms: i64,
-    script_ms: u64,
-    write_stalled_ms: u64,
-    sync_stalled_ms: u64,
-    disk: DiskState,
-    credentials: Option<String>,
-    /// Whose data the instance takes over.
-    source: Option<AdoptionReport>,
-    /// `None` until its data is complete.
-    usage: Option<Usage>,
-    takes_settings: bool,
-    /// A change of the instance's settings that a client waits for.
-    wish: Option<Wish>,
-    /// Version of the slot map that it goes by; 0: it has none.
-    routes: u64,
-    /// Version of the access rules that hold; 0: none were ever set.
-    access: u64,
-    /// Of a master: its part in moves of slots.
-    moves: Vec<MoveReport>,
-    /// What has taken many keys at once in the last hour.
-    removals: Vec<Removal>,
-    error: Option<String>,
-}
-
-/// Memory as `maxmemory` counts it: the config servers check with it whether a change fits.
-#[derive(Clone, Debug, Serialize)]
-struct Usage {
-    base_bytes: u64,
-    data_bytes: u64,
-    keys: usize,
-    keys_with_expiry: usize,
-}
-
-impl Usage {
-    fn new(node: &Node, keys: &Keyspace) -> Usage {
-        let store = keys.store();
-        Usage {
-            base_bytes: node.facts.startup_bytes,
-            data_bytes: node.data_bytes(keys),
-            keys: store.len(),
-            keys_with_expiry: (0..store.databases()).map(|db| store.db(db).volatile_len()).sum(),
-        }
+/// Memory as `maxmemory` counts it. The config servers use it to check whether a change fits.
+fn usage(node: &Node, keys: &Keyspace) -> Usage {
+    let store = keys.store();
+    let with_expiry: usize = (0..store.databases()).map(|db| store.db(db).volatile_len()).sum();
+    Usage {
+        base_bytes: node.facts.startup_bytes,
+        data_bytes: node.data_bytes(keys),
+        keys: store.len() as u64,
+        keys_with_expiry: with_expiry as u64,
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
-struct DiskState {
-    room: &'static str,
-    free_bytes: u64,
-    scarce_ms: u64,
-    refused_ms: u64,
-    full_errors: u64,
-    failures: u64,
-    failed_ms_ago: Option<u64>,
-    /// What the log hears when it is written; `None`: it is taken.
-    refusal: Option<String>,
-    /// The refusal is for want of space.
-    is_full: bool,
-}
-
-impl DiskState {
-    fn new(facts: DiskFacts, health: Health) -> DiskState {
-        let (refusal, is_full) = match health {
-            Health::Sound => (None, false),
-            Health::Full { why } => (Some(why), true),
-            Health::Failed { why } => (Some(why), false),
-        };
-        DiskState {
-            room: room_name(facts.room),
-            free_bytes: facts.free_bytes,
-            scarce_ms: facts.scarce_ms,
-            refused_ms: facts.refused_ms,
-            full_errors: facts.troubles.full,
-            failures: facts.troubles.failed,
-            failed_ms_ago: facts.troubles.failed_ms_ago,
-            refusal,
-            is_full,
-        }
+fn disk_state(facts: DiskFacts, health: Health) -> DiskState {
+    let (refusal, is_full) = match health {
+        Health::Sound => (None, false),
+        Health::Full { why } => (Some(why), true),
+        Health::Failed { why } => (Some(why), false),
+    };
+    DiskState {
+        room: match facts.room {
+            Room::Ample => DiskRoom::Ample,
+            Room::Low => DiskRoom::Low,
+            Room::Scarce => DiskRoom::Scarce,
+        },
+        free_bytes: facts.free_bytes,
+        scarce_ms: facts.scarce_ms,
+        refused_ms: facts.refused_ms,
+        full_errors: facts.troubles.full,
+        failures: facts.troubles.failed,
+        failed_ms_ago: facts.troubles.failed_ms_ago,
+        refusal,
+        is_full,
     }
 }
 
-#[derive(Clone, Debug, Serialize)]
-struct SyncState {
-    stage: &'static str,
-    done: u64,
-    total: u64,
-    place: u64,
-    eta_ms: u64,
-    /// For how long nothing has moved, ms.
-    still_ms: u64,
-    /// Why it is a full one, if it is.
-    reason: Option<&'static str>,
-    /// Memory that the data takes that is about to be replaced, while the new one is loaded beside it.
-    old_bytes: Option<u64>,
-}
-
-impl SyncState {
-    fn new(progress: SyncProgress) -> SyncState {
-        let SyncProgress { stage, done, total, place, eta_ms } = progress;
-        let (still_ms, reason, old_bytes) = (0, None, None);
-        SyncState { stage: stage.name(), done, total, place, eta_ms, still_ms, reason, old_bytes }
-    }
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct LinkState {
-    up: bool,
-    lag_ops: u64,
-    lag_ms: u64,
-    silent_ms: u64,
-    why_down: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct ReplicaState {
-    node: NodeId,
-    acked: u64,
-    lag_ops: u64,
-    lag_ms: u64,
-    sync: SyncState,
+fn sync_state(progress: SyncProgress) -> SyncState {
+    let SyncProgress { stage, done, total, place, eta_ms } = progress;
+    SyncState { stage: stage.name().to_owned(), done, total, place, eta_ms, ..SyncState::default() }
 }
 
 impl Upstream {
@@ -200,9 +63,9 @@ impl Upstream {
         let progress = loading.unwrap_or_else(|| self.progress(applied));
         SyncState {
             still_ms: if self.is_up { 0 } else { self.watch.stalled_ms(awake_clock()) },
-            reason: self.why_full.map(FullReason::code),
+            reason: self.why_full.map(|reason| reason.code().to_owned()),
             old_bytes: self.snapshot_load.as_ref().and_then(|load| load.old_bytes),
-            ..SyncState::new(progress)
+            ..sync_state(progress)
         }
     }
 
@@ -211,14 +74,14 @@ impl Upstream {
         let is_level = self.is_up && lag_ops == 0;
         let lag_ms = if is_level { 0 } else { now.ms_since(self.caught_up_at) };
         let why_down = if self.is_up { None } else { self.why_down.clone() };
-        let silent_ms = now.ms_since(self.heard_at);
+        let silent_ms = Some(now.ms_since(self.heard_at));
         LinkState { up: self.is_up, lag_ops, lag_ms, silent_ms, why_down }
     }
 }
 
 impl Replication {
     /// One look at the node at `now`; the nonce names this instant.
-    pub(crate) fn state(&mut self, node: &Node, keys: &Keyspace, now: Tick) -> State {
+    pub(crate) fn state(&mut self, node: &Node, keys: &Keyspace, now: Tick) -> NodeState {
         let owner = self.identity.owner;
         let position = self.position(keys);
         let (written, durable) = match keys.log() {
@@ -229,21 +92,26 @@ impl Replication {
         let script = node.scripts.running.as_ref().filter(|script| script.is_busy);
         let (clock, disk) = (node.clock.facts(), node.disk.facts(awake_clock()));
         let (role, link, sync, replicas) = match &self.role {
-            Role::None => ("none", None, None, Vec::new()),
+            Role::None => (NodeRole::None, None, None, Vec::new()),
             Role::Master(mastership) => {
                 let reports = mastership.replicas.reports(now, position.opid);
-                ("master", None, None, reports.iter().map(replica_state).collect())
+                (NodeRole::Master, None, None, reports.iter().map(replica_state).collect())
             }
             Role::Replica(upstream) => {
                 let sync = upstream.sync(position.opid, self.own_loading());
-                ("replica", Some(upstream.state(position.opid, now)), Some(sync), Vec::new())
+                (
+                    NodeRole::Replica,
+                    Some(upstream.state(position.opid, now)),
+                    Some(sync),
+                    Vec::new(),
+                )
             }
         };
         let (endpoint, (set_version, set_held)) = match &self.role {
             Role::Master(mastership) => (mastership.served_at(), mastership.versions()),
             Role::None | Role::Replica(_) => (None, (0, 0)),
         };
-        State {
+        NodeState {
             cluster: owner.cluster,
             shard: owner.shard,
             node: owner.node,
@@ -285,14 +153,16 @@ impl Replication {
             script_ms: script.map_or(0, |script| awake_clock().ms_since(script.began)),
             write_stalled_ms: disk.write_stalled_ms,
             sync_stalled_ms: disk.sync_stalled_ms,
-            disk: DiskState::new(disk, keys.log_health()),
+            disk: disk_state(disk, keys.log_health()),
             credentials: self.identity.credentials.as_ref().map(|credentials| credentials.seal()),
             source: node.adoption_report(keys, self),
-            usage: (phase == "ready").then(|| Usage::new(node, keys)),
+            usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),
+            // The agent measures the process.
+            memory_bytes: 0,
             takes_settings: true,
             wish: node.wish(),
             routes: self.routes.unwrap_or(0),
-            access: node.access.version(),
+            access: Some(node.access.version()),
             moves: node.moves.report(keys, self),
             removals: node.removals.list(keys.now()),
             error: self.error.clone(),
@@ -350,16 +220,18 @@ impl Replication {
         loading.restore.progress().seconds_left()
     }
 
-    fn phase(&self) -> (&'static str, u8) {
+    fn phase(&self) -> (NodePhase, u8) {
         match (&self.role, &self.data) {
             (Role::Replica(upstream), _) if upstream.is_syncing => {
-                ("syncing", upstream.progress(0).percent())
+                (NodePhase::Syncing, upstream.progress(0).percent())
             }
-            (_, Data::Waiting(_)) => ("waiting", 0),
-            (_, Data::Loading(loading)) => ("loading", loading.restore.progress().percent()),
-            (_, Data::Running) => ("ready", 100),
+            (_, Data::Waiting(_)) => (NodePhase::Waiting, 0),
+            (_, Data::Loading(loading)) => {
+                (NodePhase::Loading, loading.restore.progress().percent())
+            }
+            (_, Data::Running) => (NodePhase::Ready, 100),
             // What is in memory is not of one instant.
-            (_, Data::Lost) => ("syncing", 0),
+            (_, Data::Lost) => (NodePhase::Syncing, 0),
         }
     }
 
@@ -438,7 +310,7 @@ impl Replication {
             Role::Replica(upstream) => {
                 let sync = upstream.sync(newest, self.own_loading());
                 let SyncState { stage, done, total, place, eta_ms, .. } = sync;
-                line("sync_stage".to_owned(), stage.to_owned());
+                line("sync_stage".to_owned(), stage);
                 line("sync_progress".to_owned(), format!("{done}/{total}"));
                 line("sync_place".to_owned(), place.to_string());
                 line("sync_eta_ms".to_owned(), eta_ms.to_string());
@@ -463,7 +335,7 @@ fn replica_state(report: &ReplicaReport) -> ReplicaState {
         acked: report.ack.applied,
         lag_ops: report.lag_ops,
         lag_ms: report.lag_ms,
-        sync: SyncState::new(report.progress),
+        sync: sync_state(report.progress),
     }
 }
 

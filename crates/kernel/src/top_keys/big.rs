@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use base::UnixMs;
-use serde::Serialize;
+use protocol::message::BigKey;
 use store::{Db, Entry, Place, Value};
 
 use super::{KEYS_TOLD_MAX, name};
@@ -35,19 +35,6 @@ struct Measured {
     db: u16,
     place: Place,
     key_length: usize,
-}
-
-/// A key in the answer.
-#[derive(Debug, Serialize)]
-pub(crate) struct BigKey {
-    pub(super) key: String,
-    db: u16,
-    slot: u16,
-    #[serde(rename = "type")]
-    kind: &'static str,
-    pub(super) memory_bytes: usize,
-    /// 0: a string.
-    pub(super) elements: usize,
 }
 
 /// What a list is about.
@@ -89,10 +76,11 @@ impl Measured {
         Some(BigKey {
             key: name::text(name::kept(key), key.len()),
             db: self.db,
+            shard: None,
             slot: self.place.slot.get(),
-            kind: entry.kind().name(),
-            memory_bytes: memory(entry),
-            elements: elements(entry),
+            kind: entry.kind().name().to_owned(),
+            memory_bytes: memory(entry) as u64,
+            elements: elements(entry) as u64,
         })
     }
 }

@@ -10,7 +10,7 @@
 
 use std::f64::consts::LN_2;
 
-use serde::Serialize;
+use protocol::message::HotKey;
 use store::Place;
 
 use super::{KEYS_TOLD_MAX, name};
@@ -48,16 +48,6 @@ struct Entry {
     name_length: usize,
     db: u16,
     slot: u16,
-}
-
-/// A key in the answer.
-#[derive(Debug, Serialize)]
-pub(crate) struct HotKey {
-    pub(super) key: String,
-    pub(super) db: u16,
-    slot: u16,
-    pub(super) ops_per_second: f64,
-    pub(super) bytes_per_second: f64,
 }
 
 #[derive(Debug)]
@@ -130,6 +120,7 @@ impl HotKeys {
         HotKey {
             key: name::text(&self.names[at][..name_length], key_length),
             db,
+            shard: None,
             slot,
             ops_per_second: rate(ops),
             bytes_per_second: rate(bytes),

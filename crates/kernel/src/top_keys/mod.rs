@@ -19,11 +19,11 @@ mod sampler;
 use std::time::Duration;
 
 use base::UnixMs;
-use big::{BigKey, BigKeys};
+use big::BigKeys;
 use catalog::{Args, CommandSpec, Group, KeyFlag};
-use hot::{HotKey, HotKeys, Used};
+use hot::{HotKeys, Used};
+use protocol::message;
 use sampler::Sampler;
-use serde::Serialize;
 
 use crate::keyspace::Keyspace;
 use crate::node::Node;
@@ -54,25 +54,6 @@ pub(crate) struct TopKeys {
     /// Values measured in this beat.
     measured: u32,
     beat_at: UnixMs,
-}
-
-/// The answer to `POLLUX TOPKEYS` (`api::TopKeys`).
-#[derive(Debug, Serialize)]
-pub(crate) struct TopKeysReport {
-    hot: Hot,
-    big: Big,
-}
-
-#[derive(Debug, Serialize)]
-struct Hot {
-    by_ops: Vec<HotKey>,
-    by_bytes: Vec<HotKey>,
-}
-
-#[derive(Debug, Serialize)]
-struct Big {
-    by_memory: Vec<BigKey>,
-    by_elements: Vec<BigKey>,
 }
 
 impl TopKeys {
@@ -130,10 +111,13 @@ impl TopKeys {
     }
 
     /// The lists as they are now. Keys that were removed are in no list of large ones.
-    pub(crate) fn report(&mut self, keys: &Keyspace) -> TopKeysReport {
+    pub(crate) fn report(&mut self, keys: &Keyspace) -> message::TopKeys {
         let (by_ops, by_bytes) = (self.hot.by_ops(), self.hot.by_bytes());
         let (by_memory, by_elements) = self.big.tell(keys);
-        TopKeysReport { hot: Hot { by_ops, by_bytes }, big: Big { by_memory, by_elements } }
+        message::TopKeys {
+            hot: message::HotKeys { by_ops, by_bytes, silent: Vec::new() },
+            big: message::BigKeys { by_memory, by_elements, silent: Vec::new() },
+        }
     }
 }
 

@@ -82,8 +82,9 @@ fn keys_that_move_most_bytes_are_known_apart() {
     // What calls others does not count, nor does what has no key.
     run(&mut top, &keys, &["EVAL", "return 1", "1", "script"], 1 << 30);
     run(&mut top, &keys, &["PING"], 1 << 30);
-    let Hot { by_ops, by_bytes } = top.report(&keys).hot;
-    let names = |told: &[HotKey]| told.iter().map(|told| told.key.clone()).collect::<Vec<_>>();
+    let message::HotKeys { by_ops, by_bytes, .. } = top.report(&keys).hot;
+    let names =
+        |told: &[message::HotKey]| told.iter().map(|told| told.key.clone()).collect::<Vec<_>>();
     assert_eq!(
         (names(&by_ops), names(&by_bytes)),
         (vec!["often".to_owned(), "wide".to_owned()], vec!["wide".to_owned(), "often".to_owned()],)
@@ -118,16 +119,17 @@ fn large_keys_are_found_by_themselves_and_leave_the_lists_with_their_data() {
     let values = vec![b"value".as_slice(); 5_000];
     keys.apply(Effect::ListPush { key: b"long", end: End::Tail, values });
 
-    let first = |told: &[BigKey]| told.first().map(|told| told.key.clone()).unwrap_or_default();
+    let first =
+        |told: &[message::BigKey]| told.first().map(|told| told.key.clone()).unwrap_or_default();
     let is_found = (1..100_000).any(|beat| {
         top.beat(&keys, UnixMs(1_000_000 + beat * BEAT_MS), (0, 0));
-        let Big { by_memory, by_elements } = top.report(&keys).big;
+        let message::BigKeys { by_memory, by_elements, .. } = top.report(&keys).big;
         (first(&by_memory), first(&by_elements)) == ("large".to_owned(), "long".to_owned())
     });
     assert!(is_found);
     let told = top.report(&keys).big.by_elements.swap_remove(0);
     let usage = keys.store().db(0).memory_usage(b"long", 5);
-    assert_eq!((told.elements, Some(told.memory_bytes)), (5_000, usage));
+    assert_eq!((told.elements, Some(told.memory_bytes as usize)), (5_000, usage));
 
     keys.apply(Effect::Delete { key: b"large" });
     assert_eq!(first(&top.report(&keys).big.by_memory), "long");

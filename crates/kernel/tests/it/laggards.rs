@@ -7,15 +7,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use base::{Epoch, NodeId};
-use replication::handshake::{Hello, Peer};
+use protocol::handshake::{Hello, Peer};
 use testkit::client::Client;
+use testkit::strait::{Fate, Strait};
 use trust::Name;
 use wire::frame::{Ack, Frame};
 use wire::record::Record;
 use wire::resp::response::encode_command;
 
 use crate::shard::{Agent, CLUSTER, Node, call, free_endpoint, hello, text};
-use testkit::strait::{Fate, Strait};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;

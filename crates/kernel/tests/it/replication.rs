@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use api::{NodePhase, NodeRole};
 use base::{Epoch, OpId, UnixMs};
 use kernel::member::MemberError;
-use replication::handshake::Peer;
+use protocol::handshake::Peer;
 use testkit::certificates::Authority;
 use testkit::client::Client;
 use testkit::wait::until;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::NodeRole;
 use base::{ClusterId, NodeId};
-use replication::handshake::Peer;
+use protocol::handshake::Peer;
 use testkit::client::Client;
 use testkit::tunnel;
 use trust::{Authority, Credentials, Identity, Name};

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use api::NodePhase;
 use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{Incarnation, NodeId, Position, ProxyId, ShardId, Slot};
-use replication::handshake::Peer;
+use protocol::handshake::Peer;
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::{Response, encode_command};

@@ -6,6 +6,7 @@ use std::thread;
 use base::SlotSet;
 use crossbeam_channel::{Receiver, bounded};
 use net::Wake;
+use protocol::Verb;
 
 use super::{Connection, SlotsTarget, dial};
 use crate::link::LinkError;
@@ -39,8 +40,8 @@ impl OwnerCheck {
 }
 
 fn ask(target: &SlotsTarget, slots: &SlotSet) -> Result<(), LinkError> {
-    let words = ["POLLUX".to_owned(), "SERVES".to_owned(), slots.to_string()];
-    match Connection::open(dial(target)?, target)?.ask(&words.map(String::into_bytes)) {
+    let words = Verb::Serves.words([slots]).into_iter().map(String::into_bytes).collect::<Vec<_>>();
+    match Connection::open(dial(target)?, target)?.ask(&words) {
         Err(LinkError::Refused(why)) if why.starts_with(UNKNOWN_ORDER) => Ok(()),
         answer => answer.map(drop),
     }

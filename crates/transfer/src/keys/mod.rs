@@ -182,10 +182,10 @@ impl Work<'_> {
                 let at = deadline.map_or(0, |at| at.0).to_string();
                 let words: [&[u8]; 6] =
                     [b"RESTORE", entry.key(), at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
-                self.link.say(&words);
+                self.link.queue(&words);
             }
         }
-        self.link.hear()?;
+        self.link.exchange()?;
         *self.done = changes(outcome);
         Ok(())
     }
@@ -205,11 +205,11 @@ impl Work<'_> {
                 }
                 note(key, &mut outcome.removed, &mut outcome.examples.removed);
                 match self.request.dry_run {
-                    true => self.link.say(&[b"MEMORY", b"USAGE", key]),
-                    false => self.link.say(&[b"UNLINK", key]),
+                    true => self.link.queue(&[b"MEMORY", b"USAGE", key]),
+                    false => self.link.queue(&[b"UNLINK", key]),
                 }
             }
-            let replies = self.link.hear()?;
+            let replies = self.link.exchange()?;
             if self.request.dry_run {
                 self.freed_bytes += replies.iter().map(now::bytes_of).sum::<u64>();
             }

@@ -71,18 +71,18 @@ pub(super) fn look(
     keys: &[&[u8]],
 ) -> Result<Vec<Option<(Print, u64)>>, TransferError> {
     for key in keys {
-        link.say(&[b"MEMORY", b"USAGE", key]);
-        link.say(&[b"PEXPIRETIME", key]);
+        link.queue(&[b"MEMORY", b"USAGE", key]);
+        link.queue(&[b"PEXPIRETIME", key]);
     }
-    let facts = link.hear()?;
+    let facts = link.exchange()?;
     let (facts, _) = facts.as_chunks::<2>();
     let is_large = |size: &Response| bytes_of(size) > LARGE_BYTES as u64;
     for (key, [size, _]) in keys.iter().zip(facts) {
         if !is_large(size) {
-            link.say(&[b"DUMP", key]);
+            link.queue(&[b"DUMP", key]);
         }
     }
-    let mut payloads = link.hear()?.into_iter();
+    let mut payloads = link.exchange()?.into_iter();
     let mut prints = Vec::with_capacity(keys.len());
     for (key, [size, deadline]) in keys.iter().zip(facts) {
         let digest = if is_large(size) {

@@ -206,9 +206,9 @@ fn send(
 ) -> Result<(), TransferError> {
     let words: Vec<&[u8]> =
         [command, copy].into_iter().chain(words.iter().map(Vec::as_slice)).collect();
-    link.say(&words);
-    link.say(&[b"PEXPIRE", copy, LIFE_MS]);
-    link.hear().map(drop)
+    link.queue(&words);
+    link.queue(&[b"PEXPIRE", copy, LIFE_MS]);
+    link.exchange().map(drop)
 }
 
 fn write_deadlines(
@@ -219,12 +219,12 @@ fn write_deadlines(
 ) -> Result<(), TransferError> {
     for (number, (at, field)) in hash.iter_deadlines().enumerate() {
         let at = times.to_system(at).0.to_string();
-        link.say(&[b"HPEXPIREAT", copy, at.as_bytes(), b"FIELDS", b"1", field]);
+        link.queue(&[b"HPEXPIREAT", copy, at.as_bytes(), b"FIELDS", b"1", field]);
         if number % PART_COUNT == PART_COUNT - 1 {
-            link.hear()?;
+            link.exchange()?;
         }
     }
-    link.hear().map(drop)
+    link.exchange().map(drop)
 }
 
 /// The copy becomes the key.
@@ -234,14 +234,14 @@ fn take_place(
     key: &[u8],
     deadline: Option<UnixMs>,
 ) -> Result<(), TransferError> {
-    link.say(&[b"MULTI"]);
+    link.queue(&[b"MULTI"]);
     match deadline {
-        Some(at) => link.say(&[b"PEXPIREAT", copy, at.0.to_string().as_bytes()]),
-        None => link.say(&[b"PERSIST", copy]),
+        Some(at) => link.queue(&[b"PEXPIREAT", copy, at.0.to_string().as_bytes()]),
+        None => link.queue(&[b"PERSIST", copy]),
     }
-    link.say(&[b"RENAME", copy, key]);
-    link.say(&[b"EXEC"]);
-    let Some(Response::Array(answers)) = link.hear()?.pop() else {
+    link.queue(&[b"RENAME", copy, key]);
+    link.queue(&[b"EXEC"]);
+    let Some(Response::Array(answers)) = link.exchange()?.pop() else {
         return Err(link.failed(&"EXEC was refused"));
     };
     let refused = answers.iter().find_map(|answer| match answer {

@@ -3,14 +3,15 @@
 //! It appends numbers to one list, which it removes at the end; if it cannot, the list expires by itself. After an error it goes on
 //! with the next number at the next endpoint, so that no number is written twice.
 
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
+use protocol::client::Client;
+use wire::resp::response::{Response, ResponseLimits};
 
 /// Between two writes: so exactly is an interruption measured.
 const PACE: Duration = Duration::from_millis(5);
@@ -193,7 +194,7 @@ fn write_some(
 /// One connection; dropped after any error.
 struct Session {
     stream: TcpStream,
-    input: Vec<u8>,
+    client: Client,
 }
 
 impl Session {
@@ -203,7 +204,7 @@ impl Session {
         stream.set_read_timeout(Some(ANSWER))?;
         stream.set_write_timeout(Some(ANSWER))?;
         stream.set_nodelay(true)?;
-        let mut session = Session { stream, input: Vec::new() };
+        let mut session = Session { stream, client: Client::new(LIMITS) };
         match (&access.user, &access.password) {
             (Some(user), Some(password)) => drop(session.call(&["AUTH", user, password])?),
             (None, Some(password)) => drop(session.call(&["AUTH", password])?),
@@ -226,26 +227,7 @@ impl Session {
 
     /// An error reply is an error.
     fn call(&mut self, words: &[&str]) -> io::Result<Response> {
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        let mut output = Vec::new();
-        encode_command(&mut output, &words);
-        self.stream.write_all(&output)?;
-        let mut buffer = [0_u8; 16 << 10];
-        loop {
-            if let Some((response, length)) =
-                decode(&self.input, &LIMITS).map_err(io::Error::other)?
-            {
-                self.input.drain(..length);
-                return match response {
-                    Response::Error(text) => Err(io::Error::other(text)),
-                    other => Ok(other),
-                };
-            }
-            match self.stream.read(&mut buffer)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read => self.input.extend_from_slice(&buffer[..read]),
-            }
-        }
+        self.client.call(&mut self.stream, words)
     }
 }
 

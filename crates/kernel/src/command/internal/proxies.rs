@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base::NodeId;
-use replication::handshake::Peer;
+use protocol::handshake::Peer;
 use wire::resp::reply::ErrorReply;
 
 use super::{NOT_FOR_PROXIES, count, word};

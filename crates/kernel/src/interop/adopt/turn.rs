@@ -1,10 +1,9 @@
 //! The executor's part in taking over the data of another server.
 
 use binlog::OpenError;
+use protocol::message::{Source, SourceStop};
 
-use super::Order;
 use crate::interop::probe::Probe;
-use crate::interop::sink::StopReason;
 use crate::turn::Executor;
 
 impl Executor {
@@ -32,14 +31,14 @@ impl Executor {
         }
         let mut adoption = self.node.adoption.take().expect("looked at above");
         if self.node.sink.is_none() {
-            let Order { host, port, .. } = adoption.order.clone();
+            let Source { host, port, .. } = adoption.order.clone();
             self.node.follow_redis(&mut self.keys, host, port, 0);
             if let Some(sink) = &mut self.node.sink {
                 sink.log_in_as(adoption.login());
             }
         }
         if adoption.probe.is_none() {
-            let Order { host, port, .. } = adoption.order.clone();
+            let Source { host, port, .. } = adoption.order.clone();
             let request = self.node.request(&self.keys, (host, port), Some(adoption.login()));
             let probe = request.and_then(|request| {
                 Probe::start(request, self.wake_handle()).map_err(|error| error.to_string())
@@ -50,7 +49,7 @@ impl Executor {
             }
         }
         if let Some(why) = adoption.findings().partial {
-            self.node.stop_following(&mut self.keys, StopReason::PartOfCluster, &why);
+            self.node.stop_following(&mut self.keys, SourceStop::PartOfCluster, &why);
         }
         let is_up = self.node.sink.as_ref().is_some_and(|sink| sink.is_up());
         adoption.look(is_up, self.keys.stream().offset(), &self.keys);

@@ -4,7 +4,7 @@
 //! then begins with an image. It does not ask for one by itself: the next write of that kind would make the master write another.
 
 use catalog::Args;
-use serde::Serialize;
+use protocol::message::SourceStop;
 use wire::resp::reply::ErrorReply;
 
 use super::{Phase, Sink};
@@ -17,17 +17,8 @@ const FILE_ERRORS_TOLD: u64 = 100;
 /// What a master sends that changes no data.
 const WITHOUT_DATA: [&str; 4] = ["ping", "publish", "replconf", "spublish"];
 
-/// Why a node follows no more; `api::SourceStop`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum StopReason {
-    WriteFailed,
-    SourceEmptied,
-    PartOfCluster,
-}
-
 impl Sink {
-    pub(super) fn stop(&mut self, reason: StopReason, why: &str) {
+    pub(super) fn stop(&mut self, reason: SourceStop, why: &str) {
         tracing::error!(master = %self.host, port = self.port, "stopped following: {why}");
         let now = monotonic_clock();
         if self.is_up() {
@@ -44,13 +35,13 @@ impl Sink {
     }
 
     /// Why the node follows no more, also in words.
-    pub(crate) fn stopped(&self) -> Option<(StopReason, &str)> {
+    pub(crate) fn stopped(&self) -> Option<(SourceStop, &str)> {
         self.stopped.zip(self.problem.as_deref())
     }
 }
 
 impl Node {
-    pub(crate) fn stop_following(&mut self, keys: &mut Keyspace, reason: StopReason, why: &str) {
+    pub(crate) fn stop_following(&mut self, keys: &mut Keyspace, reason: SourceStop, why: &str) {
         let Some(sink) = self.sink.as_ref().filter(|sink| sink.stopped.is_none()) else { return };
         if sink.is_replacing() {
             self.is_loading = false;
@@ -106,7 +97,7 @@ impl Node {
             // The rest of the text repeats the arguments, which may be secret.
             let text = error.0.split(", with args").next().unwrap_or_default();
             let why = format!("its write {write} cannot be carried out here: {text:.200}");
-            self.stop_following(keys, StopReason::WriteFailed, &why);
+            self.stop_following(keys, SourceStop::WriteFailed, &why);
         }
     }
 }

@@ -7,10 +7,11 @@ use base::{Position, Tick};
 use binlog::OpenError;
 use image::FileLoader;
 use net::{Address, Stream, TcpOptions, Token};
+use protocol::message::SourceStop;
 use store::Store;
 use wire::effect::Effect;
 
-use super::{Loading, Phase, Replacing, Sink, StopReason};
+use super::{Loading, Phase, Replacing, Sink};
 use crate::boot;
 use crate::clock::monotonic_clock;
 use crate::interop::link::{Attached, Event, LOADING, Link, Request};
@@ -211,7 +212,7 @@ impl Executor {
                         let why = format!(
                             "it has begun again with {there} keys, and the instance keeps its {here}"
                         );
-                        return sink.stop(StopReason::SourceEmptied, &why);
+                        return sink.stop(SourceStop::SourceEmptied, &why);
                     }
                     self.node.is_loading = true;
                     for effect in [Effect::FlushAll, Effect::FunctionFlush] {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replication::handshake::{Hello, Peer};
+use protocol::handshake::{Hello, Peer};
 use replication::link::{LinkError, LinkWorker};
 use replication::replicas::Replica;
 use replication::sender::{ReplicationStream, Sender, Sources};
@@ -195,7 +195,7 @@ impl Connection {
     fn hear_hello(&mut self, master: &mut Host, words: &[&[u8]]) -> Result<(), ErrorReply> {
         let hello = Hello::parse(words)?;
         let replication = master.replication();
-        hello.check(replication.identity())?;
+        replication.identity().check(&hello)?;
         greet(replication, &mut ReplyWriter::new(&mut self.bytes, Protocol::Resp2));
         self.peer = Some(hello);
         Ok(())

@@ -25,7 +25,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use base::{ClusterId, InSyncSet, OpId, Position, ShardId, UnixMs};
 use binlog::Step;
-use replication::handshake::{Hello, Peer};
+use host::{Host, address};
+use line::Line;
+use protocol::handshake::{Hello, Peer};
 use testkit::differential::Script;
 use testkit::random::Random;
 use wire::record::{Flags, Record};
@@ -33,8 +35,6 @@ use wire::record::{Flags, Record};
 use super::*;
 use crate::clock::held;
 use crate::command::flip::flip_bit;
-use host::{Host, address};
-use line::Line;
 
 const HOSTS: usize = 3;
 /// Seeds of every run of the tests; `CUTS_SEEDS` names more of them, `CUTS_SEED` the first one.

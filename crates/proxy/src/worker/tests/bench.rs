@@ -1,6 +1,5 @@
 //! A worker, shards that the test speaks for, and clients: all on one thread, over loopback sockets.
 
-use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -18,7 +17,6 @@ use wire::resp::response::encode_command;
 use crate::conf::Conf;
 use crate::hub::{Hub, Phase, View};
 use crate::map::tests::routes;
-use crate::order::ProxyOrder;
 use crate::prober::Prober;
 use crate::settings::Settings;
 use crate::worker::Worker;
@@ -200,12 +198,8 @@ fn connect(worker: &Worker) -> Client {
 
 fn settings(params: &[(&str, &str)], threads: usize) -> Arc<Settings> {
     let own = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    let mut order = ProxyOrder {
-        listen: "127.0.0.1:0".parse().unwrap(),
-        params: params.iter().map(own).collect(),
-        users: BTreeMap::new(),
-        settings: 1,
-    };
+    let mut order = crate::settings::plain_order(params.iter().map(own).collect());
+    order.settings = 1;
     order.params.insert("proxy-threads".to_owned(), threads.to_string());
     let (settings, problems) = Settings::of(&order);
     assert!(problems.is_empty(), "{problems:?}");

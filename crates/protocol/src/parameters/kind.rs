@@ -9,7 +9,7 @@ use base::size;
 
 /// What a parameter's value may be.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     /// `yes` or `no`.
     Bool,
     Int {
@@ -59,10 +59,10 @@ pub(super) enum Kind {
 }
 
 /// Why text is no value, in Redis' words.
-pub(super) type Problem = String;
+type Problem = String;
 
 /// Classes of `client-output-buffer-limit` as they are shown; `replica` is accepted for `slave`.
-pub(super) const OUTPUT_CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
+const OUTPUT_CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
 
 /// The letters of `notify-keyspace-events` in the order in which they are shown. `A` stands for
 /// those in `ALL_EVENTS`.
@@ -70,8 +70,58 @@ const EVENT_LETTERS: &str = "g$lshzxetdnKEm";
 const ALL_EVENTS: &str = "g$lshzxetd";
 
 impl Kind {
+    /// The type in one word, for the REST API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Bool => "boolean",
+            Kind::Int { .. } | Kind::Clamped { .. } | Kind::Octal { .. } => "integer",
+            Kind::Memory { .. } | Kind::MemoryOrPercent => "size",
+            Kind::Time { .. } => "duration",
+            Kind::Choice(_) => "choice",
+            _ if self.is_list() => "list",
+            _ => "text",
+        }
+    }
+
+    /// All values of a boolean or a choice; empty for other kinds.
+    pub fn choices(self) -> &'static [&'static str] {
+        match self {
+            Kind::Bool => &["yes", "no"],
+            Kind::Choice(words) => words,
+            _ => &[],
+        }
+    }
+
+    /// The allowed values in words. A maximum that is only the limit of the integer type is left out.
+    pub fn allowed(self) -> String {
+        const SIZE: &str = "a size such as 512mb or 2gb";
+        match self {
+            Kind::Bool | Kind::Choice(_) => self.choices().join(", "),
+            Kind::Int { min, .. } if min <= i64::from(i32::MIN) => "an integer".into(),
+            Kind::Int { min, max } if max >= i64::from(i32::MAX) => format!("{min} or more"),
+            Kind::Int { min, max } | Kind::Clamped { min, max } => format!("{min} to {max}"),
+            Kind::Octal { max } => format!("0 to {max:o}, octal"),
+            Kind::Memory { min: 0, .. } => SIZE.into(),
+            Kind::Memory { min, .. } => format!("{SIZE}, at least {}", size::for_redis(min)),
+            Kind::MemoryOrPercent => format!("{SIZE}, or a share of maxmemory such as 10%"),
+            Kind::Time { min_ms, max_ms } => {
+                format!("{min_ms} to {max_ms} ms, or a time such as 2s")
+            }
+            Kind::Choices(words) => format!("{}, or some of {}", words[0], words[1..].join(", ")),
+            Kind::Text => "any text".into(),
+            Kind::Name { .. } => "a name without /".into(),
+            Kind::SavePoints => "pairs of seconds and changes, or empty".into(),
+            Kind::OutputLimits => {
+                "class, hard limit, soft limit and seconds, for each class".into()
+            }
+            Kind::Events => format!("letters from A{EVENT_LETTERS}, or empty"),
+            Kind::Percentiles => "numbers from 0 to 100".into(),
+            Kind::OomScores => "three integers from -2000 to 2000".into(),
+        }
+    }
+
     /// Whether the value is a list of words, so that a line of a file may spread over arguments.
-    pub(super) fn is_list(self) -> bool {
+    pub fn is_list(self) -> bool {
         matches!(
             self,
             Kind::Choices(_)
@@ -83,7 +133,7 @@ impl Kind {
     }
 
     /// How CONFIG GET shows a kept value. Redis hides `n` behind `A`, which does not stand for it.
-    pub(super) fn shown(self, kept: &str) -> Cow<'_, str> {
+    pub fn shown(self, kept: &str) -> Cow<'_, str> {
         match self {
             Kind::Events if kept.starts_with('A') => kept.replace('n', "").into(),
             _ => kept.into(),
@@ -91,14 +141,14 @@ impl Kind {
     }
 
     /// Whether the words are a number and its unit: `1.5 GiB` in a file, without quotes.
-    pub(super) fn is_number_and_unit(self, words: &[String]) -> bool {
+    pub fn is_number_and_unit(self, words: &[String]) -> bool {
         matches!(self, Kind::Memory { .. } | Kind::MemoryOrPercent | Kind::Time { .. })
             && matches!(words, [_, unit] if unit.starts_with(char::is_alphabetic))
     }
 
     /// A value that a user typed, in a form that CONFIG SET and the nodes of all releases read: `1.5 GiB` becomes `1536mb`. Text that
     /// has such a form, or is no value at all, loses only the blanks around it. Free text and names keep those, too.
-    pub(super) fn portable(self, text: &str) -> String {
+    pub fn portable(self, text: &str) -> String {
         let bytes = |text: &str| match (parse_memory(text), size::parse(text)) {
             (None, Some(bytes)) => size::for_redis(bytes),
             _ => text.to_owned(),
@@ -125,7 +175,7 @@ impl Kind {
     }
 
     /// The kept form of `text`; `old` is the kept value so far.
-    pub(super) fn normalize(self, text: &str, old: &str) -> Result<String, Problem> {
+    pub fn normalize(self, text: &str, old: &str) -> Result<String, Problem> {
         match self {
             Kind::Bool => choice(text, &["yes", "no"])
                 .map(str::to_owned)
@@ -341,6 +391,13 @@ mod tests {
     fn check(kind: Kind, text: &str, expect: Result<&str, &str>) {
         let outcome = kind.normalize(text, "normal 0 0 0 slave 1 2 3 pubsub 4 5 6");
         assert_eq!(outcome.as_deref().map_err(String::as_str), expect, "{text}");
+    }
+
+    #[test]
+    fn allowed_values_are_described() {
+        assert_eq!(Kind::Bool.allowed(), "yes, no");
+        assert_eq!(Kind::Int { min: 1, max: 64 }.allowed(), "1 to 64");
+        assert_eq!(Kind::Int { min: -1, max: i64::MAX }.allowed(), "-1 or more");
     }
 
     #[test]

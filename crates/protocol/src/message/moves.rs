@@ -14,6 +14,14 @@ pub struct MoveOrder {
     pub task: MoveTask,
 }
 
+impl MoveOrder {
+    /// Whether this order continues the work of an earlier one: the same move, slots and kind of task.
+    pub fn continues(&self, earlier: &MoveOrder) -> bool {
+        (self.id, self.task.name(), &self.slots)
+            == (earlier.id, earlier.task.name(), &earlier.slots)
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "do", rename_all = "lowercase")]
 pub enum MoveTask {

@@ -1,75 +1,4 @@
-//! Directives that do nothing here: those of the table without effect, and those that only other versions know.
-//!
-//! They are accepted, so that every redis.conf works, and the log of the start lists them once.
-
-/// Parameters of the table that `docs/settings.md` calls without effect.
-pub(super) const WITHOUT_EFFECT: &[&str] = &[
-    "active-defrag-max-scan-fields",
-    "aof-disable-auto-gc",
-    "aof-rewrite-incremental-fsync",
-    "aof-timestamp-enabled",
-    "aof-use-rdb-preamble",
-    "aof_rewrite_cpulist",
-    "bgsave_cpulist",
-    "bio_cpulist",
-    "cluster-allow-pubsubshard-when-down",
-    "cluster-allow-reads-when-down",
-    "cluster-allow-replica-migration",
-    "cluster-announce-bus-port",
-    "cluster-announce-hostname",
-    "cluster-announce-human-nodename",
-    "cluster-announce-ip",
-    "cluster-announce-port",
-    "cluster-announce-tls-port",
-    "cluster-config-file",
-    "cluster-link-sendbuf-limit",
-    "cluster-migration-barrier",
-    "cluster-node-timeout",
-    "cluster-ping-interval",
-    "cluster-port",
-    "cluster-preferred-endpoint-type",
-    "cluster-replica-no-failover",
-    "cluster-replica-validity-factor",
-    "cluster-require-full-coverage",
-    "crash-log-enabled",
-    "crash-memcheck-enabled",
-    "disable-thp",
-    "dynamic-hz",
-    "enable-module-command",
-    "ignore-warnings",
-    "io-threads",
-    "io-threads-do-reads",
-    "lazyfree-lazy-server-del",
-    "lazyfree-lazy-user-del",
-    "lazyfree-lazy-user-flush",
-    "list-compress-depth",
-    "loading-process-events-interval-bytes",
-    "locale-collate",
-    "max-new-connections-per-cycle",
-    "max-new-tls-connections-per-cycle",
-    "no-appendfsync-on-rewrite",
-    "proc-title-template",
-    "rdb-del-sync-files",
-    "rdb-save-incremental-fsync",
-    "rdbchecksum",
-    "repl-disable-tcp-nodelay",
-    "replica-announced",
-    "replica-ignore-disk-write-errors",
-    "replica-ignore-maxmemory",
-    "replica-lazy-flush",
-    "sanitize-dump-payload",
-    "server_cpulist",
-    "set-proc-title",
-    "socket-mark-id",
-    "stop-writes-on-bgsave-error",
-    "syslog-enabled",
-    "syslog-facility",
-    "syslog-ident",
-    "tls-dh-params-file",
-    "tls-session-cache-timeout",
-    "use-exit-on-panic",
-    "watchdog-period",
-];
+//! Directives that only other versions of Redis or Valkey know. A node accepts them, so that every redis.conf works.
 
 /// Of Redis 2.4 to 8.10 and of Valkey up to 10: gone since, newer than 7.2, or of a build that can more. Sorted.
 const OF_OTHER_VERSIONS: &[&str] = &[
@@ -169,13 +98,13 @@ const RENAMED: &[(&str, &str)] = &[
 ];
 
 /// Whether a version of Redis or Valkey knows a directive that means nothing here.
-pub(super) fn is_of_another_version(name: &str) -> bool {
+pub fn is_of_another_version(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     OF_OTHER_VERSIONS.binary_search(&name.as_str()).is_ok()
 }
 
-/// `name` as the table has it, if newer versions call it otherwise.
-pub(super) fn known(name: &[u8]) -> &[u8] {
+/// The name in the table for a parameter that newer versions have renamed. Other names are returned unchanged.
+pub fn table_name(name: &[u8]) -> &[u8] {
     let renamed = RENAMED.iter().find(|(new, _)| new.as_bytes().eq_ignore_ascii_case(name));
     renamed.map_or(name, |(_, known)| known.as_bytes())
 }
@@ -183,26 +112,16 @@ pub(super) fn known(name: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::index_of;
+    use crate::parameters::index_of;
 
     #[test]
     fn other_versions_add_to_the_table() {
-        assert!(OF_OTHER_VERSIONS.is_sorted() && WITHOUT_EFFECT.is_sorted());
+        assert!(OF_OTHER_VERSIONS.is_sorted());
         for name in OF_OTHER_VERSIONS {
             assert_eq!(index_of(name.as_bytes()), None, "{name}");
         }
         for (new, known) in RENAMED {
             assert!(index_of(new.as_bytes()).is_none() && index_of(known.as_bytes()).is_some());
         }
-    }
-
-    /// The page says why.
-    #[test]
-    fn what_has_no_effect_is_that_of_the_page() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
-        let page = std::fs::read_to_string(path).expect("the page is there");
-        let rows = page.lines().filter(|line| line.contains(" | no effect: "));
-        let names: Vec<&str> = rows.filter_map(|line| line.split('`').nth(1)).collect();
-        assert_eq!(names, WITHOUT_EFFECT);
     }
 }

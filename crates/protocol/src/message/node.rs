@@ -4,14 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use base::text::size;
-use base::{ClusterId, Epoch, Incarnation, NodeId, Position, ShardId};
+use base::{ClusterId, Epoch, Incarnation, NodeId, Position, ShardId, UnixMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::backup::Removal;
-use super::moves::MoveState;
-use super::settings::Wish;
-use super::source::SourceState;
+use super::{ChangeRequest, MoveState, SourceState};
 
 /// One look at a node, taken by its executor between two turns, so that all numbers belong together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -124,7 +121,7 @@ pub struct NodeState {
     /// Whether the disk of its log takes what it should.
     #[serde(default)]
     pub disk: DiskState,
-    /// Which credentials it uses for links inside of the cluster ([`trust::Credentials::seal`]).
+    /// Which credentials it uses for links inside of the cluster (`trust::Credentials::seal`).
     #[serde(default)]
     pub credentials: Option<String>,
     /// Whose data the instance takes over, as the node was told last.
@@ -147,13 +144,13 @@ pub struct NodeState {
     pub memory_bytes: u64,
     /// `None`: its data is not loaded, or it is older than 0.3.0.
     #[serde(default)]
-    pub usage: Option<super::Usage>,
+    pub usage: Option<Usage>,
     /// It takes `POLLUX SETTINGS`.
     #[serde(default)]
     pub takes_settings: bool,
     /// A change of the instance's settings that one of its clients waits for.
     #[serde(default)]
-    pub wish: Option<Wish>,
+    pub wish: Option<ChangeRequest>,
     /// What keeps the node from doing as ordered, in words for a person.
     #[serde(default)]
     pub error: Option<String>,
@@ -244,6 +241,64 @@ impl NodeState {
     pub fn position(&self) -> Position {
         Position { epoch: self.opid_epoch, opid: self.opid }
     }
+}
+
+/// The memory of a node as `maxmemory` counts it, and its keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Usage {
+    /// What the node takes without data.
+    pub base_bytes: u64,
+    pub data_bytes: u64,
+    pub keys: u64,
+    pub keys_with_expiry: u64,
+}
+
+impl Usage {
+    /// What is compared with `maxmemory`.
+    pub fn used_bytes(&self) -> u64 {
+        self.base_bytes.saturating_add(self.data_bytes)
+    }
+
+    /// A node with `part` of `whole` of this data.
+    pub fn part(self, part: u64, whole: u64) -> Usage {
+        let share = |number: u64| {
+            let share =
+                (u128::from(number) * u128::from(part.min(whole))).checked_div(whole.into());
+            share.and_then(|share| u64::try_from(share).ok()).unwrap_or(0)
+        };
+        Usage {
+            base_bytes: self.base_bytes,
+            data_bytes: share(self.data_bytes),
+            keys: share(self.keys),
+            keys_with_expiry: share(self.keys_with_expiry),
+        }
+    }
+
+    /// A node with the data of both.
+    pub fn plus(self, other: Usage) -> Usage {
+        Usage {
+            base_bytes: self.base_bytes.max(other.base_bytes),
+            data_bytes: self.data_bytes.saturating_add(other.data_bytes),
+            keys: self.keys.saturating_add(other.keys),
+            keys_with_expiry: self.keys_with_expiry.saturating_add(other.keys_with_expiry),
+        }
+    }
+}
+
+/// A command that removed many keys at once.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Removal {
+    /// The last op before the command, as `pollux restore --op` takes it.
+    pub before: Position,
+    pub at_ms: UnixMs,
+    /// `FLUSHALL`, `EVAL`, ...
+    pub command: String,
+    pub user: String,
+    /// `ip:port` of the client.
+    pub client: String,
+    pub keys: u64,
+    pub keys_before: u64,
 }
 
 /// A disk that has failed is taken for a good one after so long.

@@ -1,4 +1,4 @@
-//! The keys that are used most, and the largest: what `POLLUX TOPKEYS` answers, and what people are told of an instance.
+//! The keys that are used most, and the largest: what `POLLUX TOPKEYS` answers for a node, and the REST API for an instance.
 
 use base::{NodeId, ShardId};
 use schemars::JsonSchema;
@@ -11,14 +11,6 @@ pub struct TopKeys {
     pub hot: HotKeys,
     #[serde(default)]
     pub big: BigKeys,
-}
-
-/// `POST /v1/hosts/{host}/topkeys`: a node of the host has answered the question of this number.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct TopKeysAnswer {
-    pub node: NodeId,
-    pub number: u64,
-    pub keys: TopKeys,
 }
 
 /// `GET /v1/instances/{name}/hotkeys`: the first key of each list has most.

@@ -1,0 +1,19 @@
+//! The contract between the data plane and the control plane. Both import it, so nothing here is declared twice.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`Verb`] | the internal commands, `POLLUX <verb> ...` |
+//! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
+//! | [`message`] | the JSON in the arguments and replies of the verbs |
+//! | [`client`] | a RESP client without a socket |
+//! | [`parameters`] | the parameters of redis.conf: types, defaults, descriptions |
+//!
+//! Invariant: this crate opens no socket or file, reads no clock, and links no async runtime.
+
+pub mod client;
+pub mod handshake;
+pub mod message;
+pub mod parameters;
+mod verb;
+
+pub use verb::Verb;

@@ -1,0 +1,44 @@
+//! Parameters and users on their way to a node, and the changes that its clients request.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The argument of `POLLUX SETTINGS` for a node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeSettings {
+    pub instance: String,
+    pub params: BTreeMap<String, String>,
+    /// The rules of each user, by name.
+    pub users: BTreeMap<String, String>,
+    /// Where clients reach the master.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<SocketAddr>,
+}
+
+/// A change of settings that a client has requested from a node, which reports it in `POLLUX STATE`. The agent forwards the request to
+/// the config servers, and answers with `POLLUX SETTLED <number> [error]`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeRequest {
+    /// Counts the requests of this process, from 1.
+    pub number: u64,
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    #[serde(default)]
+    pub users: Vec<ChangeUser>,
+    /// The command, its user and its client.
+    #[serde(default)]
+    pub by: String,
+}
+
+/// A change to one user of an instance.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeUser {
+    pub name: String,
+    /// Rules of ACL SETUSER, added to those that the user has. `None`: the user is removed.
+    #[serde(default)]
+    pub rules: Option<Vec<String>>,
+}
