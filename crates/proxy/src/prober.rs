@@ -17,6 +17,7 @@ use std::time::Duration;
 use base::routes::{NodeRoute, Routes};
 use base::{NodeId, ShardId};
 use net::{Backend, CloseReason, Driver, Event, TlsConnector, Token};
+use protocol::Verb;
 use tracing::{info, warn};
 use trust::Role;
 use wire::resp::response::encode_command;
@@ -193,7 +194,7 @@ impl Prober {
 
     fn ask(&mut self) {
         let down = self.probes.iter().filter(|probe| probe.is_down());
-        let mut words = vec!["POLLUX".to_owned(), "PROBE".to_owned(), self.confirmed.to_string()];
+        let mut words = Verb::Probe.words([self.confirmed]);
         words.extend(down.map(|probe| probe.node.node.to_string()));
         let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
         for probe in &mut self.probes {

@@ -4,8 +4,8 @@
 use acl::{Context, Denial, Reason};
 use catalog::{Args, CommandSpec};
 use net::Token;
+use protocol::Verb;
 use wire::resp::reply::ErrorReply;
-use wire::resp::response::encode_command;
 
 use super::client_list;
 use crate::link::queue::Due;
@@ -51,9 +51,7 @@ fn note_incident(relay: &mut Relay, token: Token, reason: Reason, object: &[u8],
         None => Context::Toplevel,
     };
     let line = client_list::client_line(relay, client);
-    let words: [&[u8]; 7] = [
-        b"POLLUX",
-        b"DENIED",
+    let words: [&[u8]; 5] = [
         reason.name().as_bytes(),
         context.name().as_bytes(),
         &object[..object.len().min(OBJECT_BYTES_MAX)],
@@ -61,6 +59,6 @@ fn note_incident(relay: &mut Relay, token: Token, reason: Reason, object: &[u8],
         line.trim_ascii_end(),
     ];
     let mut request = Vec::new();
-    encode_command(&mut request, &words);
+    Verb::Denied.encode(&mut request, &words);
     relay.send_to_shard(profile, place, Due::own(request.len(), relay.env.now_ms), &request);
 }

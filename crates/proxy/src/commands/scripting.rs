@@ -12,7 +12,7 @@ use std::mem;
 
 use catalog::CommandSpec;
 use net::Token;
-use wire::resp::response::encode_command;
+use protocol::Verb;
 
 use crate::client::Search;
 use crate::link::queue::{Due, Recipient};
@@ -72,7 +72,7 @@ fn look_up(relay: &mut Relay, token: Token, sha: Sha, request: &Request<'_>) -> 
     let profile = relay.profiles.hold(session.user.name(), session.db, session.protocol);
     let to = Recipient::Lookup(relay.lookups.start(token, sha, places.len(), relay.env.now_ms));
     let mut question = Vec::new();
-    encode_command(&mut question, &[b"POLLUX", b"SCRIPT", &sha]);
+    Verb::Script.encode(&mut question, &[&sha]);
     for place in places {
         let due = Due { to, ..Due::own(question.len(), relay.env.now_ms) };
         relay.send_to_shard(profile, place, due, &question);

@@ -21,6 +21,8 @@ use base::{ClusterId, NodeId, Position, ProxyId, ShardId};
 use net::{Driver, TcpOptions, TlsConnector, Token};
 use positions::LinkPosition;
 use profile::{Key, ProfileId};
+use protocol::Verb;
+use protocol::handshake::{Hello, Peer};
 use queue::{Due, Queue};
 use wire::resp::response::encode_command;
 use wire::resp::scan::ReplyScanner;
@@ -37,8 +39,6 @@ pub(crate) const RETRY_MS: u64 = 20;
 pub(crate) const RETIRE_MS: u64 = 1000;
 /// Makes a node end the wait of the preceding blocking command. Does nothing if there is no such command.
 pub(crate) const UNBLOCK: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$7\r\nUNBLOCK\r\n";
-/// Version of the protocol between the processes of a cluster.
-const VERSION: &[u8] = b"1";
 /// Where a node listens for proxies of its host, in its directory.
 const LINK_SOCKET: &str = "link.sock";
 
@@ -225,26 +225,22 @@ pub(crate) fn write_hello(
     node: &NodeRoute,
 ) {
     let (cluster, proxy, secret) = own;
-    let facts = [cluster.to_string(), shard.to_string(), proxy.to_string()];
-    let incarnation = node.incarnation.to_string();
-    let [cluster, shard, proxy] = facts.each_ref().map(|fact| fact.as_bytes());
-    let words: [&[u8]; 9] =
-        [b"POLLUX", b"HELLO", VERSION, cluster, shard, proxy, incarnation.as_bytes(), b"0", secret];
-    encode_command(out, &words);
+    let words = Hello::new(Peer::Proxy(proxy), cluster, shard, node.incarnation, secret).words();
+    encode_command(out, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
 }
 
 /// Sets the user, database and protocol of the connection. `options` are those of CLIENT TRACKING, if the client tracks keys.
 pub(crate) fn write_serve(out: &mut Vec<u8>, profile: &Key, options: &[&[u8]]) {
     let db = profile.db.to_string();
     let protocol: &[u8] = if profile.is_resp3 { b"3" } else { b"2" };
-    let words: [&[u8]; 5] = [b"POLLUX", b"SERVE", &profile.user, db.as_bytes(), protocol];
-    encode_command(out, &[words.as_slice(), options].concat());
+    let words: [&[u8]; 3] = [&profile.user, db.as_bytes(), protocol];
+    Verb::Serve.encode(out, &[words.as_slice(), options].concat());
 }
 
 /// Makes a replica answer the following reads only if it has reached `position` and lags at most `lag_ms_max`.
 pub(crate) fn write_read(out: &mut Vec<u8>, position: Position, lag_ms_max: u64) {
     let (position, lag) = (position.to_string(), lag_ms_max.to_string());
-    encode_command(out, &[b"POLLUX", b"READ", position.as_bytes(), lag.as_bytes()]);
+    Verb::Read.encode(out, &[position.as_bytes(), lag.as_bytes()]);
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 use std::mem;
 
 use base::ShardId;
-use wire::resp::response::encode_command;
+use protocol::Verb;
 
 use super::gathers::Plan;
 use crate::env::Env;
@@ -55,7 +55,7 @@ impl AllShards {
 pub(crate) fn plan(split: SplitCommand, parts: &mut [Part], env: &Env, router: &Router) -> Plan {
     let known = env.view.routes.version.max(env.view.health.confirmed).to_string();
     for part in parts.iter_mut() {
-        encode_command(&mut part.request, &[b"POLLUX", b"MAP", known.as_bytes()]);
+        Verb::Map.encode(&mut part.request, &[known.as_bytes()]);
         part.replies += 1;
     }
     let asked = router.map.shards().iter().map(|route| route.shard).collect();

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use wire::resp::response::encode_command;
+use protocol::Verb;
 
 use super::Relay;
 use crate::link::LinkId;
@@ -46,10 +46,7 @@ impl Relay {
             let age_us = self.env.hub.now_us().saturating_sub(script.seen_us).to_string();
             let stays: &[u8] = if script.stays { b"1" } else { b"0" };
             let mut preload = Vec::new();
-            encode_command(
-                &mut preload,
-                &[b"POLLUX", b"LEARN", &script.text, stays, age_us.as_bytes()],
-            );
+            Verb::Learn.encode(&mut preload, &[&script.text, stays, age_us.as_bytes()]);
             link.queue.push(Due::own(preload.len(), self.env.now_ms), &preload);
         }
     }

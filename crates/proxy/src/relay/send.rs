@@ -15,6 +15,7 @@ use std::time::Duration;
 use base::ShardId;
 use catalog::tracking::Mode;
 use net::Token;
+use protocol::Verb;
 use tracing::debug;
 use wire::resp::response::encode_command;
 use wire::resp::scan::ReplyScanner;
@@ -162,7 +163,7 @@ impl Relay {
         // One command for each name, so that each name has a reply even if that reply is an error.
         for name in names {
             if begins && to == Recipient::Follower {
-                encode_command(&mut request, &[b"POLLUX", b"MISSED"]);
+                Verb::Missed.encode(&mut request, &[]);
                 replies += 1;
             }
             encode_command(&mut request, &[command, name]);
