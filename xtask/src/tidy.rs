@@ -51,6 +51,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("console", &[]),
     ("perimeter", &["trust"]),
     ("alarms", &["base", "api", "cluster", "trust", "perimeter"]),
+    ("auth", &["base", "api", "cluster", "perimeter"]),
     ("browser", &["base", "protocol", "wire", "catalog", "api", "cluster", "trust"]),
     ("discovery", &["base", "wire", "api", "cluster", "perimeter"]),
     (
@@ -68,6 +69,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "console",
             "perimeter",
             "alarms",
+            "auth",
             "browser",
             "discovery",
         ],

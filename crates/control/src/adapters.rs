@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{ApiError, ClusterStatus};
+use api::{ApiError, AuditEntry, ClusterStatus};
 use base::{ClusterId, Tick};
 use cluster::alarms::model::AlarmChange;
 use cluster::observed::Observed;
 use cluster::state::State;
+use cluster::users::model::PeopleChange;
 use futures_util::future::BoxFuture;
 use reqwest::{Method, RequestBuilder};
 use tokio::sync::watch;
@@ -15,6 +16,8 @@ use tokio::sync::watch;
 use crate::consensus::ServerId;
 use crate::controller::Controller;
 use crate::peers::Peers;
+use crate::records::Records;
+use crate::rest::commit::commit_with;
 
 impl alarms::ConfigServer for Controller {
     fn cluster(&self) -> ClusterId {
@@ -39,6 +42,30 @@ impl alarms::ConfigServer for Controller {
 impl browser::ConfigServer for Controller {
     fn inspect(&self, look: &mut dyn FnMut(&State, &Observed, Tick)) -> Result<(), ApiError> {
         self.with(|state, observed, now| look(state, observed, now))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ForAuth {
+    pub(crate) controller: Arc<Controller>,
+    pub(crate) records: Arc<Records>,
+}
+
+impl auth::ConfigServer for ForAuth {
+    fn state(&self) -> Arc<State> {
+        self.controller.consensus.state()
+    }
+
+    fn leader_state(&self) -> Result<Arc<State>, ApiError> {
+        self.controller.with(|_, _, _| self.state())
+    }
+
+    fn commit(&self, change: PeopleChange) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move { commit_with(&self.controller, change).await.map(drop) })
+    }
+
+    fn audit(&self, entry: AuditEntry) {
+        self.records.audit(entry);
     }
 }
 

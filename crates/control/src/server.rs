@@ -6,13 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Auth;
 use browser::Browser;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::absence::Absences;
-use crate::adapters::ForDiscovery;
+use crate::adapters::{ForAuth, ForDiscovery};
 use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
@@ -59,7 +60,11 @@ impl Options {
         routes: Routes,
     ) -> io::Result<App> {
         let credentials = signer.as_ref().map(|signer| signer.credentials());
+        let records = Records::new(&self.dir);
+        let for_auth =
+            ForAuth { controller: Arc::clone(controller), records: Arc::clone(&records) };
         Ok(App {
+            auth: Auth::new(Box::new(for_auth), self.cluster, &self.secret, signer.is_some()),
             controller: Arc::clone(controller),
             cluster: self.cluster,
             secret: self.secret.as_str().into(),
@@ -76,8 +81,8 @@ impl Options {
             successors,
             routes,
             metrics: Metrics::open(&self.dir)?,
-            records: Records::new(&self.dir),
-            sign_ins: Arc::default(),
+            records,
+            begun_jobs: Arc::default(),
             admissions: Arc::default(),
         })
     }

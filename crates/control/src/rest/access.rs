@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use api::{
     Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode, routes,
 };
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
@@ -12,7 +13,6 @@ use cluster::access;
 use cluster::access::model::{AccessChange, ListChange};
 use cluster::state::Command;
 
-use super::actor::Actor;
 use super::app::App;
 use super::commit::{UPGRADE_HINT, check_understood, commit};
 use super::failure::{Failure, parse};

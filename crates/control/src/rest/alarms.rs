@@ -8,6 +8,7 @@ use api::{
     AddContact, Alarm, AlarmRule, Alarms, ApiError, ChangeAlarm, Contact, ErrorCode, MailServer,
     NewSilence, Silence, routes,
 };
+use auth::{Actor, forbidden, hash_of};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
@@ -21,7 +22,6 @@ use cluster::state::Command;
 use cluster::users::model::Hidden;
 use futures_util::future::join_all;
 
-use super::actor::{Actor, forbidden, hash_of};
 use super::app::App;
 use super::commit::commit;
 use super::failure::{Failure, parse};

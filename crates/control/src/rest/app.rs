@@ -1,13 +1,13 @@
 //! The state that all handlers share.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::ClusterId;
+use auth::Auth;
+use base::{ClusterId, Tick};
 use browser::Browser;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
-use super::join::Admissions;
-use super::session::SignIns;
 use super::table::Routes;
 use crate::controller::Controller;
 use crate::metrics::Metrics;
@@ -33,8 +33,10 @@ pub(crate) struct App {
     pub(crate) metrics: Arc<Metrics>,
     /// Events and audit entries of the last 90 days.
     pub(crate) records: Arc<Records>,
-    pub(crate) sign_ins: Arc<SignIns>,
-    pub(crate) admissions: Arc<Admissions>,
+    pub(crate) begun_jobs: Arc<super::scope::Begun>,
+    pub(crate) auth: Arc<Auth>,
+    /// Host names that were given out a moment ago, each with its machine and the time. The lock admits one host at a time.
+    pub(crate) admissions: Arc<Mutex<BTreeMap<String, (String, Tick)>>>,
     /// Reads keys and values at nodes.
     pub(crate) browser: Arc<Browser>,
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::{
     ApiError, AuditEntry, CLUSTER_HEADER, ErrorCode, Event, PersonRole, RECORDS_COUNT_MAX, routes,
 };
+use auth::Actor;
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, header};
@@ -15,7 +16,6 @@ use cluster::state;
 use futures_util::stream;
 use serde::Deserialize;
 
-use super::actor::Actor;
 use super::app::App;
 use super::failure::Failure;
 use super::table::Table;

@@ -4,18 +4,18 @@ use api::{
     ApiError, AuditEntry, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest,
     DeleteKeys, ErrorCode, FindPrefixes, KeyPage, SlowCommand, ValuePage, routes,
 };
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
 use browser::{Asker, Kind, Part, Search, Typed};
 
-use super::actor::Actor;
 use super::app::App;
 use super::backups::JobAnswer;
 use super::failure::{Failure, parse};
+use super::jobs;
 use super::query::Query;
 use super::table::Table;
-use super::{jobs, trail};
 
 /// Elements of a page, unless the request says how many; and clients.
 const LIMIT_DEFAULT: usize = 100;
@@ -37,7 +37,7 @@ pub(super) fn routes(table: Table) -> Table {
 
 /// An audit entry that names only the caller and the instance.
 fn entry(actor: &Actor, instance: &str) -> AuditEntry {
-    AuditEntry { instance: Some(instance.to_owned()), ..trail::entry(actor, actor.who.clone()) }
+    AuditEntry { instance: Some(instance.to_owned()), ..actor.audit_entry() }
 }
 
 async fn keys(

@@ -5,6 +5,7 @@ use cluster::state::{Applied, Command, Rejected};
 
 use super::app::App;
 use crate::consensus::ProposeError;
+use crate::controller::Controller;
 
 /// What to do where config servers of several versions take part.
 pub(super) const UPGRADE_HINT: &str =
@@ -12,8 +13,15 @@ pub(super) const UPGRADE_HINT: &str =
 
 /// Commits what a person asked for.
 pub(super) async fn commit(app: &App, change: impl Into<Command>) -> Result<Applied, ApiError> {
-    let committed = app.controller.commit(&change.into()).await;
-    committed.map_err(|error| not_proposed(app, error))
+    commit_with(&app.controller, change).await
+}
+
+/// The same, for callers without an [`App`].
+pub(crate) async fn commit_with(
+    controller: &Controller,
+    change: impl Into<Command>,
+) -> Result<Applied, ApiError> {
+    controller.commit(&change.into()).await.map_err(|error| explained(controller, error))
 }
 
 /// Refuses a change that a config server of an older version could not follow. `hint`: what to do.
@@ -42,6 +50,10 @@ pub(super) fn after_commit(error: ApiError) -> ApiError {
 
 /// A command that a person asked for did not go through.
 pub(super) fn not_proposed(app: &App, error: ProposeError) -> ApiError {
+    explained(&app.controller, error)
+}
+
+fn explained(controller: &Controller, error: ProposeError) -> ApiError {
     match error {
         ProposeError::Rejected(rejected) => {
             let code = match &rejected {
@@ -60,7 +72,7 @@ pub(super) fn not_proposed(app: &App, error: ProposeError) -> ApiError {
                 _ => error,
             }
         }
-        ProposeError::NotLeader(_) => app.controller.not_leading(),
+        ProposeError::NotLeader(_) => controller.not_leading(),
         ProposeError::Unknown(why) => {
             let text = format!("not confirmed by a majority of the config servers: {why}");
             ApiError::new(ErrorCode::Timeout, text)

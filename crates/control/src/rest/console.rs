@@ -8,13 +8,13 @@
 //! What the pages show comes from `/v1/...`, with the rights of the person who has signed in.
 
 use api::{ApiError, ErrorCode, routes};
+use auth::Actor;
 use axum::Extension;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use console::File;
 
-use super::actor::Actor;
 use super::failure::Failure;
 use super::table::Table;
 

@@ -1,7 +1,5 @@
 //! How errors become HTTP responses, and how request bodies are parsed.
 
-use std::time::Duration;
-
 use api::{ApiError, ErrorCode, LEADER_HEADER};
 use axum::Json;
 use axum::body::Bytes;
@@ -43,11 +41,4 @@ pub(super) fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
         let cause = encoding.map_or_else(|| error.to_string(), |encoding| encoding.to_string());
         ApiError::new(ErrorCode::Invalid, format!("the body is not valid: {cause}"))
     })
-}
-
-/// Refuses somebody who tries too often. `wait`: until the next attempt.
-pub(super) fn too_often(text: &str, wait: Duration) -> ApiError {
-    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-    let error = ApiError::new(ErrorCode::TooOften, format!("{text}: wait {seconds} s"));
-    ApiError { retry_after_seconds: Some(seconds), ..error }
 }

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 use api::routes::Route;
 use api::{ApiError, CSRF_HEADER, ErrorCode, SESSION_COOKIE};
+use auth::claim::{Claim, Credential, FOR_HEADER, FROM_HEADER, SITE_HEADER};
+use auth::hash_of;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -22,15 +24,7 @@ use base::clock;
 use cluster::state::State;
 use tokio::time::{sleep, timeout};
 
-use super::actor::{Claim, Shown, hash_of};
 use super::app::App;
-
-/// For whom a config server asks: `session HASH`, `token ID HASH` or `nobody`. It counts only beside the secret, as do the others.
-pub(super) const FOR_HEADER: &str = "x-pollux-for";
-/// IP address of the caller.
-pub(super) const FROM_HEADER: &str = "x-pollux-from";
-/// Where the browser has called: `https://10.0.0.1:7379`.
-pub(super) const SITE_HEADER: &str = "x-pollux-site";
 
 /// How long a leader is looked for: an election takes about a second.
 const LOOK: Duration = Duration::from_secs(5);
@@ -45,21 +39,21 @@ const FOLLOW: Duration = Duration::from_secs(2);
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
 /// What is passed on of a request, and what is not of an answer: that is between two neighbours.
-const TOLD: [&str; 4] = ["accept", "content-type", "cookie", CSRF_HEADER];
-const NOT_TOLD: [&str; 3] = ["connection", "keep-alive", "transfer-encoding"];
+const FORWARDED: [&str; 4] = ["accept", "content-type", "cookie", CSRF_HEADER];
+const HOP_BY_HOP: [&str; 3] = ["connection", "keep-alive", "transfer-encoding"];
 
 /// Whether the leader is to answer this request, and the caller cannot be sent there.
 pub(super) fn is_due(app: &App, route: Option<&Route>, claim: &Claim, signs_in: bool) -> bool {
-    let is_followed = match claim.shown {
-        Shown::Session(_) | Shown::Token { .. } => false,
-        Shown::Nothing => !signs_in,
-        Shown::Secret => true,
+    let is_followed = match claim.credential {
+        Credential::Session(_) | Credential::Token { .. } => false,
+        Credential::Nothing => !signs_in,
+        Credential::Secret => true,
     };
     let is_local = route.is_none_or(|route| route.is_local && !route.needs_rights());
     !is_followed && !is_local && !claim.is_forwarded && !leads(app)
 }
 
-pub(super) fn leads(app: &App) -> bool {
+fn leads(app: &App) -> bool {
     app.controller.with(|_, _, _| ()).is_ok()
 }
 
@@ -131,7 +125,7 @@ pub(super) async fn to_leader(
 async fn ask(app: &App, leader: &str, claim: &Claim, parts: &Parts, body: &Bytes) -> Outcome {
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut headers = HeaderMap::new();
-    for name in TOLD {
+    for name in FORWARDED {
         if let Some(value) = parts.headers.get(name) {
             headers.insert(HeaderName::from_static(name), value.clone());
         }
@@ -141,7 +135,7 @@ async fn ask(app: &App, leader: &str, claim: &Claim, parts: &Parts, body: &Bytes
         .peers
         .call(parts.method.clone(), leader, path)
         .headers(headers)
-        .header(FOR_HEADER, claim.shown.tell())
+        .header(FOR_HEADER, claim.credential.to_header())
         .header(FROM_HEADER, from)
         .header(SITE_HEADER, &claim.site)
         .body(body.clone());
@@ -153,7 +147,7 @@ async fn ask(app: &App, leader: &str, claim: &Claim, parts: &Parts, body: &Bytes
         Err(_) => return Outcome::Unknown(format!("no answer in {} s", patience.as_secs())),
     };
     let (mut head, rest) = axum::http::Response::<reqwest::Body>::from(answer).into_parts();
-    for name in NOT_TOLD {
+    for name in HOP_BY_HOP {
         head.headers.remove(name);
     }
     let rest = Body::new(rest);

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use api::routes::{self, Route, Rule};
 use api::{ApiError, ErrorCode, PersonRole};
+use auth::claim::Claim;
+use auth::{Actor, sessions};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::request::Parts;
@@ -19,13 +21,12 @@ use futures_util::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 use trust::{Name, Role};
 
-use super::actor::{Actor, Claim};
 use super::app::App;
 use super::failure::Failure;
 use super::listener::Caller;
 use super::scope::Share;
 use super::trail::Draft;
-use super::{access, forward, scope, session};
+use super::{access, forward, scope};
 use crate::consensus::BODY_BYTES_MAX;
 
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
@@ -50,13 +51,13 @@ pub(super) async fn guard(
     let is_safe = request.method().is_safe();
     let rule = route.map_or_else(|| rule_of_others(&app, matched.as_ref(), is_safe), |it| it.rule);
     let signs_in = route.is_some_and(|it| it.rule == Rule::Newcomer && is_of_session(it.path));
-    let claim = Claim::of(&app, &caller, request.headers(), rule, signs_in)?;
+    let claim = Claim::of(&app.auth, caller.peer, request.headers(), rule, signs_in)?;
     if !is_safe {
-        claim.check_origin(&app, request.headers(), signs_in)?;
+        claim.check_origin(&app.auth, request.headers(), signs_in)?;
     }
     if forward::is_due(&app, route, &claim, signs_in) {
         // The leader decides who it is. What this server knows is enough to bound what strangers cost.
-        let is_known = claim.identify(&app).is_ok_and(|actor| actor.role.is_some());
+        let is_known = claim.identify(&app.auth).is_ok_and(|actor| actor.role.is_some());
         if is_known {
             caller.admission.authenticate();
         }
@@ -66,7 +67,7 @@ pub(super) async fn guard(
         }
         request = Request::from_parts(parts, Body::from(body));
     }
-    let actor = claim.identify(&app)?;
+    let actor = claim.identify(&app.auth)?;
     let is_known = actor.role.is_some() || claim.is_forwarded;
     if is_known {
         caller.admission.authenticate();
@@ -94,7 +95,7 @@ pub(super) async fn guard(
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         return Ok(response);
     }
-    session::note_use(&app, &actor);
+    sessions::record_use(&app.auth, &actor);
     let (parts, body) = read(request, route, is_known).await?;
     answer(&app, &actor, route, share, (parts, body), next).await
 }

@@ -13,13 +13,13 @@
 use std::time::Duration;
 
 use api::{CLUSTER_HEADER, Health, HealthWord, InstanceHealth, Live, Status, majority};
+use auth::Actor;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use cluster::status::health::{Report, keep_instances, report};
 
-use super::actor::Actor;
 use super::app::App;
 use super::failure::Failure;
 use super::instances::no_instance;

@@ -7,6 +7,7 @@ use api::{
     ApiError, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus, InstanceSummary,
     Source, ValidationError, VerifyOrdered, check_bind, is_name,
 };
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -22,7 +23,6 @@ use cluster::state::Command;
 use cluster::status::status;
 use serde::Deserialize;
 
-use super::actor::Actor;
 use super::app::App;
 use super::commit::{after_commit, commit, not_proposed};
 use super::failure::{Failure, parse};

@@ -10,6 +10,7 @@
 use std::time::{Duration, Instant};
 
 use api::{ApiError, ErrorCode, JobResult, JobStatus, TransferReport, TransferTask};
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -18,7 +19,6 @@ use base::clock;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::actor::Actor;
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};

@@ -2,25 +2,22 @@
 //!
 //! The token is all that a stranger has to show, so it is compared in constant time, and nothing is told before it is right.
 
-use std::collections::BTreeMap;
-
 use api::{
     ApiError, CreateInvite, ErrorCode, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited,
     JoinAnswer, JoinRequest, JoiningHost, Token, is_name,
 };
+use auth::is_same_secret;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
-use base::{Tick, UnixMs, clock, hex};
+use base::{UnixMs, clock, hex};
 use cluster::hosts::model::Invite;
 use cluster::orders::trust_order;
 use cluster::state::{Command, HOSTS_COUNT_MAX};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::Mutex;
 use trust::PIN_DIGITS;
 
-use super::actor::is_same_secret;
 use super::app::App;
 use super::commit::{commit, not_proposed};
 use super::failure::{Failure, parse};
@@ -28,10 +25,6 @@ use super::hosts::machine_of;
 
 /// A machine that has joined keeps its name for so long without a report, ms: it has to start its agent and get a certificate first.
 const FIRST_REPORT_MS: u64 = 60_000;
-
-/// Names that were given out a moment ago, each with its machine and the time. The lock lets in one host at a time.
-#[derive(Debug, Default)]
-pub(crate) struct Admissions(Mutex<BTreeMap<String, (String, Tick)>>);
 
 /// Makes a token. Its secret part is in the answer and nowhere else.
 pub(super) async fn invite(
@@ -154,7 +147,7 @@ async fn admit(
     check_names(&name, [&host.place.zone, &host.place.region])?;
     // An agent of the first release names no machine.
     let caller = machine.map_or_else(|| format!("{:?}", host.place.address), str::to_owned);
-    let mut recent = app.admissions.0.lock().await;
+    let mut recent = app.admissions.lock().await;
     let refusal = app.controller.with(|state, observed, now| {
         recent.retain(|name, (_, at)| {
             state.hosts.contains_key(name) && now.ms_since(*at) < FIRST_REPORT_MS

@@ -5,14 +5,14 @@ use api::routes;
 use super::table::Table;
 use super::{
     access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, health,
-    hosts, import, instances, jobs, join, lost, metrics, openapi, pages, people, raft, recovery,
-    scale, servers, settings, specs, top_keys, trust,
+    hosts, import, instances, jobs, join, lost, metrics, openapi, pages, raft, recovery, scale,
+    servers, settings, sign_in, specs, top_keys, trust, users,
 };
 
 pub(super) fn all() -> Table {
     let table = of_backups(of_cluster(of_instances(Table::default())));
     let table = access::routes(alarms::routes(metrics::routes(table)));
-    let table = browse::routes(audit::routes(people::routes(table)));
+    let table = browse::routes(audit::routes(sign_in::routes(users::routes(table))));
     of_processes(openapi::routes(console::routes(table)))
 }
 

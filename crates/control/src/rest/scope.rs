@@ -10,13 +10,13 @@ use api::{
     ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
     JobStatus, PersonRole, RestoreRequest, Undelete,
 };
+use auth::{Actor, forbidden};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Query;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
-use super::actor::{Actor, forbidden};
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::query::decoded_part;
@@ -45,7 +45,7 @@ pub(super) enum Share {
 
 /// Jobs, with those who began them.
 #[derive(Debug, Default)]
-pub(super) struct Begun(Mutex<VecDeque<(u64, String)>>);
+pub(crate) struct Begun(Mutex<VecDeque<(u64, String)>>);
 
 impl Begun {
     fn jobs(&self) -> MutexGuard<'_, VecDeque<(u64, String)>> {
@@ -90,7 +90,7 @@ pub(super) fn check(app: &App, actor: &Actor, route: &Route, uri: &Uri) -> Resul
         Scope::RequestedMetrics if asks_for_own(app, actor, uri) => Ok(Share::All),
         Scope::OwnJob => {
             let id = uri.path().rsplit('/').next().unwrap_or_default();
-            match app.sign_ins.jobs.is_of(id, &actor.who) {
+            match app.begun_jobs.is_of(id, &actor.who) {
                 true => Ok(Share::All),
                 false => Err(beyond(actor, "somebody else has begun this job")),
             }
@@ -230,7 +230,7 @@ pub(super) async fn cut(app: &App, actor: &Actor, share: Share, response: Respon
     let body = to_bytes(body, ANSWER_BYTES_MAX).await.unwrap_or_default();
     if share == Share::Job {
         if let Ok(job) = serde_json::from_slice::<JobStatus>(&body) {
-            app.sign_ins.jobs.note(job.id, &actor.who);
+            app.begun_jobs.note(job.id, &actor.who);
         }
         return Response::from_parts(head, Body::from(body));
     }

@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use api::routes::{self, Route, Rule};
 use api::{ApiError, AuditEntry};
+use auth::Actor;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::response::Response;
-use base::UnixMs;
 use cluster::instances::settings::HIDDEN;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
-use super::actor::Actor;
 use super::app::App;
 use super::scope::instance_of;
 
@@ -66,7 +65,7 @@ impl Draft {
         let named = json.as_ref().and_then(|json| json.get("name")).and_then(Value::as_str);
         let creates = route.is(routes::CREATE_INSTANCE) || route.is(routes::IMPORT);
         let new = named.filter(|_| creates).map(str::to_owned);
-        let mut entry = entry(actor, actor.who.clone());
+        let mut entry = actor.audit_entry();
         entry.what = format!("{} {path}", route.method);
         entry.instance = instance_of(route.path, parts.uri.path()).or(new);
         let mut redaction = Redaction::new(route);
@@ -98,28 +97,6 @@ impl Draft {
     fn note(mut self, app: &App, result: String) {
         self.entry.result = without_quoted(result, &self.hidden);
         app.records.audit(self.entry);
-    }
-}
-
-/// Somebody has signed in, or has tried to.
-pub(super) fn signed_in(app: &App, actor: &Actor, who: &str, how: &str, result: &str) {
-    let mut entry = entry(actor, who.to_owned());
-    entry.what = format!("sign in {how}");
-    result.clone_into(&mut entry.result);
-    app.records.audit(entry);
-}
-
-pub(super) fn entry(actor: &Actor, who: String) -> AuditEntry {
-    AuditEntry {
-        // Both are filled in when it is applied.
-        number: 0,
-        at_ms: UnixMs(0),
-        who,
-        from: actor.from.map_or(String::new(), |from| from.to_string()),
-        what: String::new(),
-        instance: None,
-        details: String::new(),
-        result: String::new(),
     }
 }
 

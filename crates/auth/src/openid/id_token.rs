@@ -1,8 +1,8 @@
-//! The ID token of OpenID Connect: who has signed in at the provider, in its own words.
+//! The ID token of OpenID Connect, in which the provider states who has signed in.
 //!
-//! It comes straight from the provider's token endpoint. OpenID Connect Core 1.0, section 3.1.3.7, says of this case that the
-//! server's TLS certificate may vouch for the issuer in the place of the token's signature (point 6). The other checks of that
-//! section are made here.
+//! The token comes directly from the provider's token endpoint. For this case OpenID Connect Core 1.0, section 3.1.3.7,
+//! point 6, lets the server's TLS certificate replace the check of the token's signature. This module makes the other
+//! checks of that section.
 
 use api::is_person_name;
 use base::UnixMs;
@@ -16,7 +16,7 @@ const SUBJECT_BYTES_MAX: usize = 255;
 const EMAIL: &str = "email";
 const EMAIL_VERIFIED: &str = "email_verified";
 
-/// What the token has to say.
+/// The values that the token must contain.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected<'a> {
     pub(super) issuer: &'a str,
@@ -29,16 +29,16 @@ pub(super) struct Expected<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Identity {
     pub(super) name: String,
-    /// Stays with the person for ever, unlike names and addresses.
+    /// The provider's permanent id of the user. Names and addresses can change.
     pub(super) subject: String,
 }
 
-/// What the provider says about the person who signs in.
+/// The provider's claims about the user who signs in.
 #[derive(Debug)]
 pub(super) struct Claims(Map<String, Value>);
 
 impl Claims {
-    /// The claims of a token that passes all checks. Errors here and below are for people.
+    /// The claims of a token that passes all checks. All errors of this module are texts for the user.
     pub(super) fn read(token: &str, expected: &Expected<'_>) -> Result<Claims, String> {
         let claims = parse(token).ok_or("the ID token of the provider cannot be read")?;
         check(&claims, expected)?;
@@ -49,7 +49,7 @@ impl Claims {
         self.0.get(name).and_then(Value::as_str).filter(|text| !text.is_empty())
     }
 
-    /// `None`: the provider does not say. Some providers say it in words.
+    /// `None`: the claim is missing. Some providers send the boolean as a string.
     fn is_email_verified(&self) -> Option<bool> {
         match self.0.get(EMAIL_VERIFIED)? {
             Value::Bool(is_verified) => Some(*is_verified),
@@ -58,7 +58,7 @@ impl Claims {
         }
     }
 
-    /// Whether something is missing that is needed to name the person by `claim`.
+    /// Whether a claim is missing that is needed to name the user by `claim`.
     pub(super) fn is_thin(&self, claim: &str) -> bool {
         self.text(claim).is_none() || (claim == EMAIL && self.is_email_verified().is_none())
     }
@@ -82,7 +82,7 @@ impl Claims {
         Ok(())
     }
 
-    /// The person, named by `claim`.
+    /// The user, named by `claim`.
     pub(super) fn identity(&self, claim: &str) -> Result<Identity, String> {
         let subject = self.text("sub").filter(|subject| subject.len() <= SUBJECT_BYTES_MAX);
         let subject = subject.ok_or("the provider does not say who you are (claim sub)")?;
@@ -127,7 +127,7 @@ fn check(claims: &Map<String, Value>, expected: &Expected<'_>) -> Result<(), Str
     if !is_ours {
         return Err("the ID token was made for another program".to_owned());
     }
-    // Some write it with a fraction.
+    // Some providers write `exp` with a fraction.
     let ends = claims.get("exp").and_then(Value::as_f64).unwrap_or_default();
     if ends + CLOCK_SECONDS as f64 <= expected.now.seconds() as f64 {
         return Err("the ID token has expired; is the clock of this server right?".to_owned());
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_token_names_the_person() {
+    fn a_good_token_names_the_user() {
         let ann = Identity { name: "ann@example.com".into(), subject: "17".into() };
         for changes in [
             json!({}),

@@ -1,4 +1,5 @@
-//! Passwords are kept as Argon2 hashes. Making one takes 19 MiB and some 20 ms of a processor, so few are made at a time.
+//! Passwords are stored as Argon2 hashes. One hash takes 19 MiB and about 20 ms of CPU time, so few are computed at
+//! once.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,30 +12,30 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::failure::too_often;
+use crate::attempts::too_often;
 
 const AT_ONCE: usize = 2;
-/// Longest wait for a place among them.
+/// The longest wait for a permit to compute a hash.
 const WAIT: Duration = Duration::from_secs(5);
 const SALT_BYTES: usize = 16;
 /// Length of a password.
-pub(super) const PASSWORD_BYTES_MIN: usize = 8;
-pub(super) const PASSWORD_BYTES_MAX: usize = 1024;
+const PASSWORD_BYTES_MIN: usize = 8;
+const PASSWORD_BYTES_MAX: usize = 1024;
 
 #[derive(Debug)]
-pub(super) struct Passwords {
-    room: Arc<Semaphore>,
+pub(crate) struct Passwords {
+    permits: Arc<Semaphore>,
 }
 
 impl Default for Passwords {
     fn default() -> Passwords {
-        Passwords { room: Arc::new(Semaphore::new(AT_ONCE)) }
+        Passwords { permits: Arc::new(Semaphore::new(AT_ONCE)) }
     }
 }
 
 impl Passwords {
-    /// What is kept of a new password.
-    pub(super) async fn hash(&self, password: String) -> Result<Hidden, ApiError> {
+    /// Checks the length of a new password, and returns the hash to store.
+    pub(crate) async fn hash(&self, password: String) -> Result<Hidden, ApiError> {
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&password.len()) {
             let text = format!(
                 "a password has {PASSWORD_BYTES_MIN} characters at least, and {PASSWORD_BYTES_MAX} at most"
@@ -45,8 +46,8 @@ impl Passwords {
         hash.map(Hidden).map_err(|why| ApiError::new(ErrorCode::Internal, why))
     }
 
-    /// Whether it is the password that `hash` was made of. Where there is no hash it is not, and that takes as long.
-    pub(super) async fn is_right(
+    /// Whether `password` matches `hash`. Without a hash the result is `false`, and takes just as long.
+    pub(crate) async fn is_right(
         &self,
         password: String,
         hash: Option<Hidden>,
@@ -55,11 +56,11 @@ impl Passwords {
             return Ok(false);
         }
         self.work(move || {
-            let kept = match &hash {
+            let stored = match &hash {
                 Some(hash) => hash.0.as_str(),
-                None => stand_in(),
+                None => dummy_hash(),
             };
-            let is_same = Argon2::default().verify_password(password.as_bytes(), kept).is_ok();
+            let is_same = Argon2::default().verify_password(password.as_bytes(), stored).is_ok();
             is_same && hash.is_some()
         })
         .await
@@ -69,13 +70,13 @@ impl Passwords {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let Ok(Ok(place)) = timeout(WAIT, Arc::clone(&self.room).acquire_owned()).await else {
+        let Ok(Ok(permit)) = timeout(WAIT, Arc::clone(&self.permits).acquire_owned()).await else {
             let text = "too many people sign in at this moment";
             return Err(too_often(text, Duration::from_secs(1)));
         };
         let done = spawn_blocking(move || {
             let done = work();
-            drop(place);
+            drop(permit);
             done
         });
         done.await.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))
@@ -88,8 +89,8 @@ fn hash(password: &[u8]) -> Result<String, String> {
     hash.map(|hash| hash.to_string()).map_err(|error| error.to_string())
 }
 
-/// A hash for people who have none, or do not exist: nobody learns from the time that an answer takes who does.
-fn stand_in() -> &'static str {
+/// A hash to check for users who have no password or do not exist, so that timing does not reveal which users exist.
+fn dummy_hash() -> &'static str {
     static HASH: OnceLock<String> = OnceLock::new();
     HASH.get_or_init(|| hash(b"nobody has this password").unwrap_or_default())
 }
@@ -101,14 +102,14 @@ mod tests {
     #[tokio::test]
     async fn only_the_password_itself_is_right() {
         let passwords = Passwords::default();
-        let kept = passwords.hash("correct horse".into()).await.expect("long enough");
-        assert!(kept.0.starts_with("$argon2id$"), "{}", kept.0);
+        let stored = passwords.hash("correct horse".into()).await.expect("long enough");
+        assert!(stored.0.starts_with("$argon2id$"), "{}", stored.0);
         let is_right = async |password: &str, hash: Option<&Hidden>| {
             passwords.is_right(password.into(), hash.cloned()).await.expect("a place")
         };
-        assert!(is_right("correct horse", Some(&kept)).await);
-        assert!(!is_right("correct horsf", Some(&kept)).await);
-        assert!(!is_right("", Some(&kept)).await);
+        assert!(is_right("correct horse", Some(&stored)).await);
+        assert!(!is_right("correct horsf", Some(&stored)).await);
+        assert!(!is_right("", Some(&stored)).await);
         assert!(!is_right("nobody has this password", None).await);
         let refused = passwords.hash("short".into()).await.expect_err("too short");
         assert_eq!(refused.code, ErrorCode::Invalid);

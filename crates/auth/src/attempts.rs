@@ -1,33 +1,36 @@
-//! How often somebody may try to sign in: five times at once, then after pauses that grow.
+//! The rate limit for signing in: five quick attempts, then growing pauses.
 //!
-//! Each attempt counts for the person who is named and for the address that it comes from, and counts as failed until it is
-//! known to be right: many at one time are no way around the pauses.
+//! Each attempt counts for the named user and for the caller's address. An attempt counts as failed until it has
+//! succeeded, so parallel attempts do not avoid the pauses.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
+use api::{ApiError, ErrorCode, is_person_name};
 use base::Tick;
+
+use crate::actor::Actor;
 
 /// Failures without a pause after them.
 const QUICK_COUNT: u32 = 5;
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Failures are forgotten when no further one follows within this.
 const FORGET: Duration = Duration::from_secs(900);
-/// People and addresses with failures that are remembered; the one that failed longest ago makes room.
+/// The most sources whose failures are remembered. At the limit, the source with the oldest failure is dropped.
 const COUNT_MAX: usize = 10_000;
 
-/// Who tries.
+/// What failed attempts are counted for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Whose {
-    Person(String),
+pub(crate) enum Source {
+    User(String),
     Address(IpAddr),
 }
 
-impl Whose {
-    /// One machine can have any address of its network of IPv6 (/64), so that counts as one.
-    pub(super) fn address(address: IpAddr) -> Whose {
-        Whose::Address(match address.to_canonical() {
+impl Source {
+    /// An IPv6 network (/64) counts as one address, because one machine can use all its addresses.
+    pub(crate) fn address(address: IpAddr) -> Source {
+        Source::Address(match address.to_canonical() {
             IpAddr::V6(address) => {
                 let [a, b, c, d, ..] = address.segments();
                 Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into()
@@ -37,6 +40,19 @@ impl Whose {
     }
 }
 
+/// The sources that an attempt counts for: the user name that was typed, and the caller's address.
+pub(crate) fn sources_of(actor: &Actor, name: &str) -> Vec<Source> {
+    let user = is_person_name(name).then(|| Source::User(name.to_owned()));
+    user.into_iter().chain(actor.from.map(Source::address)).collect()
+}
+
+/// The error for too many attempts. `wait`: the time until the next attempt is allowed.
+pub(crate) fn too_often(text: &str, wait: Duration) -> ApiError {
+    let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+    let error = ApiError::new(ErrorCode::TooOften, format!("{text}: wait {seconds} s"));
+    ApiError { retry_after_seconds: Some(seconds), ..error }
+}
+
 #[derive(Debug)]
 struct Failures {
     count: u32,
@@ -44,7 +60,7 @@ struct Failures {
 }
 
 impl Failures {
-    /// How long after the last of them the next attempt is looked at.
+    /// The pause between the last failure and the next allowed attempt.
     fn pause(&self) -> Duration {
         match self.count.checked_sub(QUICK_COUNT) {
             None => Duration::ZERO,
@@ -58,40 +74,40 @@ impl Failures {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
-    failures: BTreeMap<Whose, Failures>,
+pub(crate) struct Attempts {
+    failures: BTreeMap<Source, Failures>,
 }
 
 impl Attempts {
-    /// Counts an attempt. The error: how long to wait before the next one; this one is not to be looked at.
-    pub(super) fn begin(&mut self, whose: &[Whose], now: Tick) -> Result<(), Duration> {
-        for whose in whose {
-            if self.failures.get(whose).is_some_and(|failures| failures.is_old(now)) {
-                self.failures.remove(whose);
+    /// Counts an attempt. An error refuses the attempt, and says how long the caller has to wait.
+    pub(crate) fn begin(&mut self, sources: &[Source], now: Tick) -> Result<(), Duration> {
+        for source in sources {
+            if self.failures.get(source).is_some_and(|failures| failures.is_old(now)) {
+                self.failures.remove(source);
             }
         }
-        let known = whose.iter().filter_map(|whose| self.failures.get(whose));
+        let known = sources.iter().filter_map(|source| self.failures.get(source));
         let left = known.map(|it| it.pause().saturating_sub(now.since(it.last)));
         let wait = left.max().unwrap_or_default();
         if wait > Duration::ZERO {
             return Err(wait);
         }
-        for whose in whose {
+        for source in sources {
             self.make_room(now);
-            let failures = self.failures.entry(whose.clone());
+            let failures = self.failures.entry(source.clone());
             let failures = failures.or_insert(Failures { count: 0, last: now });
             (failures.count, failures.last) = (failures.count + 1, now);
         }
         Ok(())
     }
 
-    /// The attempt was right. The person begins again; others may have failed at the same address.
-    pub(super) fn succeeded(&mut self, whose: &[Whose]) {
-        for whose in whose {
-            match whose {
-                Whose::Person(_) => drop(self.failures.remove(whose)),
-                Whose::Address(_) => {
-                    if let Some(failures) = self.failures.get_mut(whose) {
+    /// Resets the user's count. The address loses only this attempt, because other users there may have failed.
+    pub(crate) fn succeeded(&mut self, sources: &[Source]) {
+        for source in sources {
+            match source {
+                Source::User(_) => drop(self.failures.remove(source)),
+                Source::Address(_) => {
+                    if let Some(failures) = self.failures.get_mut(source) {
                         failures.count = failures.count.saturating_sub(1);
                     }
                 }
@@ -108,7 +124,7 @@ impl Attempts {
             return;
         }
         let oldest = self.failures.iter().min_by_key(|(_, failures)| failures.last);
-        if let Some(oldest) = oldest.map(|(whose, _)| whose.clone()) {
+        if let Some(oldest) = oldest.map(|(source, _)| source.clone()) {
             self.failures.remove(&oldest);
         }
     }
@@ -118,12 +134,12 @@ impl Attempts {
 mod tests {
     use super::*;
 
-    fn person(name: &str) -> Whose {
-        Whose::Person(name.to_owned())
+    fn user(name: &str) -> Source {
+        Source::User(name.to_owned())
     }
 
-    fn address(text: &str) -> Whose {
-        Whose::address(text.parse().expect("an address"))
+    fn address(text: &str) -> Source {
+        Source::address(text.parse().expect("an address"))
     }
 
     fn at(seconds: u64) -> Tick {
@@ -133,7 +149,7 @@ mod tests {
     #[test]
     fn pauses_grow_after_five_failures() {
         let mut attempts = Attempts::default();
-        let bob = [person("bob"), address("10.0.0.1")];
+        let bob = [user("bob"), address("10.0.0.1")];
         for _ in 0..5 {
             attempts.begin(&bob, at(10)).expect("five quick ones");
         }
@@ -150,18 +166,18 @@ mod tests {
     }
 
     #[test]
-    fn the_right_password_frees_the_person_and_not_the_address() {
+    fn the_right_password_frees_the_user_and_not_the_address() {
         let mut attempts = Attempts::default();
         let office = address("10.0.0.1");
         for name in ["a", "b", "c", "d"] {
-            attempts.begin(&[person(name), office.clone()], at(1)).expect("quick");
+            attempts.begin(&[user(name), office.clone()], at(1)).expect("quick");
         }
-        let bob = [person("bob"), office.clone()];
+        let bob = [user("bob"), office.clone()];
         attempts.begin(&bob, at(1)).expect("the fifth");
         attempts.succeeded(&bob);
         attempts.begin(&bob, at(1)).expect("it did not fail");
-        assert!(attempts.begin(&[person("eve"), office], at(1)).is_err());
-        attempts.begin(&[person("bob"), address("10.0.0.2")], at(1)).expect("from elsewhere");
+        assert!(attempts.begin(&[user("eve"), office], at(1)).is_err());
+        attempts.begin(&[user("bob"), address("10.0.0.2")], at(1)).expect("from elsewhere");
     }
 
     #[test]
@@ -176,9 +192,9 @@ mod tests {
         let mut attempts = Attempts::default();
         for number in 0..COUNT_MAX + 10 {
             let now = Tick(0).plus(Duration::from_millis(number as u64));
-            attempts.begin(&[person(&number.to_string())], now).expect("the first");
+            attempts.begin(&[user(&number.to_string())], now).expect("the first");
         }
         assert_eq!(attempts.failures.len(), COUNT_MAX);
-        assert!(!attempts.failures.contains_key(&person("0")));
+        assert!(!attempts.failures.contains_key(&user("0")));
     }
 }
