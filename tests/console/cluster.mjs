@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, readlinkSync, realpathSync, rmSync } from "node:fs";
+import * as http from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -73,6 +74,29 @@ export async function startCluster() {
     await stop();
     throw new Error(`${error.message}\n${said}`);
   }
+}
+
+/**
+ * A reverse proxy on loopback that serves the cluster's console below `prefix`, and nothing else.
+ * @param {{ url: string }} cluster
+ * @param {string} prefix
+ */
+export async function startReverseProxy({ url }, prefix) {
+  const server = http.createServer((request, response) => {
+    if (!request.url.startsWith(`${prefix}/`)) return void response.writeHead(404).end();
+    const options = {
+      method: request.method,
+      headers: { ...request.headers, "x-forwarded-prefix": prefix },
+      agent: false,
+    };
+    const passed = http.request(url + request.url.slice(prefix.length), options, (answer) => {
+      answer.pipe(response.writeHead(answer.statusCode, answer.headers));
+    });
+    request.pipe(passed.on("error", () => response.destroy()));
+  });
+  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const stop = () => server.close().closeAllConnections();
+  return { url: `http://127.0.0.1:${server.address().port}${prefix}`, stop };
 }
 
 /**

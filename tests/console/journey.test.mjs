@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 
 import { fill, findings, newPage, startBrowser } from "./browser.mjs";
-import { freePort, killNode, startCluster, until } from "./cluster.mjs";
+import { freePort, killNode, startCluster, startReverseProxy, until } from "./cluster.mjs";
 import { differences, requests } from "./contract.mjs";
 
 const PASSWORD = "a long password";
@@ -23,12 +23,14 @@ const PAGES = [
   `instances/${INSTANCE}/data`,
   `instances/${INSTANCE}/data?key=greeting`,
   `instances/${INSTANCE}/data?key=${LONG_NAME}`,
+  `instances/${INSTANCE}/data?key=orders`,
   `instances/${INSTANCE}/commands`,
   ...["slow", "clients", "hot", "big", "prefixes"].map((view) => `instances/${INSTANCE}/usage?view=${view}`),
+  `instances/${INSTANCE}/alarms`,
   `instances/${INSTANCE}/backups`,
   `instances/${INSTANCE}/access`,
   `instances/${INSTANCE}/settings`,
-  ...["alarms", "events", "hosts", "hosts/local", "people", "audit", "settings", "account", "nothing"],
+  ...["alarms", "operations", "events", "hosts", "hosts/local", "people", "audit", "settings", "account", "nothing"],
 ];
 
 let cluster, browser, admin;
@@ -76,6 +78,26 @@ async function send(...words) {
 
 /** The value of the chosen key is there. */
 const shows = (page, text) => page.locator("pre.value", { hasText: text }).waitFor();
+
+/** Adds a user, who signs in with the link in a browser of their own. */
+async function newUser(name, role, instance = "") {
+  const { page } = admin;
+  await go(page, "people");
+  await page.getByRole("button", { name: "Add a user…" }).click();
+  await fill(dialog(page), { Name: name });
+  await dialog(page)
+    .getByRole("radio", { name: new RegExp(`^${role}`) })
+    .check();
+  await dialog(page).locator("input[name=instances]").fill(instance);
+  await dialog(page).getByRole("button", { name: "Add", exact: true }).click();
+  const link = await dialog(page).getByText("#sign-in=").innerText();
+  await page.keyboard.press("Escape");
+  const user = await newPage(browser);
+  await user.page.goto(link);
+  await user.page.getByRole("button", { name: "Not now" }).click();
+  await user.page.getByRole("link", { name: INSTANCE, exact: true }).first().waitFor();
+  return user;
+}
 
 /** Types a command, and returns what is replied to it. */
 async function command(page, line) {
@@ -262,6 +284,47 @@ test("keys with blank names can be seen and opened", async () => {
   }
 });
 
+test("a large value is searched, and a stream is shown newest first with its groups", async () => {
+  const { page } = admin;
+  await send("RPUSH", "long-list", ...Array.from({ length: 700 }, (_, at) => `item-${at}.`));
+  for (const id of ["1-1", "2-1"]) await send("XADD", "orders", id, "state", "new");
+  await send("XGROUP", "CREATE", "orders", "billing", "0");
+  await until("the replica to have the last write", async () => {
+    const response = await page.request.get(`${cluster.url}/v1/instances/${INSTANCE}/value?key=orders`);
+    return (await response.json()).groups;
+  });
+  await go(page, `instances/${INSTANCE}/data?key=long-list`);
+  const search = page.getByRole("searchbox", { name: "Search in the value" });
+  await search.fill("-654.");
+  await search.press("Enter");
+  await page.getByText("1 match, all searched").waitFor();
+  await page.getByRole("button", { name: "item-654." }).waitFor();
+
+  await go(page, `instances/${INSTANCE}/data?key=orders`);
+  const first = page.locator(".elements tbody tr").first();
+  await first.getByText("2-1").waitFor();
+  await page.getByRole("rowheader", { name: "billing" }).waitFor();
+  await page.getByRole("button", { name: "Oldest first" }).click();
+  await first.getByText("1-1").waitFor();
+});
+
+test("a parameter is found and explained, and a mistyped name gets a suggestion", async () => {
+  const { page } = admin;
+  await go(page, `instances/${INSTANCE}/settings`);
+  await page.getByRole("searchbox", { name: /^Find a parameter/ }).fill("maxmemory-policy");
+  const row = page.getByRole("row", { name: /^maxmemory-policy / });
+  await row.getByRole("button", { name: "Change…" }).click();
+  await dialog(page)
+    .getByText(/^Allowed: .*allkeys-lru/)
+    .waitFor();
+  await page.keyboard.press("Escape");
+  await page.getByRole("button", { name: "Set a parameter…" }).click();
+  await dialog(page).locator("input[name=parameter]").fill("maxmemory-polcy");
+  await fill(dialog(page), { Value: "noeviction" });
+  await dialog(page).getByRole("button", { name: "Save" }).click();
+  await dialog(page).getByRole("alert").filter({ hasText: "maxmemory-policy" }).waitFor();
+});
+
 test("the master is killed, and the chart shows what happened", async () => {
   const { page } = admin;
   await go(page, `instances/${INSTANCE}?range=15m`);
@@ -300,19 +363,61 @@ test("a deleted key comes back, as of a moment", async () => {
   await shows(page, "hello");
 });
 
-test("a viewer sees everything, and changes nothing", async () => {
+test("operations are listed, and one is cancelled", async () => {
   const { page } = admin;
-  await go(page, "people");
-  await page.getByRole("button", { name: "Add a person…" }).click();
-  await fill(dialog(page), { Name: "vera" });
-  await dialog(page).getByRole("button", { name: "Add", exact: true }).click();
-  const link = await dialog(page).getByText("#sign-in=").innerText();
-  await page.keyboard.press("Escape");
+  await go(page, "operations");
+  await page.getByRole("table", { name: "Operations" }).getByText("done", { exact: true }).first().waitFor();
 
-  const viewer = await newPage(browser);
-  await viewer.page.goto(link);
-  await viewer.page.getByRole("button", { name: "Not now" }).click();
-  await viewer.page.getByRole("link", { name: INSTANCE, exact: true }).first().waitFor();
+  // The test plays an operation that waits until it is cancelled.
+  const [real] = await api(page, "/v1/operations");
+  const played = { ...real, state: "running", doing: "waits for host b", ended_ms: null, can_cancel: true };
+  await page.route("**/v1/operations?*", (route) => route.fulfill({ json: [played] }));
+  await page.route(`**/v1/operations/${played.id}/cancel`, (route) =>
+    route.fulfill({ json: Object.assign(played, { state: "cancelled", can_cancel: false }) }),
+  );
+  await go(page, `instances/${INSTANCE}`);
+  await page.getByText("Waits for host b").waitFor();
+  await page.getByRole("button", { name: "Cancel…" }).click();
+  await dialog(page).getByRole("button", { name: "Stop the operation" }).click();
+  await page.getByRole("table", { name: "Operations" }).getByText("cancelled", { exact: true }).waitFor();
+  await page.unrouteAll();
+});
+
+test("an administrator of one instance changes its alarms, and is offered nothing about the cluster", async () => {
+  const { page, errors, close } = await newUser("otto", "Administrator", INSTANCE);
+  for (const name of ["New instance", "Hosts", "Users", "Settings"]) {
+    assert.equal(await page.getByRole("link", { name, exact: true }).count(), 0, name);
+  }
+  const row = page.getByRole("table", { name: "Rules" }).getByRole("row", { name: /^memory-high / });
+  await go(page, `instances/${INSTANCE}/alarms`);
+  await row.getByRole("button", { name: "Change…" }).click();
+  await fill(dialog(page), { Threshold: "70" });
+  await dialog(page).getByRole("button", { name: "Save" }).click();
+  await row.getByText("at least 70 %").waitFor();
+  await go(page, "alarms");
+  await row.getByText("at least 90 %").waitFor();
+  assert.equal(await row.getByRole("button").count(), 0);
+  assert.deepEqual(errors, []);
+  await close();
+});
+
+test("the console works below the path of a reverse proxy", async (context) => {
+  const proxy = await startReverseProxy(cluster, "/db/pollux");
+  context.after(proxy.stop);
+  const { page, errors, close } = await newPage(browser);
+  await page.goto(`${proxy.url}/`);
+  await fill(page.locator("form"), { Name: "admin", Password: PASSWORD });
+  await page.getByRole("button", { name: "Sign in", exact: true }).click();
+  await page.getByRole("link", { name: "Hosts", exact: true }).click();
+  assert.equal(page.url(), `${proxy.url}/console/hosts`);
+  await page.reload();
+  await page.getByRole("heading", { name: "Config servers" }).waitFor();
+  assert.deepEqual(errors, []);
+  await close();
+});
+
+test("a viewer sees everything, and changes nothing", async () => {
+  const viewer = await newUser("vera", "Viewer");
   assert.equal(await viewer.page.getByRole("link", { name: "New instance" }).count(), 0);
   const offered = /…$|^Create|^Delete\b|^Remove|^Change|^Switch|^Compare|^Back up|^End$/;
   for (const path of PAGES.filter((path) => !path.includes("account"))) {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { connection, sentence, url } from "../../crates/console/web/js/core/api.js";
+import { connection, rootOf, sentence, url } from "../../crates/console/web/js/core/api.js";
 import * as bytes from "../../crates/console/web/js/core/bytes.js";
 import { isSecret, replyText, wordsOf } from "../../crates/console/web/js/core/command-line.js";
 import { stateBefore } from "../../crates/console/web/js/core/events.js";
@@ -33,6 +33,14 @@ test("the button of an event restores what its command restores", () => {
     ],
     [event("--op 1-47"), { target: { op: "1-47" } }],
     ["instance a deleted", null],
+  ]);
+});
+
+test("the path of a reverse proxy is found in the address of a file", () => {
+  check(rootOf, [
+    ["http://example.com/console/files/1f/js/core/api.js", ""],
+    ["https://example.com/db/pollux/console/files/1f/js/core/api.js", "/db/pollux"],
+    ["https://example.com/console/console/files/1f/js/core/api.js", "/console"],
   ]);
 });
 

@@ -293,6 +293,31 @@ declare namespace Api {
     bandwidth: number;
   }
 
+  interface ParameterInfo {
+    name: string;
+    description: string;
+    kind: string;
+    allowed: string;
+    default: string;
+    choices: string[];
+  }
+  interface OperationStatus {
+    id: number;
+    kind: string;
+    instance: string | null;
+    description: string;
+    by: string;
+    state: "running" | "cancelling" | "done" | "failed" | "cancelled";
+    phase: string;
+    percent: number;
+    doing: string;
+    begun_ms: number;
+    ended_ms: number | null;
+    can_cancel: boolean;
+    result: unknown;
+    error: ApiError | null;
+  }
+
   // ---- backups
   interface BackupPolicy {
     store: string;
@@ -392,6 +417,15 @@ declare namespace Api {
     items: Items;
     cursor: string;
     cut?: CutItem[];
+    groups?: StreamGroup[];
+    scanned?: number;
+  }
+  interface StreamGroup {
+    name: Bytes;
+    consumers: number;
+    pending: number;
+    last_delivered_id: string;
+    lag?: number | null;
   }
   interface CutItem {
     item: number;
@@ -548,6 +582,7 @@ declare namespace Api {
     over: Alarm[];
     rules: AlarmRule[];
     silences: Silence[];
+    instance_rules?: AlarmRule[];
   }
   interface AlarmRule {
     name: string;
@@ -557,6 +592,8 @@ declare namespace Api {
     threshold?: number | null;
     unit: string;
     seconds: number;
+    per_instance?: boolean;
+    instance?: string;
   }
   interface ChangeAlarm {
     on?: boolean;
@@ -564,6 +601,7 @@ declare namespace Api {
     seconds?: number;
     severity?: Severity;
     default?: boolean;
+    instance?: string;
   }
   interface Contact {
     id: number;
@@ -573,12 +611,14 @@ declare namespace Api {
     severity: Severity;
     trouble?: string | null;
     format?: string;
+    instances?: string[];
   }
   interface AddContact {
     webhook?: string;
     format?: string;
     headers?: Record<string, string>;
     email?: string;
+    instances?: string[];
     severity: Severity;
     name?: string;
   }

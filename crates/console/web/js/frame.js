@@ -4,12 +4,12 @@ import * as feeds from "./core/feeds.js";
 import * as format from "./core/format.js";
 import * as prefs from "./core/prefs.js";
 import { link, place } from "./core/router.js";
-import { may, person, setSession } from "./core/session.js";
+import { person, setSession } from "./core/session.js";
 import { h, part } from "./core/view.js";
 import { signOut } from "./api/people.js";
 import { InstanceHead } from "./instance-head.js";
-import { pageAt } from "./pages.js";
-import { fault, loading } from "./parts/basics.js";
+import { PAGES, mayOpen, pageAt } from "./pages.js";
+import { empty, fault, loading } from "./parts/basics.js";
 import { Dialogs, closeAll } from "./parts/dialog.js";
 import { iconButton } from "./parts/icon-button.js";
 import { icon, logo } from "./parts/icon.js";
@@ -18,17 +18,6 @@ import { Toasts, toastError } from "./parts/toast.js";
 
 /** A server that does not answer for this long is worth a word. */
 const STALE_MS = 8000;
-
-/** @type {[group: string, label: string, path: string, picture: string, role: Api.Role][]} */
-const MENU = [
-  ["instances", "Instances", "/", "instances", "viewer"],
-  ["alarms", "Alarms", "/alarms", "alarm", "viewer"],
-  ["events", "Events", "/events", "events", "viewer"],
-  ["hosts", "Hosts", "/hosts", "host", "viewer"],
-  ["people", "People", "/people", "people", "administrator"],
-  ["audit", "Audit log", "/audit", "audit", "operator"],
-  ["settings", "Settings", "/settings", "settings", "administrator"],
-];
 
 /** @type {View.Make<{}>} */
 export const Frame = (self) => {
@@ -80,7 +69,11 @@ export const Frame = (self) => {
         isOfInstance && name
           ? part(InstanceHead, { name, page: /** @type {import("./pages.js").Page} */ (found?.page) }, `head ${name}`)
           : null,
-        found ? part(Loader, { found, query }, `${found.page.path} ${name ?? ""}`) : nowhere(),
+        !found
+          ? nowhere()
+          : mayOpen(found.page)
+            ? part(Loader, { found, query }, `${found.page.path} ${name ?? ""}`)
+            : forbidden(found.page),
       ),
       part(Toasts, {}, "toasts"),
       part(Dialogs, {}, "dialogs"),
@@ -103,6 +96,15 @@ const nowhere = () =>
     h("p", null, h("a", { class: "button", href: link("/") }, "All instances")),
   );
 
+/** @param {import("./pages.js").Page} page */
+const forbidden = ({ title, tab, only }) =>
+  h(
+    "div",
+    { class: "page", key: "forbidden" },
+    tab ? null : h("h1", null, title),
+    empty("You may not open this page", `It is for ${only?.who}. An administrator can change your rights.`),
+  );
+
 /** @returns {View.Child} */
 function outdated() {
   const { status } = feeds;
@@ -123,7 +125,7 @@ function outdated() {
 function menu(group, close) {
   const raised = (feeds.alarms.value?.raised ?? []).filter((alarm) => !alarm.silenced);
   const worst = raised.some((alarm) => alarm.severity === "critical") ? "down" : "look";
-  const entry = (/** @type {typeof MENU[0]} */ [key, label, path, picture]) =>
+  const entry = (/** @type {import("./pages.js").Page} */ { group: key, title, path, icon: picture = "" }) =>
     h(
       "li",
       { key },
@@ -131,13 +133,13 @@ function menu(group, close) {
         "a",
         { href: link(path), "aria-current": key === group ? "page" : null },
         icon(picture),
-        h("span", null, label),
+        h("span", null, title),
         key === "alarms" && raised.length > 0
           ? h("b", { class: ["count", worst], "aria-label": `${raised.length} raised` }, format.count(raised.length))
           : null,
       ),
     );
-  const entries = MENU.filter(([, , , , role]) => may(role)).map(entry);
+  const entries = PAGES.filter((page) => page.icon && mayOpen(page)).map(entry);
   return [
     h("div", { class: "shade", onclick: close }),
     h(

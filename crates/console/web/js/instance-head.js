@@ -2,9 +2,8 @@
 import * as feeds from "./core/feeds.js";
 import * as health from "./core/health.js";
 import { go, link } from "./core/router.js";
-import { seesData } from "./core/session.js";
 import { h } from "./core/view.js";
-import { PAGES } from "./pages.js";
+import { PAGES, mayOpen } from "./pages.js";
 import { badge, copyable, empty, loading, tag } from "./parts/basics.js";
 
 /** @type {View.Make<{ name: string, page: import("./pages.js").Page }>} */
@@ -29,7 +28,7 @@ export const InstanceHead = (self) => {
       );
     }
     const word = health.wordOf(instance, feeds.alarms.value?.raised ?? []);
-    const tabs = PAGES.filter((one) => one.tab && (!one.needsData || seesData()));
+    const tabs = PAGES.filter((one) => one.tab && mayOpen(one));
     const tabLink = (/** @type {import("./pages.js").Page} */ one) =>
       h(
         "li",

@@ -1,5 +1,6 @@
 // Which page is at which address. Each is fetched when somebody goes there.
 import { match } from "./core/router.js";
+import { isLimited, may, mayForCluster, seesData } from "./core/session.js";
 
 /**
  * @typedef {object} PageProps
@@ -12,13 +13,25 @@ import { match } from "./core/router.js";
  * @property {() => Promise<{ Page: View.Make<PageProps> }>} load
  * @property {string} [group] the entry of the menu that it belongs to
  * @property {string} [tab] of an instance
- * @property {boolean} [needsData] only for people who may see keys and values
+ * @property {string} [icon] of a page that is in the menu
+ * @property {Audience} [only] who may open the page; without it, every user
+ *
+ * @typedef {{ who: string, includesUser: () => boolean }} Audience
  */
+
+/** @type {Audience} */
+const DATA = { who: "users who may see keys and values", includesUser: seesData };
+/** @type {Audience} */
+const CLUSTER = { who: "users who are not limited to some instances", includesUser: () => !isLimited() };
+/** @type {Audience} */
+const OPERATORS = { who: "operators and administrators", includesUser: () => may("operator") };
+/** @type {Audience} */
+const ADMINS = { who: "administrators of the whole cluster", includesUser: () => mayForCluster("administrator") };
 
 /** @type {Page[]} */
 export const PAGES = [
-  { path: "/", title: "Instances", group: "instances", load: () => import("./pages/overview.js") },
-  { path: "/new", title: "New instance", group: "instances", load: () => import("./pages/create.js") },
+  { path: "/", title: "Instances", group: "instances", icon: "instances", load: () => import("./pages/overview.js") },
+  { path: "/new", title: "New instance", group: "instances", only: ADMINS, load: () => import("./pages/create.js") },
   { path: "/deleted", title: "Recycle bin", group: "instances", load: () => import("./pages/deleted.js") },
   { path: "/instances/{name}", title: "Overview", tab: "Overview", load: () => import("./pages/instance.js") },
   { path: "/instances/{name}/charts", title: "Charts", tab: "Charts", load: () => import("./pages/charts.js") },
@@ -26,23 +39,24 @@ export const PAGES = [
     path: "/instances/{name}/data",
     title: "Data",
     tab: "Data",
-    needsData: true,
+    only: DATA,
     load: () => import("./pages/data.js"),
   },
   {
     path: "/instances/{name}/commands",
     title: "Command line",
     tab: "Command line",
-    needsData: true,
+    only: DATA,
     load: () => import("./pages/commands.js"),
   },
   {
     path: "/instances/{name}/usage",
     title: "Usage",
     tab: "Usage",
-    needsData: true,
+    only: DATA,
     load: () => import("./pages/usage.js"),
   },
+  { path: "/instances/{name}/alarms", title: "Alarms", tab: "Alarms", load: () => import("./pages/alarms.js") },
   { path: "/instances/{name}/backups", title: "Backups", tab: "Backups", load: () => import("./pages/backups.js") },
   { path: "/instances/{name}/access", title: "Access", tab: "Access", load: () => import("./pages/access.js") },
   {
@@ -51,15 +65,53 @@ export const PAGES = [
     tab: "Settings",
     load: () => import("./pages/instance-settings.js"),
   },
-  { path: "/alarms", title: "Alarms", group: "alarms", load: () => import("./pages/alarms.js") },
-  { path: "/events", title: "Events", group: "events", load: () => import("./pages/events.js") },
-  { path: "/hosts", title: "Hosts", group: "hosts", load: () => import("./pages/hosts.js") },
-  { path: "/hosts/{name}", title: "Host", group: "hosts", load: () => import("./pages/host.js") },
-  { path: "/people", title: "People", group: "people", load: () => import("./pages/people.js") },
-  { path: "/audit", title: "Audit log", group: "audit", load: () => import("./pages/audit.js") },
-  { path: "/settings", title: "Settings", group: "settings", load: () => import("./pages/settings.js") },
+  { path: "/alarms", title: "Alarms", group: "alarms", icon: "alarm", load: () => import("./pages/alarms.js") },
+  {
+    path: "/operations",
+    title: "Operations",
+    group: "operations",
+    icon: "refresh",
+    load: () => import("./pages/operations.js"),
+  },
+  { path: "/events", title: "Events", group: "events", icon: "events", load: () => import("./pages/events.js") },
+  {
+    path: "/hosts",
+    title: "Hosts",
+    group: "hosts",
+    icon: "host",
+    only: CLUSTER,
+    load: () => import("./pages/hosts.js"),
+  },
+  { path: "/hosts/{name}", title: "Host", group: "hosts", only: CLUSTER, load: () => import("./pages/host.js") },
+  {
+    path: "/people",
+    title: "Users",
+    group: "users",
+    icon: "people",
+    only: ADMINS,
+    load: () => import("./pages/people.js"),
+  },
+  {
+    path: "/audit",
+    title: "Audit log",
+    group: "audit",
+    icon: "audit",
+    only: OPERATORS,
+    load: () => import("./pages/audit.js"),
+  },
+  {
+    path: "/settings",
+    title: "Settings",
+    group: "settings",
+    icon: "settings",
+    only: ADMINS,
+    load: () => import("./pages/settings.js"),
+  },
   { path: "/account", title: "Your account", group: "", load: () => import("./pages/account.js") },
 ];
+
+/** @param {Page} page */
+export const mayOpen = (page) => page.only?.includesUser() ?? true;
 
 /** @param {string} path */
 export function pageAt(path) {

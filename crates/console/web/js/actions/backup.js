@@ -1,6 +1,8 @@
 // Backups and recovery: nothing is replaced before somebody has seen what would happen.
 import * as instances from "../api/instances.js";
+import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
+import { isLimited, person, seesData } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
@@ -63,18 +65,22 @@ function restoreFields(name) {
   const isNew = (/** @type {Values} */ { into }) => into === "new";
   const isKeys = (/** @type {Values} */ { into }) => into === "keys";
   const inPlace = "Clients get the former data at the same address. What is there now is kept for a day.";
+  // A user who is limited to some instances can restore only into a free name among those.
+  const newName = isLimited() ? person().instances.find((own) => !feeds.instance(own)) : `${name}-restored`;
+  /** @type {[string, string, string][]} */
+  const ways = [
+    ["new", "Into a new instance", "The running one is not touched. Look at the data first, then decide."],
+    ["keys", "Some keys only", "Keys that fit a pattern become what they were. All others stay."],
+    ["in-place", "In the place of the running instance", inPlace],
+  ];
   return [
     {
       name: "into",
       label: "Where the data goes",
       type: "choice",
-      options: [
-        ["new", "Into a new instance", "The running one is not touched. Look at the data first, then decide."],
-        ["keys", "Some keys only", "Keys that fit a pattern become what they were. All others stay."],
-        ["in-place", "In the place of the running instance", inPlace],
-      ],
+      options: ways.filter(([way]) => way !== "new" || newName),
     },
-    { name: "name", label: "Name of the new instance", initial: `${name}-restored`, mono: true, when: isNew },
+    { name: "name", label: "Name of the new instance", initial: newName, mono: true, when: isNew },
     {
       name: "port",
       label: "Port",
@@ -228,6 +234,7 @@ export const changePolicy = (name, policy, done) =>
         mono: true,
         placeholder: "s3://bucket/prefix",
         hint: "A bucket, shared:/path for a directory that all hosts see, or empty: on the hosts themselves. Only a store elsewhere survives the loss of all hosts.",
+        when: () => seesData() && !isLimited(),
       },
       {
         name: "schedule",

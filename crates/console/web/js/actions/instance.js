@@ -3,6 +3,7 @@ import * as instances from "../api/instances.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { go, link } from "../core/router.js";
+import { isLimited } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { note } from "../parts/basics.js";
 import { act, ask } from "../parts/form.js";
@@ -105,6 +106,8 @@ export function drill(instance) {
           ["host", "The master's host", "All nodes on it stop for a while."],
           ["zone", "The master's zone", "All hosts of the zone stop for a while."],
         ],
+        // A host or zone has nodes of other instances, too.
+        when: () => !isLimited(),
       },
       {
         name: "seconds",

@@ -2,7 +2,7 @@
 import * as instances from "../api/instances.js";
 import * as format from "../core/format.js";
 import { h } from "../core/view.js";
-import { note } from "../parts/basics.js";
+import { note, prose } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
 import { FORCE, effectsOf } from "./fit.js";
 
@@ -36,48 +36,63 @@ export const durability = (instance, done) =>
   });
 
 /**
- * Gives a parameter a value, or its default.
+ * Gives a parameter a value. For a mistyped name, the config server suggests the nearest one.
  * @param {string} name
- * @param {Record<string, string>} known
- * @param {string | null} parameter `null`: any
+ * @param {Api.ParameterInfo[]} described
+ * @param {{ parameter: string, value: string } | null} chosen `null`: the user types the name
  * @param {() => void} done
  */
-export const parameter = (name, known, parameter, done) =>
-  ask(parameter ? `Change ${parameter}` : "Set a parameter", {
+export function parameter(name, described, chosen, done) {
+  const find = (/** @type {string} */ text) => described.find((one) => one.name === text.toLowerCase());
+  const nameOf = (/** @type {import("../parts/form.js").Values} */ values) =>
+    chosen?.parameter ?? String(values.parameter).trim();
+  const initial = chosen && chosen.value !== "(hidden)" ? chosen.value : "";
+  const choices = (chosen && find(chosen.parameter)?.choices) ?? [];
+  const isChoice = choices.includes(initial);
+  return ask(chosen ? `Change ${chosen.parameter}` : "Set a parameter", {
     fields: [
-      ...(parameter
-        ? []
-        : [
-            /** @type {import("../parts/form.js").Field} */ ({
-              name: "parameter",
-              label: "Parameter",
-              mono: true,
-              suggestions: Object.keys(known),
-              hint: "A name of redis.conf.",
-            }),
-          ]),
+      {
+        name: "parameter",
+        label: "Parameter",
+        mono: true,
+        suggestions: described.map((one) => one.name),
+        hint: "A name of redis.conf.",
+        when: () => !chosen,
+      },
       {
         name: "value",
         label: "Value",
-        initial: parameter && known[parameter] !== "(hidden)" ? (known[parameter] ?? "") : "",
+        initial,
         mono: true,
-        optional: true,
+        ...(isChoice ? { type: "select", options: choices.map((choice) => [choice, choice]) } : { optional: true }),
         hint: "It holds for all nodes at once, and after each failover.",
       },
     ],
     below: (values) => {
-      const which = parameter ?? String(values.parameter).trim();
-      const isAboutMemory = /^maxmemory(-policy)?$/i.test(which) && values.value !== "";
-      return isAboutMemory ? effectsOf(name, { set: { [which]: String(values.value) } }) : null;
+      const about = find(nameOf(values));
+      const isAboutMemory = /^maxmemory(-policy)?$/i.test(nameOf(values)) && values.value !== "";
+      return [
+        about ? parameterFacts(about) : null,
+        isAboutMemory ? effectsOf(name, { set: { [nameOf(values)]: String(values.value) } }) : null,
+      ];
     },
     submit: "Save",
     run: async (values) => {
-      const which = parameter ?? String(values.parameter).trim();
-      const { effects = [] } = await instances.change(name, { set: { [which]: String(values.value) } });
+      const { effects = [] } = await instances.change(name, { set: { [nameOf(values)]: String(values.value) } });
       done();
-      return [`${which} is changed on all nodes.`, ...effects].join(" ");
+      return [`${nameOf(values)} is changed on all nodes.`, ...effects].join(" ");
     },
   });
+}
+
+/** @param {Api.ParameterInfo} about */
+const parameterFacts = (about) =>
+  note(
+    "info",
+    h("p", null, prose(about.description)),
+    h("p", null, "Allowed: ", prose(about.allowed)),
+    h("p", null, "Default: ", about.default ? h("code", null, about.default) : "empty"),
+  );
 
 /**
  * @param {string} name

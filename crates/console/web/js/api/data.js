@@ -10,7 +10,7 @@ import { get, post } from "../core/api.js";
 export const keys = (name, what, signal) => get("/v1/instances/{name}/keys", { ...what, name }, signal);
 /**
  * @param {string} name
- * @param {{ db?: number, key: Api.Bytes, cursor?: string, limit?: number }} what
+ * @param {{ db?: number, key: Api.Bytes, cursor?: string, limit?: number, find?: Api.Bytes, newest?: boolean }} what
  * @param {AbortSignal} [signal]
  * @returns {Promise<Api.ValuePage>}
  */

@@ -58,6 +58,8 @@ export const drill = (name, request) => post("/v1/instances/{name}/drill", { nam
 export const compare = (/** @type {string} */ name) => post("/v1/instances/{name}/verify", { name }, {});
 /** @returns {Promise<Api.Spec[]>} */
 export const specs = () => get("/v1/specs");
+/** @returns {Promise<Api.ParameterInfo[]>} */
+export const parameters = () => get("/v1/parameters");
 
 // ---- backups
 
@@ -97,6 +99,18 @@ export const deleted = () => get("/v1/deleted");
 export const undelete = (name, change) => post("/v1/deleted/{name}", { name }, change);
 /** @returns {Promise<any>} */
 export const purge = (/** @type {string} */ name) => remove("/v1/deleted/{name}", { name });
+
+// ---- operations
+
+/**
+ * Newest first.
+ * @param {string} instance empty: all operations
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<Api.OperationStatus[]>}
+ */
+export const operations = (instance, signal) => get("/v1/operations", { instance }, signal);
+/** @returns {Promise<Api.OperationStatus>} */
+export const cancel = (/** @type {number} */ id) => post("/v1/operations/{id}/cancel", { id }, {});
 
 // ---- hosts
 

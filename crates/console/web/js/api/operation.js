@@ -1,5 +1,5 @@
-// Requests about figures, alarms, the audit log, and who may connect.
-import { get, patch, post, put, remove } from "../core/api.js";
+// Requests about metrics, alarms, the audit log, and who may connect.
+import { ROOT, get, patch, post, put, remove } from "../core/api.js";
 
 /**
  * @param {{ subjects: string[], names: string[], from_ms: number, to_ms: number, points: number }} what
@@ -44,7 +44,7 @@ export const setMail = (/** @type {Api.MailServer} */ server) => put("/v1/mail",
 // ---- audit log
 
 /** Where it can be downloaded as JSON lines. */
-export const AUDIT_PATH = "/v1/audit";
+export const AUDIT_PATH = `${ROOT}/v1/audit`;
 /**
  * Newest first.
  * @param {{ before?: number, limit?: number, from_ms?: number, to_ms?: number, who?: string, instance?: string }} what

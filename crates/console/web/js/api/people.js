@@ -1,5 +1,5 @@
-// Requests about people, programs, and how they sign in.
-import { Failure, get, post, put, remove } from "../core/api.js";
+// Requests about users, programs, and how they sign in.
+import { Failure, ROOT, get, post, put, remove } from "../core/api.js";
 
 /** @returns {Promise<Api.SessionStatus>} */
 export const session = () => get("/v1/session");
@@ -10,7 +10,7 @@ export const signIn = (/** @type {Api.SignIn} */ proof) => post("/v1/session", {
 /** @returns {Promise<any>} */
 export const signOut = () => remove("/v1/session");
 /** Where the button for OpenID Connect leads. */
-export const OPENID_PATH = "/v1/session/openid";
+export const OPENID_PATH = `${ROOT}/v1/session/openid`;
 
 /** @returns {Promise<Api.Person[]>} */
 export const people = () => get("/v1/people");

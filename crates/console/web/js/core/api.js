@@ -6,6 +6,15 @@ import { hear } from "./clock.js";
 /** Longest wait for an answer. A failover may take some seconds; what takes longer is a job. */
 const TIMEOUT_MS = 60_000;
 
+/**
+ * The path below which a reverse proxy serves the console, taken from the address of one of its files. Usually empty.
+ * @param {string} address
+ */
+export const rootOf = (address) => /^(.*)\/console\/files\//.exec(new URL(address).pathname)?.[1] ?? "";
+
+/** Goes before the path of every request and page. */
+export const ROOT = rootOf(import.meta.url);
+
 /** Why a request has failed, for a person. */
 export class Failure extends Error {
   /**
@@ -66,7 +75,7 @@ async function request(method, address, body, signal) {
   const deadline = AbortSignal.timeout(TIMEOUT_MS);
   let response;
   try {
-    response = await fetch(address, {
+    response = await fetch(ROOT + address, {
       method,
       headers,
       body: body === undefined ? undefined : JSON.stringify(body),

@@ -1,9 +1,9 @@
 // Addresses of pages: /console/instances/shop/data?match=user:*
 // A page is a module that is fetched when somebody goes there.
-import { url } from "./api.js";
+import { ROOT, url } from "./api.js";
 
 /** Before the path of each page. */
-export const BASE = "/console";
+export const BASE = `${ROOT}/console`;
 
 /**
  * @typedef {object} Place

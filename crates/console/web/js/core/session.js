@@ -26,6 +26,15 @@ export function may(role) {
   return session.status !== null && RANKS[session.status.person.role] >= RANKS[role];
 }
 
+/** Whether the user is limited to some instances. */
+export const isLimited = () => session.status !== null && session.status.person.instances.length > 0;
+
+/**
+ * Like `may`, for actions that affect the whole cluster. A user who is limited to some instances may do none of these.
+ * @param {Api.Role} role
+ */
+export const mayForCluster = (role) => may(role) && !isLimited();
+
 export const seesData = () => session.status !== null && session.status.person.sees_data;
 
 /**

@@ -4,7 +4,7 @@ import * as instances from "../api/instances.js";
 import * as operation from "../api/operation.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
-import { may, obstacle } from "../core/session.js";
+import { isLimited, may, obstacle } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, button, facts, note, prose, section, shown, tag } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
@@ -20,7 +20,7 @@ const lines = (text) =>
 export const Page = (self, { values: { name } }) => {
   const settings = feed(self, () => instances.settings(name), 15_000);
   const access = feed(self, () => operation.access(name), 15_000);
-  const groups = feed(self, () => operation.groups(), 30_000);
+  const groups = feed(self, () => (isLimited() ? Promise.resolve({}) : operation.groups()), 30_000);
   const again = () => {
     void access.now();
     void groups.now();
@@ -77,15 +77,16 @@ export const Page = (self, { values: { name } }) => {
                   : null,
             },
           ),
-          section(
-            "Groups",
-            shown(groups, (found) => groupTable(found, again)),
-            {
-              flush: true,
-              about: "Networks under a name, for all instances",
-              actions: isAdmin ? button("New group…", () => editGroup(null, [], again), { small: true }) : null,
-            },
-          ),
+          !isLimited() &&
+            section(
+              "Groups",
+              shown(groups, (found) => groupTable(found, again)),
+              {
+                flush: true,
+                about: "Networks under a name, for all instances",
+                actions: isAdmin ? button("New group…", () => editGroup(null, [], again), { small: true }) : null,
+              },
+            ),
         ),
       ),
     );

@@ -1,14 +1,15 @@
-// Alarms: those that hold, the rules behind them, who is told, and what is silent for a while.
+// Alarms of the cluster or of one instance: raised and ended alarms, rules, contacts and silences.
 import * as operation from "../api/operation.js";
 import * as clock from "../core/clock.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
-import { link, setQuery } from "../core/router.js";
-import { may } from "../core/session.js";
+import { link } from "../core/router.js";
+import { may, mayForCluster } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, button, empty, note, prose, section, shown, tag, when } from "../parts/basics.js";
 import { act, ask } from "../parts/form.js";
+import { instanceSelect } from "../parts/instance-select.js";
 import { table } from "../parts/table.js";
 
 /** @type {Record<Api.Severity, "well" | "look" | "down" | "idle">} */
@@ -26,67 +27,65 @@ const severityBadge = (severity) => badge(MARKS[severity], severity);
 export const Page = (self) => {
   feeds.alarms.use(self);
   feeds.status.use(self);
-  const contacts = feed(self, () => (may("operator") ? operation.contacts() : Promise.resolve([])), 15_000);
+  const contacts = feed(self, () => (mayForCluster("operator") ? operation.contacts() : Promise.resolve([])), 15_000);
   const again = () => {
     void feeds.alarms.now();
     void contacts.now();
   };
-  return ({ query }) => {
-    const name = query.get("instance") ?? "";
-    const content = (/** @type {Api.Alarms} */ alarms) => [
-      raised(name ? alarms.raised.filter((one) => one.instance === name) : alarms.raised, name, again),
-      alarms.silences.length > 0
-        ? section("Silences", silences(alarms.silences, again), {
+  return ({ values, query }) => {
+    const name = values.name ?? query.get("instance") ?? "";
+    const isOwn = (/** @type {Api.Alarm} */ alarm) => !name || alarm.instance === name;
+    const receives = (/** @type {Api.Contact} */ { instances = [] }) =>
+      !name || instances.length === 0 || instances.includes(name);
+    const content = (/** @type {Api.Alarms} */ alarms) => {
+      const silent = alarms.silences.filter((one) => !name || !one.instance || one.instance === name);
+      const over = alarms.over.filter(isOwn);
+      return [
+        raised(alarms.raised.filter(isOwn), again),
+        silent.length > 0 &&
+          section("Silences", silences(silent, again), {
             flush: true,
-            about: "Nobody is told of these alarms",
-          })
-        : null,
-      may("operator") &&
-        section(
-          "Who is told",
-          shown(contacts, (found) => contactTable(found, again)),
-          {
-            flush: true,
-            actions: may("administrator")
-              ? button("Add…", () => addContact(again), { small: true, icon: "plus" })
-              : null,
-          },
-        ),
-      section("Rules", ruleTable(alarms.rules, again), { flush: true, about: "What raises an alarm" }),
-      alarms.over.length > 0 ? section("Over", overTable(alarms.over), { flush: true }) : null,
-    ];
-    return h(
+            about: "No messages are sent about these alarms",
+          }),
+        mayForCluster("operator") &&
+          section(
+            "Contacts",
+            shown(contacts, (found) => contactTable(found.filter(receives), again)),
+            {
+              flush: true,
+              about: name ? `Who receives the alarms of ${name}` : "Who receives alarms",
+              actions:
+                may("administrator") && button("Add…", () => addContact(name, again), { small: true, icon: "plus" }),
+            },
+          ),
+        section("Rules", ruleTable(alarms, name, again), {
+          flush: true,
+          about: name ? `A change here applies to ${name} only` : "What raises an alarm",
+        }),
+        over.length > 0 && section("Over", overTable(over), { flush: true }),
+      ];
+    };
+    const title = h(
       "div",
-      { class: "page" },
-      h("div", { class: "title" }, h("h1", null, "Alarms")),
-      shown(feeds.alarms, content, 8),
+      { class: "title" },
+      h("h1", null, "Alarms"),
+      h("div", { class: "actions" }, instanceSelect(name)),
     );
+    return h("div", { class: "page" }, values.name ? null : title, shown(feeds.alarms, content, 8));
   };
 };
 
 /**
  * @param {Api.Alarm[]} alarms
- * @param {string} name
  * @param {() => void} again
  */
-function raised(alarms, name, again) {
-  const filter = name
-    ? h(
-        "p",
-        null,
-        `Only those of ${name} are shown. `,
-        button("Show all", () => setQuery({ instance: null }), { small: true }),
-      )
-    : null;
+function raised(alarms, again) {
   if (alarms.length === 0)
-    return [
-      filter,
-      h(
-        "section",
-        { class: "panel" },
-        empty("No alarm is raised", "All is well. The rules below say what is watched."),
-      ),
-    ];
+    return h(
+      "section",
+      { class: "panel" },
+      empty("No alarm is raised", "All is well. The rules below say what is watched."),
+    );
   const one = (/** @type {Api.Alarm} */ alarm) =>
     h(
       "li",
@@ -113,7 +112,7 @@ function raised(alarms, name, again) {
         ? button("Silence…", () => silence(alarm.rule, alarm.instance ?? "", again), { small: true })
         : null,
     );
-  return [filter, h("ul", { class: "alarms" }, alarms.map(one))];
+  return h("ul", { class: "alarms" }, alarms.map(one));
 }
 
 /**
@@ -196,22 +195,22 @@ function contactTable(rows, again) {
   const remove = (/** @type {Api.Contact} */ one) =>
     ask(`Remove ${one.to}${one.name ? ` (${one.name})` : ""}`, {
       fields: [],
-      about: () => h("p", null, "Nobody there is told of alarms any more."),
+      about: () => h("p", null, "This contact receives no more alarms."),
       submit: "Remove",
       danger: true,
       run: async () => void (await operation.removeContact(one.id), again()),
     });
   return table({
-    label: "Who is told",
+    label: "Contacts",
     rows,
     key: (one) => one.id,
-    empty:
-      "Nobody is told of alarms. Add a webhook or an email address, so that you hear of them before your users do.",
+    empty: "Nobody receives these alarms. Add a webhook or an email address.",
     columns: [
       { title: "Name", show: (one) => one.name || "–" },
       { title: "Kind", show: (one) => (one.format ? `${one.kind} (${one.format})` : one.kind) },
       { title: "To", name: true, class: "wide", show: (one) => one.to },
       { title: "From severity", show: (one) => one.severity },
+      { title: "Instances", class: "wide", show: (one) => one.instances?.join(", ") || "all" },
       {
         title: "State",
         class: "wide",
@@ -261,9 +260,12 @@ function options(format, header) {
   };
 }
 
-/** @param {() => void} again */
-const addContact = (again) =>
-  ask("Tell somebody of alarms", {
+/**
+ * @param {string} instance empty: all instances
+ * @param {() => void} again
+ */
+const addContact = (instance, again) =>
+  ask("Add a contact", {
     fields: [
       {
         name: "kind",
@@ -307,16 +309,27 @@ const addContact = (again) =>
         when: ({ kind }) => kind === "email",
       },
       { name: "severity", label: "From severity", type: "select", initial: "warning", options: SEVERITIES },
+      {
+        name: "instances",
+        label: "Instances",
+        initial: instance,
+        optional: true,
+        mono: true,
+        hint: "Names, separated by spaces. Empty: all alarms, including those of hosts.",
+      },
       { name: "name", label: "Name", optional: true, hint: "Tells it from others at the same host." },
     ],
     submit: "Add",
     run: async (values) => {
       const severity = /** @type {Api.Severity} */ (values.severity);
-      const name = String(values.name);
+      const instances = String(values.instances)
+        .split(/[\s,]+/)
+        .filter(Boolean);
+      const common = { severity, name: String(values.name), ...(instances.length > 0 ? { instances } : {}) };
       await operation.addContact(
         values.kind === "email"
-          ? { email: String(values.email), severity, name }
-          : { webhook: String(values.webhook), severity, name, ...options(values.format, values.header) },
+          ? { email: String(values.email), ...common }
+          : { webhook: String(values.webhook), ...common, ...options(values.format, values.header) },
       );
       again();
       return "Send a test to see whether it arrives.";
@@ -324,10 +337,23 @@ const addContact = (again) =>
   });
 
 /**
- * @param {Api.AlarmRule[]} rows
+ * @param {Api.Alarms} alarms
+ * @param {string} instance empty: the rules of the cluster
  * @param {() => void} again
  */
-function ruleTable(rows, again) {
+function ruleTable({ rules, instance_rules: changed = [] }, instance, again) {
+  const changesOf = (/** @type {Api.AlarmRule} */ rule) => changed.filter((one) => one.name === rule.name);
+  const inEffect = (/** @type {Api.AlarmRule} */ rule) =>
+    changesOf(rule).find((one) => one.instance === instance) ?? rule;
+  const rows = instance ? rules.filter((rule) => rule.per_instance).map(inEffect) : rules;
+  const differences = (/** @type {Api.AlarmRule} */ rule) =>
+    changesOf(rule).map(({ instance: name }, at) => [
+      at > 0 ? ", " : "",
+      h("a", { href: link("/alarms", { instance: name }) }, name),
+    ]);
+  const scope = instance ? { instance } : {};
+  const save = (/** @type {Api.AlarmRule} */ rule, /** @type {Api.ChangeAlarm} */ change) =>
+    operation.changeAlarm(rule.name, { ...change, ...scope }).then(again);
   /** @type {import("../parts/table.js").Column<Api.AlarmRule>[]} */
   const columns = [
     { title: "Rule", name: true, by: (one) => one.name, show: (one) => one.name },
@@ -337,18 +363,27 @@ function ruleTable(rows, again) {
       by: (one) => one.severity,
       show: (one) => (one.on ? severityBadge(one.severity) : h("span", { class: "muted" }, "off")),
     },
+    instance
+      ? {
+          title: "From",
+          by: (one) => (one.instance ? 0 : 1),
+          show: (one) => (one.instance ? "this instance" : h("span", { class: "muted" }, "cluster")),
+        }
+      : { title: "Differs for", class: "wide", show: (one) => (changesOf(one).length > 0 ? differences(one) : "–") },
   ];
-  if (may("operator")) {
+  if (instance ? may("operator") : mayForCluster("operator")) {
     columns.push({
       title: "",
       class: "buttons",
       show: (one) => [
-        button("Change…", () => changeRule(one, again), { small: true, kind: "quiet" }),
-        button(
-          one.on ? "Switch off" : "Switch on",
-          () => void act(() => operation.changeAlarm(one.name, { on: !one.on }).then(again)),
-          { small: true, kind: "quiet" },
-        ),
+        button("Change…", () => changeRule(one, instance, (change) => save(one, change)), {
+          small: true,
+          kind: "quiet",
+        }),
+        button(one.on ? "Switch off" : "Switch on", () => void act(() => save(one, { on: !one.on })), {
+          small: true,
+          kind: "quiet",
+        }),
       ],
     });
   }
@@ -364,10 +399,11 @@ function ruleTable(rows, again) {
 
 /**
  * @param {Api.AlarmRule} rule
- * @param {() => void} again
+ * @param {string} instance empty: the rule of the cluster
+ * @param {(change: Api.ChangeAlarm) => Promise<void>} save
  */
-const changeRule = (rule, again) =>
-  ask(`Rule ${rule.name}`, {
+const changeRule = (rule, instance, save) =>
+  ask(`Rule ${rule.name}${instance ? ` of ${instance}` : ""}`, {
     fields: [
       ...(rule.threshold === null || rule.threshold === undefined
         ? []
@@ -381,18 +417,20 @@ const changeRule = (rule, again) =>
           ]),
       { name: "seconds", label: "For how many seconds", type: "number", min: 0, initial: String(rule.seconds) },
       { name: "severity", label: "Severity", type: "select", initial: rule.severity, options: SEVERITIES },
-      { name: "reset", label: "Take all changes of this rule back", type: "check" },
+      {
+        name: "reset",
+        label: instance ? "Follow the rule of the cluster again" : "Take all changes of this rule back",
+        type: "check",
+      },
     ],
     about: () => h("p", null, `It is raised when ${rule.about}.`),
     submit: "Save",
     run: async (values) => {
       const threshold = values.threshold === undefined ? {} : { threshold: Number(values.threshold) };
       const severity = /** @type {Api.Severity} */ (values.severity);
-      await operation.changeAlarm(
-        rule.name,
-        values.reset === true ? { default: true } : { ...threshold, seconds: Number(values.seconds), severity },
-      );
-      again();
+      // Rules about single events refuse any duration, so an unchanged one is not sent.
+      const seconds = Number(values.seconds) === rule.seconds ? {} : { seconds: Number(values.seconds) };
+      await save(values.reset === true ? { default: true } : { ...threshold, ...seconds, severity });
     },
   });
 

@@ -5,7 +5,6 @@ import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
 import { setQuery } from "../core/router.js";
-import { may, obstacle } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, button, empty, fault, loading } from "../parts/basics.js";
 import { instanceSelect } from "../parts/instance-select.js";
@@ -55,10 +54,6 @@ export const Page = (self, first) => {
       isAll = false;
       void newest.now();
     }
-    if (!may("operator")) {
-      const title = h("div", { class: "title" }, h("h1", null, "Audit log"));
-      return h("div", { class: "page" }, title, empty("The audit log is for operators", obstacle("operator")));
-    }
     const found = rows();
     const canHaveMore = !isAll && (newest.value?.length ?? 0) === PAGE_COUNT;
     const older = button(isBusy ? "One moment…" : "Show older entries", () => void more(), { disabled: isBusy });
@@ -75,7 +70,7 @@ export const Page = (self, first) => {
 
 const NOTHING = empty(
   "There are no entries",
-  "Each change by a person, a program or the command line is listed here for 90 days.",
+  "Each change by a user, a program or the command line is listed here for 90 days.",
 );
 
 /**

@@ -4,9 +4,8 @@ import { specText } from "../actions/settings.js";
 import * as feeds from "../core/feeds.js";
 import { feed } from "../core/live.js";
 import { go, link } from "../core/router.js";
-import { may, obstacle } from "../core/session.js";
 import { h, part } from "../core/view.js";
-import { note, section } from "../parts/basics.js";
+import { section } from "../parts/basics.js";
 import { Form } from "../parts/form.js";
 import { toast } from "../parts/toast.js";
 
@@ -69,7 +68,6 @@ export const Page = (self) => {
   };
   return () => {
     const head = h("div", { class: "title" }, h("h1", null, "New instance"));
-    if (!may("administrator")) return h("div", { class: "page" }, head, note("info", obstacle("administrator")));
     if (!feeds.status.value) return h("div", { class: "page" }, head);
     return h(
       "div",

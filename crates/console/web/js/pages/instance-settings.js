@@ -9,16 +9,19 @@ import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
 import { may, obstacle, seesData } from "../core/session.js";
 import { h } from "../core/view.js";
-import { button, facts, note, section, shown } from "../parts/basics.js";
+import { button, facts, note, prose, section, shown } from "../parts/basics.js";
 import { table } from "../parts/table.js";
 
+/** Rows of parameters with their default that are shown at first. The search finds the others. */
+const DEFAULTS_SHOWN = 12;
+
 /**
- * All parameters as a node has them. Without the right to ask, only those that were set are known.
+ * All parameters as a node has them. Empty if the user may not send CONFIG GET.
  * @param {string} name
  * @returns {Promise<Record<string, string>>}
  */
 async function effective(name) {
-  if (!may("administrator") || !seesData()) return {};
+  if (!may("operator") || !seesData()) return {};
   try {
     const { reply } = await data.command(name, { words: ["CONFIG", "GET", "*"].map(fromText) });
     if (typeof reply !== "object") return {};
@@ -41,6 +44,7 @@ export const Page = (self, { values: { name } }) => {
   feeds.status.use(self);
   const settings = feed(self, () => instances.settings(name), 15_000);
   const all = feed(self, () => effective(name));
+  const described = feed(self, () => instances.parameters());
   const specs = feed(self, () => instances.specs());
   const again = () => {
     void settings.now();
@@ -59,15 +63,17 @@ export const Page = (self, { values: { name } }) => {
         { class: "columns wide-first" },
         section(
           "Parameters",
-          shown(settings, (found) => parameters(name, found, all.value ?? {}, again), 8),
+          shown(
+            settings,
+            (found) => parameters(name, found, { described: described.value ?? [], effective: all.value ?? {} }, again),
+            8,
+          ),
           {
             flush: true,
             actions: may("operator")
-              ? button(
-                  "Set a parameter…",
-                  () => change.parameter(name, { ...all.value, ...settings.value?.params }, null, again),
-                  { small: true },
-                )
+              ? button("Set a parameter…", () => change.parameter(name, described.value ?? [], null, again), {
+                  small: true,
+                })
               : null,
           },
         ),
@@ -102,14 +108,15 @@ export const Page = (self, { values: { name } }) => {
 /**
  * @param {string} name
  * @param {Api.InstanceSettings} settings
- * @param {Record<string, string>} all
+ * @param {{ described: Api.ParameterInfo[], effective: Record<string, string> }} known
  * @param {() => void} again
  */
-function parameters(name, { params }, all, again) {
-  const names = [...new Set([...Object.keys(params), ...Object.keys(all)])];
-  const rows = names.map((parameter) => ({
+function parameters(name, { params }, { described, effective }, again) {
+  const byName = new Map(described.map((one) => [one.name, one]));
+  const rows = [...new Set([...Object.keys(params), ...byName.keys()])].map((parameter) => ({
     parameter,
-    value: params[parameter] ?? all[parameter] ?? "",
+    about: byName.get(parameter),
+    value: params[parameter] ?? effective[parameter] ?? byName.get(parameter)?.default ?? "",
     isSet: parameter in params,
   }));
   /** @type {import("../parts/table.js").Column<typeof rows[0]>[]} */
@@ -117,10 +124,27 @@ function parameters(name, { params }, all, again) {
     {
       title: "Parameter",
       name: true,
+      class: "wide",
       by: (row) => row.parameter,
-      show: (row) => h("span", { class: "mono" }, row.parameter),
+      show: ({ parameter, about }) =>
+        h(
+          "div",
+          { class: "described" },
+          h("span", { class: "mono" }, parameter),
+          about ? h("span", { class: "muted block" }, prose(about.description)) : null,
+        ),
     },
-    { title: "Value", class: "wide mono", show: (row) => row.value || h("span", { class: "muted" }, "empty") },
+    {
+      title: "Value",
+      class: "wide",
+      show: ({ value, about }) =>
+        h(
+          "div",
+          { class: "described" },
+          value ? h("span", { class: "mono" }, value) : h("span", { class: "muted" }, "empty"),
+          about ? h("span", { class: "muted block" }, prose(about.allowed)) : null,
+        ),
+    },
     {
       title: "From",
       by: (row) => (row.isSet ? 0 : 1),
@@ -129,7 +153,7 @@ function parameters(name, { params }, all, again) {
   ];
   if (may("operator")) {
     const buttons = (/** @type {typeof rows[0]} */ row) => [
-      button("Change…", () => change.parameter(name, { [row.parameter]: row.value }, row.parameter, again), {
+      button("Change…", () => change.parameter(name, described, row, again), {
         small: true,
         kind: "quiet",
       }),
@@ -137,16 +161,19 @@ function parameters(name, { params }, all, again) {
         ? button("Default…", () => change.reset(name, row.parameter, again), { small: true, kind: "quiet" })
         : null,
     ];
-    columns.push({ title: "", class: "buttons", show: buttons });
+    // The file of users is for administrators, like the users themselves.
+    const mayChange = (/** @type {typeof rows[0]} */ row) => row.parameter !== "aclfile" || may("administrator");
+    columns.push({ title: "", class: "buttons", show: (row) => (mayChange(row) ? buttons(row) : null) });
   }
   return table({
     label: "Parameters",
     rows,
     columns,
     key: (row) => row.parameter,
-    text: (row) => `${row.parameter} ${row.value}`,
+    text: (row) => `${row.parameter} ${row.value} ${row.about?.description ?? ""}`,
     find: "Find a parameter",
     sort: [2, false],
+    first: Object.keys(params).length + DEFAULTS_SHOWN,
     empty: "All parameters have their defaults.",
   });
 }

@@ -1,29 +1,35 @@
 // An instance: what is wrong, its nodes and proxies, the main charts, and what happened.
 import * as actions from "../actions/instance.js";
+import * as instances from "../api/instances.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import * as health from "../core/health.js";
+import { feed } from "../core/live.js";
 import { link } from "../core/router.js";
-import { may } from "../core/session.js";
+import { isLimited, may } from "../core/session.js";
 import { h, part } from "../core/view.js";
 import { badge, button, facts, mark, meter, note, prose, section, when } from "../parts/basics.js";
 import { Charts } from "../parts/charts.js";
 import { MAIN } from "../parts/figures.js";
 import { eventTable } from "../parts/happened.js";
+import { REFRESH_MS, isActive, operationTable } from "../parts/operations.js";
 import { table } from "../parts/table.js";
 
 const EVENTS_SHOWN = 12;
+/** Of the operations that have ended; active ones are always shown. */
+const OPERATIONS_SHOWN = 3;
 /** Of more nodes those in trouble come first, so that the charts stay near. */
 const NODES_SHOWN = 12;
 
 /** @type {View.Make<import("../pages.js").PageProps>} */
-export const Page = (self) => {
+export const Page = (self, { values: { name } }) => {
   feeds.status.use(self);
   feeds.latest.use(self);
   feeds.events.use(self);
   feeds.alarms.use(self);
-  return ({ values, query }) => {
-    const instance = feeds.instance(values.name);
+  const operations = feed(self, (signal) => instances.operations(name, signal), REFRESH_MS);
+  return ({ query }) => {
+    const instance = feeds.instance(name);
     if (!instance) return null;
     const own = (feeds.events.value ?? []).filter((event) => event.instance === instance.name);
     return h(
@@ -38,7 +44,8 @@ export const Page = (self) => {
         section("Safety", safety(instance)),
       ),
       instance.proxies.length > 0 ? proxies(instance) : null,
-      part(Charts, { subject: `instance/${instance.name}`, instance: instance.name, plans: MAIN }),
+      recentOperations(name, operations),
+      part(Charts, { subject: `instance/${instance.name}`, instance: instance.name, plans: MAIN }, "charts"),
       section("Events", eventTable(own.slice(-EVENTS_SHOWN), { label: "Events", empty: "Nothing has happened yet." }), {
         flush: true,
         actions: h("a", { class: "button small", href: link("/events", { instance: instance.name }) }, "All events"),
@@ -46,6 +53,21 @@ export const Page = (self) => {
     );
   };
 };
+
+/**
+ * @param {string} name
+ * @param {import("../core/live.js").Feed<Api.OperationStatus[]>} operations
+ */
+function recentOperations(name, operations) {
+  const all = operations.value ?? [];
+  if (all.length === 0) return null;
+  const rows = [...all.filter(isActive), ...all.filter((one) => !isActive(one)).slice(0, OPERATIONS_SHOWN)];
+  return section("Operations", operationTable(rows, { withInstance: false, changed: () => void operations.now() }), {
+    key: "operations",
+    flush: true,
+    actions: h("a", { class: "button small", href: link("/operations", { instance: name }) }, "All operations"),
+  });
+}
 
 /** @param {Api.InstanceStatus} instance */
 function troubles(instance) {
@@ -112,7 +134,10 @@ function underWay(instance) {
 }
 
 /** @param {string} name */
-const hostLink = (name) => h("a", { class: "clip", title: name, href: link("/hosts/{name}", { name }) }, name);
+const hostLink = (name) =>
+  isLimited()
+    ? h("span", { class: "clip", title: name }, name)
+    : h("a", { class: "clip", title: name, href: link("/hosts/{name}", { name }) }, name);
 
 /**
  * @param {Api.InstanceStatus} instance
@@ -289,7 +314,7 @@ function safety(instance) {
     instance.prefer_zone && ["Masters should be in", instance.prefer_zone],
     instance.shards.some((shard) => shard.placement) && [
       "Placement",
-      instance.shards.find((shard) => shard.placement)?.placement,
+      prose(instance.shards.find((shard) => shard.placement)?.placement ?? ""),
     ],
   ]);
 }

@@ -6,7 +6,7 @@ import * as format from "../core/format.js";
 import * as health from "../core/health.js";
 import { feed } from "../core/live.js";
 import { link } from "../core/router.js";
-import { may, obstacle } from "../core/session.js";
+import { isLimited, mayForCluster } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, empty, facts, mark, meter, prose, section, shown, tag, when } from "../parts/basics.js";
 import { now } from "../parts/figures.js";
@@ -52,7 +52,9 @@ function fetchLines(signal) {
 
 const actions = () => [
   h("a", { class: "button", href: link("/deleted") }, icon("trash"), "Recycle bin"),
-  may("administrator") ? h("a", { class: "button primary", href: link("/new") }, icon("plus"), "New instance") : null,
+  mayForCluster("administrator")
+    ? h("a", { class: "button primary", href: link("/new") }, icon("plus"), "New instance")
+    : null,
 ];
 
 /**
@@ -83,18 +85,19 @@ function overview(status, lines) {
 }
 
 /** @param {Api.Status} status */
-const first = (status) =>
-  empty(
-    "There is no instance yet",
+function first(status) {
+  const title = "There is no instance yet";
+  if (!mayForCluster("administrator")) return empty(title, "An administrator of the cluster can create one.");
+  const [text, path, label] =
     status.hosts.length === 0
-      ? "First a host has to join: its agent starts the nodes of instances."
-      : "An instance is a database with an address of its own. It has a replica and backups from the start.",
-    status.hosts.length === 0
-      ? h("a", { class: "button primary", href: link("/hosts") }, "Let a host join")
-      : may("administrator")
-        ? h("a", { class: "button primary", href: link("/new") }, "Create the first one")
-        : h("p", { class: "hint" }, obstacle("administrator")),
-  );
+      ? ["First a host has to join: its agent starts the nodes of instances.", "/hosts", "Let a host join"]
+      : [
+          "An instance is a database with an address of its own. It has a replica and backups from the start.",
+          "/new",
+          "Create the first one",
+        ];
+  return empty(title, text, h("a", { class: "button primary", href: link(path) }, label));
+}
 
 /**
  * The state of everything in a sentence, then what is wrong.
@@ -300,7 +303,7 @@ function clusterFacts(status) {
       good === all ? `${format.count(all)}, all up` : `${format.count(good)} of ${format.count(all)} up`,
     );
   return facts([
-    ["Hosts", h("a", { href: link("/hosts") }, of(alive, status.hosts.length))],
+    !isLimited() && ["Hosts", h("a", { href: link("/hosts") }, of(alive, status.hosts.length))],
     ["Nodes", of(up, nodes.length)],
     [
       "Config servers",

@@ -1,11 +1,12 @@
-// People who may use the console and the API, and the tokens of programs.
+// Users who may use the console and the API, and the tokens of programs.
 import * as people from "../api/people.js";
+import { ROOT } from "../core/api.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
-import { may, obstacle, person } from "../core/session.js";
+import { person } from "../core/session.js";
 import { h, part } from "../core/view.js";
-import { button, copyable, empty, section, shown, tag, when } from "../parts/basics.js";
+import { button, copyable, section, shown, tag, when } from "../parts/basics.js";
 import { openDialog } from "../parts/dialog.js";
 import { ask } from "../parts/form.js";
 import { Sessions } from "../parts/sessions.js";
@@ -20,7 +21,7 @@ export const ROLES = [
   [
     "administrator",
     "Administrator",
-    "Also creates and deletes instances, and changes people, access rules and the cluster.",
+    "Also creates and deletes instances, and changes users, access rules and the cluster.",
   ],
 ];
 
@@ -62,9 +63,7 @@ export const Page = (self) => {
     void tokens.now();
   };
   return () => {
-    const title = h("h1", null, "People");
-    if (!may("administrator"))
-      return h("div", { class: "page" }, title, empty("People are for administrators", obstacle("administrator")));
+    const title = h("h1", null, "Users");
     return h(
       "div",
       { class: "page" },
@@ -75,7 +74,7 @@ export const Page = (self) => {
         h(
           "div",
           { class: "actions" },
-          button("Add a person…", () => add(again), { kind: "primary", icon: "plus" }),
+          button("Add a user…", () => add(again), { kind: "primary", icon: "plus" }),
         ),
       ),
       shown(all, (rows) => personTable(rows, again), 5),
@@ -107,17 +106,17 @@ function personTable(rows, again) {
   const remove = (/** @type {Api.Person} */ one) =>
     ask(`Remove ${one.name}`, {
       fields: [],
-      about: () => h("p", null, "All sessions of this person end at once. What they did stays in the audit log."),
+      about: () => h("p", null, "All sessions of this user end at once. What they did stays in the audit log."),
       submit: "Remove",
       danger: true,
       run: async () => void (await people.removePerson(one.name), again()),
     });
   return table({
-    label: "People",
+    label: "Users",
     rows,
     key: (one) => one.name,
     text: (one) => `${one.name} ${one.role} ${one.instances.join(" ")}`,
-    find: "Find a person",
+    find: "Find a user",
     columns: [
       {
         title: "Name",
@@ -149,7 +148,7 @@ const checkName = (name) =>
 
 /** @param {() => void} again */
 const add = (again) =>
-  ask("Add a person", {
+  ask("Add a user", {
     fields: [
       {
         name: "name",
@@ -185,7 +184,7 @@ async function showLink(name) {
       "div",
       { class: "secret" },
       h("p", null, `Send this to ${name}. It works once, until ${format.time(made.until_ms)}, and is shown only here.`),
-      h("pre", null, copyable(location.origin + made.path, "the link")),
+      h("pre", null, copyable(location.origin + ROOT + made.path, "the link")),
     ),
   );
 }

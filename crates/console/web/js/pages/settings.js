@@ -4,9 +4,8 @@ import * as operation from "../api/operation.js";
 import * as people from "../api/people.js";
 import * as format from "../core/format.js";
 import { feed } from "../core/live.js";
-import { may, obstacle } from "../core/session.js";
 import { h } from "../core/view.js";
-import { button, empty, facts, section, shown } from "../parts/basics.js";
+import { button, facts, section, shown } from "../parts/basics.js";
 import { act, ask } from "../parts/form.js";
 import { ROLES } from "./people.js";
 
@@ -17,9 +16,6 @@ export const Page = (self) => {
   const cluster = feed(self, () => instances.clusterSettings());
   return () => {
     const title = h("div", { class: "title" }, h("h1", null, "Settings"));
-    if (!may("administrator")) {
-      return h("div", { class: "page" }, title, empty("Settings are for administrators", obstacle("administrator")));
-    }
     const change = (/** @type {() => void} */ act) => button("Change…", act, { small: true });
     const { value: provider } = openid;
     const { value: server } = mail;
@@ -58,7 +54,7 @@ const endOpenid = (openid) =>
   void act(async () => {
     await people.removeOpenid();
     await openid.now();
-  }, "People sign in with passwords only");
+  }, "Users sign in with passwords only");
 
 /** @param {Api.Settings} settings */
 const lostFacts = ({ replace_after_seconds: seconds }) =>
@@ -71,7 +67,7 @@ const openFacts = ({ open_reading }) =>
     null,
     open_reading === false
       ? "To see anything one has to sign in, or needs a token."
-      : "Everybody who reaches a config server may read the API: states, figures and events, but no keys and values.",
+      : "Everybody who reaches a config server may read the API: states, metrics and events, but no keys and values.",
   );
 
 /**
@@ -93,13 +89,13 @@ const openidFacts = (openid) =>
         ["Provider", openid.name],
         ["Issuer", openid.issuer],
         ["Client", openid.client_id],
-        ["Names people by", openid.claim || "email"],
-        ["New people", openid.new_people ? `become ${openid.new_people}` : "must be added first"],
+        ["Names users by", openid.claim || "email"],
+        ["New users", openid.new_people ? `become ${openid.new_people}` : "must be added first"],
       ])
     : h(
         "p",
         { class: "muted" },
-        "People sign in with passwords. With a provider they use the account that they have already.",
+        "Users sign in with passwords. With a provider they use the account that they have already.",
       );
 
 /**
@@ -126,10 +122,10 @@ const changeOpenid = (now, again) =>
         optional: now.client_id !== "",
         hint: "Empty: the present one stays.",
       },
-      { name: "claim", label: "Claim that names the person", initial: now.claim || "email", mono: true },
+      { name: "claim", label: "Claim that names the user", initial: now.claim || "email", mono: true },
       {
         name: "new_people",
-        label: "People who sign in for the first time",
+        label: "Users who sign in for the first time",
         type: "select",
         optional: true,
         initial: now.new_people ?? "",
@@ -144,7 +140,7 @@ const changeOpenid = (now, again) =>
         "p",
         { class: "hint" },
         "Register this address at the provider: ",
-        h("code", null, `${location.origin}/v1/session/openid/return`),
+        h("code", null, `${location.origin}${people.OPENID_PATH}/return`),
       ),
     submit: "Save",
     run: async (values) => {

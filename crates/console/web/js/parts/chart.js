@@ -86,7 +86,7 @@ function plot(painter, props, at, values) {
     canvas,
     happened(props),
     isPointed ? tip(props, /** @type {import("./plot.js").Frame} */ (painter.frame), at, values) : null,
-    isEmpty ? h("p", { class: "no-values" }, "No figures of this time") : null,
+    isEmpty ? h("p", { class: "no-values" }, "No metrics for this time") : null,
   );
 }
 

@@ -1,9 +1,8 @@
 // Quick search: pages, instances, nodes and hosts by a few letters. Opens by Ctrl K, or by `/`.
 import * as feeds from "../core/feeds.js";
 import { go, link } from "../core/router.js";
-import { may, seesData } from "../core/session.js";
 import { h, part } from "../core/view.js";
-import { PAGES } from "../pages.js";
+import { PAGES, mayOpen } from "../pages.js";
 import { openDialog } from "./dialog.js";
 
 const SHOWN = 12;
@@ -33,7 +32,7 @@ export function listenForSearch() {
 /** @returns {Entry[]} */
 function entries() {
   const status = feeds.status.value;
-  const tabs = PAGES.filter((page) => page.tab && page.path !== "/instances/{name}" && (!page.needsData || seesData()));
+  const tabs = PAGES.filter((page) => page.tab && page.path !== "/instances/{name}" && mayOpen(page));
   const instances = (status?.instances ?? []).flatMap(({ name, endpoint }) => [
     { label: name, about: `Instance, ${endpoint}`, address: link("/instances/{name}", { name }) },
     ...tabs.map((page) => ({
@@ -56,11 +55,7 @@ function entries() {
     about: "Host",
     address: link("/hosts/{name}", { name }),
   }));
-  const admin = new Set(["people", "settings"]);
-  const pages = PAGES.filter(
-    (page) =>
-      !page.path.includes("{") && (may("administrator") || (!admin.has(page.group ?? "") && page.path !== "/new")),
-  );
+  const pages = PAGES.filter((page) => !page.path.includes("{") && mayOpen(page));
   return [
     ...pages.map((page) => ({ label: page.title, about: "Page", address: link(page.path) })),
     ...instances,

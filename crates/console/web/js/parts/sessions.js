@@ -1,4 +1,4 @@
-// Where people are signed in, and how to end that.
+// Where users are signed in, and how to end that.
 import * as people from "../api/people.js";
 import { feed } from "../core/live.js";
 import { h } from "../core/view.js";
@@ -28,7 +28,7 @@ export const Sessions = (self) => {
       },
     ];
     if (ofAll)
-      columns.unshift({ title: "Person", by: (one) => one.person, show: (one) => h("strong", null, one.person) });
+      columns.unshift({ title: "User", by: (one) => one.person, show: (one) => h("strong", null, one.person) });
     const list = (/** @type {Api.OpenSession[]} */ rows) =>
       table({
         label: "Sessions",

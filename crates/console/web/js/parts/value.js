@@ -1,18 +1,22 @@
 // The value of one key, page by page, with what can be done with it.
 import * as actions from "../actions/data.js";
-import * as data from "../api/data.js";
 import * as clock from "../core/clock.js";
 import { fromArray, fromText, id, label, quoted, spelled, toArray } from "../core/bytes.js";
 import * as edits from "../core/edits.js";
 import * as format from "../core/format.js";
 import { may } from "../core/session.js";
+import { ValueReader } from "../core/value-reader.js";
 import { h, part } from "../core/view.js";
 import { button, copy, fault, loading, tag } from "./basics.js";
 import { BytesView, editBytes, showBytes } from "./bytes-view.js";
 import { act, ask } from "./form.js";
 import { iconButton } from "./icon-button.js";
+import { icon } from "./icon.js";
+import { table } from "./table.js";
 
-const ITEMS_SHOWN = 100;
+/** Longer values get a search field: elements, and bytes of a string. */
+const SEARCH_FROM_ITEMS = 10;
+const SEARCH_FROM_BYTES = 1024;
 const CELL_LETTERS = 300;
 
 /**
@@ -30,8 +34,8 @@ const CELL_LETTERS = 300;
  * @typedef {object} Kind
  * @property {[name: string, value: string]} heads
  * @property {(items: any, key: Api.Bytes) => Row[]} rows
- * @property {import("./form.js").Field[]} fields of a new element
- * @property {(key: Api.Bytes, values: import("./form.js").Values) => string[]} add
+ * @property {import("./form.js").Field[]} [fields] of a new element
+ * @property {(key: Api.Bytes, values: import("./form.js").Values) => string[]} [add]
  * @property {string} [taken] what it means if that command replies 0
  */
 
@@ -39,6 +43,12 @@ const CELL_LETTERS = 300;
 const VALUE = { name: "value", label: "Value", type: "lines", mono: true, optional: true };
 /** @type {Record<string, Kind>} */
 const KINDS = {
+  // The matches of a search. Otherwise a string is shown as a whole.
+  string: {
+    heads: ["Near byte", "Match"],
+    rows: ({ offset, value }) =>
+      quoted(value) ? [{ key: `${offset} ${id(value)}`, name: format.count(offset), value }] : [],
+  },
   list: {
     heads: ["Index", "Value"],
     rows: (/** @type {Api.ListItem[]} */ items, key) =>
@@ -123,66 +133,15 @@ const KINDS = {
  * @property {() => void} close
  */
 
-/** Reads a value page by page. */
-class Reader {
-  /** @param {() => void} tell */
-  constructor(tell) {
-    this.tell = tell;
-    /** @type {ValueProps | null} */
-    this.props = null;
-    this.asked = "";
-    /** @type {Api.ValuePage | null} */
-    this.page = null;
-    /** @type {Api.Items[]} */
-    this.items = [];
-    /** What was too long to be shown whole, page by page. @type {Api.CutItem[][]} */
-    this.cut = [];
-    /** @type {unknown} */
-    this.error = null;
-    this.isBusy = false;
-  }
-
-  /** @param {ValueProps} props */
-  show(props) {
-    this.props = props;
-    const asked = `${props.instance} ${props.db} ${id(props.key)}`;
-    if (asked === this.asked) return;
-    this.asked = asked;
-    this.page = null;
-    void this.load("");
-  }
-
-  /** @param {string} cursor */
-  async load(cursor) {
-    const { asked, props } = this;
-    if (!props) return;
-    this.isBusy = true;
-    this.error = null;
-    this.tell();
-    try {
-      const next = await data.value(props.instance, { db: props.db, key: props.key, cursor, limit: ITEMS_SHOWN });
-      if (asked !== this.asked) return;
-      this.items = [...(cursor ? this.items : []), next.items];
-      this.cut = [...(cursor ? this.cut : []), next.cut ?? []];
-      this.page = next;
-    } catch (problem) {
-      if (asked !== this.asked) return;
-      this.error = problem;
-      // What was read before may be gone.
-      if (!cursor) this.page = null;
-    }
-    this.isBusy = false;
-    this.tell();
-  }
-}
-
 /** @type {View.Make<ValueProps>} */
 export const Value = (self) => {
-  const reader = new Reader(self.refresh);
+  const reader = new ValueReader(self.refresh);
+  self.end(() => reader.stop());
   const again = () => void reader.load("");
   return (props) => {
-    reader.show(props);
-    const { page, items, cut, error, isBusy } = reader;
+    reader.open(props);
+    const { pages, error, isBusy, isSearch } = reader;
+    const page = pages.at(-1);
     const head = h(
       "header",
       null,
@@ -194,20 +153,103 @@ export const Value = (self) => {
     );
     if (!page) return h("section", { class: "panel value-panel" }, head, error ? fault(error, again) : loading(5));
     const spot = { instance: props.instance, db: props.db, key: props.key };
-    const more = button(isBusy ? "One moment…" : "Show more", () => void reader.load(page.cursor), {
-      disabled: isBusy,
-    });
+    const more = button(
+      isBusy ? "One moment…" : isSearch ? "Search further" : "Show more",
+      () => void reader.load(page.cursor),
+      {
+        disabled: isBusy,
+      },
+    );
     return h(
       "section",
       { class: "panel value-panel" },
       head,
       keyFacts(page, may("operator") ? keyActions(spot, page, props, again) : null),
+      page.type === "stream" ? groups(pages[0].groups ?? []) : null,
+      searchTools(reader, page),
       error ? fault(error, again) : null,
-      page.type === "string" ? string(spot, page, items, again) : elements(spot, page, rowsOf(page, items, cut), again),
+      page.type === "string" && !isSearch
+        ? string(
+            spot,
+            page,
+            pages.map((one) => one.items),
+            again,
+          )
+        : elements(spot, page, reader, again),
       page.cursor ? h("div", { class: "rest" }, more) : null,
     );
   };
 };
+
+/**
+ * The search field of a large value, and the order of a stream.
+ * @param {ValueReader} reader
+ * @param {Api.ValuePage} page
+ */
+function searchTools(reader, page) {
+  const isLarge = page.length > (page.type === "string" ? SEARCH_FROM_BYTES : SEARCH_FROM_ITEMS);
+  if (!isLarge && !reader.find && page.type !== "stream") return null;
+  const search = (/** @type {string} */ text) => {
+    reader.find = text;
+    void reader.load("");
+  };
+  const onsubmit = (/** @type {any} */ event) => {
+    event.preventDefault();
+    search(event.target.elements.find.value);
+  };
+  const input = {
+    type: "search",
+    name: "find",
+    "aria-label": "Search in the value",
+    placeholder: "Search in the value, then Enter",
+    initial: reader.find,
+    oninput: (/** @type {any} */ event) => reader.find && !event.target.value && search(""),
+    spellcheck: "false",
+    autocapitalize: "none",
+  };
+  const order = (/** @type {string} */ text, /** @type {boolean} */ isNewestFirst) => {
+    const onclick = () => {
+      reader.isNewestFirst = isNewestFirst;
+      void reader.load("");
+    };
+    return h(
+      "button",
+      { type: "button", "aria-pressed": String(reader.isNewestFirst === isNewestFirst), onclick },
+      text,
+    );
+  };
+  return h(
+    "form",
+    { class: "key-search", key: "search", onsubmit },
+    h("span", { class: "search" }, icon("search"), h("input", input)),
+    page.type === "stream"
+      ? h(
+          "div",
+          { class: "segments", role: "group", "aria-label": "Order" },
+          order("Newest first", true),
+          order("Oldest first", false),
+        )
+      : null,
+  );
+}
+
+/** @param {Api.StreamGroup[]} rows */
+function groups(rows) {
+  if (rows.length === 0) return h("p", { class: "muted" }, "The stream has no consumer groups.");
+  return table({
+    label: "Consumer groups",
+    rows,
+    first: 5,
+    key: (group) => id(group.name),
+    columns: [
+      { title: "Consumer group", name: true, class: "wide mono", show: (group) => label(group.name) },
+      { title: "Consumers", number: true, show: (group) => format.count(group.consumers) },
+      { title: "Pending", number: true, by: (group) => group.pending, show: (group) => format.count(group.pending) },
+      { title: "Lag", number: true, by: (group) => group.lag, show: (group) => format.count(group.lag) },
+      { title: "Last delivered", class: "mono", show: (group) => group.last_delivered_id },
+    ],
+  });
+}
 
 /**
  * @param {Api.ValuePage} page
@@ -276,44 +318,52 @@ function join(parts) {
 }
 
 /**
- * @param {Api.ValuePage} page
- * @param {Api.Items[]} items
- * @param {Api.CutItem[][]} cut
+ * @param {Api.ValuePage[]} pages
  * @returns {Row[]}
  */
-function rowsOf(page, items, cut) {
-  return items.flatMap((part, at) => {
-    const rows = KINDS[page.type]?.rows(Object.values(part)[0], page.key) ?? [];
-    for (const { item, bytes } of cut[at] ?? []) {
+function rowsOf(pages) {
+  const all = pages.flatMap((page) => {
+    const rows = KINDS[page.type]?.rows(Object.values(page.items)[0], page.key) ?? [];
+    for (const { item, bytes } of page.cut ?? []) {
       // Its name or value is not whole: a command would mean another element.
       if (rows[item]) rows[item] = { ...rows[item], cut: bytes, change: undefined, remove: undefined };
     }
     return rows;
   });
+  // A scan may return an element twice.
+  return [...new Map(all.map((row) => [row.key, row])).values()];
 }
 
 /**
  * @param {actions.Spot} spot
  * @param {Api.ValuePage} page
- * @param {Row[]} rows
+ * @param {ValueReader} reader
  * @param {() => void} again
  */
-function elements(spot, page, rows, again) {
+function elements(spot, page, { pages, isSearch }, again) {
   const kind = KINDS[page.type];
   if (!kind) return h("p", { class: "muted" }, `Values of the type ${page.type} are not shown here.`);
   const name = label(spot.key);
-  const add = () =>
-    ask(`Add to ${name}`, {
-      fields: kind.fields,
-      submit: "Add",
-      run: async (values) => {
-        const [command, ...rest] = kind.add(spot.key, values);
-        const reply = await actions.run(spot, command, spot.key, ...rest);
-        if (kind.taken && actions.isZero(reply)) throw new Error(kind.taken);
-        again();
-      },
-    });
-  const shown = `${format.count(rows.length)} of ${format.count(page.length)} shown`;
+  const rows = rowsOf(pages);
+  const { fields = [], add: commandOf } = kind;
+  const add =
+    commandOf &&
+    (() =>
+      ask(`Add to ${name}`, {
+        fields,
+        submit: "Add",
+        run: async (values) => {
+          const [command, ...rest] = commandOf(spot.key, values);
+          const reply = await actions.run(spot, command, spot.key, ...rest);
+          if (kind.taken && actions.isZero(reply)) throw new Error(kind.taken);
+          again();
+        },
+      }));
+  const scanned = pages.reduce((sum, one) => sum + (one.scanned ?? 0), 0);
+  const part = page.cursor ? `${Math.min(99, Math.floor((100 * scanned) / page.length))} % searched` : "all searched";
+  const shown = isSearch
+    ? `${format.plural(rows.length, "match", "matches")}, ${part}`
+    : `${format.count(rows.length)} of ${format.count(page.length)} shown`;
   const heads = kind.heads.filter(Boolean).map((head) => h("th", { scope: "col", key: head }, head));
   if (may("operator")) heads.push(h("th", { scope: "col", key: "" }, h("span", { class: "unseen" }, "Actions")));
   return h(
@@ -322,8 +372,8 @@ function elements(spot, page, rows, again) {
     h(
       "div",
       { class: "bytes-tools" },
-      h("span", { class: "muted" }, shown),
-      may("operator") ? h("div", { class: "actions" }, button("Add…", add, { small: true })) : null,
+      h("span", { class: "muted", role: "status" }, shown),
+      add && may("operator") ? h("div", { class: "actions" }, button("Add…", add, { small: true })) : null,
     ),
     h(
       "table",
