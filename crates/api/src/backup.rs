@@ -565,9 +565,7 @@ pub struct Restored {
     pub warnings: Vec<String>,
 }
 
-/// Answer (202) to a request that takes a while; `GET /v1/jobs/{id}` tells how far it is. It goes on whether anybody asks for it or not. Only the
-/// config server that leads knows its jobs, until an hour after their end. If another one leads meanwhile, the answer is 404; instances that are
-/// being restored go on.
+/// The answer (202) to a request that begins an operation, and that of `GET /v1/jobs/{id}`: a short form of the operation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct JobStatus {
     pub id: u64,

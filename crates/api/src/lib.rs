@@ -29,7 +29,9 @@ mod join;
 mod lost;
 pub mod majority;
 mod metrics;
+mod operation;
 mod people;
+pub mod progress;
 mod proxy;
 mod recovery;
 pub mod routes;
@@ -74,11 +76,10 @@ pub use host::{
     NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,
 };
 pub use import::{CutoverOutcome, CutoverRequest, ImportRequest};
-pub use instance::shards_text;
 pub use instance::{
     ChangeInstance, CreateInstance, Edition, FailoverOutcome, FailoverRequest, HOST_BIND,
     InstanceSummary, PROXIES, PROXIES_DEFAULT, SHARDS, ValidationError, VerifyOrdered, check_bind,
-    endpoint, is_instance_name, size_text,
+    endpoint, is_instance_name, shards_text, size_text,
 };
 pub use join::{
     AddServer, CreateInvite, INVITE_HOSTS, INVITE_SECONDS_MAX, InviteStatus, Invited, JoinAnswer,
@@ -89,6 +90,7 @@ pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
 pub use metrics::{
     LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series, TopKeysAnswer,
 };
+pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use people::{
     ApiToken, BY_HEADER, CSRF_HEADER, ChangePerson, CreateLink, CreateToken, Link, OpenId,
     OpenSession, Person, PersonRole, SESSION_COOKIE, SessionStatus, SignIn, SignInWays,

@@ -262,6 +262,9 @@ pub struct HostStatus {
     /// Only in the answer to draining or removing the host: which backups leave the cluster with it, and how to keep them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups_warning: Option<String>,
+    /// The operation that follows the drain, in the answer to the request for a drain. None is recorded while a config server of 0.2.0 takes part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 /// One word for a host.

@@ -10,6 +10,7 @@ pub(crate) mod drill;
 mod health;
 mod instance;
 mod log_point;
+mod operation;
 mod recover;
 mod spec;
 pub(crate) mod top;
@@ -32,6 +33,7 @@ pub(crate) use instance::{
     Undelete, User, Verify,
 };
 pub(crate) use log_point::LogPoint;
+pub(crate) use operation::{OneOperation, Operation};
 pub(crate) use recover::Recover;
 pub(crate) use spec::Spec;
 pub(crate) use top::Top;
@@ -74,6 +76,9 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Restore data as it was at any second: as a new instance, in place, or some keys only
     Restore(Recover),
+    /// List, follow and cancel work that takes a while: restores, backups, scalings, drains
+    #[command(subcommand)]
+    Operation(Operation),
     /// List and change specifications: sizes and limits for instances, under a name
     #[command(subcommand)]
     Spec(Spec),

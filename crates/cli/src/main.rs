@@ -89,6 +89,7 @@ fn run(command: Command) -> Result<()> {
         Command::Instance(command) => block_on(operate::instance(command)),
         Command::Backup(command) => block_on(operate::backup(command)),
         Command::Restore(args) => block_on(operate::restore(&args)),
+        Command::Operation(command) => block_on(operate::operation(command)),
         Command::Spec(command) => block_on(operate::spec(command)),
         Command::Host(command) => block_on(operate::host(command)),
         Command::Drill(command) => block_on(operate::drill(command)),

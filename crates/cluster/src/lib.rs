@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod alarms;
+mod as_json;
 pub mod backups;
 pub mod certificates;
 pub mod config_recovery;
@@ -13,9 +14,9 @@ pub mod edition;
 pub mod hosts;
 pub mod import;
 pub mod instances;
-pub mod jobs;
 pub mod mastership;
 pub mod observed;
+pub mod operations;
 pub mod orders;
 pub mod placement;
 pub mod reconcile;

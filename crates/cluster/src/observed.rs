@@ -22,8 +22,8 @@ use crate::backups::seen::SeenBackups;
 use crate::config_recovery::seen::Recall;
 use crate::hosts::exits::Ends;
 use crate::instances::top_keys::Questions;
-use crate::jobs::Jobs;
 use crate::mastership::seen::Leases;
+use crate::operations::leader::LeaderWork;
 use crate::placement::seen::Resources;
 use crate::resharding::routes::SlotMaps;
 use crate::resharding::seen::{SeenMoves, Stalls};
@@ -73,14 +73,11 @@ pub struct Observed {
     pub drill: Option<(u64, Tick)>,
     /// What each config server shows to others; `None`: it has not answered.
     pub servers: BTreeMap<u64, Option<CertificateStatus>>,
-    /// Instances whose cutover a request at this leader brings to its end.
-    pub cutovers: BTreeSet<String>,
     /// What people want to know of the keys of instances.
     pub top_keys: Questions,
     /// What workers tell of archives and backups.
     pub backups: SeenBackups,
-    /// What workers are to do once, and what people wait for.
-    pub jobs: Jobs,
+    pub work: LeaderWork,
     /// Processes of nodes in the recycle bin.
     pub at_rest: BTreeMap<NodeId, ProcessState>,
     /// The slot maps, and since when they say what they do.
@@ -225,10 +222,9 @@ impl Observed {
             strays: BTreeMap::new(),
             drill: None,
             servers: BTreeMap::new(),
-            cutovers: BTreeSet::new(),
             top_keys: Questions::default(),
             backups: SeenBackups::default(),
-            jobs: Jobs::default(),
+            work: LeaderWork::default(),
             at_rest: BTreeMap::new(),
             slot_maps: SlotMaps::default(),
             resharding: SeenMoves::default(),
@@ -402,7 +398,6 @@ impl Observed {
         let deleted: BTreeSet<NodeId> = deleted.map(|node| node.id).collect();
         self.at_rest.retain(|id, _| deleted.contains(id));
         self.top_keys.forget(desired, now);
-        self.jobs.forget(now);
         for seen in self.nodes.values_mut() {
             seen.ends.note(seen.last_exit.as_ref(), now);
         }

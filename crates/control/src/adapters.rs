@@ -13,11 +13,11 @@ use futures_util::future::BoxFuture;
 use reqwest::{Method, RequestBuilder};
 use tokio::sync::watch;
 
+use crate::changes::commit::commit;
 use crate::consensus::ServerId;
 use crate::controller::Controller;
 use crate::peers::Peers;
 use crate::records::Records;
-use crate::rest::commit::commit_with;
 
 impl alarms::ConfigServer for Controller {
     fn cluster(&self) -> ClusterId {
@@ -61,7 +61,7 @@ impl auth::ConfigServer for ForAuth {
     }
 
     fn commit(&self, change: PeopleChange) -> BoxFuture<'_, Result<(), ApiError>> {
-        Box::pin(async move { commit_with(&self.controller, change).await.map(drop) })
+        Box::pin(async move { commit(&self.controller, change).await.map(drop) })
     }
 
     fn audit(&self, entry: AuditEntry) {

@@ -23,6 +23,8 @@ use cluster::mastership::lease;
 use cluster::observed::{Moving, Observed, ReportRefused};
 use cluster::reconcile::decide;
 use cluster::state::{Applied, Command, State};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 use crate::consensus::{Consensus, ProposeError};
 
@@ -39,6 +41,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Controller {
     pub(crate) consensus: Consensus,
     pub(crate) cluster: ClusterId,
+    /// Wakes tasks that wait for a report, a commit or the next tick.
+    changes: Notify,
     leading: Mutex<Option<Leading>>,
     /// One step at a time: two would commit the same decision twice.
     stepping: tokio::sync::Mutex<()>,
@@ -73,6 +77,7 @@ impl Controller {
         Arc::new(Controller {
             consensus,
             cluster,
+            changes: Notify::new(),
             leading: Mutex::new(None),
             stepping,
             given_up: OnceLock::new(),
@@ -85,6 +90,7 @@ impl Controller {
         let mut servers = self.consensus.watch_servers();
         loop {
             self.follow_leadership().await;
+            self.notify();
             self.step_here().await;
             tokio::select! {
                 () = tokio::time::sleep(TICK) => {}
@@ -135,6 +141,45 @@ impl Controller {
         Ok(look(&state, &mut leading.observed, now))
     }
 
+    /// Completes at the next report, commit or tick after this call. Call it before a look, and await it after the look.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changes.notified()
+    }
+
+    /// Wakes the tasks that wait for a change.
+    pub(crate) fn notify(&self) {
+        self.changes.notify_waiters();
+    }
+
+    /// Calls `look` after each change until it returns a value. The error: this server no longer leads.
+    pub(crate) async fn until<T>(
+        &self,
+        mut look: impl FnMut(&State, &mut Observed, Tick) -> Option<T>,
+    ) -> Result<T, ApiError> {
+        loop {
+            let changed = self.changed();
+            if let Some(value) = self.with(&mut look)? {
+                return Ok(value);
+            }
+            changed.await;
+        }
+    }
+
+    /// Waits until a condition holds, but no longer than `limit`.
+    pub(crate) async fn wait(
+        &self,
+        limit: Duration,
+        mut holds: impl FnMut(&State, &Observed, Tick) -> bool,
+    ) -> Result<(), ApiError> {
+        let held = self.until(|state, observed, now| holds(state, observed, now).then_some(()));
+        tokio::time::timeout(limit, held).await.unwrap_or(Ok(()))
+    }
+
+    /// `ip:port` of all config servers.
+    pub(crate) fn config_servers(&self) -> Vec<String> {
+        self.consensus.servers().members.into_values().collect()
+    }
+
     /// Whom to ask instead.
     pub(crate) fn not_leading(&self) -> ApiError {
         let servers = self.consensus.servers();
@@ -156,6 +201,7 @@ impl Controller {
         let accepted = self.with(|state, observed, now| {
             observed.accept(self.cluster, state, report, now).map(|()| now)
         })?;
+        self.notify();
         accepted.map_err(|refused| {
             let code = match refused {
                 ReportRefused::ForeignCluster { .. } => ErrorCode::ForeignCluster,
@@ -173,6 +219,7 @@ impl Controller {
         if let Err(error) = tokio::spawn(async move { controller.step_here().await }).await {
             tracing::error!(%error, "a step of the controller failed");
         }
+        self.notify();
     }
 
     /// Decides nothing any more, as others are in charge.
@@ -232,6 +279,7 @@ impl Controller {
     async fn commit_at(&self, command: &Command, decided: Tick) -> Result<Applied, ProposeError> {
         let applied = self.consensus.propose(command.clone()).await?;
         self.note(command, &applied, decided);
+        self.notify();
         Ok(applied)
     }
 

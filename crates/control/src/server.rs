@@ -18,6 +18,7 @@ use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
+use crate::operations::supervisor;
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
@@ -40,8 +41,8 @@ pub struct Server {
     tending: JoinHandle<()>,
     rediscovery: JoinHandle<()>,
     calling: JoinHandle<()>,
-    /// Metrics, records, alarms.
-    operating: [JoinHandle<()>; 3],
+    /// Operations, metrics, records, alarms.
+    operating: [JoinHandle<()>; 4],
     metrics: Arc<Metrics>,
     records: Arc<Records>,
     stop: watch::Sender<bool>,
@@ -82,7 +83,6 @@ impl Options {
             routes,
             metrics: Metrics::open(&self.dir)?,
             records,
-            begun_jobs: Arc::default(),
             admissions: Arc::default(),
         })
     }
@@ -130,6 +130,7 @@ impl Server {
         let app = options.app(&controller, known, successors, routes).map_err(group)?;
         let (metrics, records) = (Arc::clone(&app.metrics), Arc::clone(&app.records));
         let operating = [
+            tokio::spawn(supervisor::run(controller.clone())),
             tokio::spawn(Arc::clone(&metrics).run(controller.clone(), peers.clone())),
             tokio::spawn(Arc::clone(&records).run(controller.clone(), peers.clone())),
             tokio::spawn(alarm_watch::run(

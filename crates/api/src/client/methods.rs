@@ -18,9 +18,9 @@ use crate::{
     ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, Health, HostOrders, HostReport,
     HostStatus, HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary,
     InviteStatus, Invited, JobStatus, JoinAnswer, JoinRequest, LatestMetrics, Link, MailServer,
-    MetricsReport, NewSilence, OpenSession, Person, RestoreRequest, RestoreShard, ScalePlan,
-    ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, Status, TokenCreated,
-    TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyOrdered,
+    MetricsReport, NewSilence, OpenSession, OperationStatus, Person, RestoreRequest, RestoreShard,
+    ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, Status,
+    TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -140,6 +140,8 @@ methods! {
     undo_restore(name: &str) -> JobStatus = UNDO_RESTORE;
     restore_shard(name: &str; request: RestoreShard) -> JobStatus = RESTORE_SHARD;
     job(id: u64) -> JobStatus = JOB;
+    operation(id: u64) -> OperationStatus = OPERATION;
+    cancel_operation(id: u64) -> OperationStatus = CANCEL_OPERATION;
     deleted() -> Vec<DeletedInstance> = DELETED;
     undelete(name: &str; request: Undelete) -> InstanceSummary = UNDELETE;
     /// Removes the data of deleted instances of this name for good. A running instance is not touched.

@@ -2,7 +2,7 @@
 
 use super::declaration::Rule::Anyone;
 use super::declaration::{
-    ADMINISTRATOR, Call, DATA_OPERATOR, OPERATOR, Retry, Scope, VIEWER, delete, get, patch, post,
+    ADMINISTRATOR, Call, DATA_OPERATOR, OPERATOR, Retry, Scope, delete, get, patch, post,
 };
 use super::query;
 use crate::{
@@ -47,12 +47,6 @@ pub const RESTORE_SHARD: Call<RestoreShard, JobStatus> = post(
     OPERATOR,
     "Restore a shard that has lost all of its nodes from its archive",
 );
-pub const JOB: Call<(), JobStatus> = get(
-    "/v1/jobs/{id}",
-    VIEWER,
-    "Progress and result of a job; keys only for callers who may see data",
-)
-.scope(Scope::OwnJob);
 pub const DELETED: Call<(), Vec<DeletedInstance>> =
     get("/v1/deleted", Anyone, "Deleted instances that can come back")
         .scope(Scope::Lists(&[("", "name")]));

@@ -39,8 +39,6 @@ pub enum Scope {
     /// Allowed, and lists in the response are filtered. Each pair is the JSON pointer to a list, and the field of its
     /// elements that names the instance. With an empty field name the list is emptied.
     Lists(&'static [(&'static str, &'static str)]),
-    /// Allowed for jobs that the caller has started.
-    OwnJob,
     /// Allowed if the query asks only for metrics of their instances.
     RequestedMetrics,
     /// Allowed, and metrics of other instances are removed from the response.

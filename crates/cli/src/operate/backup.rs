@@ -3,17 +3,16 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use api::StoreName;
 use api::client::Client;
 use api::{
     Backup, BackupFile, BackupPolicy, ChangeBackupPolicy, Check, CheckOutcome, ExportBackup,
-    FindBackups, NEVER, RecoveryStatus,
+    FindBackups, NEVER, RecoveryStatus, StoreName,
 };
 use base::text::size;
 use serde::Serialize;
 
 use super::connection::{absolute, connect, unreachable};
-use super::jobs;
+use super::watch;
 use crate::args;
 use crate::args::backup::{One, Policy};
 use crate::membership::Membership;
@@ -31,7 +30,7 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
         args::Backup::Create { name, at, json } => {
             let client = connect(&at.dir)?;
             let asked = client.create_backup(&name).await;
-            let made: Backup = jobs::result(&client, &at.dir, asked, json).await?;
+            let made: Backup = watch::result(&client, &at.dir, asked, json).await?;
             match json {
                 true => say_json(&made),
                 false => say(text_of_one(&made)),
@@ -64,7 +63,7 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
             let file = absolute(&file).display().to_string();
             let wanted = ExportBackup { file, shard, host: host.clone() };
             let asked = client.export_backup(&id, &wanted).await;
-            let made: BackupFile = jobs::result(&client, &at.dir, asked, json).await?;
+            let made: BackupFile = watch::result(&client, &at.dir, asked, json).await?;
             if json {
                 say_json(&made);
                 return Ok(());
@@ -80,7 +79,7 @@ pub(crate) async fn backup(command: args::Backup) -> Result<()> {
         args::Backup::Delete(One { id, at, json }) => {
             let client = connect(&at.dir)?;
             let asked = client.delete_backup(&id).await;
-            jobs::result::<()>(&client, &at.dir, asked, json).await?;
+            watch::result::<()>(&client, &at.dir, asked, json).await?;
             match json {
                 true => say_json(&serde_json::json!({ "deleted": id })),
                 false => say(format_args!("backup {id} is deleted")),
@@ -100,7 +99,7 @@ async fn list(
     match store {
         Some(store) => {
             let asked = client.find_backups(&FindBackups { store }).await;
-            jobs::result(client, &at.dir, asked, is_quiet).await
+            watch::result(client, &at.dir, asked, is_quiet).await
         }
         None => client.backups(name).await.map_err(|error| unreachable(&at.dir, error)),
     }
@@ -210,7 +209,7 @@ pub(super) fn recovery_text(recovery: &RecoveryStatus) -> String {
 async fn verify(One { id, at, json }: &One) -> Result<()> {
     let client = connect(&at.dir)?;
     let asked = client.verify_backup(id).await;
-    let check: Check = jobs::result(&client, &at.dir, asked, *json).await?;
+    let check: Check = watch::result(&client, &at.dir, asked, *json).await?;
     let why = check.why.as_ref().map_or(String::new(), |why| format!(": {why}"));
     if *json {
         say_json(&check);

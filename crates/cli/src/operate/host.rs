@@ -1,21 +1,14 @@
 //! `pollux host`: the machines of the cluster.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Result, bail};
-use api::{
-    ChangeHost, CreateInvite, HostStatus, HostWord, InviteStatus, Invited, Settings, Status,
-};
-use base::NodeId;
+use anyhow::Result;
+use api::progress::{Drain, Progress, nodes_text};
+use api::{ChangeHost, CreateInvite, HostStatus, InviteStatus, Invited, Settings};
+use base::clock;
 
 use super::connection::{connect, unreachable};
+use super::watch;
 use crate::args;
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
-
-/// Between two looks at a host that is being drained.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Data of deleted instances that other hosts have, too, goes within this.
-const SPARE_GONE: Duration = Duration::from_secs(10);
+use crate::out::{say, say_json, table, trimmed, utc};
 
 pub(crate) async fn host(command: args::Host) -> Result<()> {
     match command {
@@ -59,7 +52,7 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
             let request = ChangeHost { draining: Some(false) };
             let changed = connect(&at.dir)?.change_host(&name, &request).await;
             let host = changed.map_err(|error| unreachable(&at.dir, error))?;
-            say(format_args!("host {name} takes nodes again; it has {}", list(&host.nodes)));
+            say(format_args!("host {name} takes nodes again; it has {}", nodes_text(&host.nodes)));
         }
         args::Host::Remove { name, at, lost } => {
             let removed = connect(&at.dir)?.remove_host(&name, lost).await;
@@ -67,7 +60,10 @@ pub(crate) async fn host(command: args::Host) -> Result<()> {
             say(format_args!("host {name} is removed"));
             warn_of_backups(&host);
             if !host.nodes.is_empty() {
-                say(format_args!("given up with it: {}; see `pollux status`", list(&host.nodes)));
+                say(format_args!(
+                    "given up with it: {}; see `pollux status`",
+                    nodes_text(&host.nodes)
+                ));
             }
         }
         args::Host::ReplaceAfter { seconds, at } => {
@@ -87,104 +83,23 @@ async fn drain(at: &args::At, name: &str, no_wait: bool) -> Result<()> {
     let client = connect(&at.dir)?;
     let request = ChangeHost { draining: Some(true) };
     let changed = client.change_host(name, &request).await;
-    let mut host = changed.map_err(|error| unreachable(&at.dir, error))?;
+    let host = changed.map_err(|error| unreachable(&at.dir, error))?;
     warn_of_backups(&host);
-    let (mut said, mut emptied): (String, Option<Instant>) = (String::new(), None);
-    loop {
-        let status = client.status().await.map_err(|error| unreachable(&at.dir, error))?;
-        let news = progress(&host, &status);
-        if news != said {
-            say(&news);
-            said = news;
-        }
-        if no_wait || host.state == HostWord::Drained {
-            return Ok(());
-        }
-        if has_deleted_alone(&host) {
-            if emptied.get_or_insert_with(Instant::now).elapsed() > SPARE_GONE {
-                bail!(only_deleted(&host));
-            }
-        } else {
-            emptied = None;
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-        let hosts = client.hosts().await.map_err(|error| unreachable(&at.dir, error))?;
-        let Some(found) = hosts.into_iter().find(|host| host.name == name) else {
-            bail!("host {name} was removed meanwhile");
-        };
-        host = found;
+    let mut drain = Drain::default();
+    let mut judge = async || Ok(drain.judge(name, &client.status().await?, clock::tick()));
+    if !no_wait {
+        return watch::change(&client, host.operation, judge).await;
     }
+    let (Progress::Waiting(_, text) | Progress::Done(text)) =
+        judge().await.map_err(|error| unreachable(&at.dir, error))??;
+    say(text);
+    Ok(())
 }
 
 fn warn_of_backups(host: &HostStatus) {
     if let Some(warning) = &host.backups_warning {
         say(format_args!("warning: {warning}"));
     }
-}
-
-/// Nothing is left there but data of deleted instances.
-fn has_deleted_alone(host: &HostStatus) -> bool {
-    let HostStatus { nodes, retired, proxies, deleted, .. } = host;
-    nodes.is_empty() && retired.is_empty() && proxies.is_empty() && !deleted.is_empty()
-}
-
-/// A person has to say what becomes of it: no other host has it.
-fn only_deleted(host: &HostStatus) -> Trouble {
-    let (name, deleted) = (&host.name, host.deleted.join(", "));
-    let first = host.deleted.first().map_or("", String::as_str);
-    Trouble::new(
-        format!(
-            "host {name} still has data of deleted instances that is on no other host: {deleted}"
-        ),
-        format!(
-            "`pollux instance delete {first} --deleted --yes` removes it for good, `pollux instance undelete {first}` brings the instance back"
-        ),
-    )
-}
-
-/// What is left on a host that is being drained, and what it waits for.
-fn progress(host: &HostStatus, status: &Status) -> String {
-    if host.state == HostWord::Drained {
-        return format!(
-            "host {0} is empty; `pollux host remove {0}` takes it out of the cluster",
-            host.name
-        );
-    }
-    let mut text = format!("host {} still has {}", host.name, list(&host.nodes));
-    if !host.masters.is_empty() {
-        text.push_str(&format!(" (master: {})", list(&host.masters)));
-    }
-    if !host.proxies.is_empty() {
-        text.push_str(&format!("; proxies: {}", host.proxies.len()));
-    }
-    if !host.retired.is_empty() {
-        text.push_str(&format!("; removes {}", list(&host.retired)));
-    }
-    if !host.deleted.is_empty() {
-        text.push_str(&format!("; deleted instances: {}", host.deleted.join(", ")));
-    }
-    let shards = status.instances.iter().flat_map(|instance| &instance.shards);
-    for shard in shards.filter(|shard| shard.nodes.iter().any(|node| host.nodes.contains(&node.id)))
-    {
-        let syncing = shard.nodes.iter().filter(|node| !node.in_sync && node.host != host.name);
-        for node in syncing {
-            // Percents in tens, so that a line is worth reading.
-            let percent = node.phase_percent / 10 * 10;
-            text.push_str(&format!(
-                "; {} on {} is {}, {percent} %",
-                node.id, node.host, node.state
-            ));
-        }
-        if let Some(concern) = &shard.placement {
-            text.push_str(&format!("; {}: {concern}", shard.id));
-        }
-    }
-    text
-}
-
-fn list(nodes: &[NodeId]) -> String {
-    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    if names.is_empty() { "no nodes".to_owned() } else { names.join(", ") }
 }
 
 fn hosts_text(hosts: &[HostStatus]) -> String {
@@ -263,22 +178,6 @@ mod tests {
     use base::UnixMs;
 
     use super::*;
-
-    #[test]
-    fn data_of_deleted_instances_is_left_to_a_person() {
-        let check = |nodes: &[&str], deleted: &[&str], expect: bool| {
-            let host = serde_json::json!({
-                "name": "b", "silent_ms": 0, "agent_pid": 1, "nodes": nodes, "deleted": deleted
-            });
-            let host: HostStatus = serde_json::from_value(host).unwrap();
-            assert_eq!(has_deleted_alone(&host), expect, "{nodes:?} {deleted:?}");
-            host
-        };
-        check(&["node-1"], &["shop"], false);
-        check(&[], &[], false);
-        let trouble = only_deleted(&check(&[], &["shop"], true));
-        assert!(trouble.remedy.contains("delete shop --deleted"), "{trouble}");
-    }
 
     #[test]
     fn an_invitation_is_a_command_to_paste() {

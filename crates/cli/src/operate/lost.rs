@@ -6,7 +6,7 @@ use api::{RestoreShard, ShardRestored};
 use base::ShardId;
 use base::text::size;
 
-use super::jobs;
+use super::watch;
 use crate::args::Recover;
 use crate::moment::Moment;
 use crate::out::{say, say_json};
@@ -14,7 +14,7 @@ use crate::out::{say, say_json};
 pub(super) async fn restore(client: &Client, args: &Recover, lost: ShardId) -> Result<()> {
     let request = RestoreShard { shard: lost, dry_run: args.dry_run };
     let asked = client.restore_shard(&args.name, &request).await;
-    let restored: ShardRestored = jobs::result(client, &args.dir.dir, asked, args.json).await?;
+    let restored: ShardRestored = watch::result(client, &args.dir.dir, asked, args.json).await?;
     if args.json {
         say_json(&restored);
         return Ok(());

@@ -17,7 +17,7 @@ use base::{Durability, UnixMs};
 use super::backup::store_name;
 use super::connection::{connect, unreachable};
 use super::settings::warn_if_closed;
-use super::{import, jobs};
+use super::{import, watch};
 use crate::args::{CloneInstance, Recover};
 use crate::moment::Moment;
 use crate::out::{Trouble, keep_for_json, say, say_json};
@@ -130,7 +130,7 @@ async fn restore_instance(
     request: &RestoreRequest,
 ) -> Result<()> {
     let asked = client.restore(name, request).await;
-    let restored: Restored = jobs::result(client, dir, asked, json).await?;
+    let restored: Restored = watch::result(client, dir, asked, json).await?;
     if json {
         say_json(&restored);
         return Ok(());
@@ -167,7 +167,7 @@ async fn undo(client: &Client, dir: &Path, args: &Recover) -> Result<()> {
         true => client.force_undo_restore(&args.name).await,
         false => client.undo_restore(&args.name).await,
     };
-    let restored: Restored = jobs::result(client, dir, asked, args.json).await?;
+    let restored: Restored = watch::result(client, dir, asked, args.json).await?;
     match args.json {
         true => say_json(&restored),
         false => say(format_args!(
@@ -186,7 +186,7 @@ async fn restore_keys(
     request: &RestoreRequest,
 ) -> Result<()> {
     let asked = client.restore(&args.name, request).await;
-    let outcome: KeysOutcome = jobs::result(client, dir, asked, args.json).await?;
+    let outcome: KeysOutcome = watch::result(client, dir, asked, args.json).await?;
     match args.json {
         true => say_json(&outcome),
         false => say(keys_text(&outcome, args.dry_run)),

@@ -9,8 +9,8 @@ use base::text::size;
 
 use super::backup::store_name;
 use super::connection::{connect, unreachable};
-use super::jobs;
 use super::set::tell_when_served;
+use super::watch;
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed, utc};
 
@@ -117,7 +117,7 @@ pub(super) async fn erase(args: &args::Erase) -> Result<()> {
     let key_file = args.encrypt_key_file.as_deref();
     let store = args.store.as_ref().map(|store| store_name(store, key_file));
     let asked = client.erase(name, &EraseRequest { store }).await;
-    let erased: Erased = jobs::result(&client, dir, asked, args.json).await?;
+    let erased: Erased = watch::result(&client, dir, asked, args.json).await?;
     match args.json {
         true => say_json(&erased),
         false => say(erased_text(name, &erased)),

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use api::progress::{moves_text, state_text};
 use api::{InstanceStatus, NodeStatus, ProxyStatus, ShardStatus, StateWord};
 use base::SlotSet;
 use comfy_table::Table;
 
-use super::status::state_text;
-use super::{set, slots};
+use super::set;
 use crate::out::{align_right, or_dash, table, trimmed};
 
 /// More nodes than this are not listed one by one.
@@ -26,7 +26,7 @@ pub(super) fn text(instance: &InstanceStatus) -> String {
         lines.extend([String::new(), trimmed(&table)]);
     }
     lines.push(String::new());
-    lines.extend(instance.scaling.as_ref().map(slots::text));
+    lines.extend(instance.scaling.as_ref().map(moves_text));
     lines.extend(placements(shards));
     let switchover = |shard: &ShardStatus| {
         shard.switchover.as_ref().map(|text| format!("{}  switchover: {text}", shard.id))

@@ -1,9 +1,8 @@
 //! `pollux status`: what is wrong, then each instance with its nodes.
 
 use anyhow::{Result, bail};
-use api::{
-    Edition, HealthWord, InstanceStatus, NodeStatus, Restoring, ShardStatus, StateWord, Status,
-};
+use api::progress::state_text;
+use api::{Edition, HealthWord, InstanceStatus, NodeStatus, Restoring, ShardStatus, Status};
 use cluster::status::health::{Finding, findings, keep_instances};
 
 use super::connection::{DIAGNOSIS_WAIT, connect};
@@ -135,22 +134,6 @@ fn nodes_table(shard: &ShardStatus) -> String {
     trimmed(&table)
 }
 
-/// What a node does, and how far it is.
-pub(super) fn state_text(node: &NodeStatus) -> String {
-    let state = match node.state {
-        StateWord::Loading => match node.phase_seconds_left {
-            Some(left) => format!("{} {} %, about {left} s", node.state, node.phase_percent),
-            None => format!("{} {} %", node.state, node.phase_percent),
-        },
-        StateWord::Syncing => syncing(node),
-        _ => node.state.to_string(),
-    };
-    match node.checkpoint_percent {
-        Some(percent) => format!("{state}, checkpoint {percent} %"),
-        None => state,
-    }
-}
-
 fn node_row(node: &NodeStatus) -> [String; 12] {
     [
         node.id.to_string(),
@@ -166,18 +149,6 @@ fn node_row(node: &NodeStatus) -> [String; 12] {
         if node.in_sync { "yes" } else { "no" }.to_owned(),
         node.discarded_ops.to_string(),
     ]
-}
-
-/// How far a full synchronization is: the stage, or the place of who waits for others.
-fn syncing(node: &NodeStatus) -> String {
-    let percent = format!("{} {} %", node.state, node.phase_percent);
-    match &node.sync {
-        None => percent,
-        Some(sync) if sync.place > 0 => {
-            format!("{}: place {}, about {} s", node.state, sync.place, sync.eta_ms.div_ceil(1000))
-        }
-        Some(sync) => format!("{percent} {}", sync.stage),
-    }
 }
 
 #[cfg(test)]

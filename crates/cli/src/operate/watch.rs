@@ -1,37 +1,131 @@
-//! Looks at an instance after a change was ordered. The change goes on whatever happens to the config servers.
+//! Waits for work that was ordered, and shows its progress. The work goes on whatever happens to this command.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
-use api::InstanceStatus;
+use anyhow::{Context as _, Result, bail};
 use api::client::{Client, ClientError};
+use api::progress::Progress;
+use api::{ApiError, InstanceStatus, JobResult, JobStatus, OperationStatus};
+use serde::de::DeserializeOwned;
 
-use crate::out::{Trouble, say};
+use super::connection::unreachable;
+use crate::out::{Trouble, say, say_error};
 
 /// How long the config servers may be without a leader before a command stops waiting.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The least time between two lines of progress.
+const PRINT_EVERY: Duration = Duration::from_secs(2);
 
-/// The status of the instance. Waits while the config servers elect a leader or restart.
-pub(super) async fn look(client: &Client, name: &str) -> Result<InstanceStatus> {
-    let (begun, mut is_told) = (Instant::now(), false);
+/// Repeats a request while the config servers elect a leader or restart.
+async fn patiently<T>(mut ask: impl AsyncFnMut() -> Result<T, ClientError>) -> Result<T> {
+    let (begun, mut is_said) = (Instant::now(), false);
     loop {
-        let error = match client.instance(name).await {
-            Ok(instance) => return Ok(instance),
+        let error = match ask().await {
+            Ok(answer) => return Ok(answer),
             Err(ClientError::Refused(refusal)) if !refusal.is_retryable() => bail!(refusal),
             Err(error) => error,
         };
         if begun.elapsed() >= OUTAGE_MAX {
             bail!(Trouble::new(
                 format!("stopped waiting: {error}"),
-                format!(
-                    "the change of {name} is ordered, and goes on when the config servers have a leader: see `pollux config list`"
-                ),
+                "the change is ordered, and goes on when the config servers have a leader: see `pollux config list`",
             ));
         }
-        if !std::mem::replace(&mut is_told, true) {
-            say(format_args!("{name}: the change is ordered; waiting for the config servers"));
+        if !std::mem::replace(&mut is_said, true) {
+            say_error("the change is ordered; waiting for the config servers");
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Prints the progress until the work is done, or until Ctrl-C. `id`: the operation, if there is one.
+async fn follow<T>(
+    id: Option<u64>,
+    is_quiet: bool,
+    mut look: impl AsyncFnMut() -> Result<Progress<T>, ClientError>,
+) -> Result<T> {
+    let followed = async {
+        let (mut printed, mut printed_at) = (String::new(), Instant::now());
+        loop {
+            let text = match patiently(&mut look).await? {
+                Progress::Done(result) => return Ok(result),
+                Progress::Waiting(_, text) => text,
+            };
+            let is_due = printed.is_empty() || printed_at.elapsed() >= PRINT_EVERY;
+            if !is_quiet && is_due && text != printed {
+                say(&text);
+                (printed, printed_at) = (text, Instant::now());
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    tokio::select! {
+        result = followed => result,
+        _ = tokio::signal::ctrl_c() => bail!(Trouble::new(
+            "stopped waiting; it goes on",
+            id.map_or("the same command again shows how far it is".to_owned(), |id| {
+                format!("`pollux operation wait {id}` waits again, and `pollux operation cancel {id}` stops it")
+            }),
+        )),
+    }
+}
+
+/// The status of an instance after a change was ordered.
+pub(super) async fn look(client: &Client, name: &str) -> Result<InstanceStatus> {
+    patiently(async || client.instance(name).await).await
+}
+
+/// Waits for the end of an operation.
+pub(super) async fn operation(client: &Client, id: u64, is_quiet: bool) -> Result<OperationStatus> {
+    let look = async || {
+        let operation = client.operation(id).await?;
+        Ok(match operation.ended_ms {
+            Some(_) => Progress::Done(operation),
+            None => Progress::Waiting(operation.percent, operation.doing),
+        })
+    };
+    follow(Some(id), is_quiet, look).await
+}
+
+/// Waits for a scaling or a drain, and prints its result. Without an operation, `judge` reads the progress from the status.
+pub(super) async fn change(
+    client: &Client,
+    id: Option<u64>,
+    mut judge: impl AsyncFnMut() -> Result<Result<Progress<String>, ApiError>, ClientError>,
+) -> Result<()> {
+    let result = match id {
+        Some(id) => match operation(client, id, false).await? {
+            OperationStatus { error: Some(error), .. } => bail!(error),
+            OperationStatus { result, .. } => serde_json::from_value(result.unwrap_or_default())?,
+        },
+        None => follow(None, false, async || Ok(judge().await??)).await?,
+    };
+    say(result);
+    Ok(())
+}
+
+/// Waits for the result of a request that was answered with 202. Uses `/v1/jobs`, which config servers of 0.2.0 have too.
+pub(super) async fn result<T: DeserializeOwned>(
+    client: &Client,
+    dir: &Path,
+    asked: Result<JobStatus, ClientError>,
+    is_quiet: bool,
+) -> Result<T> {
+    let first = asked.map_err(|error| unreachable(dir, error))?;
+    let (id, mut first) = (first.id, Some(first));
+    let look = async || {
+        let JobStatus { percent, doing, result, .. } = match first.take() {
+            Some(first) => first,
+            None => client.job(id).await?,
+        };
+        let text = if percent == 0 { doing } else { format!("{percent} %: {doing}") };
+        Ok(result.map_or(Progress::Waiting(percent, text), Progress::Done))
+    };
+    match follow(Some(id), is_quiet, look).await? {
+        JobResult::Done(value) => serde_json::from_value(value)
+            .context("the answer is not understood: this program may be older than the cluster"),
+        JobResult::Failed(why) => bail!("{why}"),
     }
 }

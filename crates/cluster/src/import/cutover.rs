@@ -1,9 +1,9 @@
 //! An instance takes the place of the server whose data it took over: when that is safe, what is remembered for a source that is
-//! lost, and how a cutover ends whose request is gone.
+//! lost, and how a cutover ends whose operation was lost with its leader.
 //!
 //! ```text
-//!   request:  SetEnding(Fence) --> is_complete --> EndSource        anything else: SetEnding(No)
-//!   its config server dies:  [`step`] of the next leader does one or the other
+//!   operation:  SetEnding(Fence) --> is_complete --> EndSource        anything else: SetEnding(No)
+//!   no operation is known:   [`step`] of the next leader does one or the other
 //!   the source dies:         NoteCopy --> a person says so --> LoseSource
 //! ```
 
@@ -100,7 +100,8 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
     let mut plan = Vec::new();
     for (name, source) in &desired.sources {
         plan.extend(note(desired, observed, name, now));
-        if source.ending == Ending::No || observed.cutovers.contains(name) {
+        let tables = [&desired.operations, &observed.work.operations];
+        if source.ending == Ending::No || tables.iter().any(|table| table.has_cutover(name)) {
             continue;
         }
         let is_sound = |told: &SourceState| told.overflow().or(told.difference()).is_none();

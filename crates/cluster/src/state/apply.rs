@@ -102,6 +102,13 @@ impl State {
             Command::ChangeBackups(change) => self.change_backups(at, change),
             Command::ChangeAdministration(change) => self.change_administration(at, change),
             Command::ChangeRecovery(change) => self.change_recovery(at, change),
+            Command::Operate { change, with } => self.attempt(|state| {
+                let mut event = None;
+                for command in with {
+                    event = state.change(at, command)?.or(event);
+                }
+                state.operate(at, change, event).map(|()| event)
+            }),
             Command::ChangeContacts(change) => self.alarms.change_contacts(change),
             Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
         }

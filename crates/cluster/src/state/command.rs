@@ -19,6 +19,7 @@ use crate::config_recovery::model::EndpointOwner;
 use crate::drills::model::Drill;
 use crate::hosts::model::Invite;
 use crate::instances::model::SpecChange;
+use crate::operations::model::OperationCommand;
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{Mismatch, NotedSync, State};
@@ -290,7 +291,7 @@ pub enum Command {
     },
     /// The first entry of config servers that are founded anew: a backup, made ready by [`State::after_loss`](super::State::after_loss).
     Restore {
-        #[serde(with = "as_json")]
+        #[serde(with = "crate::as_json")]
         state: Box<State>,
         /// What it is, in words.
         from: String,
@@ -492,6 +493,11 @@ pub enum Command {
     ChangeContacts(ContactChange),
     /// A lost shard is replaced, or a scaling is forced or given up.
     ChangeShards(ShardChange),
+    /// A step of an operation, with the commands that carry it out. If any part is refused, nothing is changed.
+    Operate {
+        change: OperationCommand,
+        with: Vec<Command>,
+    },
     /// Alarm rules and contacts of single instances.
     ChangeInstanceAlarms(InstanceAlarmChange),
 }
@@ -511,23 +517,6 @@ impl From<BackupChange> for Command {
 impl From<SpecChange> for Command {
     fn from(change: SpecChange) -> Command {
         Command::ChangeSpecs(change)
-    }
-}
-
-/// A state in a message of Raft is text of its own: their form does not tell which fields were left out.
-mod as_json {
-    use serde::de::Error as _;
-    use serde::ser::Error as _;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::State;
-
-    pub(super) fn serialize<S: Serializer>(state: &State, to: S) -> Result<S::Ok, S::Error> {
-        serde_json::to_string(state).map_err(S::Error::custom)?.serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Box<State>, D::Error> {
-        serde_json::from_str(&String::deserialize(from)?).map_err(D::Error::custom)
     }
 }
 

@@ -48,6 +48,7 @@ use crate::edition::model::Conversion;
 use crate::hosts::model::{Host, Invite, InviteUse, Machine};
 use crate::import::model::SourceCopy;
 use crate::instances::model::{Limits, Settings};
+use crate::operations::model::Operations;
 use crate::placement::model::Proxy;
 use crate::resharding::model::{Leftover, Move, Scaling};
 use crate::restore::model::Deleted;
@@ -168,6 +169,8 @@ pub struct State {
     pub access: AccessState,
     #[serde(default)]
     pub audit: AuditState,
+    #[serde(default, skip_serializing_if = "Operations::is_empty")]
+    pub operations: Operations,
     /// Newest last.
     pub events: VecDeque<Event>,
     /// Numbers handed out so far.

@@ -5,4 +5,4 @@ pub(crate) mod service;
 mod summary;
 pub(crate) mod wording;
 
-pub use summary::{hosts, loss_ms_max, status};
+pub use summary::{hosts, instance_status, loss_ms_max, status};

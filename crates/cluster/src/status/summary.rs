@@ -8,7 +8,6 @@ use api::{
 };
 use base::{Durability, NodeId, ProxyId, Tick};
 
-use crate::backups;
 use crate::config_recovery::{recall, unknown};
 use crate::hosts::clocks;
 use crate::hosts::model::Host;
@@ -17,10 +16,10 @@ use crate::import::cutover;
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
 use crate::placement::{ports, proxies, relocation};
-use crate::resharding;
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::status::{service, wording};
+use crate::{backups, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = desired.instances.values();
@@ -44,7 +43,7 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     }
 }
 
-fn instance_status(
+pub fn instance_status(
     desired: &State,
     observed: &Observed,
     instance: &Instance,
@@ -135,6 +134,7 @@ pub fn hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<HostStatus>
             deleted: deleted.collect(),
             isolation: seen.and_then(|seen| seen.isolation.clone()),
             backups_warning: None,
+            operation: None,
         }
     };
     desired.hosts.iter().map(host).collect()

@@ -3,6 +3,7 @@
 use api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use base::{NodeId, UnixMs};
 use cluster::import::model::SourceCopy;
+use cluster::operations::model::{Operation, Phase};
 use cluster::reconcile::decide;
 use cluster::state::Command;
 use cluster::status::status;
@@ -62,8 +63,10 @@ fn a_cutover_whose_request_is_gone_is_completed_or_given_up() {
     let give_up = Command::SetEnding { name: "a".into(), ending: Ending::No };
     let mut ready = following(5000, Ending::Fence, whole(100), complete());
     assert_eq!(plan(&ready), [end]);
-    ready.observed.cutovers.insert("a".into());
-    assert_eq!(plan(&ready), [], "its request does that");
+    let kind = api::OperationKind::Cutover;
+    let operation = Operation::new(kind, Some("a"), String::new(), "", Phase::Work);
+    ready.observed.work.operations.begin(operation).expect("it begins");
+    assert_eq!(plan(&ready), [], "its operation does that");
 
     let stale = following(5000, Ending::Fence, whole(101), complete());
     assert_eq!(plan(&stale), [], "the answer is about an earlier cutover");

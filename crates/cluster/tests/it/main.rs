@@ -9,6 +9,7 @@ mod cutover;
 mod drill;
 mod lease;
 mod masters;
+mod operations;
 mod recall;
 mod rotation;
 mod settings;

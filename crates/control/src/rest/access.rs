@@ -1,6 +1,6 @@
 //! Who may connect to instances: `/v1/instances/{name}/access` and `/v1/access/groups`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{
     Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode, routes,
@@ -14,16 +14,16 @@ use cluster::access::model::{AccessChange, ListChange};
 use cluster::state::Command;
 
 use super::app::App;
-use super::commit::{UPGRADE_HINT, check_understood, commit};
 use super::failure::{Failure, parse};
-use super::instances::{check_agents, no_instance};
+use super::instances::check_agents;
 use super::table::Table;
+use crate::changes::commit::{UPGRADE_HINT, check_understood, commit};
+use crate::changes::facts::no_instance;
 
 /// Longest body: 100,000 networks, as text.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
-/// How long a change waits for nodes and proxies that do not go by it yet, and how often it looks.
+/// How long a change waits for nodes and proxies that do not go by it yet.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 pub(super) fn routes(table: Table) -> Table {
     table
@@ -126,20 +126,14 @@ async fn remove_group(
 async fn commit_rules(app: &App, change: AccessChange) -> Result<(), ApiError> {
     check_agents(app, "which does not know who may connect")?;
     let command = Command::from(change);
-    check_understood(app, &command, UPGRADE_HINT).await?;
-    commit(app, command).await.map(drop)
+    check_understood(&app.controller, &command, UPGRADE_HINT).await?;
+    commit(&app.controller, command).await.map(drop)
 }
 
 /// Returns when everybody who can be heard goes by the rules of these instances, or after a while: the others will when they are back.
 async fn until_followed(app: &App, instances: &[String]) -> Result<(), ApiError> {
-    let deadline = Instant::now() + FOLLOW_TIMEOUT;
-    loop {
-        let are_followed = app.controller.with(|state, observed, now| {
-            instances.iter().all(|name| access::is_followed(state, observed, name, now))
-        })?;
-        if are_followed || Instant::now() >= deadline {
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+    let followed = app.controller.wait(FOLLOW_TIMEOUT, |state, observed, now| {
+        instances.iter().all(|name| access::is_followed(state, observed, name, now))
+    });
+    followed.await
 }

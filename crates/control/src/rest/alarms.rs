@@ -23,9 +23,9 @@ use cluster::users::model::Hidden;
 use futures_util::future::join_all;
 
 use super::app::App;
-use super::commit::commit;
 use super::failure::{Failure, parse};
 use super::table::Table;
+use crate::changes::commit::commit;
 
 /// Longest silence, ms.
 const SILENCE_MS_MAX: u64 = 365 * 86_400_000;
@@ -80,7 +80,7 @@ fn check_own(actor: &Actor, instance: &str) -> Result<(), ApiError> {
 fn check_exists(app: &App, instance: &str) -> Result<(), ApiError> {
     match app.controller.with(|state, _, _| state.instances.contains_key(instance))? {
         true => Ok(()),
-        false => Err(super::instances::no_instance(instance)),
+        false => Err(crate::changes::facts::no_instance(instance)),
     }
 }
 
@@ -110,7 +110,7 @@ async fn change(
             _ => InstanceAlarmChange::SetRule { instance: instance.to_owned(), rule: name, change }
                 .into(),
         };
-        commit(&app, command).await?;
+        commit(&app.controller, command).await?;
     }
     let state = app.controller.consensus.state();
     Ok(Json(instance_setting(&state.alarms, rule, instance).shown(instance)))
@@ -182,7 +182,7 @@ async fn send_test(
             // It has heard of no alarm by this.
             None => AlarmChange::Tell { id, raised: vec![], over: vec![] },
         };
-        if let Err(error) = commit(app, change).await {
+        if let Err(error) = commit(&app.controller, change).await {
             tracing::debug!(%error, "what came of a test is not noted");
         }
     }
@@ -260,7 +260,7 @@ async fn add_contact(State(app): State<App>, body: Bytes) -> Result<Json<Contact
         address if name.is_empty() => AlarmChange::AddRecipient { address, shown, severity }.into(),
         address => AlarmChange::AddNamed { name, address, shown, severity }.into(),
     };
-    commit(&app, change).await?;
+    commit(&app.controller, change).await?;
     let state = app.controller.consensus.state();
     let mut all = state.alarms.recipients.iter();
     let added = all.find(|(_, recipient)| recipient.address == address);
@@ -274,7 +274,7 @@ async fn remove_contact(
     State(app): State<App>,
     Path(id): Path<u64>,
 ) -> Result<Json<Vec<Contact>>, Failure> {
-    commit(&app, AlarmChange::RemoveRecipient { id }).await?;
+    commit(&app.controller, AlarmChange::RemoveRecipient { id }).await?;
     contacts(State(app)).await
 }
 
@@ -315,7 +315,7 @@ async fn set_mail(State(app): State<App>, body: Bytes) -> Result<Json<MailServer
         Some(mail) if !ehlo_name.is_empty() => ContactChange::SetMail { mail, ehlo_name }.into(),
         mail => AlarmChange::SetMail { mail }.into(),
     };
-    commit(&app, change).await?;
+    commit(&app.controller, change).await?;
     Ok(Json(shown))
 }
 
@@ -345,7 +345,7 @@ async fn add_silence(
     if !wanted.instance.is_empty() {
         check_exists(&app, &wanted.instance)?;
     }
-    commit(&app, AlarmChange::Silence { silence: wanted.clone() }).await?;
+    commit(&app.controller, AlarmChange::Silence { silence: wanted.clone() }).await?;
     let state = app.controller.consensus.state();
     // Of two that say the same the newer one is ours.
     let is_it = |known: &&Silence| Silence { id: 0, ..(*known).clone() } == wanted;
@@ -362,7 +362,7 @@ async fn remove_silence(
     if let Some(known) = known {
         check_own(&actor, &known.instance)?;
     }
-    commit(&app, AlarmChange::Unsilence { id }).await?;
+    commit(&app.controller, AlarmChange::Unsilence { id }).await?;
     let mut left = look(&app, view)?.silences;
     left.retain(|silence| actor.sees(&silence.instance));
     Ok(Json(left))

@@ -33,7 +33,6 @@ pub(crate) struct App {
     pub(crate) metrics: Arc<Metrics>,
     /// Events and audit entries of the last 90 days.
     pub(crate) records: Arc<Records>,
-    pub(crate) begun_jobs: Arc<super::scope::Begun>,
     pub(crate) auth: Arc<Auth>,
     /// Host names that were given out a moment ago, each with its machine and the time. The lock admits one host at a time.
     pub(crate) admissions: Arc<Mutex<BTreeMap<String, (String, Tick)>>>,
@@ -44,6 +43,6 @@ pub(crate) struct App {
 impl App {
     /// `ip:port` of all config servers.
     pub(crate) fn config_servers(&self) -> Vec<String> {
-        self.controller.consensus.servers().members.into_values().collect()
+        self.controller.config_servers()
     }
 }

@@ -2,7 +2,7 @@
 
 use api::{
     ApiError, AuditEntry, ClientInfo, CloseClient, CommandAnswer, CommandHelp, CommandRequest,
-    DeleteKeys, ErrorCode, FindPrefixes, KeyPage, SlowCommand, ValuePage, routes,
+    DeleteKeys, ErrorCode, FindPrefixes, KeyPage, OperationKind, SlowCommand, ValuePage, routes,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -11,11 +11,11 @@ use axum::{Extension, Json};
 use browser::{Asker, Kind, Part, Search, Typed};
 
 use super::app::App;
-use super::backups::JobAnswer;
 use super::failure::{Failure, parse};
-use super::jobs;
+use super::operations::{self, JobAnswer};
 use super::query::Query;
 use super::table::Table;
+use crate::operations::runner;
 
 /// Elements of a page, unless the request says how many; and clients.
 const LIMIT_DEFAULT: usize = 100;
@@ -125,14 +125,14 @@ async fn delete(
     let request: DeleteKeys = parse(&body)?;
     browser::check_removal(&name, &request)?;
     let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
-    let doing = if request.dry_run { "counts keys" } else { "removes keys" };
-    jobs::begin(&app, doing, |job| {
-        job.hide();
-        if !request.dry_run {
-            job.note_removal(&name);
-        }
+    let about = match request.dry_run {
+        true => (OperationKind::SearchKeys, Some(name.as_str()), format!("count keys of {name}")),
+        false => (OperationKind::RemoveKeys, Some(name.as_str()), format!("remove keys of {name}")),
+    };
+    operations::spawn(&app, &actor, about, |runner| {
+        let (app, actor, name) = (app.clone(), actor.clone(), name.clone());
         async move {
-            let tell = |percent: u8, text: &str| job.tell(percent, text);
+            let tell = |percent: u8, text: &str| runner.report(percent, text);
             let removed = browser::remove(&asker, &request, tell).await;
             if !request.dry_run {
                 let result = match &removed {
@@ -140,7 +140,7 @@ async fn delete(
                     Err(error) => error.to_string(),
                 };
                 let what = format!("remove keys {:?} of database {}", request.pattern, request.db);
-                job.app.records.audit(AuditEntry { what, result, ..entry(&actor, &name) });
+                app.records.audit(AuditEntry { what, result, ..entry(&actor, &name) });
             }
             removed
         }
@@ -152,21 +152,34 @@ async fn stop_removals(
     Path(name): Path<String>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Json<()>, Failure> {
-    if app.controller.with(|_, observed, _| observed.jobs.stop_removals(&name, &actor.who))? {
-        return Ok(Json(()));
+    let removals = app.controller.with(|_, observed, _| {
+        let running = observed.work.operations.running();
+        let removals = running.filter(|it| it.kind == OperationKind::RemoveKeys);
+        let removals = removals.filter(|it| it.instance.as_ref() == Some(&name));
+        removals.map(|removal| removal.id).collect::<Vec<u64>>()
+    })?;
+    if removals.is_empty() {
+        let text = format!("nobody is removing keys of {name}");
+        return Err(ApiError::new(ErrorCode::NotFound, text).into());
     }
-    Err(ApiError::new(ErrorCode::NotFound, format!("nobody is removing keys of {name}")).into())
+    for id in removals {
+        runner::cancel(&app.controller, id, &actor.who).await?;
+    }
+    Ok(Json(()))
 }
 
-async fn prefixes(State(app): State<App>, Path(name): Path<String>, body: Bytes) -> JobAnswer {
+async fn prefixes(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
     let request: FindPrefixes = parse(&body)?;
     let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
-    jobs::begin(&app, "looks at a sample of the keys", |job| {
-        job.hide();
-        async move {
-            let tell = |percent: u8, text: &str| job.tell(percent, text);
-            browser::find_prefixes(&asker, &request, tell).await
-        }
+    let about = (OperationKind::SearchKeys, Some(name.as_str()), format!("sample keys of {name}"));
+    operations::spawn(&app, &actor, about, |runner| async move {
+        let tell = |percent: u8, text: &str| runner.report(percent, text);
+        browser::find_prefixes(&asker, &request, tell).await
     })
 }
 

@@ -1,20 +1,33 @@
 //! `PATCH /v1/instances/{name}` with an `edition`: the instance gets proxies, or does without them again.
 
 use api::{
-    ApiError, ChangeInstance, Edition, ErrorCode, PROXIES, PROXIES_DEFAULT, ValidationError,
+    ApiError, ChangeInstance, Edition, ErrorCode, OperationKind, PROXIES, PROXIES_DEFAULT,
+    ValidationError,
 };
+use cluster::operations::model::{Operation, Phase};
 use cluster::placement::addresses;
 use cluster::state::{Command, Node};
 
 use super::app::App;
-use super::commit::commit;
-use super::free;
-use super::instances::{check_agents, no_instance, silent_hosts};
+use super::instances::check_agents;
+use crate::changes::commit::not_proposed;
+use crate::changes::facts::{no_instance, silent_hosts};
+use crate::changes::free;
+use crate::operations::runner;
 
-/// Orders it. The status of the instance shows when it is done.
+/// Begins the change of edition, if the request asks for a change.
 pub(super) async fn start(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {
     if let Some(command) = plan(app, name, request).await? {
-        commit(app, command).await?;
+        let state = app.controller.consensus.state();
+        let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+        let (before, proxies) = (instance.edition, instance.proxies);
+        let wanted = request.edition.unwrap_or(before);
+        let text = format!("change {name} to the {wanted} edition");
+        let phase = Phase::ChangeEdition { wanted, before, proxies };
+        let operation =
+            Operation::new(OperationKind::Edition, Some(name), text, &request.by, phase);
+        let begun = runner::begin_with(&app.controller, operation, vec![command]).await;
+        begun.map_err(|error| not_proposed(&app.controller, error))?;
         app.controller.step().await;
     }
     Ok(())
@@ -47,9 +60,9 @@ pub(super) async fn plan(
     if edition == Edition::Cluster {
         check_agents(app, "which cannot start proxies")?;
         check_nodes(app, name)?;
-        free::check_port(app, &instance.endpoint).await?;
+        free::check_port(&app.controller, &instance.endpoint).await?;
     }
-    let (name, silent) = (name.to_owned(), silent_hosts(app)?);
+    let (name, silent) = (name.to_owned(), silent_hosts(&app.controller)?);
     Ok(Some(Command::StartConversion { name, edition, proxies, silent }))
 }
 

@@ -1,30 +1,31 @@
 //! The recycle bin: deleted instances with their data, which come back or go for good.
 
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-
-use api::{ApiError, DeletedInstance, ErrorCode, InstanceSummary, Undelete};
-use axum::Json;
+use api::{
+    ApiError, DeletedInstance, EraseRequest, ErrorCode, InstanceSummary, OperationKind, Undelete,
+};
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use base::ShardId;
+use axum::{Extension, Json};
+use cluster::backups;
 use cluster::backups::model::BackupChange;
 use cluster::observed::Observed;
 use cluster::restore::model::{Keep, Undeletion};
-use cluster::restore::recycle_bin::{self, is_stopped};
+use cluster::restore::{self, recycle_bin};
 use cluster::state::State as Desired;
 
 use super::app::App;
-use super::commit::{check_understood, commit};
 use super::failure::{Failure, parse};
-use super::free;
-use super::instances::{no_instance, summary, taken_ports};
+use super::instances::summary;
+use super::operations::{self, JobAnswer};
+use crate::changes::commit::{check_understood, commit};
+use crate::changes::facts::{no_instance, taken_ports};
+use crate::changes::free;
+use crate::operations::erase;
+use crate::operations::undo::until_stopped;
 
 /// How long deleted instances can come back: 7 days.
 const KEPT_MS: u64 = 7 * 86_400_000;
-/// How long nodes may take to end when nothing is wrong with them. A request is answered before its client gives up.
-const STOP_MAX: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<DeletedInstance>>, Failure> {
     Ok(Json(app.controller.with(|state, _, _| recycle_bin::list(state))?))
@@ -49,30 +50,14 @@ pub(super) async fn discard(app: &App, name: &str) -> Result<(), ApiError> {
     let hint = format!(
         "upgrade it first, or remove the data for good: `pollux instance delete {name} --now --yes`"
     );
-    check_understood(app, &discard.clone().into(), &hint).await?;
-    commit(app, discard).await?;
+    check_understood(&app.controller, &discard.clone().into(), &hint).await?;
+    commit(&app.controller, discard).await?;
     let newest = app
         .controller
         .with(|state, _, _| state.newest_deleted(name, |_| true).map(|(number, _)| number))?;
     match newest {
-        Some(number) => until_stopped(app, number).await.map(drop),
+        Some(number) => until_stopped(&app.controller, number).await.map(drop),
         None => Ok(()),
-    }
-}
-
-/// Returns when no process of the deleted instance is seen any more, or after a while. The shards whose masters have certainly ended.
-pub(super) async fn until_stopped(app: &App, number: u64) -> Result<BTreeSet<ShardId>, ApiError> {
-    let deadline = Instant::now() + STOP_MAX;
-    loop {
-        let (is_over, ended) = app.controller.with(|state, observed, now| {
-            let gone = state.recycle_bin.get(&number);
-            let look = |gone| (is_stopped(observed, gone, now), recycle_bin::ended(observed, gone));
-            gone.map_or((true, BTreeSet::new()), look)
-        })?;
-        if is_over || Instant::now() >= deadline {
-            return Ok(ended);
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
@@ -83,7 +68,7 @@ pub(super) async fn purge(app: &App, name: &str) -> Result<bool, ApiError> {
         of_name.map(|(number, _)| *number).collect::<Vec<u64>>()
     })?;
     for number in &numbers {
-        commit(app, BackupChange::Purge { number: *number }).await?;
+        commit(&app.controller, BackupChange::Purge { number: *number }).await?;
     }
     Ok(!numbers.is_empty())
 }
@@ -132,24 +117,45 @@ pub(super) async fn undelete(
             .hint("bring it back under another name with --as")
             .into());
     }
-    free::check_name(&app, &new)?;
+    free::check_name(&app.controller, &new)?;
     let endpoint = request.port.and_then(|port| gone.with_port(port)).unwrap_or(gone.endpoint);
-    let ended = until_stopped(&app, number).await?;
+    let ended = until_stopped(&app.controller, number).await?;
     let another = |error: ApiError| match error.code {
         ErrorCode::Conflict | ErrorCode::Exists => error.hint("choose another port with --port"),
         _ => error,
     };
-    free::check_endpoint(&app, &new, &endpoint, &gone.params).map_err(another)?;
-    free::check_port(&app, &endpoint).await.map_err(another)?;
+    free::check_endpoint(&app.controller, &new, &endpoint, &gone.params).map_err(another)?;
+    free::check_port(&app.controller, &endpoint).await.map_err(another)?;
     let undeletion = Undeletion {
         number,
         name: new.clone(),
         endpoint,
-        taken: taken_ports(&app)?,
+        taken: taken_ports(&app.controller)?,
         ended,
         replaces: None,
     };
-    commit(&app, BackupChange::Undelete(Box::new(undeletion))).await.map_err(another)?;
+    commit(&app.controller, BackupChange::Undelete(Box::new(undeletion))).await.map_err(another)?;
     app.controller.step().await;
     Ok(Json(summary(&app, &new)?))
+}
+
+/// Removes the deleted instances of that name for good, with their archives and backups.
+pub(super) async fn erase(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    let request: EraseRequest =
+        if body.is_empty() { EraseRequest::default() } else { parse(&body)? };
+    let found = app.controller.with(|state, _, _| restore::erasure(state, &name))?;
+    let (erasure, mut stores) = found.map_err(|why| ApiError::new(ErrorCode::Conflict, why))?;
+    if let Some(store) = request.store {
+        backups::check_store(&store).map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+        stores.insert(store);
+    }
+    let about = (OperationKind::Erase, Some(name.as_str()), format!("erase {name}"));
+    operations::spawn(&app, &actor, about, |runner| async move {
+        erase::erase(&runner, &erasure, stores).await
+    })
 }

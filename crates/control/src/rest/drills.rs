@@ -10,8 +10,8 @@ use cluster::drills::{self, Refused, SECONDS_DEFAULT, Wish};
 use cluster::state::{Command, State as Desired};
 
 use super::app::App;
-use super::commit::commit;
 use super::failure::{Failure, parse};
+use crate::changes::commit::commit;
 
 pub(super) async fn drill(
     State(app): State<App>,
@@ -33,7 +33,7 @@ pub(super) async fn drill(
         Ok::<_, ApiError>((drill, plan))
     })??;
     if !request.check_only {
-        plan.drill = commit(&app, Command::StartDrill { drill }).await?.event;
+        plan.drill = commit(&app.controller, Command::StartDrill { drill }).await?.event;
     }
     Ok(Json(plan))
 }

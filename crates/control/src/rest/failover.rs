@@ -22,16 +22,14 @@ use cluster::state::{Command, Mastership, Shard, State as Desired};
 use futures_util::future::join_all;
 
 use super::app::App;
-use super::commit::{after_commit, commit};
 use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
-use super::instances::no_instance;
 use super::lost;
+use crate::changes::commit::{after_commit, commit};
+use crate::changes::facts::no_instance;
 
 /// What a switchover may take beyond the time for catching up: fence, election of a config leader, commit.
 const GRACE: Duration = Duration::from_secs(5);
-/// Between two looks at what agents report.
-const LOOK: Duration = Duration::from_millis(5);
 /// For how long the masters of a host that stops may move.
 const LEAVE_MAX: Duration = Duration::from_secs(5);
 
@@ -157,12 +155,10 @@ pub(super) async fn leave_host(
     headers: HeaderMap,
 ) -> Result<Json<serde_json::Value>, Failure> {
     check_machine(&app, &host, machine_of(&headers))?;
-    while !app
+    let known = app
         .controller
-        .with(|state, observed, now| knows_successors(state, observed, &host, now))?
-    {
-        tokio::time::sleep(LOOK).await;
-    }
+        .until(|state, observed, now| knows_successors(state, observed, &host, now).then_some(()));
+    known.await?;
     let plan = app.controller.with(|state, observed, now| {
         let shards = state.shards.values();
         let moves =
@@ -201,6 +197,7 @@ async fn begin(
 ) -> Result<u64, ApiError> {
     let mut looked_at = None;
     loop {
+        let changed = app.controller.changed();
         let step = app.controller.with(|state, observed, now| {
             let shard = state.shards.get(&shard).ok_or_else(|| gone(shard))?;
             first_step(state, observed, shard, request, timeout_ms, now)
@@ -212,11 +209,11 @@ async fn begin(
                 if find_end(&app.controller.consensus.state(), shard, event).is_some() {
                     return Ok(event);
                 }
-                tokio::time::sleep(LOOK).await;
+                changed.await;
             }
             Step::Commit(command) => {
                 let is_final = matches!(*command, Command::Promote { .. });
-                let event = commit(app, *command).await?.event.unwrap_or(0);
+                let event = commit(&app.controller, *command).await?.event.unwrap_or(0);
                 // The end of the story may be its beginning.
                 return Ok(if is_final { event.saturating_sub(1) } else { event });
             }
@@ -239,16 +236,11 @@ fn is_served_after(end: EventKind) -> bool {
 
 /// Returns when the master of the shard answers clients.
 async fn served(app: &App, shard: ShardId) -> Result<(), ApiError> {
-    loop {
-        let is_served = app.controller.with(|state, observed, now| {
-            let shard = state.shards.get(&shard).ok_or_else(|| gone(shard))?;
-            Ok::<bool, ApiError>(is_complete(state, observed, shard, now))
-        })??;
-        if is_served {
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK).await;
-    }
+    let served = app.controller.until(|state, observed, now| match state.shards.get(&shard) {
+        Some(shard) => is_complete(state, observed, shard, now).then_some(Ok(())),
+        None => Some(Err(gone(shard))),
+    });
+    served.await?
 }
 
 const LOSS_HINT: &str =

@@ -22,8 +22,8 @@ use cluster::status::health::{Report, keep_instances, report};
 
 use super::app::App;
 use super::failure::Failure;
-use super::instances::no_instance;
 use super::pages;
+use crate::changes::facts::no_instance;
 
 /// A leader that does not answer a follower within this is not there.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);

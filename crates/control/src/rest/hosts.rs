@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use api::{
     ApiError, CertificateRequest, ChangeHost, ErrorCode, HostOrders, HostReport, HostStatus,
-    MACHINE_HEADER, Settings, is_name,
+    MACHINE_HEADER, OperationKind, Settings, is_name,
 };
-use axum::Json;
+use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
+use axum::{Extension, Json};
 use base::clock;
 use cluster::config_recovery::outdated;
 use cluster::hosts::clocks;
 use cluster::hosts::model::Speaker;
+use cluster::operations::model::{Operation, Phase};
 use cluster::orders::{orders, proxy_orders, removals, trust_order};
 use cluster::state::{Command, State as DesiredState};
 use cluster::users::model::PeopleChange;
@@ -24,11 +26,12 @@ use tokio::sync::watch;
 use trust::{Issued, Role};
 
 use super::app::App;
-use super::commit::{commit, not_proposed};
 use super::failure::{Failure, parse};
 use super::join::check_names;
 use super::stores;
+use crate::changes::commit::{commit, not_proposed};
 use crate::consensus::ProposeError;
+use crate::operations::runner;
 
 /// How long a report is parked while there is nothing new to answer.
 const PARK: Duration = Duration::from_millis(100);
@@ -94,7 +97,7 @@ pub(super) async fn sync(
             top_keys: observed.top_keys.wanted(state, &host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),
-            jobs: observed.jobs.wanted(&host),
+            jobs: observed.work.tasks_of(&host),
             archived: backups::needs(state, observed, &host),
         }
     })?;
@@ -172,7 +175,7 @@ async fn resume_if_older(app: &App, report: &HostReport) -> Result<(), ApiError>
             tracing::debug!(%why, what, "the state is not made newer");
             Ok(())
         }
-        Err(error) => Err(not_proposed(app, error)),
+        Err(error) => Err(not_proposed(&app.controller, error)),
     }
 }
 
@@ -192,21 +195,41 @@ fn find(app: &App, name: &str) -> Result<HostStatus, ApiError> {
 /// Orders that the host is emptied, or not. The status tells how far that is.
 pub(super) async fn change(
     State(app): State<App>,
+    Extension(actor): Extension<Actor>,
     Path(host): Path<String>,
     body: Bytes,
 ) -> Result<Json<HostStatus>, Failure> {
     let request: ChangeHost = parse(&body)?;
     find(&app, &host)?;
-    let mut backups_warning = None;
-    if let Some(draining) = request.draining {
-        let command = Command::DrainHost { host: host.clone(), draining };
-        commit(&app, command).await?;
-        app.controller.step().await;
-        if draining {
+    let (mut backups_warning, mut operation) = (None, None);
+    match request.draining {
+        Some(true) => {
+            operation = drain(&app, &host, &actor.who).await?;
+            app.controller.step().await;
             backups_warning = stores::leaving_with(&app, &host, DRAIN_LISTING).await?;
         }
+        Some(false) => {
+            commit(&app.controller, Command::DrainHost { host: host.clone(), draining: false })
+                .await?;
+            app.controller.step().await;
+        }
+        None => {}
     }
-    Ok(Json(HostStatus { backups_warning, ..find(&app, &host)? }))
+    Ok(Json(HostStatus { backups_warning, operation, ..find(&app, &host)? }))
+}
+
+/// Begins the drain of a host. A repeated request gets the operation that is running.
+async fn drain(app: &App, host: &str, by: &str) -> Result<Option<u64>, ApiError> {
+    let (state, phase) = (app.controller.consensus.state(), Phase::Drain { host: host.to_owned() });
+    let mut running = state.operations.running().filter(|_| state.is_draining(host));
+    if let Some(same) = running.find(|other| other.phase == phase && other.cancelled_by.is_none()) {
+        return Ok(Some(same.id));
+    }
+    let operation =
+        Operation::new(OperationKind::Drain, None, format!("drain host {host}"), by, phase);
+    let command = Command::DrainHost { host: host.to_owned(), draining: true };
+    let begun = runner::begin_with(&app.controller, operation, vec![command]).await;
+    begun.map_err(|error| not_proposed(&app.controller, error))
 }
 
 #[derive(Debug, Deserialize)]
@@ -232,7 +255,7 @@ pub(super) async fn remove(
     let command = Command::RemoveHost { host: host.clone(), lost: removal.lost };
     let committed = app.controller.commit(&command).await;
     committed.map_err(|error| {
-        let error = not_proposed(&app, error);
+        let error = not_proposed(&app.controller, error);
         match error.code {
             ErrorCode::Conflict => error.hint(format!(
                 "empty it with `pollux host drain {host}`; if it is lost for good, say --lost"
@@ -288,10 +311,10 @@ pub(super) async fn set(State(app): State<App>, body: Bytes) -> Result<Json<Sett
             return Err(ApiError::new(ErrorCode::Invalid, text).into());
         }
         let command = Command::SetReplaceAfter { ms: seconds * 1000 };
-        commit(&app, command).await?;
+        commit(&app.controller, command).await?;
     }
     if let Some(is_open) = request.open_reading {
-        commit(&app, PeopleChange::OpenReading { is_open }).await?;
+        commit(&app.controller, PeopleChange::OpenReading { is_open }).await?;
     }
     settings(State(app)).await
 }

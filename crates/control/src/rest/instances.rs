@@ -1,11 +1,10 @@
 //! Instances: create, show, change, delete.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher as _, Hasher as _, RandomState};
+use std::collections::BTreeMap;
 
 use api::{
     ApiError, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus, InstanceSummary,
-    Source, ValidationError, VerifyOrdered, check_bind, is_name,
+    OperationKind, Source, ValidationError, VerifyOrdered, check_bind, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -18,16 +17,19 @@ use cluster::config_recovery::unknown;
 use cluster::instances::model::{Limits, SpecChange};
 use cluster::instances::settings;
 use cluster::mastership::vip;
-use cluster::placement::ports;
+use cluster::operations::model::{Operation, Phase};
 use cluster::state::Command;
 use cluster::status::status;
 use serde::Deserialize;
 
 use super::app::App;
-use super::commit::{after_commit, commit, not_proposed};
 use super::failure::{Failure, parse};
 use super::import::only_one_shard;
-use super::{conversion, deleted, fit, free, settings as changing, specs};
+use super::{conversion, deleted, settings as changing, specs};
+use crate::changes::commit::{after_commit, commit, not_proposed};
+use crate::changes::facts::{hash_seed, no_instance, taken_ports};
+use crate::changes::{fit, free};
+use crate::operations::runner;
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
     let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
@@ -47,10 +49,6 @@ fn find(app: &App, name: &str) -> Result<InstanceStatus, ApiError> {
     found.ok_or_else(|| no_instance(name))
 }
 
-pub(super) fn no_instance(name: &str) -> ApiError {
-    ApiError::new(ErrorCode::NotFound, format!("there is no instance {name:?}"))
-}
-
 pub(super) async fn create(
     State(app): State<App>,
     body: Bytes,
@@ -58,11 +56,11 @@ pub(super) async fn create(
     create_from(&app, parse(&body)?, None).await
 }
 
-/// Creates an instance, which follows `source` if there is one.
+/// Creates an instance. `source`: a server to follow, and the user who imports it.
 pub(super) async fn create_from(
     app: &App,
     request: CreateInstance,
-    source: Option<Source>,
+    source: Option<(Source, &str)>,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
@@ -71,11 +69,11 @@ pub(super) async fn create_from(
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;
-    free::check_name(app, &request.name)?;
-    free::check_endpoint(app, &request.name, &request.endpoint(), &params)?;
-    free::check_port(app, &request.endpoint()).await?;
+    free::check_name(&app.controller, &request.name)?;
+    free::check_endpoint(&app.controller, &request.name, &request.endpoint(), &params)?;
+    free::check_port(&app.controller, &request.endpoint()).await?;
     // Asked before the proposal, so that a server that does not lead refuses at once.
-    let silent = fit::avoided_hosts(app, 1 + usize::from(replicas))?;
+    let silent = fit::avoided_hosts(&app.controller, 1 + usize::from(replicas))?;
     let command = Command::CreateInstance {
         name: request.name.clone(),
         edition: request.edition,
@@ -87,9 +85,13 @@ pub(super) async fn create_from(
         share_hosts: request.share_hosts,
         silent,
     };
+    let import = source.as_ref().map(|(Source { host, port, .. }, by)| {
+        let text = format!("import {} from redis://{host}:{port}", request.name);
+        Operation::new(OperationKind::Import, Some(&request.name), text, by, Phase::CopySource)
+    });
     let command = match (source, request.edition) {
         (Some(_), Edition::Cluster) => return Err(only_one_shard().into()),
-        (Some(source), _) => Command::CreateFrom { instance: Box::new(command), source },
+        (Some((source, _)), _) => Command::CreateFrom { instance: Box::new(command), source },
         (None, Edition::Cluster) => of_cluster(app, command, request.size())?,
         (None, Edition::Single | Edition::Standard) => command,
     };
@@ -99,9 +101,12 @@ pub(super) async fn create_from(
         }
         None => command,
     };
-    let command = free::kept_apart(app, command).await;
-    let proposed = app.controller.consensus.propose(command).await;
-    proposed.map_err(|error| not_proposed(app, error))?;
+    let command = free::kept_apart(&app.controller, command).await;
+    let proposed = match import {
+        Some(import) => runner::begin_with(&app.controller, import, vec![command]).await.map(drop),
+        None => app.controller.consensus.propose(command).await.map(drop),
+    };
+    proposed.map_err(|error| not_proposed(&app.controller, error))?;
     Ok((StatusCode::CREATED, Json(summary(app, &request.name)?)))
 }
 
@@ -116,28 +121,6 @@ pub(super) fn summary(app: &App, name: &str) -> Result<InstanceSummary, ApiError
     Ok(InstanceSummary { name, edition, endpoint, shards, nodes })
 }
 
-/// Hosts that were not heard of lately: nothing new is placed there.
-pub(super) fn silent_hosts(app: &App) -> Result<BTreeSet<String>, ApiError> {
-    app.controller.with(|state, observed, now| {
-        let is_silent =
-            |host: &&String| observed.host_silent_ms(host, now) >= state.timing.host_silent_ms;
-        state.hosts.keys().filter(is_silent).cloned().collect()
-    })
-}
-
-/// Ports that no node can have, as other programs have them on one host or another.
-pub(super) fn taken_ports(app: &App) -> Result<BTreeSet<u16>, ApiError> {
-    let servers = app.config_servers();
-    app.controller.with(|state, observed, _| {
-        ports::foreign(observed, &servers, state.hosts.keys().map(String::as_str))
-    })
-}
-
-/// Nobody can guess in which bucket of the table a key will be.
-pub(super) fn hash_seed() -> u64 {
-    RandomState::new().build_hasher().finish()
-}
-
 /// The command that creates the instance with this number of shards and proxies.
 fn of_cluster(
     app: &App,
@@ -145,7 +128,7 @@ fn of_cluster(
     (shards, proxies): (u16, u16),
 ) -> Result<Command, ApiError> {
     check_agents(app, "which cannot start proxies")?;
-    let taken = taken_ports(app)?;
+    let taken = taken_ports(&app.controller)?;
     // A SCAN goes on in another shard when its slot moves there: keys have the same places in all of them.
     let hash_seeds = vec![hash_seed(); usize::from(shards)];
     Ok(Command::CreateCluster { instance: Box::new(instance), hash_seeds, proxies, taken })
@@ -201,7 +184,7 @@ pub(super) async fn change(
     }
     // First what may turn out to be impossible on the host of the master.
     if let Some(endpoint) = endpoint {
-        free::check_port(&app, &endpoint).await?;
+        free::check_port(&app.controller, &endpoint).await?;
         // In a task of its own: a request ends when its client hangs up, and the former endpoint must come back nevertheless.
         let (app, name) = (app.clone(), name.clone());
         let moved = tokio::spawn(async move { move_endpoint(&app, &name, endpoint).await }).await;
@@ -209,7 +192,7 @@ pub(super) async fn change(
     }
     changing::change(&app, &name, &request, &effects).await?;
     for command in commands {
-        commit(&app, command).await?;
+        commit(&app.controller, command).await?;
     }
     specs::assign(&app, &name, &request).await?;
     conversion::start(&app, &name, &request).await?;
@@ -245,7 +228,7 @@ fn new_endpoint(
     if wanted.endpoint == instance.endpoint {
         return Ok(None);
     }
-    free::check_endpoint(app, name, &wanted.endpoint, &wanted.params)?;
+    free::check_endpoint(&app.controller, name, &wanted.endpoint, &wanted.params)?;
     Ok(Some(wanted.endpoint))
 }
 
@@ -258,12 +241,12 @@ async fn move_endpoint(app: &App, name: &str, endpoint: String) -> Result<(), Ap
         name: name.to_owned(),
         endpoint: endpoint.to_owned(),
     };
-    let apart = free::kept_apart(app, command(&endpoint)).await;
-    let revision = commit(app, apart).await?.revision;
+    let apart = free::kept_apart(&app.controller, command(&endpoint)).await;
+    let revision = commit(&app.controller, apart).await?.revision;
     let Some(why) = changing::why_not_open(app, name, revision).await? else { return Ok(()) };
     // Somebody else may have moved it again.
     if endpoint_now().as_ref() == Some(&endpoint) {
-        let revision = commit(app, command(&former)).await?.revision;
+        let revision = commit(&app.controller, command(&former)).await?.revision;
         changing::why_not_open(app, name, revision).await?;
     }
     Err(ApiError::new(ErrorCode::Conflict, format!("{name} keeps its endpoint: {why}"))
@@ -324,7 +307,7 @@ pub(super) async fn verify(
     })??;
     for shard in &shards {
         let proposed = app.controller.consensus.propose(Command::Verify { shard: *shard }).await;
-        proposed.map_err(|error| not_proposed(&app, error))?;
+        proposed.map_err(|error| not_proposed(&app.controller, error))?;
     }
     let state = app.controller.consensus.state();
     let order = |id: &ShardId| state.shards.get(id).map(|shard| (*id, shard.verify_order));
@@ -370,7 +353,7 @@ pub(super) async fn delete(
     if is_for_good {
         let command = Command::DeleteInstance { name: name.clone() };
         let proposed = app.controller.consensus.propose(command).await;
-        proposed.map_err(|error| not_proposed(&app, error))?;
+        proposed.map_err(|error| not_proposed(&app.controller, error))?;
     } else {
         deleted::discard(&app, &name).await?;
     }
@@ -384,7 +367,7 @@ async fn give_up(app: &App, name: String) -> Result<(StatusCode, Json<InstanceSt
     let found = app.controller.with(|state, observed, _| unknown::nodes(state, observed))?;
     let nodes = found.get(&name).cloned().ok_or_else(|| no_instance(&name))?;
     let command = Command::GiveUpNodes { name: name.clone(), nodes };
-    commit(app, command).await?;
+    commit(&app.controller, command).await?;
     Ok(gone(name))
 }
 

@@ -19,9 +19,9 @@ use sha2::{Digest as _, Sha256};
 use trust::PIN_DIGITS;
 
 use super::app::App;
-use super::commit::{commit, not_proposed};
 use super::failure::{Failure, parse};
 use super::hosts::machine_of;
+use crate::changes::commit::{commit, not_proposed};
 
 /// A machine that has joined keeps its name for so long without a report, ms: it has to start its agent and get a certificate first.
 const FIRST_REPORT_MS: u64 = 60_000;
@@ -56,7 +56,7 @@ pub(super) async fn invite(
     let is_limited =
         request.hosts.is_some() || app.controller.consensus.is_understood(&limited).await;
     let command = if is_limited { limited } else { Command::Invite { id, invite } };
-    commit(&app, command).await?;
+    commit(&app.controller, command).await?;
     let config_servers = app.config_servers();
     let hosts = is_limited.then_some(hosts);
     let invited = Invited { token, expires_at_ms: expires, hosts, config_servers };
@@ -73,7 +73,7 @@ pub(super) async fn withdraw(
     State(app): State<App>,
     Path(id): Path<String>,
 ) -> Result<Json<Vec<InviteStatus>>, Failure> {
-    commit(&app, Command::WithdrawInvite { id }).await?;
+    commit(&app.controller, Command::WithdrawInvite { id }).await?;
     Ok(Json(app.controller.consensus.state().open_invites(clock::unix_ms())))
 }
 
@@ -126,7 +126,7 @@ async fn count(app: &App, id: String, by: String) -> Result<(), ApiError> {
     if !app.controller.with(|state, _, _| state.invite_uses.contains_key(&id))? {
         return Ok(());
     }
-    commit(app, Command::UseInvite { id, by }).await.map(drop)
+    commit(&app.controller, Command::UseInvite { id, by }).await.map(drop)
 }
 
 /// How the list of invitations names a config server that joins. One that names no machine is another one each time.
@@ -195,7 +195,7 @@ async fn commit_admission(
         count(app, invite, name).await?;
     }
     let Err(error) = app.controller.commit(&command).await else { return Ok(()) };
-    let error = not_proposed(app, error);
+    let error = not_proposed(&app.controller, error);
     // Another name helps only where this one is in use; a token that is used up says so itself.
     let is_in_use = app.controller.consensus.state().nodes_of(&wanted).next().is_some();
     Err(if error.code == ErrorCode::Conflict && is_in_use { taken(error.message) } else { error })

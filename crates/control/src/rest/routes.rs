@@ -5,8 +5,8 @@ use api::routes;
 use super::table::Table;
 use super::{
     access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, health,
-    hosts, import, instances, jobs, join, lost, metrics, openapi, pages, raft, recovery, scale,
-    servers, settings, sign_in, specs, top_keys, trust, users,
+    hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft, recovery,
+    scale, servers, settings, sign_in, specs, top_keys, trust, users,
 };
 
 pub(super) fn all() -> Table {
@@ -78,11 +78,14 @@ fn of_backups(table: Table) -> Table {
         .add(routes::RESTORE, recovery::restore)
         .add(routes::UNDO_RESTORE, recovery::undo)
         .add(routes::RESTORE_SHARD, lost::restore)
-        .add(routes::JOB, jobs::show)
+        .add(routes::JOB, operations::show_short)
+        .add(routes::OPERATIONS, operations::list)
+        .add(routes::OPERATION, operations::show)
+        .add(routes::CANCEL_OPERATION, operations::cancel)
         .add(routes::DELETED, deleted::list)
         .add(routes::UNDELETE, deleted::undelete)
         .add(routes::REMOVE_DELETED, deleted::remove)
-        .add(routes::ERASE, super::erase::erase)
+        .add(routes::ERASE, deleted::erase)
 }
 
 /// What agents and config servers ask for.
@@ -91,7 +94,7 @@ fn of_processes(table: Table) -> Table {
         .add(routes::SYNC, hosts::sync)
         .add(routes::HANDOVER, failover::leave_host)
         .add(routes::REPORT_TOP_KEYS, top_keys::hear)
-        .add(routes::REPORT_TRANSFER, jobs::hear)
+        .add(routes::REPORT_TRANSFER, operations::hear)
         .add(routes::REPORT_METRICS, metrics::hear)
         .add(routes::CERTIFY, hosts::certify)
         .add(routes::SERVER_REVISION, pages::newest)

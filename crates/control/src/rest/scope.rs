@@ -2,18 +2,17 @@
 //!
 //! The [`Scope`] of a route decides. By default they may use a route only if its path names one of their instances.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
 
 use api::routes::{self, Route, Scope};
 use api::{
     ApiError, ChangeBackupPolicy, ChangeInstance, Destination, DrillKind, DrillRequest, ErrorCode,
-    JobStatus, PersonRole, RestoreRequest, Undelete,
+    PersonRole, RestoreRequest, Undelete,
 };
 use auth::{Actor, forbidden};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Query;
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{Method, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
@@ -23,8 +22,6 @@ use super::query::decoded_part;
 
 /// Largest answer that is cut down.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// Jobs that are remembered.
-const JOBS_COUNT_MAX: usize = 1000;
 
 /// Paths that begin like these have the name of an instance as their third segment.
 const OF_INSTANCE: [&str; 3] =
@@ -39,31 +36,6 @@ pub(super) enum Share {
     /// These lists are cut down.
     Lists(&'static [(&'static str, &'static str)]),
     Metrics,
-    /// It may begin a job, whose progress they may see then.
-    Job,
-}
-
-/// Jobs, with those who began them.
-#[derive(Debug, Default)]
-pub(crate) struct Begun(Mutex<VecDeque<(u64, String)>>);
-
-impl Begun {
-    fn jobs(&self) -> MutexGuard<'_, VecDeque<(u64, String)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn note(&self, id: u64, who: &str) {
-        let mut jobs = self.jobs();
-        jobs.push_back((id, who.to_owned()));
-        if jobs.len() > JOBS_COUNT_MAX {
-            jobs.pop_front();
-        }
-    }
-
-    fn is_of(&self, id: &str, who: &str) -> bool {
-        let Ok(id) = id.parse::<u64>() else { return false };
-        self.jobs().iter().any(|(job, by)| *job == id && by == who)
-    }
 }
 
 /// The instance that a path names; `template`: as the table has it.
@@ -88,21 +60,13 @@ pub(super) fn check(app: &App, actor: &Actor, route: &Route, uri: &Uri) -> Resul
         Scope::Lists(lists) => Ok(Share::Lists(lists)),
         Scope::FilteredMetrics => Ok(Share::Metrics),
         Scope::RequestedMetrics if asks_for_own(app, actor, uri) => Ok(Share::All),
-        Scope::OwnJob => {
-            let id = uri.path().rsplit('/').next().unwrap_or_default();
-            match app.begun_jobs.is_of(id, &actor.who) {
-                true => Ok(Share::All),
-                false => Err(beyond(actor, "somebody else has begun this job")),
-            }
-        }
         Scope::NamedInstance | Scope::RequestedMetrics => match instance_of(route.path, uri.path())
         {
             None => Err(beyond(actor, "this is about the whole cluster")),
             Some(instance) if !actor.sees(&instance) => {
                 Err(beyond(actor, &format!("this is about {instance}")))
             }
-            Some(_) if route.method == Method::GET => Ok(Share::All),
-            Some(_) => Ok(Share::Job),
+            Some(_) => Ok(Share::All),
         },
     }
 }
@@ -221,19 +185,12 @@ pub(super) async fn cut(app: &App, actor: &Actor, share: Share, response: Respon
     let is_needed = match share {
         Share::All => false,
         Share::Lists(_) | Share::Metrics => response.status().is_success(),
-        Share::Job => response.status() == StatusCode::ACCEPTED,
     };
     if !is_needed {
         return response;
     }
     let (mut head, body) = response.into_parts();
     let body = to_bytes(body, ANSWER_BYTES_MAX).await.unwrap_or_default();
-    if share == Share::Job {
-        if let Ok(job) = serde_json::from_slice::<JobStatus>(&body) {
-            app.begun_jobs.note(job.id, &actor.who);
-        }
-        return Response::from_parts(head, Body::from(body));
-    }
     let Ok(mut value) = serde_json::from_slice::<Value>(&body) else {
         let text = "this form of the answer cannot be cut down to some instances: ask for JSON";
         return Failure::from(ApiError::new(ErrorCode::Forbidden, text)).into_response();
@@ -246,7 +203,7 @@ pub(super) async fn cut(app: &App, actor: &Actor, share: Share, response: Respon
                 all.retain(|subject, _| own.contains(subject));
             }
         }
-        Share::All | Share::Job => {}
+        Share::All => {}
     }
     head.headers.remove(header::CONTENT_LENGTH);
     Response::from_parts(head, Body::from(value.to_string()))

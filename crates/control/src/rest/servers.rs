@@ -10,9 +10,9 @@ use axum::http::StatusCode;
 use cluster::state::Command;
 
 use super::app::App;
-use super::commit::commit;
 use super::failure::{Failure, parse};
 use super::pages;
+use crate::changes::commit::commit;
 use crate::consensus::{SERVERS_COUNT_MAX, ServerId};
 
 /// Gives the server its number and sends it the log from then on; the vote follows.
@@ -40,7 +40,7 @@ pub(super) async fn add(
         address: request.address.clone(),
         sentinel: request.sentinel,
     };
-    commit(&app, command).await?;
+    commit(&app.controller, command).await?;
     let state = consensus.state();
     let number = state.servers.iter().rfind(|(_, known)| **known == request.address);
     let Some((&server, _)) = number else {
@@ -99,7 +99,7 @@ pub(super) async fn remove(
 async fn take_out(app: &App, id: ServerId) -> Result<(), ApiError> {
     let consensus = &app.controller.consensus;
     // First what everybody hears of, while this server certainly leads: it may be the one that goes.
-    commit(app, Command::ForgetServer { id }).await?;
+    commit(&app.controller, Command::ForgetServer { id }).await?;
     match consensus.servers().members.contains_key(&id) {
         true => consensus.remove_server(id).await.map_err(not_changed),
         false => Ok(()),

@@ -1,7 +1,7 @@
 //! Parameters and users of instances.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
@@ -13,20 +13,20 @@ use cluster::state::{Command, Node, Rejected};
 use protocol::parameters::known_name;
 
 use super::app::App;
-use super::commit::{UPGRADE_HINT, check_understood, not_proposed};
+use super::conversion;
 use super::failure::Failure;
-use super::instances::no_instance;
 use super::specs::{self, check_params};
-use super::{conversion, fit, free};
+use crate::changes::commit::{UPGRADE_HINT, check_understood, not_proposed};
+use crate::changes::facts::no_instance;
+use crate::changes::{fit, free};
 use crate::consensus::ProposeError;
 
 /// Others may change the same settings at the same time; each attempt means that one of them got through.
 const ATTEMPTS_MAX: usize = 20;
-/// How long a change waits for nodes that do not go by it yet, and how often it looks.
+/// How long a change waits for nodes that do not go by it yet.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 /// An agent asks for so long whether another machine has an address that is to go with the master, and some more.
 const VIP_TIMEOUT: Duration = Duration::from_secs(6);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 pub(super) async fn parameters() -> Json<Vec<ParameterInfo>> {
     Json(ParameterInfo::all())
@@ -69,7 +69,7 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
         && let Some(Some(port)) = params.get("tls-port")
     {
         let port = BTreeMap::from([("tls-port".to_owned(), port.clone())]);
-        free::check_endpoint(app, name, &endpoint, &port)?;
+        free::check_endpoint(&app.controller, name, &endpoint, &port)?;
     }
     Ok(command)
 }
@@ -95,7 +95,7 @@ pub(super) async fn check(
     if request.bind.is_none() && !has_port {
         commands.extend(conversion::plan(app, name, request).await?);
     }
-    let findings = fit::check(app, name, &commands).await?;
+    let findings = fit::check(&app.controller, name, &commands).await?;
     fit::judge(findings, request.force || request.spec.is_none())
 }
 
@@ -113,13 +113,13 @@ pub(super) async fn change(
         {
             what.push_str(&format!(" ({effect})"));
         }
-        check_understood(app, &command, UPGRADE_HINT).await?;
+        check_understood(&app.controller, &command, UPGRADE_HINT).await?;
         match app.controller.commit(&command).await {
             Ok(applied) => return until_followed(app, name, applied.revision).await,
             Err(ProposeError::Rejected(Rejected::Conflict(why))) => {
                 tracing::debug!(why, "planned again");
             }
-            Err(error) => return Err(not_proposed(app, error)),
+            Err(error) => return Err(not_proposed(&app.controller, error)),
         }
     }
     let text = format!("the settings of {name} change all the time; ask again");
@@ -129,31 +129,25 @@ pub(super) async fn change(
 /// Returns when all nodes of the instance that can be heard go by the orders of this revision, and its proxies by its settings, or after
 /// a while: the others will when they are back.
 pub(super) async fn until_followed(app: &App, name: &str, revision: u64) -> Result<(), ApiError> {
-    let deadline = Instant::now() + FOLLOW_TIMEOUT;
-    loop {
-        let is_followed = app.controller.with(|state, observed, now| {
-            let is_heard =
-                |host: &str| observed.host_silent_ms(host, now) < state.timing.host_silent_ms;
-            let lags = |node: &Node| {
-                let is_its = state.shards.get(&node.shard).is_some_and(|it| it.instance == name);
-                let seen = observed.nodes.get(&node.id);
-                let runs = seen.filter(|seen| seen.process.running().is_some());
-                let is_late = runs.is_some_and(|seen| seen.revision < revision);
-                is_its && is_late && is_heard(&node.host)
-            };
-            let version = state.instances.get(name).map_or(0, |it| it.settings.version);
-            let proxy_lags = |proxy: &Proxy| {
-                let seen = observed.proxies.get(&proxy.id);
-                let told = seen.filter(|seen| seen.serves()).and_then(|seen| seen.state.as_ref());
-                told.is_some_and(|told| told.settings < version) && is_heard(&proxy.host)
-            };
-            !state.nodes.values().any(lags) && !state.proxies_of(name).any(proxy_lags)
-        })?;
-        if is_followed || Instant::now() >= deadline {
-            return Ok(());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+    let followed = app.controller.wait(FOLLOW_TIMEOUT, |state, observed, now| {
+        let is_heard =
+            |host: &str| observed.host_silent_ms(host, now) < state.timing.host_silent_ms;
+        let lags = |node: &Node| {
+            let is_its = state.shards.get(&node.shard).is_some_and(|it| it.instance == name);
+            let seen = observed.nodes.get(&node.id);
+            let runs = seen.filter(|seen| seen.process.running().is_some());
+            let is_late = runs.is_some_and(|seen| seen.revision < revision);
+            is_its && is_late && is_heard(&node.host)
+        };
+        let version = state.instances.get(name).map_or(0, |it| it.settings.version);
+        let proxy_lags = |proxy: &Proxy| {
+            let seen = observed.proxies.get(&proxy.id);
+            let told = seen.filter(|seen| seen.serves()).and_then(|seen| seen.state.as_ref());
+            told.is_some_and(|told| told.settings < version) && is_heard(&proxy.host)
+        };
+        !state.nodes.values().any(lags) && !state.proxies_of(name).any(proxy_lags)
+    });
+    followed.await
 }
 
 /// Waits until the master serves at the endpoint of this revision, for a while. Returns why it cannot.
@@ -165,15 +159,11 @@ pub(super) async fn why_not_open(
     let is_vip = app.controller.with(|state, _, _| {
         state.instances.get(name).is_some_and(|instance| instance.vip().is_some())
     })?;
-    let deadline = Instant::now() + if is_vip { VIP_TIMEOUT } else { FOLLOW_TIMEOUT };
-    loop {
-        let opened = app
-            .controller
-            .with(|state, observed, now| vip::opened(state, observed, name, revision, now))?;
-        match opened {
-            Err(why) => return Ok(Some(why)),
-            Ok(is_open) if is_open || Instant::now() >= deadline => return Ok(None),
-            Ok(_) => tokio::time::sleep(LOOK_EVERY).await,
-        }
-    }
+    let (limit, mut opened) = (if is_vip { VIP_TIMEOUT } else { FOLLOW_TIMEOUT }, Ok(false));
+    let decided = app.controller.wait(limit, |state, observed, now| {
+        opened = vip::opened(state, observed, name, revision, now);
+        opened != Ok(false)
+    });
+    decided.await?;
+    Ok(opened.err())
 }

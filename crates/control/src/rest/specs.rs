@@ -7,14 +7,16 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use cluster::instances::model::{Limits, SpecChange};
+use cluster::resharding::scaling::Plan;
 use cluster::state::Command;
 
 use super::app::App;
-use super::commit::commit;
 use super::failure::{Failure, parse};
-use super::instances::{check_agents, no_instance};
-use super::scale;
+use super::instances::check_agents;
 use super::settings::until_followed;
+use crate::changes::commit::commit;
+use crate::changes::facts::no_instance;
+use crate::operations::scale;
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<Spec>>, Failure> {
     Ok(Json(app.controller.with(|state, _, _| state.all_specs())?))
@@ -49,7 +51,7 @@ pub(super) async fn change(
     let wanted = request.applied(&name, before.clone());
     let spec = wanted.map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
     if before.as_ref() != Some(&spec) {
-        commit(&app, SpecChange::Set { spec: spec.clone() }).await?;
+        commit(&app.controller, SpecChange::Set { spec: spec.clone() }).await?;
     }
     Ok(Json(spec))
 }
@@ -61,7 +63,7 @@ pub(super) async fn remove(
 ) -> Result<Json<Vec<Spec>>, Failure> {
     named(&app, &name)?;
     let is_builtin = Spec::builtin().iter().any(|spec| spec.name == name);
-    commit(&app, SpecChange::Remove { name, is_builtin }).await?;
+    commit(&app.controller, SpecChange::Remove { name, is_builtin }).await?;
     list(State(app)).await
 }
 
@@ -95,8 +97,8 @@ pub(super) fn check_params<'a>(
 enum Wanted {
     Nothing,
     NoLimits,
-    /// With the commands that give the instance its size.
-    Limits(Spec, Vec<Command>),
+    /// With the size of the specification, and the way there.
+    Limits(Spec, ScaleRequest, Plan),
 }
 
 fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiError> {
@@ -111,6 +113,7 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiEr
         shards: Some(spec.shards),
         replicas: Some(spec.replicas),
         proxies: is_cluster.then_some(spec.proxies),
+        force: request.force,
         ..ScaleRequest::default()
     };
     app.controller.with(|state, _, _| {
@@ -124,7 +127,8 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Wanted, ApiEr
         }
         Ok(())
     })??;
-    Ok(Wanted::Limits(spec, scale::plan(app, name, &shape)?.commands))
+    let plan = scale::plan(&app.controller, name, &shape)?;
+    Ok(Wanted::Limits(spec, shape, plan))
 }
 
 /// The commands that give the instance the specification that is asked for, to be checked.
@@ -136,7 +140,7 @@ pub(super) fn commands(
     let (spec, mut commands) = match plan(app, name, request)? {
         Wanted::Nothing => return Ok(Vec::new()),
         Wanted::NoLimits => (None, Vec::new()),
-        Wanted::Limits(spec, commands) => (Some(spec), commands),
+        Wanted::Limits(spec, _, plan) => (Some(spec), plan.commands),
     };
     commands.push(SpecChange::Limit { instance: name.to_owned(), spec, by: String::new() }.into());
     Ok(commands)
@@ -151,8 +155,9 @@ pub(super) async fn assign(
     let spec = match plan(app, name, request)? {
         Wanted::Nothing => return Ok(()),
         Wanted::NoLimits => None,
-        Wanted::Limits(spec, commands) => {
-            scale::commit_plan(app, name, commands, request.force).await?;
+        Wanted::Limits(spec, _, plan) if plan.commands.is_empty() && !request.force => Some(spec),
+        Wanted::Limits(spec, size, plan) => {
+            scale::begin(&app.controller, name, (&size, plan), &request.by).await?;
             Some(spec)
         }
     };
@@ -163,6 +168,6 @@ pub(super) async fn assign(
     }
     let by = if request.by.is_empty() { "REST" } else { &request.by };
     let change = SpecChange::Limit { instance: name.to_owned(), spec, by: by.to_owned() };
-    let revision = commit(app, change).await?.revision;
+    let revision = commit(&app.controller, change).await?.revision;
     until_followed(app, name, revision).await
 }

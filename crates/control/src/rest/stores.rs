@@ -7,31 +7,23 @@ use api::{ApiError, Backup, ErrorCode, StoreName, TransferTask};
 use cluster::backups::{self};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::app::App;
 use super::failure::Failure;
-use super::jobs;
+use crate::operations::workers;
 
 /// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
 const PROBE_WAIT: Duration = Duration::from_secs(8);
 
 /// Gives a task to the worker of a host. `None`: there is no answer within `wait`.
-async fn ask<T: DeserializeOwned + Send + 'static>(
+async fn ask<T: DeserializeOwned>(
     app: &App,
     host: &str,
     task: TransferTask,
     wait: Duration,
 ) -> Option<Result<T, ApiError>> {
-    let ((to_request, answer), host) = (oneshot::channel(), host.to_owned());
-    // A job takes its task back also when nobody waits for it any more.
-    let job = jobs::begin(app, "asks a host about a store", |job| async move {
-        _ = to_request.send(job.ask::<T>(&host, task, (0, 99)).await);
-        Ok::<(), ApiError>(())
-    });
-    _ = job.ok()?;
-    timeout(wait, answer).await.ok()?.ok()
+    timeout(wait, workers::ask(&app.controller, host, task, |_, _| Ok(()))).await.ok()
 }
 
 /// Has the hosts of an instance test a store, unless `is_forced`. Returns the name for the policy, with the ID of the key.

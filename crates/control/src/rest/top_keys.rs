@@ -1,6 +1,6 @@
 //! The keys of an instance that are used most, and the largest: its nodes are asked when somebody wants to know.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::{ApiError, BigKeys, ErrorCode, HotKeys, TopKeysAnswer};
 use axum::Json;
@@ -8,18 +8,15 @@ use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use base::clock;
-use cluster::observed::Observed;
-use cluster::state::State as Desired;
 use serde::Deserialize;
 
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::hosts::{check_machine, machine_of};
-use super::instances::no_instance;
+use crate::changes::facts::no_instance;
 
 /// How long nodes that live may take to answer. Their hosts hear of the question within 0.1 s.
 const ANSWER: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// Keys in each list, unless the request says how many; and what it may say.
 const KEYS_DEFAULT: usize = 10;
 const KEYS_MAX: usize = 100;
@@ -67,16 +64,11 @@ async fn ask(app: &App, name: &str, limit: usize) -> Result<u64, ApiError> {
         state.instances.get(name).ok_or_else(|| no_instance(name))?;
         Ok::<u64, ApiError>(observed.top_keys.ask(name, now, clock::unix_ms()))
     })??;
-    let deadline = Instant::now() + ANSWER;
-    let is_awaited = |state: &Desired, observed: &Observed, now| {
+    let answered = app.controller.wait(ANSWER, |state, observed, now| {
         let mut silent = observed.top_keys.silent(state, name, number).into_iter();
-        silent.any(|node| observed.live_state(state, node, now).is_some())
-    };
-    while Instant::now() < deadline
-        && app.controller.with(|state, observed, now| is_awaited(state, observed, now))?
-    {
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+        !silent.any(|node| observed.live_state(state, node, now).is_some())
+    });
+    answered.await?;
     Ok(number)
 }
 
@@ -90,5 +82,6 @@ pub(super) async fn hear(
     let answer: TopKeysAnswer = parse(&body)?;
     check_machine(&app, &host, machine_of(&headers))?;
     app.controller.with(|state, observed, _| observed.top_keys.hear(state, &host, answer))?;
+    app.controller.notify();
     Ok(Json(()))
 }

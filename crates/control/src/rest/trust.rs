@@ -9,8 +9,8 @@ use cluster::state::Command;
 use trust::{Authority, CertificateStatus};
 
 use super::app::App;
-use super::commit::{after_commit, commit};
 use super::failure::Failure;
+use crate::changes::commit::{after_commit, commit};
 
 pub(super) async fn status(State(app): State<App>) -> Result<Json<TrustStatus>, Failure> {
     Ok(Json(app.controller.with(|state, observed, now| rotation::status(state, observed, now))?))
@@ -26,7 +26,7 @@ pub(super) async fn rotate(State(app): State<App>) -> Result<Json<TrustStatus>, 
     let authority = Authority::create(app.cluster, made_at)
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     let command = Command::RotateTrust { authority };
-    commit(&app, command).await?;
+    commit(&app.controller, command).await?;
     let begun = app.controller.with(|state, observed, now| rotation::status(state, observed, now));
     Ok(Json(begun.map_err(after_commit)?))
 }

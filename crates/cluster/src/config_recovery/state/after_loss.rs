@@ -52,6 +52,7 @@ impl State {
         self.audit.made += EVENTS_MAX * many;
         self.forget_moves(EVENTS_MAX * many);
         self.drill = None;
+        self.operations.forget_running();
         self.people.forget_sessions();
         // An instance may have taken writes since, which the source's image would remove.
         self.sources.clear();

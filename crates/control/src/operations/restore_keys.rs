@@ -2,61 +2,70 @@
 
 use std::collections::BTreeMap;
 
-use api::{ApiError, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
+use api::{ApiError, Destination, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use base::{ShardId, SlotSet, clock};
+use cluster::operations::model::{Phase, Restore};
 use cluster::restore::misfit;
 use cluster::restore::model::{KeysRestored, RecoveryChange};
 use cluster::restore::recovery::{self, Joined};
 use cluster::state::{Command, Shard};
 
-use super::app::App;
-use super::commit::commit;
-use super::instances::no_instance;
-use super::jobs::Job;
 use super::restore_plan::PLANNED;
+use super::runner::Runner;
+use crate::controller::Controller;
 
 /// The percentage at which the memory is checked.
 const CHECKED: u8 = 50;
 
-/// Brings keys of the running instance to what they were. `force`: also if they do not fit.
-pub(super) async fn restore_keys(
-    job: &Job,
-    (name, store): (&str, &str),
-    joined: &Joined,
-    (keys, force): (&KeysRequest, bool),
-) -> Result<KeysOutcome, ApiError> {
-    let mut warnings = Vec::new();
-    let mut from = PLANNED;
-    if keys.dry_run || has_maxmemory(&job.app, name)? {
+/// The keys that are asked for.
+fn keys(restore: &Restore) -> KeysRequest {
+    let Destination::Keys(keys) = &restore.request.into else {
+        unreachable!("only a restore of keys gets here")
+    };
+    let dry_run = keys.dry_run || restore.request.dry_run;
+    KeysRequest { shift_ms: keys.shift_ms.max(restore.shift_ms), dry_run, ..keys.clone() }
+}
+
+/// Refuses keys that do not fit into memory, unless the restore is forced. Ends a dry run.
+pub(super) async fn check(runner: &Runner, mut restore: Restore) -> Result<(), ApiError> {
+    let (name, keys) = (runner.name(), keys(&restore));
+    if keys.dry_run || has_maxmemory(&runner.controller, name)? {
         let trial = KeysRequest { dry_run: true, ..keys.clone() };
-        let found = run(job, (name, store), joined, &trial, (PLANNED, CHECKED)).await?;
+        let found = run(runner, &restore, &trial, (PLANNED, CHECKED)).await?;
         if let Some(why) = misfit(&found.memory) {
             let text = format!("the {} keys do not fit: {why}", found.added + found.changed);
-            if !force {
+            if !restore.request.force {
                 return Err(ApiError::new(ErrorCode::Conflict, text).hint(
                     "nothing was changed. Raise maxmemory or choose fewer keys; --force restores them all the same",
                 ));
             }
-            warnings.push(text);
+            restore.warnings.insert(0, text);
         }
         if keys.dry_run {
-            return Ok(KeysOutcome { warnings, ..found });
+            return runner.done(KeysOutcome { warnings: restore.warnings, ..found }).await;
         }
-        from = CHECKED;
     }
-    let restored =
-        KeysRestored { at: clock::unix_ms(), pattern: keys.pattern.clone(), db: keys.db };
+    let restored = KeysRestored { at: clock::unix_ms(), pattern: keys.pattern, db: keys.db };
     let note = Command::from(RecoveryChange::NoteKeys { instance: name.to_owned(), restored });
     // The note only guards `--undo`, so a config server of an older version does not hold up the restore.
-    if job.app.controller.consensus.is_understood(&note).await {
-        commit(&job.app, note).await?;
-    }
-    let done = run(job, (name, store), joined, keys, (from, 99)).await?;
-    Ok(KeysOutcome { warnings, memory: Vec::new(), ..done })
+    let note = runner.controller.consensus.is_understood(&note).await.then_some(note);
+    runner.advance(Phase::WriteKeys(Box::new(restore)), Vec::from_iter(note)).await
 }
 
-fn has_maxmemory(app: &App, name: &str) -> Result<bool, ApiError> {
-    app.controller.with(|state, _, _| {
+/// Brings the keys to their values of then. A new leader compares all keys again.
+pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
+    runner.until_workers_report().await?;
+    let done = run(runner, restore, &keys(restore), (CHECKED, 99)).await?;
+    let mut warnings = restore.warnings.clone();
+    if runner.is_resumed {
+        let text = "another config server took over meanwhile: keys that were restored before that count as equal";
+        warnings.push(text.to_owned());
+    }
+    runner.done(KeysOutcome { warnings, memory: Vec::new(), ..done }).await
+}
+
+fn has_maxmemory(controller: &Controller, name: &str) -> Result<bool, ApiError> {
+    controller.with(|state, _, _| {
         let params = state.instances.get(name).map(|instance| state.params_of_nodes(instance));
         params.is_some_and(|params| params.get("maxmemory").is_some_and(|value| value != "0"))
     })
@@ -64,22 +73,25 @@ fn has_maxmemory(app: &App, name: &str) -> Result<bool, ApiError> {
 
 /// Has each host compare its part of the keys, and write them unless it is a dry run.
 async fn run(
-    job: &Job,
-    (name, store): (&str, &str),
-    joined: &Joined,
+    runner: &Runner,
+    restore: &Restore,
     keys: &KeysRequest,
     percentages: (u8, u8),
 ) -> Result<KeysOutcome, ApiError> {
-    let nodes = masters(&job.app, name)?;
+    let (name, store) = (runner.name(), &restore.store);
+    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let nodes = masters(runner)?;
     let mut outcomes = Vec::new();
     for (host, plan) in joined.by_host() {
         let (store, plan) = (store.to_owned(), Box::new(plan));
         let (keys, nodes) = (keys.clone(), nodes.clone());
         let task = TransferTask::Keys { store, plan, keys, nodes };
-        outcomes.push(job.ask::<KeysOutcome>(&host, task, percentages).await?);
+        outcomes.push(runner.ask::<KeysOutcome>(&host, task, percentages).await?);
     }
     // A master hides the keys of slots that it has given away, so these keys were not compared.
-    if slots(&job.app, name)? != nodes.into_iter().map(|it| (it.shard, it.slots)).collect() {
+    if slots(&runner.controller, name)?
+        != nodes.into_iter().map(|it| (it.shard, it.slots)).collect()
+    {
         let text = format!("slots of {name} have moved meanwhile, and their keys may be left out");
         return Err(ApiError::new(ErrorCode::Conflict, text)
             .hint("run the same command again when the scaling is over"));
@@ -87,16 +99,17 @@ async fn run(
     Ok(recovery::sum(outcomes))
 }
 
-fn slots(app: &App, name: &str) -> Result<BTreeMap<ShardId, SlotSet>, ApiError> {
-    app.controller.with(|state, _, _| {
+fn slots(controller: &Controller, name: &str) -> Result<BTreeMap<ShardId, SlotSet>, ApiError> {
+    controller.with(|state, _, _| {
         let shards = state.shards.values().filter(|shard| shard.instance == name);
         shards.map(|shard| (shard.id, shard.slots.clone())).collect()
     })
 }
 
-fn masters(app: &App, name: &str) -> Result<Vec<TargetNode>, ApiError> {
-    app.controller.with(|state, observed, now| {
-        let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+fn masters(runner: &Runner) -> Result<Vec<TargetNode>, ApiError> {
+    let name = runner.name();
+    runner.controller.with(|state, observed, now| {
+        let instance = runner.instance(state)?;
         let shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
         let target = |shard: &Shard| {
             let master = observed.live_master(state, shard, now)?;

@@ -3,34 +3,29 @@
 use api::{ApiError, ErrorCode};
 use cluster::state::{Applied, Command, Rejected};
 
-use super::app::App;
 use crate::consensus::ProposeError;
 use crate::controller::Controller;
 
 /// What to do where config servers of several versions take part.
-pub(super) const UPGRADE_HINT: &str =
+pub(crate) const UPGRADE_HINT: &str =
     "upgrade all of them, or take out one that is lost with `pollux config remove`";
 
 /// Commits what a person asked for.
-pub(super) async fn commit(app: &App, change: impl Into<Command>) -> Result<Applied, ApiError> {
-    commit_with(&app.controller, change).await
-}
-
-/// The same, for callers without an [`App`].
-pub(crate) async fn commit_with(
+pub(crate) async fn commit(
     controller: &Controller,
     change: impl Into<Command>,
 ) -> Result<Applied, ApiError> {
-    controller.commit(&change.into()).await.map_err(|error| explained(controller, error))
+    let committed = controller.commit(&change.into()).await;
+    committed.map_err(|error| not_proposed(controller, error))
 }
 
 /// Refuses a change that a config server of an older version could not follow. `hint`: what to do.
-pub(super) async fn check_understood(
-    app: &App,
+pub(crate) async fn check_understood(
+    controller: &Controller,
     command: &Command,
     hint: &str,
 ) -> Result<(), ApiError> {
-    if app.controller.consensus.is_understood(command).await {
+    if controller.consensus.is_understood(command).await {
         return Ok(());
     }
     let text = "a config server runs an older version, or most of them do not answer";
@@ -38,7 +33,7 @@ pub(super) async fn check_understood(
 }
 
 /// For errors after a commit. "Another server leads" would say that nothing was done, and the client would ask for it again.
-pub(super) fn after_commit(error: ApiError) -> ApiError {
+pub(crate) fn after_commit(error: ApiError) -> ApiError {
     match error.code {
         ErrorCode::NotLeader | ErrorCode::NoLeader => {
             let text = "it is ordered, and another config server leads since";
@@ -49,11 +44,7 @@ pub(super) fn after_commit(error: ApiError) -> ApiError {
 }
 
 /// A command that a person asked for did not go through.
-pub(super) fn not_proposed(app: &App, error: ProposeError) -> ApiError {
-    explained(&app.controller, error)
-}
-
-fn explained(controller: &Controller, error: ProposeError) -> ApiError {
+pub(crate) fn not_proposed(controller: &Controller, error: ProposeError) -> ApiError {
     match error {
         ProposeError::Rejected(rejected) => {
             let code = match &rejected {

@@ -9,8 +9,8 @@ use cluster::restore;
 use cluster::restore::recovery::{self, Joined};
 use futures_util::future::join_all;
 
-use super::backups::{worker, workers};
-use super::jobs::Job;
+use super::runner::Runner;
+use super::workers::{worker, workers};
 
 /// Hosts agree on a time in as many rounds as there are different ones, which are few.
 const ROUNDS_MAX: usize = 8;
@@ -33,18 +33,17 @@ struct Answers {
 /// Finds where the recovery ends, and warnings for the user. Several shards end at a cut, and busy masters may draw none for a while.
 /// With `waits`, plans again until a cut covers the last stored write. Uses only times from the store: this server's clock may be wrong.
 pub(super) async fn plan_up_to_writes(
-    job: &Job,
+    runner: &Runner,
     store: &str,
     (origin, target): (&Origin, &Target),
     waits: bool,
 ) -> Result<(Joined, Vec<String>), ApiError> {
     let begun = Instant::now();
-    let (mut joined, mut warnings) = plan(job, store, origin, target).await?;
+    let (mut joined, mut warnings) = plan(runner, store, origin, target).await?;
     let written = joined.plan.notes.written_after_cut.unwrap_or_default();
     while waits && joined.plan.at_ms < written && begun.elapsed() < CUT_MAX {
-        job.tell(0, "waits for a moment that all shards have in common")?;
-        tokio::time::sleep(CUT_EVERY).await;
-        (joined, warnings) = plan(job, store, origin, target).await?;
+        runner.pause(CUT_EVERY, "waits for a moment that all shards have in common").await?;
+        (joined, warnings) = plan(runner, store, origin, target).await?;
     }
     let at = joined.plan.at_ms;
     if at.plus_ms(if waits { 0 } else { CUT_LATE_MS }) < written {
@@ -58,17 +57,17 @@ pub(super) async fn plan_up_to_writes(
 
 /// One attempt. Hosts with stores of their own may have a part of the shards each.
 async fn plan(
-    job: &Job,
+    runner: &Runner,
     store: &str,
     origin: &Origin,
     target: &Target,
 ) -> Result<(Joined, Vec<String>), ApiError> {
-    let mut answers = ask_all(job, store, origin, target).await?;
+    let mut answers = ask_all(runner, store, origin, target).await?;
     let what = match target {
         Target::Backup(id) => format!("backup {id}"),
         Target::At(_) if !origin.shard_ops.is_empty() => "that state".to_owned(),
         Target::At(_) | Target::Op(_) | Target::Newest => {
-            return Ok((agree(job, store, origin, answers).await?, Vec::new()));
+            return Ok((agree(runner, store, origin, answers).await?, Vec::new()));
         }
     };
     // The target names the end of each shard.
@@ -93,8 +92,8 @@ async fn plan(
     };
     let (cluster, timeline) = (first.cluster, Some(first.instance.timeline));
     let origin = Origin { cluster, timeline, shard_ops: BTreeMap::new(), ..origin.clone() };
-    let answers = ask_all(job, store, &origin, &Target::At(first.at_ms)).await?;
-    let joined = agree(job, store, &origin, answers).await?;
+    let answers = ask_all(runner, store, &origin, &Target::At(first.at_ms)).await?;
+    let joined = agree(runner, store, &origin, answers).await?;
     let warning = format!(
         "the shards of {what} do not have each slot once, so the data is that of their newest common moment before it, {}",
         DateTime::of(joined.plan.at_ms)
@@ -103,16 +102,16 @@ async fn plan(
 }
 
 async fn ask_all(
-    job: &Job,
+    runner: &Runner,
     store: &str,
     origin: &Origin,
     target: &Target,
 ) -> Result<Answers, ApiError> {
     let hosts = match is_shared(store) {
-        true => vec![worker(&job.app, store)?],
-        false => workers(&job.app, store)?,
+        true => vec![worker(&runner.controller, store)?],
+        false => workers(&runner.controller, store)?,
     };
-    let asked = hosts.into_iter().map(|host| ask(job, host, (store, origin), target.clone()));
+    let asked = hosts.into_iter().map(|host| ask(runner, host, (store, origin), target.clone()));
     let mut answers = Answers::default();
     for (host, plan) in join_all(asked).await {
         match plan {
@@ -127,7 +126,7 @@ async fn ask_all(
 
 /// Asks hosts again until their plans are of one time.
 async fn agree(
-    job: &Job,
+    runner: &Runner,
     store: &str,
     origin: &Origin,
     mut answers: Answers,
@@ -146,7 +145,7 @@ async fn agree(
             break;
         }
         let again =
-            later.into_iter().map(|host| ask(job, host, (store, &origin), Target::At(time)));
+            later.into_iter().map(|host| ask(runner, host, (store, &origin), Target::At(time)));
         for (host, plan) in join_all(again).await {
             let plan = plan.ok().filter(|plan| Some(plan.instance.timeline) == timeline);
             plans.extend(plan.map(|plan| (host, plan)));
@@ -186,12 +185,12 @@ impl Answers {
 }
 
 async fn ask(
-    job: &Job,
+    runner: &Runner,
     host: String,
     (store, origin): (&str, &Origin),
     target: Target,
 ) -> (String, Result<RecoveryPlan, ApiError>) {
     let task = TransferTask::Plan { store: store.to_owned(), source: origin.clone(), target };
-    let plan = job.ask(&host, task, (0, PLANNED)).await;
+    let plan = runner.ask(&host, task, (0, PLANNED)).await;
     (host, plan)
 }

@@ -1,49 +1,25 @@
-//! `POST /v1/deleted/{name}/erase`: deleted instances go for good, with their archives and backups.
+//! Erases deleted instances for good, with their archives and backups.
 
 use std::collections::BTreeSet;
 
-use api::{ApiError, EraseRequest, Erased, Erasure, ErrorCode, TransferTask, is_shared};
-use axum::body::Bytes;
-use axum::extract::{Path, State};
+use api::{ApiError, Erased, Erasure, ErrorCode, TransferTask, is_shared};
 use cluster::backups::model::BackupChange;
-use cluster::{backups, restore};
 
-use super::app::App;
-use super::backups::{JobAnswer, workers};
-use super::commit::commit;
-use super::failure::parse;
-use super::jobs::{self, Job};
-
-pub(super) async fn erase(
-    State(app): State<App>,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> JobAnswer {
-    let request: EraseRequest =
-        if body.is_empty() { EraseRequest::default() } else { parse(&body)? };
-    let found = app.controller.with(|state, _, _| restore::erasure(state, &name))?;
-    let (erasure, mut stores) = found.map_err(|why| ApiError::new(ErrorCode::Conflict, why))?;
-    if let Some(store) = request.store {
-        backups::check_store(&store).map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
-        stores.insert(store);
-    }
-    jobs::begin(
-        &app,
-        "waits for a worker",
-        |job| async move { carry_out(&job, &erasure, stores).await },
-    )
-}
+use super::runner::Runner;
+use super::workers::workers;
+use crate::changes::commit::commit;
+use crate::controller::Controller;
 
 /// The recycle bin is emptied last: it knows the stores, should a second attempt be needed.
-async fn carry_out(
-    job: &Job,
+pub(crate) async fn erase(
+    runner: &Runner,
     erasure: &Erasure,
     stores: BTreeSet<String>,
 ) -> Result<Erased, ApiError> {
     let (mut all, mut failures) = (Erased::default(), Vec::new());
     for store in &stores {
-        for host in hosts_for(&job.app, store)? {
-            match erase_on(job, &host, store, erasure).await {
+        for host in hosts_for(&runner.controller, store)? {
+            match erase_on(runner, &host, store, erasure).await {
                 Ok(Erased { timelines, files, bytes, left, .. }) => {
                     all.timelines.extend(timelines);
                     all.left.extend(left);
@@ -60,13 +36,13 @@ async fn carry_out(
         return Err(ApiError::new(ErrorCode::Conflict, text)
             .hint("run the command again when that is mended; a host that is lost for good: `pollux host remove`"));
     }
-    let numbers = job.app.controller.with(|state, _, _| {
+    let numbers = runner.controller.with(|state, _, _| {
         let deleted =
             state.recycle_bin.iter().filter_map(|(number, gone)| Some((*number, gone.timeline()?)));
         deleted.filter(|(_, timeline)| erasure.deleted.contains(timeline)).collect::<Vec<_>>()
     })?;
     for (number, timeline) in numbers {
-        commit(&job.app, BackupChange::Purge { number }).await?;
+        commit(&runner.controller, BackupChange::Purge { number }).await?;
         all.timelines.insert(timeline);
     }
     if all.timelines.is_empty() {
@@ -84,28 +60,27 @@ async fn carry_out(
 }
 
 /// One host for a store that all reach, and otherwise every host.
-fn hosts_for(app: &App, store: &str) -> Result<Vec<String>, ApiError> {
+fn hosts_for(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
     match is_shared(store) {
-        true => Ok(workers(app, store)?.into_iter().take(1).collect()),
-        false => app.controller.with(|state, _, _| state.hosts.keys().cloned().collect()),
+        true => Ok(workers(controller, store)?.into_iter().take(1).collect()),
+        false => controller.with(|state, _, _| state.hosts.keys().cloned().collect()),
     }
 }
 
 async fn erase_on(
-    job: &Job,
+    runner: &Runner,
     host: &str,
     store: &str,
     erasure: &Erasure,
 ) -> Result<Erased, ApiError> {
-    let version = job
-        .app
+    let version = runner
         .controller
         .with(|_, observed, _| observed.hosts.get(host).map(|seen| seen.agent.version.clone()))?;
     // An older agent could not read its orders with this task in them.
     let why = match version {
         Some(version) if version == env!("CARGO_PKG_VERSION") => {
             let task = TransferTask::Erase { store: store.to_owned(), erasure: erasure.clone() };
-            return job.ask(host, task, (0, 99)).await;
+            return runner.ask(host, task, (0, 99)).await;
         }
         Some(version) => format!("its agent runs version {version}, and the config server another"),
         None => "it is silent".to_owned(),

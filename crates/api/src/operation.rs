@@ -1,0 +1,116 @@
+//! Operations: all work that takes longer than a request.
+
+use base::{ShardId, UnixMs};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{ApiError, JobResult, JobStatus, PersonRole};
+
+/// One operation, running or ended.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OperationStatus {
+    pub id: u64,
+    pub kind: OperationKind,
+    pub instance: Option<String>,
+    /// Tells instances of the same name apart.
+    pub instance_id: Option<ShardId>,
+    /// The request in words, such as `drain host b`.
+    pub description: String,
+    /// The user or token that asked for the operation.
+    pub by: String,
+    pub state: OperationState,
+    /// The last step that a new leader would not repeat.
+    pub phase: String,
+    /// 0..=100.
+    pub percent: u8,
+    /// The current work, or the reason for waiting. Empty at the end.
+    pub doing: String,
+    pub begun_ms: UnixMs,
+    pub ended_ms: Option<UnixMs>,
+    pub can_cancel: bool,
+    /// In the state `done`: the answer that the route of this kind describes.
+    pub result: Option<Value>,
+    /// In the states `failed` and `cancelled`.
+    pub error: Option<ApiError>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OperationKind {
+    Restore,
+    Clone,
+    UndoRestore,
+    RestoreShard,
+    Backup,
+    Import,
+    Cutover,
+    Scale,
+    Edition,
+    Drain,
+    VerifyBackup,
+    ExportBackup,
+    DeleteBackup,
+    Erase,
+    RemoveKeys,
+    /// Counts keys or finds their prefixes. Not listed.
+    SearchKeys,
+    /// Reads a store and changes nothing. Not listed.
+    Query,
+    /// A kind of a newer version.
+    #[serde(other)]
+    Other,
+}
+
+impl OperationKind {
+    pub fn is_listed(self) -> bool {
+        !matches!(self, OperationKind::SearchKeys | OperationKind::Query)
+    }
+
+    /// Whether progress and result are only for users who may see data.
+    pub fn names_keys(self) -> bool {
+        matches!(self, OperationKind::RemoveKeys | OperationKind::SearchKeys)
+    }
+
+    /// The role that may cancel such an operation: the role that may begin it.
+    pub fn role(self) -> PersonRole {
+        match self {
+            OperationKind::Import | OperationKind::Drain | OperationKind::Erase => {
+                PersonRole::Administrator
+            }
+            _ => PersonRole::Operator,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OperationState {
+    Running,
+    /// A user has cancelled the operation, and its work is being taken back.
+    Cancelling,
+    Done,
+    Failed,
+    Cancelled,
+}
+
+impl std::fmt::Display for OperationState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// The form of `/v1/jobs/{id}`.
+impl From<OperationStatus> for JobStatus {
+    fn from(status: OperationStatus) -> JobStatus {
+        let OperationStatus { id, percent, doing, state, result, error, .. } = status;
+        let result = match error {
+            Some(error) => Some(JobResult::Failed(error.to_string())),
+            None if state == OperationState::Done => {
+                Some(JobResult::Done(result.unwrap_or_default()))
+            }
+            None => None,
+        };
+        JobStatus { id, percent, doing, result }
+    }
+}

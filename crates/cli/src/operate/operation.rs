@@ -1,0 +1,104 @@
+//! `pollux operation`: list, show, wait and cancel.
+
+use anyhow::{Result, bail};
+use api::client::Client;
+use api::{OperationState, OperationStatus, routes};
+use serde_json::Value;
+
+use super::connection::{connect, unreachable};
+use super::watch;
+use crate::args::{self, OneOperation};
+use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+
+pub(crate) async fn operation(command: args::Operation) -> Result<()> {
+    match command {
+        args::Operation::List { at, instance, running, json } => {
+            let filter = Vec::from_iter(instance.as_deref().map(|name| ("instance", name)));
+            let all = connect(&at.dir)?.call(routes::OPERATIONS, &filter, &()).await;
+            let mut all = all.map_err(|error| unreachable(&at.dir, error))?;
+            all.retain(|operation| !running || operation.ended_ms.is_none());
+            if json { say_json(&all) } else { say(list_text(&all)) }
+        }
+        args::Operation::Show(one) => print(&find(&connect(&one.at.dir)?, &one).await?, one.json),
+        args::Operation::Wait(one) => {
+            let client = connect(&one.at.dir)?;
+            find(&client, &one).await?;
+            let ended = watch::operation(&client, one.id, one.json).await?;
+            print(&ended, one.json);
+            if let Some(error) = ended.error {
+                bail!(error);
+            }
+        }
+        args::Operation::Cancel(one) => {
+            let client = connect(&one.at.dir)?;
+            let cancelled = client.cancel_operation(one.id).await;
+            cancelled.map_err(|error| unreachable(&one.at.dir, error))?;
+            let ended = watch::operation(&client, one.id, true).await?;
+            print(&ended, one.json);
+            if ended.state == OperationState::Done {
+                let text = format!("operation {} was done before it could be cancelled", one.id);
+                bail!(Trouble::new(text, "see `pollux status`"));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn find(client: &Client, one: &OneOperation) -> Result<OperationStatus> {
+    client.operation(one.id).await.map_err(|error| unreachable(&one.at.dir, error))
+}
+
+fn print(operation: &OperationStatus, json: bool) {
+    if json {
+        return say_json(operation);
+    }
+    let OperationStatus { id, description, state, by, begun_ms, .. } = operation;
+    say(format_args!("operation {id}: {description}\n  state: {state}"));
+    say(format_args!("  begun: {} by {by}", utc(begun_ms.0)));
+    match operation.ended_ms {
+        Some(at) => say(format_args!("  ended: {}", utc(at.0))),
+        None => say(format_args!("  {} %: {}", operation.percent, operation.doing)),
+    }
+    if let Some(error) = &operation.error {
+        say(format_args!("  {error}"));
+    }
+    match &operation.result {
+        None | Some(Value::Null) => {}
+        Some(Value::Object(fields)) => {
+            fields.iter().for_each(|(name, value)| say(format_args!("  {name}: {}", plain(value))));
+        }
+        Some(result) => say(format_args!("  {}", plain(result))),
+    }
+}
+
+/// JSON, but a string has no quotes.
+fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn list_text(all: &[OperationStatus]) -> String {
+    if all.is_empty() {
+        return "no operations".to_owned();
+    }
+    let mut table = table(&["ID", "OPERATION", "STATE", "BEGUN", "BY", "DETAILS"]);
+    for operation in all {
+        let OperationStatus { id, description, state, by, percent, doing, .. } = operation;
+        let details = match (&operation.error, operation.ended_ms) {
+            (Some(error), _) => error.message.clone(),
+            (None, Some(end)) => {
+                format!("took {} s", end.0.saturating_sub(operation.begun_ms.0) / 1000)
+            }
+            (None, None) => format!("{percent} %: {}", doing.lines().next().unwrap_or_default()),
+        };
+        let begun = utc(operation.begun_ms.0);
+        table.add_row([
+            id.to_string(),
+            description.clone(),
+            state.to_string(),
+            begun,
+            by.clone(),
+            details,
+        ]);
+    }
+    trimmed(&table)
+}

@@ -1,0 +1,18 @@
+//! Operations: all work that takes longer than a request. `docs/adr/0011-operations.md` gives the reasons for this design.
+//!
+//! ```text
+//!   Begin --> phase --Advance--> phase --Advance--> Ended: done, failed or cancelled
+//!               ^        '-- with the commands of that step, all or nothing
+//!   Cancel -----'  only sets a mark; the leader takes the work back and ends the operation
+//! ```
+//!
+//! Invariants
+//! - A phase holds all that a new leader needs to go on.
+//! - `Advance` names the version that it follows, so a step is committed once, whichever leader proposes it.
+
+pub mod leader;
+pub mod model;
+mod state;
+mod view;
+
+pub use view::{find, list, status};

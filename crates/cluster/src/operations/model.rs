@@ -1,0 +1,304 @@
+//! The record of an operation, and the table of all records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{
+    ApiError, CutoverRequest, Edition, OperationKind, RecoveryPlan, RestoreRequest, RestoreShard,
+    Restored, ScaleRequest, ShardRestored, SourceState,
+};
+use base::{ClusterId, ShardId, UnixMs};
+use serde::{Deserialize, Serialize};
+
+use crate::access::model::InstanceAccess;
+
+/// Ended operations that a table keeps.
+const ENDED_COUNT_MAX: usize = 200;
+/// Operations that may run at the same time.
+const RUNNING_COUNT_MAX: usize = 1024;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Operation {
+    pub id: u64,
+    pub kind: OperationKind,
+    pub instance: Option<String>,
+    /// The ID that the instance had when the operation began. An instance of the same name with another ID is not meant.
+    pub instance_id: Option<ShardId>,
+    pub description: String,
+    pub by: String,
+    pub begun: UnixMs,
+    pub phase: Phase,
+    /// Grows with each change of the phase.
+    pub version: u32,
+    /// A shard that the commands of the last step have named. It identifies a new instance, also after a change of its name.
+    pub shard: Option<ShardId>,
+    pub cancelled_by: Option<String>,
+}
+
+impl Operation {
+    /// The ID, the time and the instance's ID are filled in when the operation begins.
+    pub fn new(
+        kind: OperationKind,
+        instance: Option<&str>,
+        description: String,
+        by: &str,
+        phase: Phase,
+    ) -> Operation {
+        Operation {
+            id: 0,
+            kind,
+            instance: instance.map(str::to_owned),
+            instance_id: None,
+            description,
+            by: by.to_owned(),
+            begun: UnixMs(0),
+            phase,
+            version: 0,
+            shard: None,
+            cancelled_by: None,
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        !matches!(self.phase, Phase::Ended { .. })
+    }
+
+    /// The user whose cancellation the current phase must obey.
+    pub fn stopped_by(&self) -> Option<&str> {
+        self.cancelled_by.as_deref().filter(|_| self.phase.can_cancel())
+    }
+}
+
+/// Where an operation stands. Phases are stored as JSON: add new ones freely, with a capability, and rename none.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Phase {
+    /// Workers search the store for the data.
+    PlanRestore {
+        store: String,
+        request: Box<RestoreRequest>,
+    },
+    /// Workers write keys into the running instance.
+    WriteKeys(Box<Restore>),
+    /// A new instance loads the data, and then replaces the old instance if that was asked for.
+    LoadInstance(Box<Restore>),
+    /// The new instance could not load the data and is being deleted. Without an error, another copy of the data is tried next.
+    RemoveInstance {
+        restore: Box<Restore>,
+        error: Option<ApiError>,
+    },
+    /// The nodes of the instance with this number in the recycle bin are still stopping.
+    StopFormer {
+        number: u64,
+        result: Restored,
+    },
+    /// The former instance starts again, and replaces the restored instance.
+    StartFormer(Restored),
+    /// Workers search the archive of a lost shard.
+    PlanShard {
+        store: String,
+        archived: ShardId,
+        request: RestoreShard,
+    },
+    /// The replacement of the lost shard loads the data.
+    LoadShard(ShardRestored),
+    /// Another backup of the instance is being made.
+    QueueBackup,
+    MakeBackup {
+        id: String,
+    },
+    /// The new instance copies the data of its source.
+    CopySource,
+    CheckCutover(CutoverRequest),
+    /// The source refuses writes, and its last writes are on their way.
+    FenceSource(CutoverRequest),
+    /// The master is about to take writes. `fenced`: since when neither side takes any.
+    OpenInstance {
+        source: Box<SourceState>,
+        fenced: UnixMs,
+    },
+    /// `before`: the replicas and proxies that a cancellation goes back to.
+    Scale {
+        wanted: ScaleRequest,
+        before: ScaleRequest,
+    },
+    ChangeEdition {
+        wanted: Edition,
+        before: Edition,
+        proxies: u16,
+    },
+    Drain {
+        host: String,
+    },
+    /// Work that only the memory of one leader holds.
+    Work,
+    Ended {
+        at: UnixMs,
+        outcome: Outcome,
+    },
+}
+
+impl Phase {
+    /// The name in the status.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Phase::PlanRestore { .. } | Phase::PlanShard { .. } => "looks for the data",
+            Phase::WriteKeys(_) => "writes keys",
+            Phase::LoadInstance(_) | Phase::LoadShard(_) => "loads the data",
+            Phase::RemoveInstance { .. } => "removes the incomplete instance",
+            Phase::StopFormer { .. } | Phase::StartFormer(_) => "starts its nodes",
+            Phase::QueueBackup => "waits for its turn",
+            Phase::MakeBackup { .. } => "makes the backup",
+            Phase::CopySource => "copies the data",
+            Phase::CheckCutover(_) => "checks the source",
+            Phase::FenceSource(_) => "waits for the last writes",
+            Phase::OpenInstance { .. } => "opens the instance",
+            Phase::Scale { .. } => "scales",
+            Phase::ChangeEdition { .. } => "changes the edition",
+            Phase::Drain { .. } => "moves nodes away",
+            Phase::Work => "works",
+            Phase::Ended { .. } => "ended",
+        }
+    }
+
+    /// False where going back would lose the only copy of data, or writes of clients.
+    pub fn can_cancel(&self) -> bool {
+        !matches!(
+            self,
+            Phase::StartFormer(_)
+                | Phase::LoadShard(_)
+                | Phase::OpenInstance { .. }
+                | Phase::Ended { .. }
+        )
+    }
+}
+
+/// A restore whose data has been found.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Restore {
+    pub store: String,
+    pub request: RestoreRequest,
+    /// The cluster that wrote the data.
+    pub cluster: ClusterId,
+    pub plan: RecoveryPlan,
+    /// By shard of the plan: the hosts that have its data.
+    pub hosts: BTreeMap<ShardId, BTreeSet<String>>,
+    /// Deadlines of keys are later by this much.
+    pub shift_ms: u64,
+    /// The allow-list of a new instance. `None`: that of the origin, as the cluster knows it.
+    pub access: Option<InstanceAccess>,
+    /// For a restore in place: the number of shards to go back to afterwards.
+    pub shards_before: Option<u16>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Outcome {
+    Done(serde_json::Value),
+    Failed(ApiError),
+    /// A user has cancelled the operation, or a later change has replaced it.
+    Cancelled(ApiError),
+}
+
+impl Outcome {
+    pub fn done(result: impl Serialize) -> Outcome {
+        Outcome::Done(serde_json::to_value(result).unwrap_or_default())
+    }
+}
+
+/// Running operations and the newest ended operations, by ID. Errors are reasons for the user.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Operations(BTreeMap<u64, Operation>);
+
+impl Operations {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn get(&self, id: u64) -> Option<&Operation> {
+        self.0.get(&id)
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Operation> {
+        self.0.values()
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = &Operation> {
+        self.all().filter(|operation| operation.is_running())
+    }
+
+    pub fn has_cutover(&self, instance: &str) -> bool {
+        let mut cutovers = self.running().filter(|other| other.kind == OperationKind::Cutover);
+        cutovers.any(|other| other.instance.as_deref() == Some(instance))
+    }
+
+    pub fn begin(&mut self, operation: Operation) -> Result<(), String> {
+        let name = operation.instance.as_deref().unwrap_or_default();
+        if operation.kind == OperationKind::Cutover && self.has_cutover(name) {
+            return Err(format!("another request cuts instance {name} over already"));
+        }
+        if self.running().count() >= RUNNING_COUNT_MAX {
+            return Err(format!("{RUNNING_COUNT_MAX} operations are running already"));
+        }
+        self.0.insert(operation.id, operation);
+        Ok(())
+    }
+
+    /// Replaces the phase of this version. `shard`: see [`Operation::shard`].
+    pub fn advance(
+        &mut self,
+        (id, version): (u64, u32),
+        phase: Phase,
+        shard: Option<ShardId>,
+    ) -> Result<(), String> {
+        let operation = self.0.get_mut(&id).filter(|it| it.version == version && it.is_running());
+        let operation = operation.ok_or_else(|| format!("operation {id} has gone on meanwhile"))?;
+        (operation.phase, operation.version) = (phase, version + 1);
+        operation.shard = shard.or(operation.shard);
+        self.forget_oldest();
+        Ok(())
+    }
+
+    pub fn cancel(&mut self, id: u64, by: &str) -> Result<(), String> {
+        let operation = self.0.get_mut(&id).filter(|operation| operation.is_running());
+        let operation = operation.ok_or_else(|| format!("operation {id} has ended already"))?;
+        if !operation.phase.can_cancel() {
+            let phase = operation.phase.name();
+            return Err(format!("it is too late to cancel operation {id}: it {phase}"));
+        }
+        operation.cancelled_by.get_or_insert_with(|| by.to_owned());
+        Ok(())
+    }
+
+    /// Forgets the running operations of an old state: they may have ended long ago.
+    pub(crate) fn forget_running(&mut self) {
+        self.0.retain(|_, operation| !operation.is_running());
+    }
+
+    /// By the time of their end, so that the result of a long operation stays as long as any other.
+    fn forget_oldest(&mut self) {
+        let ended = self.all().filter_map(|operation| match operation.phase {
+            Phase::Ended { at, .. } => Some((at, operation.id)),
+            _ => None,
+        });
+        let ended: BTreeSet<(UnixMs, u64)> = ended.collect();
+        for (_, id) in ended.iter().rev().skip(ENDED_COUNT_MAX) {
+            self.0.remove(id);
+        }
+    }
+}
+
+/// Raft names these by their number: later versions add theirs to `Command`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum OperationCommand {
+    /// The operation gets the new revision of the state as its ID.
+    Begin(#[serde(with = "crate::as_json")] Box<Operation>),
+    Advance {
+        id: u64,
+        version: u32,
+        #[serde(with = "crate::as_json")]
+        phase: Box<Phase>,
+    },
+    Cancel {
+        id: u64,
+        by: String,
+    },
+}

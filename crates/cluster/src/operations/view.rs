@@ -1,0 +1,71 @@
+//! Operations as users see them.
+
+use api::{ApiError, ErrorCode, Examples, OperationState, OperationStatus};
+
+use super::leader::LeaderWork;
+use super::model::{Operation, Operations, Outcome, Phase};
+
+/// An operation of the Raft state, or of this leader.
+pub fn find<'a>(
+    committed: &'a Operations,
+    leader: &'a LeaderWork,
+    id: u64,
+) -> Result<&'a Operation, ApiError> {
+    committed.get(id).or_else(|| leader.operations.get(id)).ok_or_else(|| {
+        ApiError::new(ErrorCode::NotFound, format!("operation {id} is not known")).hint(
+            "it ended long ago, or with the config server that led then. `pollux operation list` shows the others, \
+             and `pollux status` the instances",
+        )
+    })
+}
+
+/// All listed operations, newest first.
+pub fn list<'a>(committed: &'a Operations, leader: &'a LeaderWork) -> Vec<&'a Operation> {
+    let all = committed.all().chain(leader.operations.all());
+    let mut all: Vec<&Operation> = all.filter(|operation| operation.kind.is_listed()).collect();
+    all.sort_by_key(|operation| std::cmp::Reverse((operation.begun, operation.id)));
+    all
+}
+
+/// The status of an operation. Without `sees_data` no key is named; `None`: the whole operation is about keys then.
+pub fn status(
+    operation: &Operation,
+    leader: &LeaderWork,
+    sees_data: bool,
+) -> Option<OperationStatus> {
+    if operation.kind.names_keys() && !sees_data {
+        return None;
+    }
+    let Operation { id, phase, .. } = operation;
+    let progress = leader.progress.get(id).cloned();
+    let (percent, doing) = progress.unwrap_or_else(|| (0, phase.name().to_owned()));
+    let is_stopped = operation.stopped_by().is_some();
+    let running = OperationStatus {
+        id: *id,
+        kind: operation.kind,
+        instance: operation.instance.clone(),
+        instance_id: operation.instance_id,
+        description: operation.description.clone(),
+        by: operation.by.clone(),
+        state: if is_stopped { OperationState::Cancelling } else { OperationState::Running },
+        phase: phase.name().to_owned(),
+        percent,
+        doing,
+        begun_ms: operation.begun,
+        ended_ms: None,
+        can_cancel: phase.can_cancel() && !is_stopped,
+        result: None,
+        error: None,
+    };
+    let Phase::Ended { at, outcome } = phase else { return Some(running) };
+    let (state, mut result, error) = match outcome.clone() {
+        Outcome::Done(result) => (OperationState::Done, Some(result), None),
+        Outcome::Failed(error) => (OperationState::Failed, None, Some(error)),
+        Outcome::Cancelled(error) => (OperationState::Cancelled, None, Some(error)),
+    };
+    if !sees_data && let Some(examples) = result.as_mut().and_then(|it| it.get_mut("examples")) {
+        *examples = serde_json::to_value(Examples::default()).unwrap_or_default();
+    }
+    let (percent, doing, ended_ms) = (100, String::new(), Some(*at));
+    Some(OperationStatus { state, percent, doing, ended_ms, result, error, ..running })
+}

@@ -1,0 +1,77 @@
+//! A backup that a user has asked for.
+
+use std::time::{Duration, Instant};
+
+use api::progress::Progress;
+use api::{ApiError, ErrorCode};
+use cluster::backups;
+use cluster::backups::model::BackupChange;
+use cluster::operations::model::Phase;
+use cluster::state::Command;
+
+use super::runner::{Runner, conflict};
+
+/// A backup that was made can be missing from the reports for this long, while a worker starts again.
+const REPORT_MAX: Duration = Duration::from_secs(15);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Orders the backup as soon as no other backup of the instance is being made.
+pub(super) async fn order(runner: &Runner) -> Result<(), ApiError> {
+    let name = runner.name();
+    let id = runner.until(|state, observed, _| {
+        runner.instance(state)?;
+        Ok(match state.backups_of(name).ordered {
+            Some(other) => {
+                Progress::Waiting(0, format!("waits for backup {}, which is being made", other.id))
+            }
+            None => Progress::Done(backups::id_now(name, observed.backups.time)),
+        })
+    });
+    let id = id.await?;
+    let order = BackupChange::Order { instance: name.to_owned(), id: id.clone(), due: None };
+    match runner.advance(Phase::MakeBackup { id }, vec![order.into()]).await {
+        // A scheduled backup came first. This phase runs again.
+        Err(error) if error.code == ErrorCode::Conflict => {
+            runner.pause(RETRY_AFTER, Phase::QueueBackup.name()).await
+        }
+        ordered => ordered,
+    }
+}
+
+pub(super) async fn make(runner: &Runner, id: &str) -> Result<(), ApiError> {
+    let name = runner.name();
+    let mut ended_at: Option<Instant> = None;
+    let backup = runner.until(|state, observed, _| {
+        let gone = || conflict(format!("instance {name} was deleted before backup {id} was made"));
+        let instance = runner.instance(state).map_err(|_| gone())?;
+        let found = backups::find_all(observed, instance).into_iter();
+        let found = found.map(|found| found.backup).find(|backup| backup.id == id);
+        let is_ordered = state.backups_of(name).ordered.is_some_and(|ordered| ordered.id == id);
+        Ok(match found {
+            // While the backup is ordered, a host would make it again if it were deleted.
+            Some(backup) if backup.is_complete && !is_ordered => Progress::Done(backup),
+            _ if !is_ordered
+                && ended_at.get_or_insert_with(Instant::now).elapsed() > REPORT_MAX =>
+            {
+                let error = conflict(format!("backup {id} was given up"));
+                return Err(error.hint("`pollux events` says why"));
+            }
+            Some(backup) => {
+                Progress::Waiting(70, format!("{id}: shards in the store: {}", backup.shards.len()))
+            }
+            None => {
+                let trouble = backups::trouble(observed, instance);
+                let why = trouble.map_or(String::new(), |why| format!("; {why}"));
+                Progress::Waiting(30, format!("{id}: its data goes to the store{why}"))
+            }
+        })
+    });
+    runner.done(backup.await?).await
+}
+
+pub(super) fn take_back(name: &str, id: &str, by: &str) -> (Vec<Command>, String) {
+    let what = format!("{by} has cancelled it");
+    let end =
+        BackupChange::End { instance: name.to_owned(), id: id.to_owned(), is_made: false, what };
+    (vec![end.into()], format!("backup {id} is given up"))
+}

@@ -1,0 +1,197 @@
+//! An instance takes the place of the server that it follows.
+//!
+//! ```text
+//!   CheckCutover --SetEnding--> FenceSource --EndSource--> OpenInstance      anything else: SetEnding(No), and it follows again
+//!         '-------------- the source is lost: LoseSource -------^
+//! ```
+//!
+//! Invariant: both never take writes at the same time, unless a source comes back that a user had declared lost.
+
+use std::time::{Duration, Instant};
+
+use api::progress::Progress;
+use api::{ApiError, CutoverOutcome, CutoverRequest, Ending, ErrorCode, SourceState};
+use base::{Tick, UnixMs, clock};
+use cluster::import::cutover::{LOST_MS, is_complete, remedy_of_stop};
+use cluster::observed::Observed;
+use cluster::operations::model::{Outcome, Phase};
+use cluster::state::{Command, State};
+use cluster::status::instance_status;
+
+use super::runner::{Runner, conflict};
+
+pub(super) const RESUMED: &str =
+    "nothing was lost: the source takes writes again, and the instance goes on following";
+const TIMEOUT_DEFAULT_MS: u64 = 30_000;
+/// How long a difference, or the source's refusal to stop its writers, may last until it counts.
+const DOUBT_MAX: Duration = Duration::from_secs(2);
+/// How long a master may take to receive the order to take writes.
+const OPEN_MAX: Duration = Duration::from_secs(10);
+/// How long it may take until a source that does not answer counts as lost.
+const LOST_MAX: Duration = Duration::from_millis(2 * LOST_MS);
+/// A source that answered this recently is alive.
+const HEARD_MS: u64 = LOST_MS / 2;
+
+fn ending(request: &CutoverRequest) -> Ending {
+    if request.writers_stopped { Ending::Stopped } else { Ending::Fence }
+}
+
+pub(super) fn unfence(name: &str) -> Command {
+    Command::SetEnding { name: name.to_owned(), ending: Ending::No }
+}
+
+/// How far the instance is with its source.
+fn source(
+    runner: &Runner,
+    state: &State,
+    observed: &Observed,
+    now: Tick,
+) -> Result<SourceState, ApiError> {
+    instance_status(state, observed, runner.instance(state)?, now).source.ok_or_else(|| {
+        let name = runner.name();
+        conflict(format!("instance {name} takes over nobody's data: it takes writes already"))
+    })
+}
+
+pub(super) async fn check(runner: &Runner, request: &CutoverRequest) -> Result<(), ApiError> {
+    let name = runner.name();
+    let refusal = |text: String, hint| Err(ApiError::new(ErrorCode::NotEligible, text).hint(hint));
+    runner.until_workers_report().await?;
+    let source = runner.controller.with(|state, seen, now| source(runner, state, seen, now))??;
+    if let Some(why) = source.overflow().filter(|_| !request.force) {
+        let hint = format!(
+            "give it more memory: `pollux instance set {name} maxmemory=SIZE`; or accept that with --force"
+        );
+        return refusal(why, hint);
+    }
+    if request.source_lost {
+        let fenced = clock::unix_ms();
+        let source = Box::new(until_lost(runner).await?);
+        let lose = Command::LoseSource { name: name.to_owned() };
+        return runner.advance(Phase::OpenInstance { source, fenced }, vec![lose]).await;
+    }
+    if source.stopped.is_some() {
+        let text = format!("instance {name} cannot take over: it {source}");
+        return refusal(text, remedy_of_stop(name, &source));
+    }
+    if !source.is_following() {
+        let hint = "wait until `pollux status` says that it follows; if the source is gone for good: --source-lost";
+        let text = format!("instance {name} cannot take over yet: it {source}");
+        return refusal(text, hint.to_owned());
+    }
+    let fence = Command::SetEnding { name: name.to_owned(), ending: ending(request) };
+    runner.advance(Phase::FenceSource(request.clone()), vec![fence]).await
+}
+
+/// Waits until it is certain that the source does not answer. Returns its last known state.
+async fn until_lost(runner: &Runner) -> Result<SourceState, ApiError> {
+    let (name, begun) = (runner.name(), Instant::now());
+    let lost = runner.until(|state, observed, now| {
+        let source = source(runner, state, observed, now)?;
+        let copy = state.copies.get(name).copied().unwrap_or_default();
+        let SourceState { host, port, silent_ms, .. } = &source;
+        if let Some(lost_at) = copy.lost_at {
+            if !copy.is_whole {
+                let text =
+                    format!("instance {name} never had all data of redis://{host}:{port}: {source}");
+                return Err(ApiError::new(ErrorCode::NotEligible, text)
+                    .hint("delete it, and create it from a backup of that server"));
+            }
+            let silent_ms = Some(clock::unix_ms().0.saturating_sub(lost_at.0));
+            return Ok(Progress::Done(SourceState { silent_ms, source_keys: copy.keys, ..source }));
+        }
+        let is_heard = silent_ms.is_some_and(|ms| ms < HEARD_MS) && source.is_following();
+        if is_heard || begun.elapsed() > LOST_MAX {
+            let text = format!("it is not certain that the source is lost: instance {name} {source}");
+            return Err(conflict(text).hint(
+                "if it answers, cut over without --source-lost, and no write is lost; else ask again in 10 s",
+            ));
+        }
+        Ok(Progress::Waiting(0, "waits whether the source answers".to_owned()))
+    });
+    lost.await
+}
+
+pub(super) async fn fence(runner: &Runner, request: &CutoverRequest) -> Result<(), ApiError> {
+    let (name, mut begun) = (runner.name(), Instant::now());
+    match until_complete(runner, request, &mut begun).await {
+        Ok(source) => {
+            let waited_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let fenced = UnixMs(clock::unix_ms().0.saturating_sub(waited_ms));
+            let open = Phase::OpenInstance { source: Box::new(source), fenced };
+            runner.advance(open, vec![Command::EndSource { name: name.to_owned() }]).await
+        }
+        Err(error) => {
+            runner.check_cancelled()?;
+            runner.end(Outcome::Failed(error.hint(RESUMED)), vec![unfence(name)]).await
+        }
+    }
+}
+
+/// Waits until the last write of the source is on every node that is in sync, and the values are equal. `begun` moves on while the
+/// scan of values makes progress: the source takes writes meanwhile.
+async fn until_complete(
+    runner: &Runner,
+    request: &CutoverRequest,
+    begun: &mut Instant,
+) -> Result<SourceState, ApiError> {
+    let (name, force) = (runner.name(), request.force);
+    let timeout = Duration::from_millis(request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
+    let (mut doubt, mut compared): (Option<Instant>, u64) = (None, 0);
+    let complete = runner.until(|state, observed, now| {
+        let source = source(runner, state, observed, now)?;
+        let is_complete = is_complete(state, observed, name, now);
+        let obstacle = source.difference().or_else(|| source.overflow().filter(|_| !force));
+        // A value may differ for a moment after the last write has come.
+        let is_forced = force && doubt.is_some_and(|since| since.elapsed() > DOUBT_MAX);
+        if is_complete && (obstacle.is_none() || is_forced) {
+            return Ok(Progress::Done(source));
+        }
+        if let Some(scan) =
+            source.values.as_ref().filter(|it| it.is_scanning && it.compared != compared)
+        {
+            (compared, *begun) = (scan.compared, Instant::now());
+        }
+        let has_order = source.ending == ending(request);
+        let trouble = match &source.problem {
+            _ if is_complete => obstacle,
+            Some(problem) if has_order => Some(problem.clone()),
+            _ if has_order && source.is_complete => Some(source.to_string()),
+            _ => None,
+        };
+        doubt = trouble.as_ref().map(|_| doubt.unwrap_or_else(Instant::now));
+        let is_certain = doubt.is_some_and(|since| since.elapsed() > DOUBT_MAX);
+        if let Some(why) = trouble.filter(|_| is_certain && !(force && is_complete)) {
+            return Err(ApiError::new(ErrorCode::NotEligible, why));
+        }
+        if begun.elapsed() > timeout {
+            let text = format!("the last writes did not arrive in time: instance {name} {source}");
+            return Err(ApiError::new(ErrorCode::Timeout, text));
+        }
+        Ok(Progress::Waiting(50, format!("{name} {source}")))
+    });
+    complete.await
+}
+
+/// Waits until the master takes writes, or for a while.
+pub(super) async fn open(
+    runner: &Runner,
+    source: &SourceState,
+    fenced: UnixMs,
+) -> Result<(), ApiError> {
+    let begun = Instant::now();
+    let endpoint = runner.until(|state, observed, now| {
+        let instance = runner.instance(state)?;
+        let shard = instance.shards.first().and_then(|id| state.shards.get(id));
+        let master = shard.and_then(|shard| observed.live_master(state, shard, now));
+        let is_open = master.is_some_and(|master| master.source.is_none());
+        Ok(match is_open || begun.elapsed() > OPEN_MAX {
+            true => Progress::Done(state.endpoints(instance).into_iter().next()),
+            false => Progress::Waiting(90, "waits until the master takes writes".to_owned()),
+        })
+    });
+    let endpoint = endpoint.await?.unwrap_or_default();
+    let unavailable_ms = clock::unix_ms().0.saturating_sub(fenced.0);
+    let (instance, source) = (runner.name().to_owned(), source.clone());
+    runner.done(CutoverOutcome { instance, endpoint, source, unavailable_ms }).await
+}

@@ -1,0 +1,139 @@
+//! Restores a shard whose data is on no node any more from its archive, while the other shards serve.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use api::progress::Progress;
+use api::{
+    ApiError, ArchivedShard, ErrorCode, NodePhase, RestoreShard, Seed, ShardRestored, TransferTask,
+    is_shared,
+};
+use base::ShardId;
+use cluster::observed::Observed;
+use cluster::operations::model::Phase;
+use cluster::restore::lost;
+use cluster::restore::model::SeededShard;
+use cluster::state::{Shard, State};
+use futures_util::future::join_all;
+
+use super::runner::{Runner, conflict};
+use super::workers::workers;
+use crate::changes::facts::{no_instance, taken_ports};
+
+/// The operation fails when the new node has reported an error for this long. The node goes on trying.
+const TROUBLE_MAX: Duration = Duration::from_secs(60);
+/// The percentage at which the archive is found.
+const FOUND: u8 = 10;
+
+fn empty_hint(name: &str) -> String {
+    format!("`pollux instance failover {name} --accept-data-loss` goes on without its keys")
+}
+
+pub(crate) fn lost_shard<'a>(
+    state: &'a State,
+    observed: &Observed,
+    name: &str,
+    id: ShardId,
+) -> Result<&'a Shard, ApiError> {
+    state.instances.get(name).ok_or_else(|| no_instance(name))?;
+    let Some(shard) = state.shards.get(&id).filter(|shard| shard.instance == name) else {
+        return Err(ApiError::new(ErrorCode::NotFound, format!("{name} has no {id}")));
+    };
+    if !lost::is_lost(state, observed, shard) {
+        let text = format!("{id} still has a node with data, which may be newer than its archive");
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint("see `pollux status`"));
+    }
+    Ok(shard)
+}
+
+/// The newest data of the shard in the store, and the hosts that have it; none: all hosts reach it.
+async fn find(
+    runner: &Runner,
+    store: &str,
+    shard: ShardId,
+) -> Result<(ArchivedShard, BTreeSet<String>), ApiError> {
+    let mut hosts = workers(&runner.controller, store)?;
+    // An older agent could not read orders with this task.
+    runner.controller.with(|_, observed, _| {
+        let version = |host: &String| observed.hosts.get(host).map(|it| it.agent.version.as_str());
+        hosts.retain(|host| version(host) == Some(env!("CARGO_PKG_VERSION")));
+    })?;
+    if is_shared(store) {
+        hosts.truncate(1);
+    }
+    let task = TransferTask::FindShard { store: store.to_owned(), shard };
+    let asked =
+        hosts.iter().map(|host| runner.ask::<ArchivedShard>(host, task.clone(), (0, FOUND)));
+    let answers = join_all(asked).await;
+    let Some(newest) = answers.iter().flatten().max_by_key(|found| found.plan.end) else {
+        let error = answers.into_iter().find_map(Result::err);
+        let text = "no host runs the version of the leading config server: finish the upgrade";
+        return Err(error.unwrap_or_else(|| ApiError::new(ErrorCode::Conflict, text)));
+    };
+    let homes = hosts.iter().zip(&answers).filter(|(_, answer)| answer.as_ref() == Ok(newest));
+    let homes = homes.filter(|_| !is_shared(store)).map(|(host, _)| host.clone());
+    Ok((newest.clone(), homes.collect()))
+}
+
+pub(super) async fn plan(
+    runner: &Runner,
+    (store, archived): (&str, ShardId),
+    request: RestoreShard,
+) -> Result<(), ApiError> {
+    let (controller, name) = (&runner.controller, runner.name());
+    runner.until_workers_report().await?;
+    let found = find(runner, store, archived).await.map_err(|error| error.hint(empty_hint(name)));
+    let (ArchivedShard { timeline, plan, at_ms, bytes, hole }, hosts) = found?;
+    let taken = taken_ports(controller)?;
+    let (command, missing) = controller.with(|state, observed, now| {
+        let lost = lost_shard(state, observed, name, request.shard)?;
+        let missing = lost.slots.iter().filter(|slot| !plan.slots.contains(*slot)).count();
+        let (cluster, shard, end) = (controller.cluster, plan.shard, plan.end);
+        let seed = Seed { store: store.to_owned(), cluster, timeline, shard, end, shift_ms: 0 };
+        let data = Some(SeededShard { seed, slots: plan.slots, hosts });
+        let reason = format!("writes after op {end} are lost");
+        Ok::<_, ApiError>((
+            lost::replacement(state, observed, lost, (data, reason), taken, now),
+            missing,
+        ))
+    })??;
+    let warning = format!(
+        "{missing} slots came to the shard after its archive ends: their keys may be missing"
+    );
+    let warnings = Vec::from_iter(hole.into_iter().chain((missing > 0).then_some(warning)));
+    let result = ShardRestored { shard: None, at_ms, bytes, warnings };
+    match request.dry_run {
+        true => runner.done(result).await,
+        false => runner.advance(Phase::LoadShard(result), vec![command]).await,
+    }
+}
+
+/// Waits until the new shard has a master with the data.
+pub(super) async fn load(runner: &Runner, result: &ShardRestored) -> Result<(), ApiError> {
+    let mut troubled_since: Option<Instant> = None;
+    let loaded = runner.until(|state, observed, now| {
+        let shard = runner.operation.shard.and_then(|id| state.shards.get(&id));
+        let gone = || conflict("the new shard is gone: see `pollux events`".to_owned());
+        let shard = shard.ok_or_else(gone)?;
+        let (id, master) = (shard.id, observed.live_master(state, shard, now));
+        if master.is_some_and(|master| master.phase == NodePhase::Ready) {
+            return Ok(Progress::Done(id));
+        }
+        let nodes = || shard.nodes.iter().filter_map(|node| observed.nodes.get(node));
+        let error = nodes().find_map(|seen| seen.error.as_ref());
+        troubled_since = error.map(|_| troubled_since.unwrap_or_else(Instant::now));
+        let is_lasting = troubled_since.is_some_and(|since| since.elapsed() >= TROUBLE_MAX);
+        let damage = nodes().find_map(|seen| seen.damage.as_ref());
+        if let Some(why) = damage.or(error.filter(|_| is_lasting)) {
+            let text = format!("{id} cannot get its data, and goes on trying: {why}");
+            return Err(conflict(text).hint(empty_hint(runner.name())));
+        }
+        let percent = nodes().find_map(|seen| seen.seeding.as_ref()).map_or(0, |it| it.percent);
+        Ok(Progress::Waiting(
+            percent.clamp(FOUND, 99),
+            format!("{id} gets its data from the store"),
+        ))
+    });
+    let shard = Some(loaded.await?);
+    runner.done(ShardRestored { shard, ..result.clone() }).await
+}

@@ -1,0 +1,24 @@
+//! Carries out operations on the leader. Their record is in [`cluster::operations`].
+//!
+//! ```text
+//!   handler: check, begin --Raft--> State.operations --> supervisor --> a task for each running operation
+//!                                          ^                                |  waits for reports, gives tasks to workers
+//!                                          '------------ Advance -----------'
+//! ```
+//!
+//! A new leader starts each task at the committed phase, so the function of a phase must be safe to run again.
+
+pub(crate) mod backup;
+pub(crate) mod cutover;
+pub(crate) mod erase;
+pub(crate) mod lost_shard;
+pub(crate) mod restore;
+mod restore_keys;
+mod restore_plan;
+pub(crate) mod runner;
+pub(crate) mod scale;
+pub(crate) mod stores;
+pub(crate) mod supervisor;
+pub(crate) mod undo;
+mod watch;
+pub(crate) mod workers;

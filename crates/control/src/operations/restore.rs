@@ -1,0 +1,433 @@
+//! A restore: data of a store becomes a new instance, replaces an instance, or gives an instance some keys back.
+//!
+//! ```text
+//!   PlanRestore --Restore--> LoadInstance --> done          in place: `reconcile` exchanges the two instances first
+//!        |                     ^     |
+//!        |        another copy |     v damaged or in trouble
+//!        |                    RemoveInstance --> failed
+//!        '--> WriteKeys --> done
+//! ```
+
+use std::time::{Duration, Instant};
+
+use api::progress::Progress;
+use api::{
+    ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, ScaleRequest,
+    Target, is_shared,
+};
+use base::UnixMs;
+use cluster::backups;
+use cluster::backups::model::{BackupChange, Backups};
+use cluster::instances::fit;
+use cluster::operations::model::{Phase, Restore};
+use cluster::placement::ports;
+use cluster::restore::model::RecoveryChange;
+use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
+use cluster::restore::{Inheritance, inheritance};
+use cluster::state::{Command, Instance, State};
+
+use super::restore_plan::{PLANNED, plan_up_to_writes};
+use super::runner::{Runner, conflict};
+use super::{restore_keys, scale};
+use crate::changes::commit::{UPGRADE_HINT, check_understood};
+use crate::changes::facts::{silent_hosts, taken_ports};
+use crate::changes::free;
+use crate::controller::Controller;
+
+/// Held from the choice of a free port until the instance has the port, so that two restores do not choose the same port.
+pub(super) static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// New writes reach the store within some seconds, unless something is in the way.
+const ARCHIVED_MAX: Duration = Duration::from_secs(60);
+/// The same wait for the data that a restore in place replaces. The recycle bin has that data too, so the restore goes on.
+const REPLACED_MAX: Duration = Duration::from_secs(10);
+/// A shard without a master for this long writes nothing new, so the store has its newest data.
+const UNLED_MAX: Duration = Duration::from_secs(10);
+/// A restore is given up when a host has been in trouble for this long.
+const TROUBLE_MAX: Duration = Duration::from_secs(120);
+/// Hosts take less than this to remove nodes that have no data.
+const REMOVED_MAX: Duration = Duration::from_secs(15);
+/// The search for a free port begins here if the origin's port is not known.
+const PORT_FIRST: u16 = 6379;
+
+pub(super) async fn plan(
+    runner: &Runner,
+    store: &str,
+    request: &RestoreRequest,
+) -> Result<(), ApiError> {
+    let (controller, name, asked) = (&runner.controller, runner.name(), runner.operation.begun);
+    runner.until_workers_report().await?;
+    let (Joined { plan, hosts }, warnings) = find(runner, store, request).await?;
+    let mut restore = Restore {
+        store: store.to_owned(),
+        request: request.clone(),
+        cluster: plan.cluster.or(request.cluster).unwrap_or(controller.cluster),
+        shift_ms: if request.shift_expiry { asked.0.saturating_sub(plan.at_ms.0) } else { 0 },
+        plan,
+        hosts,
+        access: None,
+        shards_before: None,
+        warnings,
+    };
+    match &request.into {
+        Destination::Keys(_) => return restore_keys::check(runner, restore).await,
+        Destination::InPlace => restore.shards_before = wanted_shards(controller, name)?,
+        Destination::New { name: new, .. } => {
+            let from = (store, restore.cluster == controller.cluster);
+            let then = &mut restore.plan.instance;
+            let Inheritance { policy, access, warnings } =
+                controller.with(|state, _, _| inheritance(state, then, from, new))?;
+            (then.policy, restore.access) = (Some(policy), access);
+            restore.warnings.extend(warnings);
+        }
+    }
+    if request.dry_run {
+        return finish(runner, &restore, None).await;
+    }
+    if request.into == Destination::InPlace {
+        // The timeline that ends now should be restorable up to its last writes.
+        let archived = until_archived(runner, &Target::Newest, asked);
+        _ = tokio::time::timeout(REPLACED_MAX, archived).await;
+    }
+    create(runner, &restore).await
+}
+
+/// The data that the request means, and warnings for the user.
+async fn find(
+    runner: &Runner,
+    store: &str,
+    request: &RestoreRequest,
+) -> Result<(Joined, Vec<String>), ApiError> {
+    let (name, now) = (runner.name(), runner.operation.begun);
+    let RestoreRequest { target, cluster, timeline, shard_ops, .. } = request;
+    let (instance, shard_ops) = (name.to_owned(), shard_ops.clone());
+    let mut origin = Origin { cluster: *cluster, instance, timeline: *timeline, shard_ops };
+    let (present, Backups { since, policy, .. }) = runner.controller.with(|state, _, _| {
+        let present = state.instances.get(name).and_then(|it| state.timeline_of(it));
+        (present, state.backups_of(name))
+    })?;
+    let is_own = cluster.is_none() && request.store.is_none();
+    if is_own && timeline.is_none_or(|timeline| Some(timeline) == present) {
+        until_archived(runner, target, now).await?;
+        // A host with a store of its own may know only an earlier timeline.
+        let is_present = match target {
+            Target::At(at) => *at >= since,
+            Target::Newest => true,
+            Target::Op(_) | Target::Backup(_) => false,
+        };
+        if is_present {
+            origin.timeline = present;
+        }
+    }
+    let lacks_log = is_own && policy.window_seconds == 0 && !matches!(target, Target::Backup(_));
+    let hint = format!(
+        "the recovery window of {name} is off, so only backups can be restored: see `pollux backup list {name}`"
+    );
+    let explain = |error: ApiError| if lacks_log { error.hint(hint) } else { error };
+    let is_live = is_own && present.is_some() && origin.timeline == present;
+    let waits = is_live && *target == Target::Newest;
+    let planned = plan_up_to_writes(runner, store, (&origin, target), waits).await;
+    let (joined, mut warnings) = planned.map_err(explain)?;
+    let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
+    let others = others.collect::<Vec<String>>().join(", ");
+    if others.is_empty() {
+        return Ok((joined, warnings));
+    }
+    if request.store.is_some() {
+        let own = runner.controller.cluster;
+        let text = format!(
+            "several clusters have an instance '{name}' there: {others}, and this one, {own}"
+        );
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(
+            "name one with --cluster; `pollux backup list --store STORE` shows their backups",
+        ));
+    }
+    if timeline.is_none() && !matches!(target, Target::Backup(_)) {
+        warnings.push(format!(
+            "this is the data of this cluster. The store also has an instance '{name}' of {others}: --store and --cluster restore that"
+        ));
+    }
+    Ok((joined, warnings))
+}
+
+/// The name of the instance that loads the data.
+fn new_name(runner: &Runner, restore: &Restore) -> String {
+    match &restore.request.into {
+        Destination::New { name, .. } => name.clone(),
+        Destination::InPlace | Destination::Keys(_) => stand_in(runner.name()),
+    }
+}
+
+/// Creates the instance that loads the data.
+async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
+    let (controller, new) = (&runner.controller, new_name(runner, restore));
+    let (named, replaces) = match &restore.request.into {
+        Destination::New { endpoint, .. } => (endpoint.clone(), None),
+        Destination::InPlace | Destination::Keys(_) => (None, Some(runner.name())),
+    };
+    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let _choosing = CHOOSING.lock().await;
+    loop {
+        let endpoint =
+            named.clone().map_or_else(|| free_endpoint(controller, runner.name()), Ok)?;
+        free::check_port(controller, &endpoint).await?;
+        let (silent, taken) = (silent_hosts(controller)?, taken_ports(controller)?);
+        let wish = Wish {
+            name: &new,
+            endpoint: &endpoint,
+            replaces,
+            store: &restore.store,
+            cluster: restore.cluster,
+            shift_ms: restore.shift_ms,
+            silent: &silent,
+            taken: &taken,
+        };
+        let restoration =
+            controller.with(|state, _, _| Box::new(recovery::restoration(state, &joined, wish)))?;
+        let command = match restore.access.clone() {
+            Some(access) => {
+                let command = Command::from(RecoveryChange::Restore { restoration, access });
+                check_understood(controller, &command, UPGRADE_HINT).await?;
+                command
+            }
+            None => BackupChange::Restore(restoration).into(),
+        };
+        match runner.advance(Phase::LoadInstance(Box::new(restore.clone())), vec![command]).await {
+            // Another request has named this endpoint since it was chosen.
+            Err(error)
+                if named.is_none()
+                    && error.code == ErrorCode::Exists
+                    && is_taken(controller, &endpoint)? => {}
+            advanced => return advanced,
+        }
+    }
+}
+
+/// Waits for the new instance. Where hosts have stores of their own, a damaged copy of the data is left out, and another copy taken.
+pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
+    let (name, new) = (runner.name(), new_name(runner, restore));
+    let mut joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let (why, has_copy) = match until_served(runner, &new).await? {
+        Loaded::Serves(endpoint) => return finish(runner, restore, Some(endpoint)).await,
+        Loaded::Troubled(why) => (why, false),
+        Loaded::Damaged(damage) => {
+            let has_copy = !is_shared(&restore.store) && joined.do_without(&damage);
+            (damage.why, has_copy)
+        }
+    };
+    let Some((delete, left)) = take_back(runner, &runner.controller.consensus.state(), restore)
+    else {
+        let text = format!("{name} has the restored data, and does not serve it: {why}");
+        return Err(conflict(text)
+            .hint(format!("`pollux restore {name} --undo` brings back what it had before")));
+    };
+    runner.report(PLANNED, &why)?;
+    let error = conflict(format!("the data cannot be restored: {why}; {left}")).hint(
+        "`pollux backup list` shows what else there is; another time may come from another image",
+    );
+    let restore = Box::new(Restore { hosts: joined.hosts, ..restore.clone() });
+    let error = (!has_copy).then_some(error);
+    runner.advance(Phase::RemoveInstance { restore, error }, delete).await
+}
+
+/// Waits until the name of the deleted instance is free again, or for a while. Nothing is lost: the data is still in the store.
+pub(super) async fn remove(
+    runner: &Runner,
+    restore: &Restore,
+    error: Option<&ApiError>,
+) -> Result<(), ApiError> {
+    let new = new_name(runner, restore);
+    runner.controller.wait(REMOVED_MAX, |state, _, _| !state.instances.contains_key(&new)).await?;
+    match error {
+        Some(error) => Err(error.clone()),
+        None => create(runner, restore).await,
+    }
+}
+
+/// Deletes the new instance. `None`: the instance has replaced the old instance already.
+pub(super) fn take_back(
+    runner: &Runner,
+    state: &State,
+    restore: &Restore,
+) -> Option<(Vec<Command>, String)> {
+    let left = match restore.request.into {
+        Destination::New { .. } => "no instance was created".to_owned(),
+        Destination::InPlace | Destination::Keys(_) => format!("{} is as it was", runner.name()),
+    };
+    let name = new_name(runner, restore);
+    match loading(runner, state) {
+        None => Some((Vec::new(), left)),
+        Some(new) => (new.name == name).then(|| (vec![Command::DeleteInstance { name }], left)),
+    }
+}
+
+/// Ends a restore whose instance serves at `endpoint`, or a dry run.
+async fn finish(
+    runner: &Runner,
+    restore: &Restore,
+    endpoint: Option<String>,
+) -> Result<(), ApiError> {
+    let Restore { request, plan, .. } = restore;
+    let instance = match &request.into {
+        Destination::New { name, .. } => name.clone(),
+        Destination::InPlace | Destination::Keys(_) => runner.name().to_owned(),
+    };
+    let (shards, mut warnings) = (plan.shards.len(), restore.warnings.clone());
+    if !request.dry_run {
+        warnings.extend(overfull(&runner.controller, &instance)?);
+    }
+    if let Some(before) = restore.shards_before.filter(|before| usize::from(*before) != shards) {
+        warnings.push(scale_back(runner, (shards, before), request.dry_run).await?);
+    }
+    let (at_ms, bytes) = (plan.at_ms, plan.bytes);
+    runner.done(Restored { instance, endpoint, at_ms, shards, bytes, warnings }).await
+}
+
+/// Warnings about shards whose restored data does not fit into `maxmemory`.
+pub(super) fn overfull(controller: &Controller, name: &str) -> Result<Vec<String>, ApiError> {
+    controller.with(|state, observed, _| fit::overfull_after_restore(state, observed, name))
+}
+
+/// The number of shards that an instance has, or is being scaled to.
+fn wanted_shards(controller: &Controller, name: &str) -> Result<Option<u16>, ApiError> {
+    controller.with(|state, _, _| {
+        let shards = state.instances.get(name)?.shards.len();
+        u16::try_from(state.scalings.get(name).map_or(shards, |it| it.parts.len())).ok()
+    })
+}
+
+/// Data comes back in the shards that it had. This scales the instance to its number before the restore, and returns the warning.
+async fn scale_back(
+    runner: &Runner,
+    (then, now): (usize, u16),
+    is_dry: bool,
+) -> Result<String, ApiError> {
+    let name = runner.name();
+    let fact = format!(
+        "the data comes back in the shards of then ({then}), and {name} had {now} before the restore"
+    );
+    if is_dry {
+        return Ok(format!("{fact}: it would be scaled to {now} afterwards"));
+    }
+    let request = ScaleRequest { shards: Some(now), ..ScaleRequest::default() };
+    match scale::order(&runner.controller, name, &request, &runner.operation.by).await {
+        Ok(_) => {
+            Ok(format!("{fact}: it is being scaled to {now} while it serves; see `pollux status`"))
+        }
+        // The next leader tries again.
+        Err(error) if matches!(error.code, ErrorCode::NotLeader | ErrorCode::NoLeader) => {
+            Err(error)
+        }
+        Err(error) => Ok(format!(
+            "{fact}. It stays so, because {}: see `pollux instance scale {name} --shards {now}`",
+            error.message
+        )),
+    }
+}
+
+/// Waits until the store has all writes up to the target. An instance that does not exist has no new writes.
+async fn until_archived(runner: &Runner, target: &Target, asked: UnixMs) -> Result<(), ApiError> {
+    let until = match target {
+        Target::At(at) => asked.min(*at),
+        Target::Op(_) | Target::Newest => asked,
+        Target::Backup(_) => return Ok(()),
+    };
+    let (name, begun) = (runner.name(), Instant::now());
+    let archived = runner.until(|state, observed, now| {
+        let keeps_log = state.backups_of(name).policy.window_seconds > 0;
+        let Some(instance) = state.instances.get(name).filter(|_| keeps_log) else {
+            return Ok(Progress::Done(()));
+        };
+        let mut shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
+        let is_led = shards.all(|shard| observed.live_master(state, shard, now).is_some());
+        let has_op = matches!(target, Target::Op(op) if backups::has_op(observed, instance, *op));
+        let has_all = has_op || backups::has_all_until(state, observed, instance, until, now);
+        if has_all || !is_led && begun.elapsed() >= UNLED_MAX {
+            return Ok(Progress::Done(()));
+        }
+        if begun.elapsed() >= ARCHIVED_MAX {
+            let why = backups::trouble(observed, instance);
+            let why = why.as_deref().unwrap_or("its archive lags");
+            let text = format!("the newest changes of {name} are not in the store yet: {why}");
+            return Err(conflict(text).hint(
+                "`pollux status` says how far back it can be restored now; choose a time in there",
+            ));
+        }
+        Ok(Progress::Waiting(0, "waits until the newest changes are in the store".to_owned()))
+    });
+    archived.await
+}
+
+/// The address and port at which an instance listens, or has listened. Its copies listen at the same address.
+pub(crate) fn home(controller: &Controller, name: &str) -> Result<(String, u16), ApiError> {
+    controller.with(|state, _, _| {
+        let gone = state.newest_deleted(name, |_| true).map(|(_, gone)| &gone.instance);
+        let known = state.instances.get(name).or(gone);
+        // A virtual IP belongs to one instance alone.
+        let bind = known.filter(|instance| instance.vip().is_none());
+        let bind = bind.and_then(|instance| instance.endpoint.rsplit_once(':'));
+        let port = known.and_then(|instance| instance.port()).unwrap_or(PORT_FIRST);
+        (bind.map_or(HOST_BIND, |(bind, _)| bind).to_owned(), port)
+    })
+}
+
+/// The next free endpoint for a copy of the instance.
+pub(super) fn free_endpoint(controller: &Controller, name: &str) -> Result<String, ApiError> {
+    let (servers, (bind, from)) = (controller.config_servers(), home(controller, name)?);
+    let endpoint = controller.with(|state, observed, now| {
+        ports::next_free(state, observed, &servers, (&bind, from), now)
+    })?;
+    endpoint.ok_or_else(|| {
+        ApiError::new(ErrorCode::Conflict, "no port is free on all hosts")
+            .hint("name one with --port")
+    })
+}
+
+/// Whether an instance has this endpoint.
+fn is_taken(controller: &Controller, endpoint: &str) -> Result<bool, ApiError> {
+    controller
+        .with(|state, _, _| state.instances.values().any(|instance| instance.endpoint == endpoint))
+}
+
+/// How the wait for a new instance has ended.
+pub(super) enum Loaded {
+    /// Clients are served at this endpoint.
+    Serves(String),
+    /// This copy of the data cannot be used.
+    Damaged(Damage),
+    /// A host has reported this trouble for a long time.
+    Troubled(String),
+}
+
+/// The instance that the operation has created, under its present name.
+fn loading<'a>(runner: &Runner, state: &'a State) -> Option<&'a Instance> {
+    state.instance_of(runner.operation.shard?).filter(|instance| !instance.deleting)
+}
+
+/// Waits until clients are served with the restored data. `new`: the first name of the new instance.
+pub(super) async fn until_served(runner: &Runner, new: &str) -> Result<Loaded, ApiError> {
+    let mut troubled_since: Option<Instant> = None;
+    let loaded = runner.until(|state, observed, now| {
+        let Some(instance) = loading(runner, state) else {
+            let text = format!("instance {new}, which was to get the data, is gone");
+            return Err(conflict(text).hint("`pollux events` says why"));
+        };
+        let is_in_place = !state.replacing.contains_key(&instance.name);
+        if is_in_place && recovery::serves(state, observed, instance, now) {
+            let endpoint = state.endpoints(instance).into_iter().next().unwrap_or_default();
+            return Ok(Progress::Done(Loaded::Serves(endpoint)));
+        }
+        let recovery::Progress { percent, text, trouble, damage } =
+            recovery::progress(state, observed, instance, now);
+        troubled_since = trouble.as_ref().map(|_| troubled_since.unwrap_or_else(Instant::now));
+        let is_lasting = troubled_since.is_some_and(|since| since.elapsed() > TROUBLE_MAX);
+        Ok(match (damage, trouble.filter(|_| is_lasting)) {
+            (Some(damage), _) => Progress::Done(Loaded::Damaged(damage)),
+            (None, Some(why)) => Progress::Done(Loaded::Troubled(why)),
+            (None, None) => {
+                Progress::Waiting(PLANNED.max(percent), format!("{} {text}", instance.name))
+            }
+        })
+    });
+    loaded.await
+}

@@ -1,0 +1,138 @@
+//! Begins a scaling, and takes a cancelled scaling back. `reconcile` moves the slots and nodes.
+
+use std::sync::Arc;
+
+use api::{ApiError, ErrorCode, OperationKind, ScalePlan, ScaleRequest};
+use cluster::operations::model::{Operation, Phase};
+use cluster::resharding::model::SlotChange;
+use cluster::resharding::scaling::{self, Plan, moves};
+use cluster::restore::model::ShardChange;
+use cluster::state::{Command, Shard, State};
+
+use super::runner::begin_with;
+use crate::changes::commit::not_proposed;
+use crate::changes::facts::{hash_seed, no_instance, taken_ports};
+use crate::changes::fit;
+use crate::consensus::ProposeError;
+use crate::controller::Controller;
+
+/// Checks the new size, and orders it unless the request is a dry run.
+pub(crate) async fn order(
+    controller: &Arc<Controller>,
+    name: &str,
+    request: &ScaleRequest,
+    by: &str,
+) -> Result<ScalePlan, ApiError> {
+    let plan = plan(controller, name, request)?;
+    let warnings = fit::judge(fit::check(controller, name, &plan.commands).await?, request.force)?;
+    let moves = controller.with(|state, observed, _| {
+        Some(moves(state, observed, state.instances.get(name)?, request.shards?))
+    })?;
+    let (steps, moves) = (plan.steps.clone(), moves.unwrap_or_default());
+    let operation = match request.dry_run {
+        true => None,
+        false => begin(controller, name, (request, plan), by).await?,
+    };
+    Ok(ScalePlan { instance: name.to_owned(), steps, moves, warnings, operation })
+}
+
+/// The commands for what differs from how the instance is meant to be.
+pub(crate) fn plan(
+    controller: &Controller,
+    name: &str,
+    request: &ScaleRequest,
+) -> Result<Plan, ApiError> {
+    let Plan { commands, steps } = controller.with(|state, _, _| {
+        let instance = state.instances.get(name).filter(|instance| !instance.deleting);
+        let plan = scaling::plan(state, instance.ok_or_else(|| no_instance(name))?, request);
+        plan.map_err(|why| ApiError::new(ErrorCode::Invalid, why))
+    })??;
+    let commands = commands.into_iter().map(|command| furnished(controller, command));
+    Ok(Plan { commands: commands.collect::<Result<_, _>>()?, steps })
+}
+
+/// Commits a plan with its operation. A repeated request gets the operation that is running.
+pub(crate) async fn begin(
+    controller: &Arc<Controller>,
+    name: &str,
+    (request, Plan { commands, steps }): (&ScaleRequest, Plan),
+    by: &str,
+) -> Result<Option<u64>, ApiError> {
+    let state = controller.consensus.state();
+    let wanted = ScaleRequest { force: false, ..request.clone() };
+    let same = state.operations.running().find(|other| {
+        other.instance.as_deref() == Some(name)
+            && other.cancelled_by.is_none()
+            && matches!(&other.phase, Phase::Scale { wanted: other, .. } if *other == wanted)
+    });
+    let id = match same.filter(|_| commands.is_empty()) {
+        Some(same) => Some(same.id),
+        None => {
+            let steps = if steps.is_empty() { "no change".to_owned() } else { steps.join(", ") };
+            let phase = Phase::Scale { before: size_before(&state, name, &wanted), wanted };
+            let text = format!("scale {name}: {steps}");
+            let operation = Operation::new(OperationKind::Scale, Some(name), text, by, phase);
+            begin_with(controller, operation, commands).await.map_err(|error| match error {
+                ProposeError::Rejected(rejected) => fit::refusal(controller, rejected),
+                error => not_proposed(controller, error),
+            })?
+        }
+    };
+    if request.force && controller.consensus.state().scalings.contains_key(name) {
+        let command = ShardChange::ForceScaling { name: name.to_owned() }.into();
+        match controller.commit(&command).await {
+            // The scaling is over, or an older config server takes part: then no scaling is given up.
+            Ok(_) | Err(ProposeError::Rejected(_)) => {}
+            Err(error) => return Err(not_proposed(controller, error)),
+        }
+    }
+    controller.step().await;
+    Ok(id)
+}
+
+/// The present numbers of replicas and proxies, as far as the request changes them.
+fn size_before(state: &State, name: &str, wanted: &ScaleRequest) -> ScaleRequest {
+    let now = state.instances.get(name).and_then(|instance| state.description_of(instance));
+    ScaleRequest {
+        replicas: wanted.replicas.and(now.as_ref().map(|now| now.replicas)),
+        proxies: wanted.proxies.and(now.as_ref().map(|now| now.proxies)),
+        ..ScaleRequest::default()
+    }
+}
+
+/// Replicas and proxies go back to their numbers. Slots stay where they are: moving them back would take as long again.
+pub(super) fn take_back(
+    state: &State,
+    name: &str,
+    (wanted, before): (&ScaleRequest, &ScaleRequest),
+    by: &str,
+) -> Option<(Vec<Command>, String)> {
+    let mut commands = scaling::plan(state, state.instances.get(name)?, before).ok()?.commands;
+    let scaling =
+        state.scalings.get(name).filter(|it| wanted.shards.is_some() && it.given_up.is_none());
+    if let Some(scaling) = scaling {
+        let (shards, reason) = (scaling.parts.len(), format!("{by} has cancelled it"));
+        commands
+            .insert(0, ShardChange::GiveUpScaling { name: name.to_owned(), shards, reason }.into());
+    }
+    let left = match wanted.shards {
+        Some(_) => format!(
+            "slots that have moved stay where they are; `pollux instance scale {name} --shards N` evens them out"
+        ),
+        None => format!("{name} goes back to its former size"),
+    };
+    Some((commands, left))
+}
+
+/// Adds what new shards need and applying a command cannot find out.
+fn furnished(controller: &Controller, command: Command) -> Result<Command, ApiError> {
+    let Command::ChangeSlots(SlotChange::SetShards { name, shards, .. }) = command else {
+        return Ok(command);
+    };
+    let state = controller.consensus.state();
+    let known = state.instances.get(&name).and_then(|it| state.shards.get(it.shards.first()?));
+    let hash_seeds = vec![known.map_or_else(hash_seed, |it| it.hash_seed); usize::from(shards)];
+    let silent = fit::avoided_hosts(controller, known.map_or(1, Shard::nodes_wanted))?;
+    let taken = taken_ports(controller)?;
+    Ok(Command::ChangeSlots(SlotChange::SetShards { name, shards, hash_seeds, silent, taken }))
+}

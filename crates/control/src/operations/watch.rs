@@ -1,0 +1,121 @@
+//! Operations whose work `reconcile` does: scaling, change of edition, drain and import. Their task only waits for the result.
+
+use api::progress::{self, Drain, Progress};
+use api::{ApiError, Edition, ErrorCode, EventKind, ScaleRequest};
+use base::Tick;
+use cluster::import::cutover::remedy_of_stop;
+use cluster::observed::Observed;
+use cluster::operations::model::Outcome;
+use cluster::resharding::scaling;
+use cluster::state::State;
+use cluster::status::{instance_status, status};
+
+use super::runner::{Runner, conflict};
+
+/// A status is costly, and hosts report many times a second. It is built at most this often, ms.
+const LOOK_EVERY_MS: u64 = 200;
+
+type Judged = Result<Progress<Outcome>, ApiError>;
+
+async fn watch(
+    runner: &Runner,
+    mut judge: impl FnMut(&State, &Observed, Tick) -> Judged,
+) -> Result<(), ApiError> {
+    let mut last: Option<(Tick, Progress<Outcome>)> = None;
+    let outcome = runner.until(|state, observed, now| {
+        let fresh = last.take().filter(|(at, _)| now.ms_since(*at) < LOOK_EVERY_MS);
+        let look = fresh.map_or_else(|| judge(state, observed, now).map(|it| (now, it)), Ok)?;
+        Ok(last.insert(look).1.clone())
+    });
+    runner.end(outcome.await?, Vec::new()).await
+}
+
+fn with_text(progress: Progress<String>) -> Progress<Outcome> {
+    match progress {
+        Progress::Waiting(percent, doing) => Progress::Waiting(percent, doing),
+        Progress::Done(text) => Progress::Done(Outcome::done(text)),
+    }
+}
+
+fn replaced(text: String) -> Progress<Outcome> {
+    Progress::Done(Outcome::Cancelled(conflict(text)))
+}
+
+pub(super) async fn scaling(runner: &Runner, wanted: &ScaleRequest) -> Result<(), ApiError> {
+    let name = runner.name();
+    watch(runner, |state, observed, now| {
+        let instance = runner.instance(state)?;
+        let given_up = || {
+            let events = state.events.iter().rev();
+            let events = events.filter(|event| event.instance.as_deref() == Some(name));
+            let mut events = events.take_while(|event| event.kind != EventKind::ScalingStarted);
+            let event = events.find(|event| {
+                event.kind == EventKind::MoveGivenUp && event.message.starts_with("the scaling ")
+            });
+            event.map(|event| event.message.clone())
+        };
+        let progress = progress::scaling(wanted, &instance_status(state, observed, instance, now))
+            .map_err(|error| ApiError { message: given_up().unwrap_or(error.message), ..error })?;
+        let is_ending = state.scalings.get(name).is_some_and(|it| it.given_up.is_some());
+        let is_wanted = scaling::plan(state, instance, wanted).is_ok_and(|it| it.steps.is_empty());
+        Ok(match progress {
+            Progress::Waiting(..) if !is_wanted && !is_ending => {
+                replaced(format!("a later change has given {name} another size"))
+            }
+            progress => with_text(progress),
+        })
+    })
+    .await
+}
+
+pub(super) async fn edition(
+    runner: &Runner,
+    wanted: Edition,
+    before: Edition,
+) -> Result<(), ApiError> {
+    let name = runner.name();
+    watch(runner, |state, observed, now| {
+        let instance = runner.instance(state)?;
+        let edition = instance.edition;
+        if edition == wanted || edition != before {
+            return Ok(with_text(Progress::Done(format!("{name} is of the {edition} edition"))));
+        }
+        if state.becomes(instance).is_none() {
+            return Ok(replaced(format!("a later change has kept {name} of the {before} edition")));
+        }
+        let proxies = instance_status(state, observed, instance, now).proxies;
+        let trouble = proxies.into_iter().find_map(|proxy| proxy.error);
+        let work = if wanted == Edition::Cluster { "start" } else { "let their clients go" };
+        Ok(Progress::Waiting(0, trouble.unwrap_or_else(|| format!("the proxies of {name} {work}"))))
+    })
+    .await
+}
+
+pub(super) async fn drain(runner: &Runner, host: &str) -> Result<(), ApiError> {
+    let mut drain = Drain::default();
+    watch(runner, |state, observed, now| {
+        if state.hosts.get(host).is_some_and(|host| !host.draining) {
+            return Ok(replaced(format!("host {host} was undrained meanwhile")));
+        }
+        drain.judge(host, &status(state, observed, now), now).map(with_text)
+    })
+    .await
+}
+
+/// An import is done when the instance has all data and follows its source. The cutover is another operation.
+pub(super) async fn import(runner: &Runner) -> Result<(), ApiError> {
+    let name = runner.name();
+    watch(runner, |state, observed, now| {
+        match instance_status(state, observed, runner.instance(state)?, now).source {
+            Some(source) if source.stopped.is_some() => {
+                let error = ApiError::new(ErrorCode::NotEligible, format!("{name} {source}"));
+                Err(error.hint(remedy_of_stop(name, &source)))
+            }
+            Some(source) if !source.is_following() => {
+                Ok(Progress::Waiting(0, format!("{name} {source}")))
+            }
+            source => Ok(Progress::Done(Outcome::done(source))),
+        }
+    })
+    .await
+}

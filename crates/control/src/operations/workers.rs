@@ -1,0 +1,86 @@
+//! Tasks for the workers of hosts.
+
+use std::time::{Duration, Instant};
+
+use api::{ApiError, ErrorCode, JobResult, TransferTask};
+use base::clock;
+use serde::de::DeserializeOwned;
+
+use crate::controller::Controller;
+
+/// A worker reports within this time that it has begun. The agent may have to start the worker first.
+const BEGIN: Duration = Duration::from_secs(30);
+/// A host that is silent for this long, ms, has given up its tasks.
+const SILENT_MS: u64 = 30_000;
+
+/// A host whose worker can use the store.
+pub(crate) fn worker(controller: &Controller, store: &str) -> Result<String, ApiError> {
+    workers(controller, store).map(|mut hosts| hosts.swap_remove(0))
+}
+
+/// All hosts whose workers can use the store: at least one.
+pub(crate) fn workers(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
+    let (hosts, idle) = controller.with(|_, observed, now| {
+        (observed.backups.workers(store, now), observed.backups.why_idle())
+    })?;
+    if !hosts.is_empty() {
+        return Ok(hosts);
+    }
+    let text = "no host has a worker that could do it";
+    Err(ApiError::new(ErrorCode::Conflict, text).hint(match idle.is_empty() {
+        true => "their agents start one each, some seconds after their own start".to_owned(),
+        false => idle.join("; "),
+    }))
+}
+
+/// Keeps a task in the orders of its host for as long as the answer is awaited.
+struct Ordered<'a>(&'a Controller, u64);
+
+impl Drop for Ordered<'_> {
+    fn drop(&mut self) {
+        // A server that no longer leads has forgotten the task.
+        _ = self.0.with(|_, observed, _| observed.work.take_back(self.1));
+    }
+}
+
+/// Gives a task to the worker of a host, and returns the answer. `report` gets the progress, and ends the wait with an error.
+pub(crate) async fn ask<T: DeserializeOwned>(
+    controller: &Controller,
+    host: &str,
+    task: TransferTask,
+    report: impl Fn(u8, &str) -> Result<(), ApiError>,
+) -> Result<T, ApiError> {
+    let id = controller.with(|_, observed, _| observed.work.give(host, task, clock::unix_ms()))?;
+    let (_ordered, begun) = (Ordered(controller, id), Instant::now());
+    let answer = loop {
+        let changed = controller.changed();
+        let (job, silent_ms) = controller.with(|_, observed, now| {
+            (observed.work.reported(id).cloned(), observed.host_silent_ms(host, now))
+        })?;
+        let is_begun = job.is_some();
+        match job.map_or((None, 0, String::new()), |job| (job.result, job.percent, job.doing)) {
+            (Some(JobResult::Done(value)), ..) => break value,
+            (Some(JobResult::Failed(why)), ..) => {
+                return Err(ApiError::new(ErrorCode::Conflict, why));
+            }
+            (None, percent, doing) => report(percent, &doing)?,
+        }
+        if silent_ms >= SILENT_MS {
+            let seconds = silent_ms / 1000;
+            let text = format!("host {host}, which was at it, has been silent for {seconds} s");
+            return Err(ApiError::new(ErrorCode::Timeout, text)
+                .hint("ask again: another host does it, if one can"));
+        }
+        if !is_begun && begun.elapsed() >= BEGIN {
+            let text = format!("host {host} does not begin with it");
+            return Err(ApiError::new(ErrorCode::Timeout, text).hint(
+                "its agent may be of an older version, or says in its log why the worker (`pollux transfer`) does not run",
+            ));
+        }
+        changed.await;
+    };
+    serde_json::from_value(answer).map_err(|error| {
+        let text = format!("host {host} has given an answer that is not understood: {error}");
+        ApiError::new(ErrorCode::Internal, text)
+    })
+}

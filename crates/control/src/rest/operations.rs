@@ -1,0 +1,125 @@
+//! Operations for users: list, show and cancel. `/v1/jobs/{id}` shows the same operations in a short form.
+
+use api::{ApiError, ErrorCode, JobStatus, OperationKind, OperationStatus, TransferReport};
+use auth::{Actor, forbidden};
+use axum::body::Bytes;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::{Extension, Json};
+use cluster::operations::model::{Operation, Phase};
+use cluster::operations::{self, find};
+use serde::{Deserialize, Serialize};
+
+use super::app::App;
+use super::failure::{Failure, parse};
+use super::hosts::{check_machine, machine_of};
+use crate::operations::runner::{self, Runner};
+
+pub(super) type JobAnswer = Result<(StatusCode, Json<JobStatus>), Failure>;
+
+/// Begins an operation that survives a change of leader, and answers with 202.
+pub(super) async fn begin(app: &App, operation: Operation) -> JobAnswer {
+    let doing = operation.phase.name().to_owned();
+    Ok(accepted(runner::begin(&app.controller, operation).await?, doing))
+}
+
+/// Begins an operation that ends with this leader, and answers with 202.
+pub(super) fn spawn<T, F>(
+    app: &App,
+    actor: &Actor,
+    (kind, instance, description): (OperationKind, Option<&str>, String),
+    work: impl FnOnce(Runner) -> F,
+) -> JobAnswer
+where
+    T: Serialize + Send + 'static,
+    F: Future<Output = Result<T, ApiError>> + Send + 'static,
+{
+    let operation = Operation::new(kind, instance, description, &actor.who, Phase::Work);
+    let id = runner::spawn(&app.controller, &operation, work)?;
+    Ok(accepted(id, operation.description))
+}
+
+fn accepted(id: u64, doing: String) -> (StatusCode, Json<JobStatus>) {
+    (StatusCode::ACCEPTED, Json(JobStatus { id, percent: 0, doing, result: None }))
+}
+
+/// A user who is limited to some instances sees the operations of these instances only.
+fn is_visible(actor: &Actor, operation: &Operation) -> bool {
+    actor.instances.is_empty() || operation.instance.as_ref().is_some_and(|name| actor.sees(name))
+}
+
+fn status(app: &App, actor: &Actor, id: u64) -> Result<OperationStatus, ApiError> {
+    app.controller.with(|state, observed, _| {
+        let operation = find(&state.operations, &observed.work, id);
+        if !operation.as_ref().map_or(actor.instances.is_empty(), |it| is_visible(actor, it)) {
+            let text = format!("{} may see no operation {id}", actor.who);
+            return Err(ApiError::new(ErrorCode::Forbidden, text));
+        }
+        let status = operations::status(operation?, &observed.work, actor.sees_data);
+        status.ok_or_else(|| actor.may_not_see())
+    })?
+}
+
+#[derive(Deserialize)]
+pub(super) struct Filter {
+    instance: Option<String>,
+}
+
+pub(super) async fn list(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Query(Filter { instance }): Query<Filter>,
+) -> Result<Json<Vec<OperationStatus>>, Failure> {
+    Ok(Json(app.controller.with(|state, observed, _| {
+        let all = operations::list(&state.operations, &observed.work).into_iter();
+        all.filter(|it| is_visible(&actor, it) && (instance.is_none() || it.instance == instance))
+            .filter_map(|operation| operations::status(operation, &observed.work, actor.sees_data))
+            .collect()
+    })?))
+}
+
+pub(super) async fn show(
+    State(app): State<App>,
+    Path(id): Path<u64>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Json<OperationStatus>, Failure> {
+    Ok(Json(status(&app, &actor, id)?))
+}
+
+pub(super) async fn show_short(
+    State(app): State<App>,
+    Path(id): Path<u64>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Json<JobStatus>, Failure> {
+    Ok(Json(status(&app, &actor, id)?.into()))
+}
+
+pub(super) async fn cancel(
+    State(app): State<App>,
+    Path(id): Path<u64>,
+    Extension(actor): Extension<Actor>,
+) -> Result<Json<OperationStatus>, Failure> {
+    let needed = status(&app, &actor, id)?.kind.role();
+    if actor.role < Some(needed) {
+        return Err(forbidden(format!("only the role {needed} may cancel operation {id}")).into());
+    }
+    runner::cancel(&app.controller, id, &actor.who).await?;
+    Ok(Json(status(&app, &actor, id)?))
+}
+
+/// The report of a host's worker: archives, backups and tasks.
+pub(super) async fn hear(
+    State(app): State<App>,
+    Path(host): Path<String>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<()>, Failure> {
+    let report: TransferReport = parse(&body)?;
+    check_machine(&app, &host, machine_of(&headers))?;
+    app.controller.with(|_, observed, now| {
+        observed.work.receive(&host, &report.jobs);
+        observed.backups.hear(&host, report, now);
+    })?;
+    app.controller.notify();
+    Ok(Json(()))
+}
