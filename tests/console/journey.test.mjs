@@ -6,7 +6,6 @@ import { after, before, test } from "node:test";
 
 import { fill, findings, newPage, startBrowser } from "./browser.mjs";
 import { freePort, killNode, startCluster, startReverseProxy, until } from "./cluster.mjs";
-import { differences, requests } from "./contract.mjs";
 
 const PASSWORD = "a long password";
 /** Nobody has tidied this up before it was stored. */
@@ -130,11 +129,6 @@ test("the first person signs in with the printed link, and chooses a password", 
       () => false,
     );
   });
-});
-
-test("the console asks only for what there is", async () => {
-  assert.ok(requests().length > 50, "requests are found");
-  assert.deepEqual(differences(await api(admin.page, "/v1/openapi.json")), []);
 });
 
 test("an instance is created, and serves", async () => {

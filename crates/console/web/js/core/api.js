@@ -15,11 +15,13 @@ export const rootOf = (address) => /^(.*)\/console\/files\//.exec(new URL(addres
 /** Goes before the path of every request and page. */
 export const ROOT = rootOf(import.meta.url);
 
+/** @typedef {{ code: string, message: string, hint?: string | null }} Problem an error of the API, or of the way there */
+
 /** Why a request has failed, for a person. */
 export class Failure extends Error {
   /**
    * @param {number} status 0: no answer came
-   * @param {Api.ApiError} error
+   * @param {Problem} error
    */
   constructor(status, error) {
     super(error.message);
@@ -106,7 +108,7 @@ function unreachable(isLate) {
 /**
  * @param {number} status
  * @param {string} text
- * @returns {Api.ApiError}
+ * @returns {Problem}
  */
 function problem(status, text) {
   try {
@@ -132,36 +134,46 @@ function parse(text) {
 }
 
 /**
- * @param {string} path
+ * @template {Api.Path<"get">} P
+ * @param {P} path
  * @param {Query} [values]
  * @param {AbortSignal} [signal]
+ * @returns {Promise<Api.ResponseBody<"get", P>>}
  */
 export const get = (path, values = {}, signal) => request("GET", url(path, values), undefined, signal);
 
 /**
- * @param {string} path
+ * @template {Api.Path<"post">} P
+ * @param {P} path
  * @param {Query} [values]
- * @param {unknown} [body]
+ * @param {Api.RequestBody<"post", P>} [body]
+ * @returns {Promise<Api.ResponseBody<"post", P>>}
  */
 export const post = (path, values = {}, body) => request("POST", url(path, values), body ?? {});
 
 /**
- * @param {string} path
+ * @template {Api.Path<"put">} P
+ * @param {P} path
  * @param {Query} values
- * @param {unknown} body
+ * @param {Api.RequestBody<"put", P>} body
+ * @returns {Promise<Api.ResponseBody<"put", P>>}
  */
 export const put = (path, values, body) => request("PUT", url(path, values), body);
 
 /**
- * @param {string} path
+ * @template {Api.Path<"patch">} P
+ * @param {P} path
  * @param {Query} values
- * @param {unknown} body
+ * @param {Api.RequestBody<"patch", P>} body
+ * @returns {Promise<Api.ResponseBody<"patch", P>>}
  */
 export const patch = (path, values, body) => request("PATCH", url(path, values), body);
 
 /**
- * @param {string} path
+ * @template {Api.Path<"delete">} P
+ * @param {P} path
  * @param {Query} [values]
+ * @returns {Promise<Api.ResponseBody<"delete", P>>}
  */
 export const remove = (path, values = {}) => request("DELETE", url(path, values));
 

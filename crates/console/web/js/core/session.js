@@ -2,7 +2,7 @@
 import * as people from "../api/people.js";
 import { Failure, connection } from "./api.js";
 
-/** @type {Record<Api.Role, number>} */
+/** @type {Record<Api.PersonRole, number>} */
 const RANKS = { viewer: 0, operator: 1, administrator: 2 };
 
 /** @type {{ status: Api.SessionStatus | null, watchers: Set<() => void> }} */
@@ -21,7 +21,7 @@ export function person() {
   return session.status.person;
 }
 
-/** @param {Api.Role} role */
+/** @param {Api.PersonRole} role */
 export function may(role) {
   return session.status !== null && RANKS[session.status.person.role] >= RANKS[role];
 }
@@ -31,7 +31,7 @@ export const isLimited = () => session.status !== null && session.status.person.
 
 /**
  * Like `may`, for actions that affect the whole cluster. A user who is limited to some instances may do none of these.
- * @param {Api.Role} role
+ * @param {Api.PersonRole} role
  */
 export const mayForCluster = (role) => may(role) && !isLimited();
 
@@ -39,7 +39,7 @@ export const seesData = () => session.status !== null && session.status.person.s
 
 /**
  * Why something is not offered, in words; empty: it is.
- * @param {Api.Role} role
+ * @param {Api.PersonRole} role
  */
 export function obstacle(role) {
   if (may(role)) return "";

@@ -212,8 +212,8 @@ const allow = (name, groups, again) =>
     },
   });
 
-/** @param {number} value */
-const orNone = (value) => (value === 0 ? "no limit" : format.count(value));
+/** @param {number} [value] */
+const orNone = (value) => (value ? format.count(value) : "no limit");
 
 /** @param {Api.AccessLimits} limits */
 const limitFacts = (limits) =>

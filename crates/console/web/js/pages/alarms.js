@@ -255,7 +255,7 @@ const FORMATS = [
 function options(format, header) {
   const [name = "", ...value] = String(header ?? "").split(":");
   return {
-    ...(format ? { format: String(format) } : {}),
+    ...(format ? { format: /** @type {Api.WebhookFormat} */ (format) } : {}),
     ...(name ? { headers: { [name.trim()]: value.join(":").trim() } } : {}),
   };
 }

@@ -58,7 +58,7 @@ export const Page = (self, { values: { name } }) => {
             host.isolation && ["Instances are kept apart", host.isolation],
             [
               "Last heard of",
-              host.silent_ms === null
+              typeof host.silent_ms !== "number"
                 ? "not yet"
                 : host.silent_ms < 3000
                   ? "now"
@@ -136,7 +136,7 @@ const remove = (host, isLost) =>
 
 /** @param {Api.HostStatus} host */
 function processes(host) {
-  /** @type {{ id: string, what: string, instance: string, word: health.Word, pid: number | null }[]} */
+  /** @type {{ id: string, what: string, instance: string, word: health.Word, pid?: number | null }[]} */
   const rows = (feeds.status.value?.instances ?? []).flatMap((instance) => [
     ...instance.shards.flatMap((shard) =>
       shard.nodes

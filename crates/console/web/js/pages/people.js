@@ -14,7 +14,7 @@ import { table } from "../parts/table.js";
 
 const LINK_SECONDS = 86_400;
 
-/** @type {[Api.Role, string, string][]} */
+/** @type {[Api.PersonRole, string, string][]} */
 export const ROLES = [
   ["viewer", "Viewer", "Sees everything except secrets, and reads data."],
   ["operator", "Operator", "Also changes data, and operates instances: failover, scale, parameters, backups, restore."],
@@ -30,7 +30,7 @@ export const ROLES = [
 /** @param {string[]} instances */
 const scope = (instances) => (instances.length === 0 ? "all" : instances.join(", "));
 
-/** @param {{ role?: Api.Role, instances?: string[], sees_data?: boolean }} now @returns {Field[]} */
+/** @param {{ role?: Api.PersonRole, instances?: string[], sees_data?: boolean }} now @returns {Field[]} */
 const rightFields = (now) => [
   { name: "role", label: "Role", type: "choice", initial: now.role ?? "viewer", options: ROLES },
   {
@@ -47,7 +47,7 @@ const rightFields = (now) => [
 
 /** @param {import("../parts/form.js").Values} values */
 const rightsOf = (values) => ({
-  role: /** @type {Api.Role} */ (values.role),
+  role: /** @type {Api.PersonRole} */ (values.role),
   instances: String(values.instances)
     .split(/[\s,]+/)
     .filter(Boolean),

@@ -144,7 +144,7 @@ const changeOpenid = (now, again) =>
       ),
     submit: "Save",
     run: async (values) => {
-      const role = /** @type {Api.Role | ""} */ (values.new_people);
+      const role = /** @type {Api.PersonRole | ""} */ (values.new_people);
       const text = (/** @type {string} */ name) => String(values[name]).trim();
       await people.setOpenid({
         name: text("name"),
