@@ -39,6 +39,6 @@ export const Sessions = (self) => {
         find: "Find a session",
         empty: "Nobody is signed in.",
       });
-    return section("Sessions", shown(sessions, list), { flush: true, about: "Where people are signed in" });
+    return section("Sessions", shown(sessions, list), { flush: true, about: "Where users are signed in" });
   };
 };
