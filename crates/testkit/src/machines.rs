@@ -81,6 +81,12 @@ impl Terminal {
         self.door.on(|| command.output()).expect("nsenter is part of util-linux")
     }
 
+    /// Kills the processes of this host that have this role, such as `config`.
+    pub fn kill(&self, role: &str) {
+        let host = self.dir.parent().expect("the data directory is inside the host's directory");
+        pids_of_in(host, role).into_iter().for_each(|pid| signal(pid, Signal::KILL));
+    }
+
     /// Kills a node of this host and removes its files, as if its disk had died.
     pub fn destroy_node(&self, node: &str) {
         let dir = self.dir.join("nodes").join(node);

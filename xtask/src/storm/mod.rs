@@ -10,6 +10,7 @@
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
 
 mod faults;
+mod interruptions;
 mod ledger;
 mod operations;
 mod operator;
@@ -179,10 +180,10 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     // Threads inherit the network of the thread that starts them.
     let clients = machines.network.door(CLIENTS);
     let (counts, faults) = clients.on(|| play(&storm, &mut machines, options, &operations, &kinds));
-    let Counts { operations, repeated, moves, restores, comparisons } = counts;
+    let Counts { operations, repeated, moves, restores, interrupted, comparisons } = counts;
     storm.log(format_args!(
         "seed {}: {} writes, {faults} faults, {operations} operations ({repeated} steps repeated), {moves} moves, \
-         {restores} restores, {comparisons} comparisons of all keys",
+         {restores} restores, {interrupted} interrupted operations, {comparisons} comparisons of all keys",
         options.seed,
         locked(&storm.ledger).acknowledged,
     ));
@@ -200,8 +201,8 @@ fn play(
 ) -> (Counts, u64) {
     let mut seeds = Random::new(options.seed);
     let store = store_flags(options.seed, machines.network.dir());
-    let terminals = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
-    let mut operator = Operator::new(storm, terminals, store, seeds.next_u64());
+    let terminals: Vec<_> = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
+    let mut operator = Operator::new(storm, &terminals, store, seeds.next_u64());
     if let Err(error) = create(&mut operator) {
         storm.fail(format!("{error:#}"));
         return (operator.counts, 0);

@@ -9,6 +9,7 @@ use testkit::client::{Client, Response};
 use testkit::cluster::list;
 use testkit::machines::NAMES;
 
+use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
 use super::{INSTANCE, PORT, instance, locked};
@@ -35,6 +36,18 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
     Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
+    Operation {
+        name: "new-leader",
+        what: "the leader is killed during an operation",
+        weight: 2,
+        run: |one| interrupted(one, Interruption::KillLeader),
+    },
+    Operation {
+        name: "cancel",
+        what: "an operation is cancelled",
+        weight: 2,
+        run: |one| interrupted(one, Interruption::Cancel),
+    },
 ];
 
 const SHARDS_MAX: usize = 6;
@@ -61,12 +74,18 @@ pub(super) fn run(operator: &mut Operator<'_>, from: &[&Operation], time: Durati
 }
 
 fn shards(operator: &mut Operator<'_>) -> Result<()> {
+    let line = other_shards(operator)?;
+    operator.command(&line)
+}
+
+/// The command for another number of shards.
+fn other_shards(operator: &mut Operator<'_>) -> Result<String> {
     let now = list(&operator.look()?["shards"]).len();
     let others: Vec<usize> = (1..=SHARDS_MAX).filter(|count| *count != now).collect();
     let wanted = *operator.random.pick(&others);
     // Without the flag a wrong clock or a full disk refuses the scaling, and no move meets them.
     let force = if operator.random.chance(50) { " --force" } else { "" };
-    operator.command(&format!("instance scale {INSTANCE} --shards {wanted}{force}"))
+    Ok(format!("instance scale {INSTANCE} --shards {wanted}{force}"))
 }
 
 fn size(operator: &mut Operator<'_>) -> Result<()> {
@@ -162,6 +181,10 @@ fn restore_and_compare(operator: &mut Operator<'_>, id: &str) -> Result<()> {
         delete_others(operator)?;
         operator.run(&line)
     })?;
+    compare_restored(operator, id, port)
+}
+
+fn compare_restored(operator: &mut Operator<'_>, id: &str, port: u16) -> Result<()> {
     let (contents, read) = operator.read(port)?;
     // Pollux makes backups by itself, too: those may be of any earlier moment.
     let any_time = Window { from: Duration::ZERO, until: read.from };
@@ -289,4 +312,34 @@ fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
     }
     operator.counts.restores += 1;
     operator.look().map(drop)
+}
+
+/// Interrupts a scaling, a drain or a restore, and then brings the cluster back to a known shape.
+fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
+    match operator.random.between(1, 3) {
+        1 => {
+            let line = other_shards(operator)?;
+            interruptions::run(operator, &line, how)?;
+            operator.compare()?;
+            operator.command(&line)
+        }
+        2 => {
+            operator.command(&format!("instance scale {INSTANCE} --replicas 1"))?;
+            let host = *operator.random.pick(&NAMES);
+            interruptions::run(operator, &format!("host drain {host}"), how)?;
+            operator.command(&format!("host undrain {host}"))
+        }
+        _ => {
+            let (id, number) = (backup(operator)?, operator.counts.operations);
+            let port = RESTORED_PORTS[operator.counts.restores as usize % RESTORED_PORTS.len()];
+            let line =
+                format!("restore {INSTANCE} --backup {id} --as interrupted-{number} --port {port}");
+            match interruptions::run(operator, &line, how)? {
+                Some(ended) if ended["kind"] == "restore" && ended["state"] == "done" => {
+                    compare_restored(operator, &id, port)
+                }
+                Some(_) | None => operator.insist(delete_others),
+            }
+        }
+    }
 }

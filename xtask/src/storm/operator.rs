@@ -36,6 +36,8 @@ pub(super) struct Counts {
     /// Pairs of shards between which slots have moved. Moves that were begun again count once.
     pub(super) moves: u64,
     pub(super) restores: u64,
+    /// Operations that were seen running, and then cancelled or robbed of their leader.
+    pub(super) interrupted: u64,
     pub(super) comparisons: u64,
 }
 
@@ -47,7 +49,7 @@ pub(super) struct Operator<'s> {
     pub(super) store: String,
     /// When each backup was made that the operator has asked for.
     pub(super) backups: BTreeMap<String, Window>,
-    terminals: Vec<Terminal>,
+    pub(super) terminals: &'s [Terminal],
     /// The slots of each shard at the last look.
     slots: BTreeMap<String, SlotSet>,
 }
@@ -55,7 +57,7 @@ pub(super) struct Operator<'s> {
 impl<'s> Operator<'s> {
     pub(super) fn new(
         storm: &'s Storm,
-        terminals: Vec<Terminal>,
+        terminals: &'s [Terminal],
         store: String,
         seed: u64,
     ) -> Operator<'s> {
@@ -65,8 +67,12 @@ impl<'s> Operator<'s> {
 
     /// Runs a command once, on any host, and returns its output.
     pub(super) fn run(&mut self, line: &str) -> Result<String> {
+        Operator::run_on(self.random.pick(self.terminals), line)
+    }
+
+    pub(super) fn run_on(terminal: &Terminal, line: &str) -> Result<String> {
         let words: Vec<&str> = line.split(' ').collect();
-        let output = self.random.pick(&self.terminals).pollux(&words, COMMAND_TIME);
+        let output = terminal.pollux(&words, COMMAND_TIME);
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let errors = String::from_utf8_lossy(&output.stderr);
         let said = if errors.is_empty() { printed.as_str() } else { errors.trim() };

@@ -8,6 +8,7 @@ mod cluster_of_three;
 mod console;
 mod identity;
 mod metrics;
+mod operations;
 mod people;
 mod records;
 mod recovery;

@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 
 use crate::world::{Host, Single, eventually, instance, now, single};
 
-const NAME: &str = "cache";
+pub(crate) const NAME: &str = "cache";
 const STORE: &str = "/data/backups";
 /// The last op that the store has.
 const END: Position = Position { epoch: Epoch(1), opid: 70 };
 
 /// Host `h` with its worker.
-struct Site {
+pub(crate) struct Site {
     host: Host,
     /// What the instances were when their logs were archived last.
     described: BTreeMap<String, Description>,
@@ -31,6 +31,8 @@ struct Site {
     trouble: Option<String>,
     /// What is wrong with the data that new nodes begin with.
     damage: Option<String>,
+    /// New nodes do not get their data.
+    pub(crate) holds_seeds: bool,
     notes: PlanNotes,
     /// What a restore of keys finds of the memory, and how often keys were written.
     memory: Vec<ShardMemory>,
@@ -38,7 +40,7 @@ struct Site {
 }
 
 /// An instance with one node that has data, and whose log is archived.
-async fn running() -> (Single, Site) {
+pub(crate) async fn running() -> (Single, Site) {
     running_with(&[]).await
 }
 
@@ -51,6 +53,7 @@ async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
         backups: BTreeMap::new(),
         trouble: None,
         damage: None,
+        holds_seeds: false,
         notes: PlanNotes::default(),
         memory: Vec::new(),
         writes_count: 0,
@@ -75,12 +78,13 @@ async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
 
 impl Site {
     /// Report in, orders out, and everything that was ordered is done.
-    async fn turn(&mut self, client: &Client) {
+    pub(crate) async fn turn(&mut self, client: &Client) {
         self.host.exchange(client).await.expect("sync");
         for order in self.host.orders.nodes.clone() {
             let ends = matches!(order.role, Role::Stopped | Role::Killed | Role::Removed);
             let process = self.host.nodes[&order.node].process.running();
             let state = self.host.nodes[&order.node].state.as_ref();
+            let is_seeded = order.seed.is_some();
             let begins = order.seed.is_some_and(|seed| {
                 assert_eq!(seed.end, END);
                 state.is_some_and(|state| state.opid < END.opid)
@@ -88,7 +92,7 @@ impl Site {
             if begins && self.damage.is_some() {
                 let report = self.host.nodes.get_mut(&order.node).expect("it was just ordered");
                 report.damage.clone_from(&self.damage);
-            } else if !ends && (process.is_none() || begins) {
+            } else if !ends && (process.is_none() || begins) && !(is_seeded && self.holds_seeds) {
                 self.host.restart(order.node, END.opid, END.epoch.0);
             }
         }
@@ -176,7 +180,7 @@ impl Site {
     }
 
     /// Waits for an answer while the host goes on.
-    async fn during<T>(&mut self, client: &Client, asked: impl Future<Output = T>) -> T {
+    pub(crate) async fn during<T>(&mut self, client: &Client, asked: impl Future<Output = T>) -> T {
         let mut asked = std::pin::pin!(asked);
         loop {
             tokio::select! {
@@ -239,7 +243,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> Option<ErrorCode>
     result.expect_err("refused").code()
 }
 
-fn newest(into: Destination) -> RestoreRequest {
+pub(crate) fn newest(into: Destination) -> RestoreRequest {
     let (store, cluster): (Option<String>, Option<ClusterId>) = (None, None);
     let target = Target::Newest;
     let (timeline, shard_ops) = (None, BTreeMap::new());

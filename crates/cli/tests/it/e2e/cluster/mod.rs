@@ -8,6 +8,7 @@ mod failures;
 mod keyspace;
 mod messages;
 mod moves;
+mod operations;
 mod page;
 mod replicas;
 mod scaling;
