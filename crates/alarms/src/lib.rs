@@ -1,7 +1,7 @@
 //! Delivers alarms to contacts, by webhook and by email. The rules that raise alarms are in `cluster::alarms`.
 //!
 //! ```text
-//!   AlarmState --undelivered alarms--> Couriers --> Message --> webhook, mail
+//!   AlarmState --undelivered alarms--> Dispatcher --> Message --> webhook, mail
 //!        ^-------- AlarmChange::Tell -----'
 //! ```
 //!
@@ -11,7 +11,7 @@
 //! - An unreachable recipient delays no other recipient.
 //! - Logs, events and the status contain no URL, password or token.
 
-mod couriers;
+mod dispatcher;
 mod format;
 pub mod mail;
 mod message;
@@ -19,7 +19,7 @@ mod outage;
 mod server;
 pub mod webhook;
 
-pub use couriers::Couriers;
+pub use dispatcher::Dispatcher;
 pub use message::{Delivery, Destination, Message};
 pub use outage::Outage;
 pub use server::ConfigServer;

@@ -1,4 +1,4 @@
-//! Messages by email, through the server that people have named.
+//! Messages by email, through the configured SMTP server.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use perimeter::outbound::is_this_machine;
 
 use crate::message::Message;
 
-/// Longest wait for each answer of the server. The last one comes when it has looked for spam.
+/// The longest wait for each reply of the server. The last reply comes only after its spam check.
 const ANSWER: Duration = Duration::from_secs(25);
 /// Where mail programs speak TLS from the first byte on.
 const TLS_PORT: u16 = 465;
-/// Longest of each part, bytes.
+/// The longest address, server name, user name or password, in bytes.
 const PART_BYTES_MAX: usize = 1024;
 /// Longest name of a host (RFC 5321, section 4.5.3.1.2), bytes.
 const DOMAIN_BYTES_MAX: usize = 255;
@@ -30,12 +30,13 @@ const TEXT_BYTES_MAX: usize = 48 << 10;
 const SERVER_FORM: &str =
     "server: HOST:PORT, such as smtp.example.org:587, without smtp:// and without a user";
 
-/// Whether mail can go there.
+/// Whether the text is a valid email address.
 pub fn is_address(text: &str) -> bool {
     text.len() <= PART_BYTES_MAX && text.parse::<Mailbox>().is_ok()
 }
 
-/// What a person asks for, as it is kept. The password of the same server and user stays if none is given. The error is for the person.
+/// Checks the requested mail server, and returns it in the stored form. An empty password keeps the stored password of
+/// the same server and user. An error is a text for the user.
 pub fn check(wanted: &MailServer, known: Option<&Mail>) -> Result<Option<Mail>, String> {
     if *wanted == MailServer::default() {
         return Ok(None);
@@ -63,7 +64,7 @@ pub fn check(wanted: &MailServer, known: Option<&Mail>) -> Result<Option<Mail>, 
     if user.len().max(password.len()).max(server.len()) > PART_BYTES_MAX {
         return Err(format!("each part has at most {PART_BYTES_MAX} bytes"));
     }
-    // Another server must not get it from us.
+    // The stored password must not be sent to a different server.
     let kept = known.filter(|known| (&known.server, &known.user) == (server, user));
     let password = match (password.is_empty(), kept) {
         (true, Some(known)) => known.password.clone(),

@@ -1,4 +1,4 @@
-//! One message, and how it goes to one recipient.
+//! One message, and its delivery to one recipient.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use cluster::alarms::{News, subject, text};
 
 use crate::{mail, webhook};
 
-/// A recipient that has not taken a message within this gets it again. Some have it by then and answer late: they look for spam, or start
-/// a program first.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// A delivery that takes longer is retried. The timeout is long because some recipients check for spam, or start a
+/// program, before they answer.
+pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 const TEST_SUBJECT: &str = "Pollux: this is a test";
 
@@ -40,7 +40,7 @@ impl Message {
         if self.is_test { TEST_SUBJECT.to_owned() } else { subject(&self.news) }
     }
 
-    /// The message for a person, in at most `bytes_max` bytes.
+    /// The message as plain text, in at most `bytes_max` bytes.
     pub(crate) fn text(&self, bytes_max: usize) -> String {
         if !self.is_test {
             return text(&self.news, bytes_max);
@@ -64,7 +64,7 @@ pub struct Destination {
     ehlo_name: String,
 }
 
-/// What came of a message.
+/// The result of sending a message.
 #[derive(Debug)]
 pub struct Delivery {
     /// The alarms that the recipient has taken. A message may go in several parts, so after a failure there may be some.
@@ -85,8 +85,9 @@ impl Destination {
 
     pub async fn deliver(&self, message: &Message) -> Delivery {
         let mut arrived = News::default();
-        let sent = tokio::time::timeout(PATIENCE, self.send(message, &mut arrived)).await;
-        let late = || Err(format!("it has not taken the message in {} s", PATIENCE.as_secs()));
+        let sent = tokio::time::timeout(DELIVERY_TIMEOUT, self.send(message, &mut arrived)).await;
+        let late =
+            || Err(format!("it has not taken the message in {} s", DELIVERY_TIMEOUT.as_secs()));
         Delivery { arrived, trouble: sent.unwrap_or_else(|_| late()).err() }
     }
 

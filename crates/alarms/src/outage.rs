@@ -1,6 +1,6 @@
-//! Tells that most of the config servers are gone. Then nobody leads, and nothing can be noted: the server with the smallest number that
-//! still answers tells all recipients by itself, once. When there is a leader again, that one raises the alarm `no-majority`, which
-//! tells that it is over.
+//! Reports that most config servers are gone. Without a leader nothing can be committed, so the reachable server with
+//! the smallest number notifies all recipients, once. The next leader raises the alarm `no-majority`, which reports the
+//! end of the outage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,43 +16,43 @@ use tokio::task::JoinSet;
 use crate::message::{Destination, Message};
 use crate::server::ConfigServer;
 
-/// An election takes less.
+/// How long there may be no leader before it counts as an outage. An election takes less.
 const ELECTION: Duration = Duration::from_secs(5);
-/// After the start of this server it waits longer: the others may be starting as well.
+/// The same wait after the start of this server, when the other servers may still be starting.
 const START: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct Outage {
     has_had_leader: bool,
     since: Option<Awake>,
-    is_told: bool,
-    /// The newest one that is over.
+    is_reported: bool,
+    /// The last period without a leader that has ended.
     gap: Option<Gap>,
-    /// Messages on their way. Nobody waits for them: this server may lead soon.
-    away: JoinSet<()>,
+    /// Deliveries in progress. They are not awaited, because this server may become leader soon.
+    deliveries: JoinSet<()>,
 }
 
 impl Outage {
-    /// Called once a second, on every server.
-    pub fn look(&mut self, server: &impl ConfigServer, has_leader: bool) -> Option<Gap> {
-        while self.away.try_join_next().is_some() {}
+    /// Call this once a second on every server. Returns the last period without a leader that has ended.
+    pub fn check(&mut self, server: &impl ConfigServer, has_leader: bool) -> Option<Gap> {
+        while self.deliveries.try_join_next().is_some() {}
         let now = clock::awake();
         if has_leader {
             if let Some(since) = self.since.take().filter(|_| self.has_had_leader) {
                 self.gap = Some(Gap { until: clock::unix_ms(), ms: now.ms_since(since) });
             }
-            (self.has_had_leader, self.is_told) = (true, false);
+            (self.has_had_leader, self.is_reported) = (true, false);
             return self.gap;
         }
         let since = *self.since.get_or_insert(now);
         let patience = if self.has_had_leader { ELECTION } else { START };
-        if self.is_told || now.since(since) < patience {
+        if self.is_reported || now.since(since) < patience {
             return self.gap;
         }
         let servers = server.servers();
         if is_first(&servers) {
-            self.is_told = true;
-            tell(&server.state(), &servers, &mut self.away);
+            self.is_reported = true;
+            notify_all(&server.state(), &servers, &mut self.deliveries);
         }
         self.gap
     }
@@ -64,7 +64,7 @@ fn is_first(servers: &ClusterStatus) -> bool {
     alive.map(|member| member.id).min() == Some(servers.server)
 }
 
-fn tell(state: &State, servers: &ClusterStatus, away: &mut JoinSet<()>) {
+fn notify_all(state: &State, servers: &ClusterStatus, deliveries: &mut JoinSet<()>) {
     let Some(rule) = find("no-majority") else { return };
     let (setting, at) = (setting(&state.alarms, rule), clock::unix_ms());
     let what = NewAlarm {
@@ -93,7 +93,7 @@ fn tell(state: &State, servers: &ClusterStatus, away: &mut JoinSet<()>) {
         }
         let destination = Destination::of(&state.alarms, recipient);
         let (message, to) = (Arc::clone(&message), recipient.shown.clone());
-        away.spawn(async move {
+        deliveries.spawn(async move {
             if let Some(why) = destination.deliver(&message).await.trouble {
                 tracing::warn!(to, why, "a message about alarms has not arrived");
             }

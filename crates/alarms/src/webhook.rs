@@ -1,7 +1,7 @@
 //! Messages by HTTP: `POST` with JSON.
 //!
-//! The address is a secret, as that of a chat service holds a token. So errors never repeat a part of it, and redirects are not
-//! followed: they would take the alarms to another host.
+//! The URL is a secret, because the URL of a chat service contains a token. So errors never quote it. Redirects are not
+//! followed: they would send the alarms to another host.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use reqwest::{Response, StatusCode, Url};
 use serde_json::Value;
 
 use crate::format;
-use crate::message::{Message, PATIENCE};
+use crate::message::{DELIVERY_TIMEOUT, Message};
 
 /// Longest URL, bytes.
 const URL_BYTES_MAX: usize = 2048;
@@ -123,7 +123,7 @@ pub(crate) async fn post(
         }
         let part = Message { news, ..*message };
         let request = client.post(url.clone()).json(&format::body(format, &parameter, &part));
-        let answer = request.headers(headers.clone()).timeout(PATIENCE).send().await;
+        let answer = request.headers(headers.clone()).timeout(DELIVERY_TIMEOUT).send().await;
         let answer = answer.map_err(|error| outbound::why_unanswered(&error))?;
         if answer.status().is_success() {
             arrived.raised.extend(part.news.raised);

@@ -1,10 +1,10 @@
-//! What the audit log says of commands to data.
+//! The entries of the audit log for commands that users type.
 
 use api::{ApiError, AuditEntry, CommandAnswer, Reply};
 use base::text::shortened;
 use cluster::instances::settings::HIDDEN;
 
-use super::command::Typed;
+use crate::command::TypedCommand;
 
 /// Longest word of a command (bytes).
 const WORD_BYTES_MAX: usize = 200;
@@ -12,7 +12,7 @@ const WORD_BYTES_MAX: usize = 200;
 /// Completes `entry`, which names the caller, with a command and its outcome. `None`: the command only reads.
 pub fn audit_entry(
     entry: AuditEntry,
-    typed: &Typed,
+    typed: &TypedCommand,
     outcome: &Result<CommandAnswer, ApiError>,
 ) -> Option<AuditEntry> {
     if !typed.is_change() {
@@ -34,7 +34,7 @@ pub fn audit_entry(
 }
 
 /// The words without passwords, each on one short line.
-fn readable(typed: &Typed) -> Vec<String> {
+fn readable(typed: &TypedCommand) -> Vec<String> {
     let text = |word: &[u8]| {
         let text = String::from_utf8_lossy(word);
         let is_plain =
@@ -67,7 +67,7 @@ mod tests {
     fn commands_are_told_without_passwords_and_in_short() {
         let check = |words: &[&str], expect: &str| {
             let words = words.iter().map(|word| Bytes::Text((*word).to_owned())).collect();
-            let typed = Typed::new(&CommandRequest { db: 0, words, confirm: String::new() });
+            let typed = TypedCommand::new(&CommandRequest { db: 0, words, confirm: String::new() });
             assert_eq!(readable(&typed.unwrap()).join(" "), expect);
         };
         check(&["SET", "a b", "1\n2"], r#"SET "a b" "1\n2""#);

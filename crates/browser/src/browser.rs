@@ -10,9 +10,9 @@ use cluster::observed::Observed;
 use cluster::state::State;
 use trust::Credentials;
 
-use crate::link::Own;
-use crate::links::Links;
+use crate::link::Identity;
 use crate::pace::Pace;
+use crate::pool::Pool;
 use crate::server::ConfigServer;
 
 /// How long the key count of a database is cached.
@@ -22,7 +22,7 @@ const TOTAL_KEPT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Browser {
     server: Arc<dyn ConfigServer>,
-    pub(crate) links: Arc<Links>,
+    pub(crate) pool: Arc<Pool>,
     /// By instance.
     paces: Mutex<HashMap<String, Arc<Pace>>>,
     /// Keys by instance and database, and when they were counted.
@@ -38,10 +38,10 @@ impl Browser {
         secret: &str,
         credentials: Option<Arc<Credentials>>,
     ) -> Arc<Browser> {
-        let links =
-            Links::new(Own { cluster, server: server_id, secret: secret.into(), credentials });
+        let pool =
+            Pool::new(Identity { cluster, server: server_id, secret: secret.into(), credentials });
         let (paces, totals) = (Mutex::default(), Mutex::default());
-        Arc::new(Browser { server, links, paces, totals })
+        Arc::new(Browser { server, pool, paces, totals })
     }
 
     /// Runs `look` on the leader's view of the cluster. Fails if this config server does not lead.

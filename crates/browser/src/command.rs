@@ -1,4 +1,4 @@
-//! A command that a person has typed: who may send it, where it goes, and what comes back.
+//! A command that a user has typed: which role may send it, to which shards it goes, and how replies are combined.
 //!
 //! ```text
 //!   words --> spec (catalog) --> right --> bounds --> one shard, each key's shard, or all --> one reply
@@ -19,40 +19,40 @@ use catalog::{Args, COMMANDS, Category, CommandSpec, Flag, Syntax, block_at, wai
 use wire::resp::request::Span;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Heard, Terms};
-use super::link::Batch;
-use super::merge::merged;
-use super::reply::{number, shown, without_secrets};
-use super::rights::{Right, right};
-use super::target::{Access, Whom, followers};
+use crate::client::{InstanceClient, NodeReplies, SendOptions};
+use crate::link::Batch;
+use crate::merge::merged;
+use crate::reply::{number, shown, without_secrets};
+use crate::rights::{Right, right};
+use crate::target::{Access, Selector, followers};
 
 /// How long a command may wait for an event.
 const WAIT_MS_MAX: u64 = 5_000;
-/// How long the answer may take: a change of settings waits for the config servers.
+/// How long the reply may take. A change of settings waits for the config servers.
 const ANSWER: Duration = Duration::from_secs(15);
 /// Elements that one call of SCAN and its kin may ask for.
 const SCAN_COUNT_MAX: i64 = 10_000;
 /// Keys of several slots in one command.
 const SPLIT_KEYS_MAX: usize = 1000;
-/// Commands that reply with whole values do so up to this size of one (bytes).
+/// The largest value that commands like GET and HGETALL may read as a whole, in bytes.
 const VALUE_BYTES_MAX: u64 = 32 << 20;
-/// A write returns when the replicas in sync have it, so that the next look there shows it; or after this time, ms.
+/// How long a write waits for the in-sync replicas (ms), so that the next read from a replica shows the write.
 const FOLLOW_MS: &[u8] = b"200";
 
-/// See the module.
+/// A command with its entry in the catalog.
 #[derive(Clone, Debug)]
-pub struct Typed {
+pub struct TypedCommand {
     db: u16,
-    pub(super) words: Vec<Vec<u8>>,
-    pub(super) spec: &'static CommandSpec,
+    pub(crate) words: Vec<Vec<u8>>,
+    pub(crate) spec: &'static CommandSpec,
 }
 
 fn invalid(text: impl Into<String>) -> ApiError {
     ApiError::new(ErrorCode::Invalid, text)
 }
 
-impl Typed {
-    pub fn new(request: &CommandRequest) -> Result<Typed, ApiError> {
+impl TypedCommand {
+    pub fn new(request: &CommandRequest) -> Result<TypedCommand, ApiError> {
         let words: Option<Vec<_>> = request.words.iter().map(|word| word.to_vec()).collect();
         let words = words.ok_or_else(|| invalid("words: that is no base 64"))?;
         let name = words.first().ok_or_else(|| invalid("words: a command has at least one"))?;
@@ -67,10 +67,10 @@ impl Typed {
             let text = format!("it is written: {} {}", title(spec), Syntax(spec));
             return Err(invalid("wrong number of arguments").hint(text.trim_end()));
         }
-        Ok(Typed { db: request.db, words, spec })
+        Ok(TypedCommand { db: request.db, words, spec })
     }
 
-    /// Whether this person may send it to the instance `name`.
+    /// Fails unless a user with this role may send the command to the instance `name`.
     pub fn check(
         &self,
         role: Option<PersonRole>,
@@ -98,12 +98,12 @@ impl Typed {
         self.check_count()
     }
 
-    /// Whether it is more than a look, and belongs into the audit log.
+    /// Whether the command may change something, and so belongs in the audit log.
     pub fn is_change(&self) -> bool {
         match right(self.spec) {
             Right::Since(role) => role > PersonRole::Viewer,
             Right::Confirmed(_) => true,
-            // It was not carried out, and may hold a password.
+            // The command was not executed, and may contain a password.
             Right::Nobody(_) => false,
         }
     }
@@ -147,13 +147,13 @@ impl Typed {
     /// Positions of its keys, or of the channel that it publishes to.
     fn keys(&self) -> Vec<usize> {
         let mut at = Vec::new();
-        // Arguments that do not say what their keys are end in an error of the node.
+        // If the keys cannot be found in the arguments, the node will reply with an error.
         let _ = catalog::keys(self.spec, self.words.as_slice(), |position, _| at.push(position));
         at.extend(catalog::channels(self.spec, self.words.len()).at);
         at
     }
 
-    /// As the node gets it. A SCAN goes from shard to shard.
+    /// The command as it is sent to a node. SCAN gets an option that lets its cursor continue across shards.
     fn batch(&self) -> Batch {
         let mut words: Vec<&[u8]> = self.words.iter().map(Vec::as_slice).collect();
         if self.spec.name == "scan" {
@@ -189,7 +189,7 @@ fn title(spec: &CommandSpec) -> String {
     spec.name.replace('|', " ").to_ascii_uppercase()
 }
 
-/// Commands that a person with this role may use, for completion and help.
+/// The commands that a user with this role may use, for completion and help.
 pub fn help(role: PersonRole) -> Vec<CommandHelp> {
     let usable = COMMANDS.iter().filter(|spec| !spec.is_container() || spec.accepts(1));
     let help = |spec: &CommandSpec| {
@@ -212,15 +212,15 @@ pub fn help(role: PersonRole) -> Vec<CommandHelp> {
     all
 }
 
-/// Sends the command where it belongs. An error of the node is an answer as well.
-pub async fn carry_out(
-    asker: &Asker,
-    typed: &Typed,
+/// Sends the command to the right shards. An error reply of a node is a successful result.
+pub async fn execute(
+    client: &InstanceClient,
+    typed: &TypedCommand,
     role: Option<PersonRole>,
 ) -> Result<CommandAnswer, ApiError> {
-    check_size(asker, typed).await?;
+    check_size(client, typed).await?;
     let begun = Instant::now();
-    let (node, mut reply) = send(asker, typed).await?;
+    let (node, mut reply) = send(client, typed).await?;
     if typed.spec.name == "config|get" && role < Some(PersonRole::Administrator) {
         let is_secret = |name: &str| !protocol::parameters::is_public(name);
         reply = without_secrets(reply, &is_secret);
@@ -229,26 +229,28 @@ pub async fn carry_out(
     Ok(CommandAnswer { reply, node, took_us })
 }
 
-async fn send(asker: &Asker, typed: &Typed) -> Result<(String, Reply), ApiError> {
-    let shards = asker.shards()?;
+async fn send(client: &InstanceClient, typed: &TypedCommand) -> Result<(String, Reply), ApiError> {
+    let shards = client.shards()?;
     let mut slots: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
     for at in typed.keys() {
         slots.entry(Slot::of(&typed.words[at])).or_default().push(at);
     }
     let is_split =
-        slots.len() > 1 && can_be_split(typed.spec) && asker.edition()? == Edition::Cluster;
+        slots.len() > 1 && can_be_split(typed.spec) && client.edition()? == Edition::Cluster;
     if is_split {
-        return split(asker, typed, slots).await;
+        return split(client, typed, slots).await;
     }
     let named = typed.named_slot().or_else(|| slots.into_keys().next());
-    let whom = match (named, shards.as_slice()) {
-        (Some(slot), _) => Whom::Slot(slot),
-        (None, [first, _, ..]) if routing(typed.spec) != Routing::AllShards => Whom::Shard(*first),
-        (None, [only]) => Whom::Shard(*only),
-        (None, _) => return everywhere(asker, typed).await,
+    let selector = match (named, shards.as_slice()) {
+        (Some(slot), _) => Selector::Slot(slot),
+        (None, [first, _, ..]) if routing(typed.spec) != Routing::AllShards => {
+            Selector::Shard(*first)
+        }
+        (None, [only]) => Selector::Shard(*only),
+        (None, _) => return send_to_all_shards(client, typed).await,
     };
-    let heard = ask(asker, typed, whom, typed.batch()).await?;
-    Ok((heard.node.to_string(), shown(heard.first())))
+    let received = send_to_shard(client, typed, selector, typed.batch()).await?;
+    Ok((received.node.to_string(), shown(received.first())))
 }
 
 /// Commands whose parts are independent of each other, and whose replies add up.
@@ -258,8 +260,8 @@ fn can_be_split(spec: &CommandSpec) -> bool {
 
 /// `slots`: positions of the keys in each of them.
 async fn split(
-    asker: &Asker,
-    typed: &Typed,
+    client: &InstanceClient,
+    typed: &TypedCommand,
     slots: BTreeMap<Slot, Vec<usize>>,
 ) -> Result<(String, Reply), ApiError> {
     let count = typed.words.len() - 1;
@@ -268,10 +270,10 @@ async fn split(
     }
     let mut shards: BTreeMap<ShardId, Vec<Vec<usize>>> = BTreeMap::new();
     for (slot, positions) in slots {
-        shards.entry(asker.shard_with(slot)?).or_default().push(positions);
+        shards.entry(client.shard_with(slot)?).or_default().push(positions);
     }
     let is_list = typed.spec.name == "mget";
-    // What no reply has is cut off.
+    // Values that no reply contains are shown as truncated.
     let (mut nodes, mut sum, mut values) = (Vec::new(), 0, vec![Reply::Cut(1); count]);
     for (shard, parts) in shards {
         let mut batch = Batch::default();
@@ -280,9 +282,9 @@ async fn split(
             let words: Vec<&[u8]> = iter::once(typed.words[0].as_slice()).chain(keys).collect();
             batch.add(&words);
         }
-        let heard = ask(asker, typed, Whom::Shard(shard), batch).await?;
-        nodes.push(heard.node.to_string());
-        for (positions, reply) in parts.into_iter().zip(heard.replies) {
+        let received = send_to_shard(client, typed, Selector::Shard(shard), batch).await?;
+        nodes.push(received.node.to_string());
+        for (positions, reply) in parts.into_iter().zip(received.replies) {
             match reply {
                 Response::Array(items) if is_list => {
                     for (at, item) in positions.into_iter().zip(items) {
@@ -298,37 +300,42 @@ async fn split(
     Ok((nodes.join(", "), if is_list { Reply::Array(values) } else { sum }))
 }
 
-/// Asks all shards, one after the other.
-async fn everywhere(asker: &Asker, typed: &Typed) -> Result<(String, Reply), ApiError> {
+/// Sends the command to all shards, one after the other.
+async fn send_to_all_shards(
+    client: &InstanceClient,
+    typed: &TypedCommand,
+) -> Result<(String, Reply), ApiError> {
     let (mut nodes, mut replies) = (Vec::new(), Vec::new());
-    for shard in asker.shards()? {
-        let heard = ask(asker, typed, Whom::Shard(shard), typed.batch()).await?;
-        nodes.push(heard.node.to_string());
-        replies.push((shard.to_string(), heard.first()));
+    for shard in client.shards()? {
+        let received = send_to_shard(client, typed, Selector::Shard(shard), typed.batch()).await?;
+        nodes.push(received.node.to_string());
+        replies.push((shard.to_string(), received.first()));
     }
     Ok((nodes.join(", "), merged(typed.spec, replies)))
 }
 
-/// Asks one part of the instance. After a write it waits for the replicas.
-async fn ask(
-    asker: &Asker,
-    typed: &Typed,
-    whom: Whom,
+/// Sends a batch to one shard. A write also waits for the replicas.
+async fn send_to_shard(
+    client: &InstanceClient,
+    typed: &TypedCommand,
+    selector: Selector,
     mut batch: Batch,
-) -> Result<Heard, ApiError> {
+) -> Result<NodeReplies, ApiError> {
     let access = typed.access();
     if access == Access::Write && typed.may_write() {
-        let count = asker.browser.with(|state, _, _| followers(state, &asker.instance, whom))?;
+        let count =
+            client.browser.with(|state, _, _| followers(state, &client.instance, selector))?;
         if count > 0 {
             batch.add(&[b"WAIT", count.to_string().as_bytes(), FOLLOW_MS]);
         }
     }
-    let terms = Terms { answer: ANSWER, is_typed: true, ..Terms::new(typed.db, access) };
-    asker.ask(whom, terms, &batch).await
+    let options =
+        SendOptions { answer: ANSWER, is_typed: true, ..SendOptions::new(typed.db, access) };
+    client.send(selector, options, &batch).await
 }
 
 /// Refuses to read a huge value as a whole: the node would copy all of it.
-async fn check_size(asker: &Asker, typed: &Typed) -> Result<(), ApiError> {
+async fn check_size(client: &InstanceClient, typed: &TypedCommand) -> Result<(), ApiError> {
     let is_whole = matches!(
         typed.spec.name,
         "dump" | "get" | "hgetall" | "hkeys" | "hvals" | "smembers" | "sort_ro"
@@ -338,9 +345,9 @@ async fn check_size(asker: &Asker, typed: &Typed) -> Result<(), ApiError> {
     }
     let key = typed.words[1].as_slice();
     let usage = Batch::of(&[b"MEMORY", b"USAGE", key]);
-    let whom = Whom::Slot(Slot::of(key));
-    let heard = asker.ask(whom, Terms::new(typed.db, Access::Read), &usage).await?;
-    let bytes = number(&heard.first());
+    let selector = Selector::Slot(Slot::of(key));
+    let received = client.send(selector, SendOptions::new(typed.db, Access::Read), &usage).await?;
+    let bytes = number(&received.first());
     if bytes <= VALUE_BYTES_MAX {
         return Ok(());
     }
@@ -354,10 +361,10 @@ mod tests {
 
     use super::*;
 
-    fn typed(line: &str) -> Result<Typed, ApiError> {
+    fn typed(line: &str) -> Result<TypedCommand, ApiError> {
         let words = line.split(' ').filter(|word| !word.is_empty());
         let words = words.map(|word| Bytes::Text(word.to_owned())).collect();
-        Typed::new(&CommandRequest { db: 0, words, confirm: String::new() })
+        TypedCommand::new(&CommandRequest { db: 0, words, confirm: String::new() })
     }
 
     #[test]
@@ -412,7 +419,9 @@ mod tests {
             assert!(text.contains(expect), "{line}: {text}");
         }
         let words = vec![Bytes::Base64("*".to_owned())];
-        assert!(Typed::new(&CommandRequest { db: 0, words, confirm: String::new() }).is_err());
+        assert!(
+            TypedCommand::new(&CommandRequest { db: 0, words, confirm: String::new() }).is_err()
+        );
     }
 
     #[test]

@@ -4,8 +4,8 @@
 //!   cursor  | slot: 14 bits | position in the slot: 48 bits |      the same at every node of an instance
 //! ```
 //!
-//! A walk goes through the slots in order, whoever has them: each step asks the shard that has the slot of the cursor, which stops where
-//! slots of others begin. So it skips no key that is there all the time, also while slots move or masters change.
+//! A walk visits the slots in order. Each step goes to the shard that has the cursor's slot, and ends where the slots
+//! of another shard begin. So a key that exists throughout is never skipped, even while slots move or masters change.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -16,17 +16,17 @@ use base::{NodeId, Slot};
 use catalog::routing::ACROSS_SHARDS;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Terms};
-use super::link::Batch;
-use super::reply::number;
-use super::target::{Access, Whom};
+use crate::client::{InstanceClient, SendOptions};
+use crate::link::Batch;
+use crate::reply::number;
+use crate::target::{Access, Selector};
 
 /// Keys that a node looks at in one step. Its clients wait meanwhile.
 const STEP_KEYS_MAX: usize = 500;
 const STEP_KEYS_MIN: usize = 10;
 /// Names of keys can be long.
 const STEP_BYTES_MAX: usize = 64 << 20;
-/// A request ends after this many keys, or this time, whatever it has found.
+/// A request ends after scanning this many keys or after this time, even with few results.
 const REQUEST_KEYS_MAX: u64 = 200_000;
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(1);
 /// Keys whose type, expiry and size are asked at once.
@@ -36,11 +36,11 @@ const LIMIT_MAX: usize = 1000;
 /// The types that `type` can name.
 const KINDS: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
 
-/// What is looked for.
+/// A search for keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Search {
     pub db: u16,
-    /// As KEYS has it; empty: every key.
+    /// A pattern as for KEYS. Empty matches every key.
     pub pattern: Vec<u8>,
     /// Empty: of every type.
     pub kind: String,
@@ -51,36 +51,36 @@ pub struct Search {
 
 /// A walk through the keys of a database.
 #[derive(Debug)]
-pub(super) struct Walk<'a> {
+pub(crate) struct Walk<'a> {
     db: u16,
     pattern: &'a [u8],
     kind: &'a str,
-    /// `None`: it has come to the end.
+    /// `None`: the walk is finished.
     cursor: Option<u64>,
-    /// Keys that were looked at, about.
-    pub(super) scanned: u64,
+    /// The approximate number of keys that were scanned.
+    pub(crate) scanned: u64,
 }
 
-/// What a step has found.
+/// The keys that one step of a walk has found.
 #[derive(Debug)]
-pub(super) struct Step {
-    /// The shard that has all of them.
-    pub(super) whom: Whom,
-    pub(super) node: NodeId,
-    pub(super) keys: Vec<Vec<u8>>,
+pub(crate) struct FoundKeys {
+    /// The shard that has these keys.
+    pub(crate) selector: Selector,
+    pub(crate) node: NodeId,
+    pub(crate) keys: Vec<Vec<u8>>,
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(db: u16, pattern: &'a [u8], kind: &'a str, cursor: u64) -> Walk<'a> {
+    pub(crate) fn new(db: u16, pattern: &'a [u8], kind: &'a str, cursor: u64) -> Walk<'a> {
         Walk { db, pattern, kind, cursor: Some(cursor), scanned: 0 }
     }
 
     /// `None`: every key was looked at.
-    pub(super) async fn step(
+    pub(crate) async fn step(
         &mut self,
-        asker: &Asker,
+        client: &InstanceClient,
         count: usize,
-    ) -> Result<Option<Step>, ApiError> {
+    ) -> Result<Option<FoundKeys>, ApiError> {
         let place = self.cursor.and_then(|cursor| Some((cursor, Slot::of_cursor(cursor)?)));
         let Some((cursor, slot)) = place else { return Ok(None) };
         let (cursor, count) = (cursor.to_string(), count.clamp(STEP_KEYS_MIN, STEP_KEYS_MAX));
@@ -94,39 +94,40 @@ impl<'a> Walk<'a> {
         if !self.kind.is_empty() {
             words.extend([b"TYPE".as_slice(), self.kind.as_bytes()]);
         }
-        let whom = Whom::Slot(slot);
-        let terms = Terms { bytes_max: STEP_BYTES_MAX, ..Terms::new(self.db, Access::Read) };
-        let heard = asker.ask(whom, terms, &Batch::of(&words)).await?;
-        let node = heard.node;
-        let (next, keys) = scanned(heard.first())?;
+        let selector = Selector::Slot(slot);
+        let options =
+            SendOptions { bytes_max: STEP_BYTES_MAX, ..SendOptions::new(self.db, Access::Read) };
+        let received = client.send(selector, options, &Batch::of(&words)).await?;
+        let node = received.node;
+        let (next, keys) = scanned(received.first())?;
         self.cursor = Some(next).filter(|next| *next != 0);
         self.scanned += count as u64;
-        Ok(Some(Step { whom, node, keys }))
+        Ok(Some(FoundKeys { selector, node, keys }))
     }
 
-    /// Goes into the next request; empty at the end.
+    /// The cursor for the next request; empty at the end.
     fn cursor(&self) -> String {
         let cursor = self.cursor.filter(|cursor| Slot::of_cursor(*cursor).is_some());
         cursor.map(|cursor| cursor.to_string()).unwrap_or_default()
     }
 
-    /// Whether it has come to this slot; `None`: to the end.
-    pub(super) fn has_passed(&self, slot: Option<Slot>) -> bool {
+    /// Whether the walk has reached `slot`. `None` stands for the end of the walk.
+    pub(crate) fn has_passed(&self, slot: Option<Slot>) -> bool {
         match self.cursor.and_then(Slot::of_cursor) {
             None => true,
             Some(at) => slot.is_some_and(|slot| at >= slot),
         }
     }
 
-    /// The part of the keys that it has passed, 0..=100.
-    pub(super) fn percent(&self) -> u8 {
+    /// The progress of the walk, from 0 to 100.
+    pub(crate) fn percent(&self) -> u8 {
         let slot = self.cursor.and_then(Slot::of_cursor).map_or(Slot::COUNT, Slot::index);
         u8::try_from(slot * 100 / Slot::COUNT).unwrap_or(100)
     }
 }
 
 /// Cursor and elements of a SCAN, HSCAN or SSCAN.
-pub(super) fn scanned(reply: Response) -> Result<(u64, Vec<Vec<u8>>), ApiError> {
+pub(crate) fn scanned(reply: Response) -> Result<(u64, Vec<Vec<u8>>), ApiError> {
     let (next, items) = scanned_parts(reply)?;
     let bytes = |item| match item {
         Response::Bulk(bytes) => Some(bytes),
@@ -135,8 +136,8 @@ pub(super) fn scanned(reply: Response) -> Result<(u64, Vec<Vec<u8>>), ApiError> 
     Ok((next, items.into_iter().filter_map(bytes).collect()))
 }
 
-/// The same, with elements as they came: some may be there in part.
-pub(super) fn scanned_parts(reply: Response) -> Result<(u64, Vec<Response>), ApiError> {
+/// Like [`scanned`], but the elements stay replies, and may be truncated.
+pub(crate) fn scanned_parts(reply: Response) -> Result<(u64, Vec<Response>), ApiError> {
     let parts = match reply {
         Response::Array(parts) => <[Response; 2]>::try_from(parts).ok(),
         Response::Error(text) => return Err(refused(&text)),
@@ -151,13 +152,13 @@ pub(super) fn scanned_parts(reply: Response) -> Result<(u64, Vec<Response>), Api
     }
 }
 
-/// What a node says against a question of ours.
-pub(super) fn refused(text: &str) -> ApiError {
+/// The error for a command that a node refused.
+pub(crate) fn refused(text: &str) -> ApiError {
     ApiError::new(ErrorCode::NotEligible, format!("the node answers: {text}"))
 }
 
 /// A page of keys.
-pub async fn find(asker: &Asker, search: &Search) -> Result<KeyPage, ApiError> {
+pub async fn find(client: &InstanceClient, search: &Search) -> Result<KeyPage, ApiError> {
     let invalid = |text: String| ApiError::new(ErrorCode::Invalid, text);
     if !search.kind.is_empty() && !KINDS.contains(&search.kind.as_str()) {
         return Err(invalid(format!("type: one of {}", KINDS.join(", "))));
@@ -171,30 +172,30 @@ pub async fn find(asker: &Asker, search: &Search) -> Result<KeyPage, ApiError> {
     };
     let cursor = cursor.ok_or_else(|| invalid("cursor: take it from the page before".into()))?;
     let mut page = if is_name(&search.pattern) {
-        by_name(asker, search).await?
+        by_name(client, search).await?
     } else {
-        walk(asker, search, cursor).await?
+        walk(client, search, cursor).await?
     };
-    page.total = asker.total(search.db).await;
+    page.total = client.total(search.db).await;
     // The last step of a shard finds fewer keys than it would look at.
     page.scanned = page.scanned.min(page.total);
     Ok(page)
 }
 
-/// Whether a pattern fits one key alone: that one can be looked up.
+/// Whether a pattern has no wildcards, so that the key can be looked up directly.
 fn is_name(pattern: &[u8]) -> bool {
     !pattern.is_empty() && !pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\'))
 }
 
-async fn by_name(asker: &Asker, search: &Search) -> Result<KeyPage, ApiError> {
-    let (whom, keys) = (Whom::Slot(Slot::of(&search.pattern)), [search.pattern.clone()]);
+async fn by_name(client: &InstanceClient, search: &Search) -> Result<KeyPage, ApiError> {
+    let (selector, keys) = (Selector::Slot(Slot::of(&search.pattern)), [search.pattern.clone()]);
     let mut page = KeyPage { scanned: 1, ..KeyPage::default() };
-    describe(asker, search.db, whom, &keys, &mut page).await?;
+    describe(client, search.db, selector, &keys, &mut page).await?;
     page.keys.retain(|info| search.kind.is_empty() || info.kind == search.kind);
     Ok(page)
 }
 
-async fn walk(asker: &Asker, search: &Search, cursor: u64) -> Result<KeyPage, ApiError> {
+async fn walk(client: &InstanceClient, search: &Search, cursor: u64) -> Result<KeyPage, ApiError> {
     let begun = Instant::now();
     let mut walk = Walk::new(search.db, &search.pattern, &search.kind, cursor);
     let (mut page, mut seen) = (KeyPage::default(), HashSet::new());
@@ -203,12 +204,12 @@ async fn walk(asker: &Asker, search: &Search, cursor: u64) -> Result<KeyPage, Ap
         && walk.scanned < REQUEST_KEYS_MAX
         && begun.elapsed() < REQUEST_TIME_MAX
     {
-        let Some(mut step) = walk.step(asker, count).await? else { break };
+        let Some(mut step) = walk.step(client, count).await? else { break };
         // A scan may meet a key twice.
         step.keys.retain(|key| seen.insert(key.clone()));
         count = next_count(count, step.keys.len(), search.limit - page.keys.len());
         note_node(&mut page, step.node);
-        describe(asker, search.db, step.whom, &step.keys, &mut page).await?;
+        describe(client, search.db, step.selector, &step.keys, &mut page).await?;
     }
     (page.cursor, page.scanned) = (walk.cursor(), walk.scanned);
     Ok(page)
@@ -223,11 +224,11 @@ fn next_count(count: usize, found: usize, wanted: usize) -> usize {
     }
 }
 
-/// Adds type, expiry and size of keys that one shard has; those that are gone are left out.
+/// Adds keys of one shard to `page`, with type, expiry and size. Keys that no longer exist are left out.
 async fn describe(
-    asker: &Asker,
+    client: &InstanceClient,
     db: u16,
-    whom: Whom,
+    selector: Selector,
     keys: &[Vec<u8>],
     page: &mut KeyPage,
 ) -> Result<(), ApiError> {
@@ -238,9 +239,9 @@ async fn describe(
             batch.add(&[b"PTTL", key]);
             batch.add(&[b"MEMORY", b"USAGE", key]);
         }
-        let heard = asker.ask(whom, Terms::new(db, Access::Read), &batch).await?;
-        note_node(page, heard.node);
-        let answers = heard.replies.chunks_exact(3);
+        let received = client.send(selector, SendOptions::new(db, Access::Read), &batch).await?;
+        note_node(page, received.node);
+        let answers = received.replies.chunks_exact(3);
         page.keys.extend(keys.iter().zip(answers).filter_map(|(key, answers)| info(key, answers)));
     }
     Ok(())
@@ -254,7 +255,7 @@ fn note_node(page: &mut KeyPage, node: NodeId) {
 }
 
 /// From the answers to TYPE, PTTL and MEMORY USAGE. `None`: there is no such key.
-pub(super) fn info(key: &[u8], answers: &[Response]) -> Option<KeyInfo> {
+pub(crate) fn info(key: &[u8], answers: &[Response]) -> Option<KeyInfo> {
     let [Response::Simple(kind), ttl, memory] = answers else { return None };
     let ttl_ms = match ttl {
         Response::Integer(ms @ 0..) => Some(ms.cast_unsigned()),

@@ -1,27 +1,27 @@
-//! Keys and values for people: this config server speaks with the nodes of an instance as a client.
+//! The data browser: a config server reads and changes keys for users, as a client of the nodes.
 //!
 //! ```text
 //!   REST handlers  --> keys, value, command, report, removal, prefixes
-//!                        |   command --> rights: who may
+//!                        |   command --> rights: which role may
 //!                        v
-//!                      asker --> target: which node --> pace --> links --POLLUX HELLO, CLIENT--> nodes
+//!                      client -> target: which node --> pace --> pool ---POLLUX HELLO, CLIENT--> nodes
 //!                        ^-------- MOVED, another master --------'
 //! ```
 //!
 //! Invariants
 //! - Reads go to a replica in sync where there is one, else to the master.
-//! - What a request costs a node is bounded: few keys at a time, a pause after each step, and a number of requests at once.
-//! - Nothing here reads a whole value to show a part of it.
+//! - The load on a node is bounded: few keys in each step, a pause after each step, and few requests at once.
+//! - A part of a value is shown without reading the whole value.
 
-mod asker;
 mod audit;
 mod browser;
+mod client;
 mod command;
 mod keys;
 mod link;
-mod links;
 mod merge;
 mod pace;
+mod pool;
 mod prefixes;
 mod removal;
 mod reply;
@@ -31,12 +31,12 @@ mod server;
 mod target;
 mod value;
 
-pub use asker::Asker;
 pub use audit::audit_entry;
 pub use browser::Browser;
-pub use command::{Typed, carry_out, help};
+pub use client::InstanceClient;
+pub use command::{TypedCommand, execute, help};
 pub use keys::{Search, find};
-pub use pace::Kind;
+pub use pace::RequestKind;
 pub use prefixes::find_prefixes;
 pub use removal::{check as check_removal, remove};
 pub use report::{clients, close_client, slow_commands};

@@ -1,4 +1,4 @@
-//! The connection of this config server to one node, on which it speaks as a client who may do everything.
+//! The connection from this config server to one node, as a client with all permissions.
 //!
 //! ```text
 //!   > POLLUX HELLO ...                                                          < map: node, ...
@@ -6,7 +6,7 @@
 //!   > HELLO 3 SETNAME pollux-console, CLIENT NO-TOUCH ON, READONLY              looking at a key does not count as using it
 //! ```
 //!
-//! Identity goes both ways: the node refuses strangers, and its answer must name the node that we meant.
+//! Both sides are identified: the node checks the secret, and its reply must name the expected node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,28 +28,28 @@ use wire::resp::response::{
     Response, ResponseError, ResponseLimits, decode_beginning, encode_command,
 };
 
-use super::target::Target;
+use crate::target::Target;
 
-/// How long connecting and introducing ourselves may take.
+/// How long connecting and the handshake may take.
 const OPEN: Duration = Duration::from_secs(2);
-/// What is read at once.
+/// The bytes that are read from the socket at once.
 const READ_BYTES: usize = 64 << 10;
 /// Deep enough for what COMMAND DOCS says.
 const DEPTH_MAX: usize = 32;
 /// The longest answer to a greeting.
 const GREETING_BYTES_MAX: usize = 16 << 10;
 
-/// Who we are.
-pub(super) struct Own {
-    pub(super) cluster: ClusterId,
+/// How this config server identifies itself to nodes.
+pub(crate) struct Identity {
+    pub(crate) cluster: ClusterId,
     /// Number of this config server.
-    pub(super) server: u64,
-    pub(super) secret: Arc<str>,
+    pub(crate) server: u64,
+    pub(crate) secret: Arc<str>,
     /// `None`: links are plain.
-    pub(super) credentials: Option<Arc<Credentials>>,
+    pub(crate) credentials: Option<Arc<Credentials>>,
 }
 
-impl fmt::Debug for Own {
+impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Own(config-{} of {})", self.server, self.cluster)
     }
@@ -57,7 +57,7 @@ impl fmt::Debug for Own {
 
 /// Why a node has not answered.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LinkError {
+pub(crate) enum LinkError {
     #[error("cannot be reached: {0}")]
     Unreachable(String),
     #[error("does not speak with config servers, as it is of an older version")]
@@ -74,39 +74,39 @@ pub(super) enum LinkError {
 
 /// Commands that are sent together, and answered in their order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     bytes: Vec<u8>,
     count: usize,
 }
 
 impl Batch {
-    pub(super) fn of(words: &[&[u8]]) -> Batch {
+    pub(crate) fn of(words: &[&[u8]]) -> Batch {
         let mut batch = Batch::default();
         batch.add(words);
         batch
     }
 
-    pub(super) fn add(&mut self, words: &[&[u8]]) {
+    pub(crate) fn add(&mut self, words: &[&[u8]]) {
         encode_command(&mut self.bytes, words);
         self.count += 1;
     }
 }
 
-/// What a node has said to a batch.
+/// The replies of a node to a batch.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Answers {
-    pub(super) replies: Vec<Response>,
-    /// The last one was too large: it is there in part, and those after it are missing.
-    pub(super) is_cut: bool,
+pub(crate) struct Answers {
+    pub(crate) replies: Vec<Response>,
+    /// The last reply was too large: it is truncated, and the replies after it are missing.
+    pub(crate) is_cut: bool,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug> Stream for T {}
 
-/// An open connection. It is of no use after an error, as answers would no longer match questions.
+/// An open connection. It must be dropped after an error, because replies would no longer match requests.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link {
     stream: Box<dyn Stream>,
     client: Client,
     /// The selected database.
@@ -114,69 +114,70 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) async fn open(own: &Own, target: &Target) -> Result<Link, LinkError> {
-        let opened = timeout(OPEN, Link::begin(own, target)).await;
+    pub(crate) async fn open(identity: &Identity, target: &Target) -> Result<Link, LinkError> {
+        let opened = timeout(OPEN, Link::begin(identity, target)).await;
         opened.map_err(|_| LinkError::Unreachable(format!("{} does not answer", target.address)))?
     }
 
-    async fn begin(own: &Own, target: &Target) -> Result<Link, LinkError> {
+    async fn begin(identity: &Identity, target: &Target) -> Result<Link, LinkError> {
         let failed =
             |error: io::Error| LinkError::Unreachable(format!("{}: {error}", target.address));
         let stream = TcpStream::connect(&target.address).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
-        let stream: Box<dyn Stream> = match &own.credentials {
+        let stream: Box<dyn Stream> = match &identity.credentials {
             None => Box::new(stream),
             Some(credentials) => {
-                let secured = secure(stream, own.cluster, target, credentials).await;
+                let secured = secure(stream, identity.cluster, target, credentials).await;
                 Box::new(secured.map_err(|error| LinkError::Refused(trust::why_failed(&error)))?)
             }
         };
         let mut link = Link { stream, client: Client::default(), db: 0 };
-        link.introduce(own, target).await?;
+        link.introduce(identity, target).await?;
         Ok(link)
     }
 
-    async fn introduce(&mut self, own: &Own, target: &Target) -> Result<(), LinkError> {
-        let (from, secret) = (Peer::Config(own.server), own.secret.as_bytes());
-        let hello = Hello::new(from, own.cluster, target.shard, target.incarnation, secret);
+    async fn introduce(&mut self, identity: &Identity, target: &Target) -> Result<(), LinkError> {
+        let (from, secret) = (Peer::Config(identity.server), identity.secret.as_bytes());
+        let hello = Hello::new(from, identity.cluster, target.shard, target.incarnation, secret);
         check_node(&self.greet(&hello.words()).await?, target.node)
             .map_err(|found| LinkError::Unreachable(format!("{} is {found}", target.address)))?;
         self.greet(&[Verb::COMMAND, Verb::Client.name()]).await?;
         self.greet(&["HELLO", "3", "SETNAME", "pollux-console"]).await?;
-        let mut manners = Batch::of(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
-        // An instance without shards refuses it, and needs none.
-        manners.add(&[b"READONLY"]);
-        let answers = self.exchange(&manners, GREETING_BYTES_MAX).await;
+        let mut setup = Batch::of(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
+        // An instance without shards does not need READONLY, and its error is ignored.
+        setup.add(&[b"READONLY"]);
+        let answers = self.exchange(&setup, GREETING_BYTES_MAX).await;
         answers.map(drop).map_err(|error| broken(&error))
     }
 
-    /// Says something that must not be refused.
+    /// Sends one command of the handshake. An error reply fails the handshake.
     async fn greet(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, LinkError> {
         let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
         let answers = self.exchange(&Batch::of(&words), GREETING_BYTES_MAX).await;
         match answers.map_err(|error| broken(&error))?.replies.pop() {
-            // It takes our name for that of a node.
+            // An old node cannot parse the name of a config server.
             Some(Response::Error(text)) if text == "ERR invalid node" => Err(LinkError::Outdated),
             Some(Response::Error(text)) => Err(LinkError::Refused(text)),
             answer => Ok(answer.unwrap_or(Response::Null)),
         }
     }
 
-    /// Whether the node has not closed it meanwhile.
-    pub(super) fn is_alive(&mut self) -> bool {
+    /// Whether the connection is still open, and has no unexpected input.
+    pub(crate) fn is_alive(&mut self) -> bool {
         let input = self.client.input();
         input.is_empty() && self.stream.read_buf(input).now_or_never().is_none()
     }
 
-    /// Sends a batch to a database, and waits for the answers. Each may have `bytes_max`; one that is larger ends the connection.
-    pub(super) async fn ask(
+    /// Sends a batch to a database, and waits for the replies. A reply larger than `bytes_max` is truncated, and makes
+    /// the link unusable.
+    pub(crate) async fn send(
         &mut self,
         db: u16,
         batch: &Batch,
         bytes_max: usize,
     ) -> Result<Answers, LinkError> {
         let lost = |error: io::Error| LinkError::Lost(trust::why_failed(&error));
-        // By itself: if it failed, the batch would go to another database.
+        // SELECT is sent alone: if it failed within the batch, the commands would run in the wrong database.
         if self.db != db {
             let select = Batch::of(&[b"SELECT", db.to_string().as_bytes()]);
             let answers = self.exchange(&select, GREETING_BYTES_MAX).await;
@@ -213,13 +214,13 @@ impl Link {
         Ok(Answers { replies, is_cut: false })
     }
 
-    /// Reads what is there, or waits for something.
+    /// Waits for input, then reads all input that is available.
     async fn fill(&mut self, bytes_max: usize) -> io::Result<()> {
         self.client.input().reserve(READ_BYTES);
         if self.stream.read_buf(self.client.input()).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // Or a long reply would be decoded again for each packet.
+        // Otherwise a long reply would be decoded again for each packet.
         while self.client.input().len() < bytes_max {
             self.client.input().reserve(READ_BYTES);
             let read = self.stream.read_buf(self.client.input()).now_or_never();
@@ -243,7 +244,8 @@ async fn secure(
     connector.connect(name, stream).await
 }
 
-/// What it means that a node ends the connection before it has heard a command. In TLS that comes after the handshake.
+/// The error for a connection that the node closed before any command. With TLS, a rejected certificate shows only at
+/// this point.
 fn broken(error: &io::Error) -> LinkError {
     match trust::explain(error) {
         Some(why) => LinkError::Refused(format!(

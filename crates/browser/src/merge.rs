@@ -1,13 +1,14 @@
-//! One reply from those of all shards.
+//! Merges the replies of all shards into one reply.
 
 use api::Reply;
 use catalog::CommandSpec;
 use wire::resp::response::Response;
 
-use super::reply::{number, shown};
+use crate::reply::{number, shown};
 
-/// A sum where the catalog says so, what all say alike, or else what each shard says, by its name.
-pub(super) fn merged(spec: &CommandSpec, mut replies: Vec<(String, Response)>) -> Reply {
+/// The sum of the replies if the catalog asks for it, the common reply if all shards agree, and else a map from shard
+/// to reply.
+pub(crate) fn merged(spec: &CommandSpec, mut replies: Vec<(String, Response)>) -> Reply {
     let policy = spec.tips.iter().find_map(|tip| tip.strip_prefix("response_policy:"));
     let is_error = |reply: &Response| matches!(reply, Response::Error(_));
     let has_error = replies.iter().any(|(_, reply)| is_error(reply));
@@ -15,7 +16,7 @@ pub(super) fn merged(spec: &CommandSpec, mut replies: Vec<(String, Response)>) -
         let sum: u64 = replies.iter().map(|(_, reply)| number(reply)).sum();
         return Reply::Integer(i64::try_from(sum).unwrap_or(i64::MAX));
     }
-    // One shard runs the script that is to end; the others have none.
+    // Only one shard runs the script that is to be killed; the other shards reply with an error.
     if policy == Some("one_succeeded")
         && let Some(at) = replies.iter().position(|(_, reply)| !is_error(reply))
     {

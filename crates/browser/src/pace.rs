@@ -1,11 +1,11 @@
-//! What people's requests may cost the nodes of one instance.
+//! Limits the load that the data browser puts on the nodes of one instance.
 //!
 //! ```text
 //!   requests --8 at once--> steps --one at a time for each node, and a pause after it--> node
 //! ```
 //!
-//! The pause is a multiple of the time until the answer is here, of which the node works for a part only. So whoever looks at data slows down
-//! others who do so, and not the clients of the node.
+//! The pause is a multiple of the step's round-trip time, of which the node works only a part. So browser requests slow
+//! down each other, and not the node's other clients.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 /// Requests that are carried out at the same time.
 const REQUESTS_MAX: usize = 8;
-/// The same of commands that people type: one may wait for an event.
+/// Typed commands that run at the same time. Such a command may block.
 const COMMANDS_MAX: usize = 16;
 /// Searches through all keys: removals and samples.
 const JOBS_MAX: usize = 2;
@@ -27,22 +27,22 @@ const QUEUE: Duration = Duration::from_secs(5);
 /// The pause after a step, as a multiple of its time: at a replica, and at a master.
 const REPLICA_REST: u32 = 4;
 const MASTER_REST: u32 = 9;
-/// No pause is longer: a node that is slow for another reason would keep everybody waiting.
+/// The longest pause. Without it, a node that is slow for another reason would stall all requests.
 const REST_MAX: Duration = Duration::from_millis(100);
 /// Pauses are taken together once they add up to this: timers are no finer than a millisecond.
 const REST_MIN: Duration = Duration::from_millis(3);
 
-/// Which of them a request counts among.
+/// Which limit on concurrent requests applies to a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum RequestKind {
     /// Looks at keys and values.
-    Look,
+    Read,
     Command,
     Job,
 }
 
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     looks: Arc<Semaphore>,
     commands: Arc<Semaphore>,
     jobs: Arc<Semaphore>,
@@ -63,12 +63,12 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Waits until the request may begin; it counts as long as the permit lives.
-    pub(super) async fn enter(&self, kind: Kind) -> Result<OwnedSemaphorePermit, ApiError> {
+    /// Waits until the request may begin. The request counts against the limit until the permit is dropped.
+    pub(crate) async fn enter(&self, kind: RequestKind) -> Result<OwnedSemaphorePermit, ApiError> {
         let all = match kind {
-            Kind::Look => &self.looks,
-            Kind::Command => &self.commands,
-            Kind::Job => &self.jobs,
+            RequestKind::Read => &self.looks,
+            RequestKind::Command => &self.commands,
+            RequestKind::Job => &self.jobs,
         };
         let entered = timeout(QUEUE, Arc::clone(all).acquire_owned()).await;
         let permit = entered.ok().and_then(Result::ok);
@@ -84,8 +84,8 @@ impl Pace {
         Arc::clone(nodes.entry(node).or_insert_with(begin))
     }
 
-    /// Asks a node when it has had its pause from the step before.
-    pub(super) async fn step<T>(
+    /// Runs one step at a node, after the pause that follows the node's previous step.
+    pub(crate) async fn step<T>(
         &self,
         node: NodeId,
         is_master: bool,
@@ -130,11 +130,11 @@ mod tests {
         let pace = Pace::default();
         let mut held = Vec::new();
         for _ in 0..JOBS_MAX {
-            held.push(pace.enter(Kind::Job).await.unwrap());
+            held.push(pace.enter(RequestKind::Job).await.unwrap());
         }
-        assert_eq!(pace.enter(Kind::Job).await.unwrap_err().code, ErrorCode::Timeout);
-        assert!(pace.enter(Kind::Look).await.is_ok());
+        assert_eq!(pace.enter(RequestKind::Job).await.unwrap_err().code, ErrorCode::Timeout);
+        assert!(pace.enter(RequestKind::Read).await.is_ok());
         held.pop();
-        assert!(pace.enter(Kind::Job).await.is_ok());
+        assert!(pace.enter(RequestKind::Job).await.is_ok());
     }
 }

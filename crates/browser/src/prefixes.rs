@@ -1,6 +1,6 @@
-//! Which names take the memory: keys by prefix, estimated from a sample.
+//! Memory use by key prefix, estimated from a sample.
 //!
-//! Keys lie in slots by a hash of their names, so those of some places all over the slots are a fair sample.
+//! A hash of its name puts each key into a slot, so keys from evenly spaced slots are a fair sample.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,13 +9,13 @@ use api::{ApiError, Bytes, ErrorCode, FindPrefixes, Prefix, Prefixes};
 use base::Slot;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Terms};
-use super::keys::Walk;
-use super::link::Batch;
-use super::reply::number;
-use super::target::Access;
+use crate::client::{InstanceClient, SendOptions};
+use crate::keys::Walk;
+use crate::link::Batch;
+use crate::reply::number;
+use crate::target::Access;
 
-/// Keys that are looked at; where there are no more, all are.
+/// The size of the sample. A smaller database is scanned completely.
 const SAMPLE_KEYS: u64 = 50_000;
 /// Places where the sample is taken.
 const PLACES: u64 = 256;
@@ -25,19 +25,19 @@ const SIZES_AT_ONCE: usize = 50;
 const PREFIXES_COUNT_MAX: usize = 200;
 const DEPTH_MAX: u8 = 8;
 
-/// What is known of the keys with one prefix.
+/// The totals of the sampled keys with one prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Share {
+struct PrefixTotals {
     keys: u64,
     bytes: u64,
     without_expiry: u64,
 }
 
-/// `tell` hears of the progress: percent, and in words.
+/// Estimates the memory of each key prefix. `report_progress` gets a percentage and a text.
 pub async fn find_prefixes(
-    asker: &Asker,
+    client: &InstanceClient,
     request: &FindPrefixes,
-    tell: impl Fn(u8, &str) -> Result<(), ApiError>,
+    report_progress: impl Fn(u8, &str) -> Result<(), ApiError>,
 ) -> Result<Prefixes, ApiError> {
     let invalid = |text: String| Err(ApiError::new(ErrorCode::Invalid, text));
     if request.separator.is_empty() {
@@ -46,7 +46,7 @@ pub async fn find_prefixes(
     if !(1..=DEPTH_MAX).contains(&request.depth) {
         return invalid(format!("depth: 1 to {DEPTH_MAX}"));
     }
-    let total = asker.total(request.db).await;
+    let total = client.total(request.db).await;
     let mut shares = BTreeMap::new();
     let mut sampled = 0;
     let places = places(total);
@@ -56,18 +56,18 @@ pub async fn find_prefixes(
         let mut walk = Walk::new(request.db, b"", "", start.cursor());
         let mut here = 0;
         while here < wanted && !walk.has_passed(end) {
-            let Some(step) = walk.step(asker, STEP_KEYS).await? else { break };
+            let Some(step) = walk.step(client, STEP_KEYS).await? else { break };
             for keys in step.keys.chunks(SIZES_AT_ONCE) {
                 let mut batch = Batch::default();
                 for key in keys {
                     batch.add(&[b"MEMORY", b"USAGE", key]);
                     batch.add(&[b"PTTL", key]);
                 }
-                let terms = Terms::new(request.db, Access::Read);
-                let heard = asker.ask(step.whom, terms, &batch).await?;
-                for (key, answers) in keys.iter().zip(heard.replies.chunks_exact(2)) {
+                let options = SendOptions::new(request.db, Access::Read);
+                let received = client.send(step.selector, options, &batch).await?;
+                for (key, answers) in keys.iter().zip(received.replies.chunks_exact(2)) {
                     let prefix = prefix(key, request.separator.as_bytes(), request.depth);
-                    let share: &mut Share = shares.entry(prefix.to_vec()).or_default();
+                    let share: &mut PrefixTotals = shares.entry(prefix.to_vec()).or_default();
                     share.keys += 1;
                     share.bytes += number(&answers[0]);
                     share.without_expiry += u64::from(answers[1] == Response::Integer(-1));
@@ -77,7 +77,7 @@ pub async fn find_prefixes(
         }
         sampled += here;
         let percent = u8::try_from(place as u64 * 100 / PLACES).unwrap_or(100);
-        tell(percent, &format!("{sampled} of {total} keys looked at"))?;
+        report_progress(percent, &format!("{sampled} of {total} keys looked at"))?;
     }
     Ok(estimated(shares, sampled, total.max(sampled)))
 }
@@ -103,13 +103,13 @@ fn prefix<'a>(key: &'a [u8], separator: &[u8], depth: u8) -> &'a [u8] {
     &key[..end]
 }
 
-/// What holds for all keys if the rest is like the sample.
-fn estimated(shares: BTreeMap<Vec<u8>, Share>, sampled: u64, total: u64) -> Prefixes {
+/// Extrapolates from the sample to all keys.
+fn estimated(shares: BTreeMap<Vec<u8>, PrefixTotals>, sampled: u64, total: u64) -> Prefixes {
     let scaled = |part: u64| {
         let whole = u128::from(part) * u128::from(total) / u128::from(sampled.max(1));
         u64::try_from(whole).unwrap_or(u64::MAX)
     };
-    let prefix = |(prefix, share): (Vec<u8>, Share)| Prefix {
+    let prefix = |(prefix, share): (Vec<u8>, PrefixTotals)| Prefix {
         prefix: Bytes::of(&prefix),
         keys: scaled(share.keys),
         memory_bytes: scaled(share.bytes),
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_sample_stands_for_all_keys() {
-        let share = |keys, bytes, without_expiry| Share { keys, bytes, without_expiry };
+        let share = |keys, bytes, without_expiry| PrefixTotals { keys, bytes, without_expiry };
         let shares = BTreeMap::from([
             (b"a:".to_vec(), share(30, 300, 30)),
             (b"b:".to_vec(), share(70, 7_000, 0)),

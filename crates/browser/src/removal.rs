@@ -1,18 +1,18 @@
-//! Removing keys by pattern, a few at a time, with the command that brings them back.
+//! Removes keys by pattern, a few at a time, and provides the command that restores them.
 
 use api::{ApiError, Bytes, DeleteKeys, ErrorCode, KeysDeleted};
 use base::UnixMs;
 use base::calendar::DateTime;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Terms};
-use super::keys::Walk;
-use super::link::Batch;
-use super::reply::text;
-use super::target::{Access, Whom};
+use crate::client::{InstanceClient, SendOptions};
+use crate::keys::Walk;
+use crate::link::Batch;
+use crate::reply::text;
+use crate::target::{Access, Selector};
 
 const EXAMPLES_COUNT_MAX: usize = 20;
-/// Keys that one step looks at, and that one removes.
+/// The keys that one step scans, and the keys that one batch removes.
 const STEP_KEYS: usize = 500;
 const REMOVED_AT_ONCE: usize = 50;
 
@@ -30,17 +30,17 @@ pub fn check(name: &str, request: &DeleteKeys) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// `tell` hears of the progress: percent, and in words. Its error ends the removal.
+/// `report_progress` gets a percentage and a text. If it fails, the removal stops.
 pub async fn remove(
-    asker: &Asker,
+    client: &InstanceClient,
     request: &DeleteKeys,
-    tell: impl Fn(u8, &str) -> Result<(), ApiError>,
+    report_progress: impl Fn(u8, &str) -> Result<(), ApiError>,
 ) -> Result<KeysDeleted, ApiError> {
-    let undo = if request.dry_run { String::new() } else { undo(asker, request).await? };
+    let undo = if request.dry_run { String::new() } else { undo(client, request).await? };
     let mut done = KeysDeleted { undo, ..KeysDeleted::default() };
     let mut walk = Walk::new(request.db, request.pattern.as_bytes(), "", 0);
     loop {
-        let step = walk.step(asker, STEP_KEYS).await;
+        let step = walk.step(client, STEP_KEYS).await;
         let Some(step) = step.map_err(|error| stopped(error, request, &done))? else { break };
         let room = EXAMPLES_COUNT_MAX - done.examples.len();
         done.examples.extend(step.keys.iter().take(room).map(|key| Bytes::of(key)));
@@ -48,18 +48,18 @@ pub async fn remove(
             done.keys += step.keys.len() as u64;
         } else {
             for keys in step.keys.chunks(REMOVED_AT_ONCE) {
-                let removed = unlink(asker, request.db, step.whom, keys).await;
+                let removed = unlink(client, request.db, step.selector, keys).await;
                 done.keys += removed.map_err(|error| stopped(error, request, &done))?;
             }
         }
         let verb = if request.dry_run { "found" } else { "removed" };
-        let told = tell(walk.percent(), &format!("{} keys {verb}", done.keys));
-        told.map_err(|error| stopped(error, request, &done))?;
+        let reported = report_progress(walk.percent(), &format!("{} keys {verb}", done.keys));
+        reported.map_err(|error| stopped(error, request, &done))?;
     }
     Ok(done)
 }
 
-/// Adds to an error what was removed before it.
+/// Adds to an error how many keys were removed before it, and how to restore them.
 fn stopped(error: ApiError, request: &DeleteKeys, done: &KeysDeleted) -> ApiError {
     if request.dry_run {
         return error;
@@ -72,19 +72,24 @@ fn stopped(error: ApiError, request: &DeleteKeys, done: &KeysDeleted) -> ApiErro
     error.hint(format!("ask again, or bring them back: {}", done.undo))
 }
 
-/// Removes keys that one shard has; how many were there.
-async fn unlink(asker: &Asker, db: u16, whom: Whom, keys: &[Vec<u8>]) -> Result<u64, ApiError> {
+/// Removes keys of one shard, and returns how many of them existed.
+async fn unlink(
+    client: &InstanceClient,
+    db: u16,
+    selector: Selector,
+    keys: &[Vec<u8>],
+) -> Result<u64, ApiError> {
     let mut batch = Batch::default();
     for key in keys {
         batch.add(&[b"UNLINK", key]);
     }
-    let heard = asker.ask(whom, Terms::new(db, Access::Write), &batch).await?;
+    let received = client.send(selector, SendOptions::new(db, Access::Write), &batch).await?;
     let mut removed = 0;
-    for reply in heard.replies {
+    for reply in received.replies {
         match reply {
             Response::Integer(count) => removed += u64::try_from(count).unwrap_or(0),
             other => {
-                let text = format!("{} answers: {}", heard.node, text(&other));
+                let text = format!("{} answers: {}", received.node, text(&other));
                 return Err(ApiError::new(ErrorCode::NotEligible, text));
             }
         }
@@ -92,20 +97,20 @@ async fn unlink(asker: &Asker, db: u16, whom: Whom, keys: &[Vec<u8>]) -> Result<
     Ok(removed)
 }
 
-/// The command that brings the keys back; empty where nothing is archived.
-async fn undo(asker: &Asker, request: &DeleteKeys) -> Result<String, ApiError> {
-    let name = &asker.instance;
+/// The command that restores the keys; empty if the instance has no archive.
+async fn undo(client: &InstanceClient, request: &DeleteKeys) -> Result<String, ApiError> {
+    let name = &client.instance;
     let is_archived =
-        asker.browser.with(|state, _, _| state.backups_of(name).policy.window_seconds > 0)?;
+        client.browser.with(|state, _, _| state.backups_of(name).policy.window_seconds > 0)?;
     if !is_archived {
         return Ok(String::new());
     }
-    // By the clocks of the masters, which write the time into their logs.
+    // The time comes from the masters, because their clocks stamp the logs.
     let mut at = u64::MAX;
-    for shard in asker.shards()? {
-        let terms = Terms::new(0, Access::Write);
-        let heard = asker.ask(Whom::Shard(shard), terms, &Batch::of(&[b"TIME"])).await?;
-        at = at.min(time(&heard.first()).unwrap_or(u64::MAX));
+    for shard in client.shards()? {
+        let options = SendOptions::new(0, Access::Write);
+        let received = client.send(Selector::Shard(shard), options, &Batch::of(&[b"TIME"])).await?;
+        at = at.min(time(&received.first()).unwrap_or(u64::MAX));
     }
     Ok(undo_text(name, UnixMs(at.saturating_sub(1)), request))
 }

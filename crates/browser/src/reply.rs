@@ -1,4 +1,4 @@
-//! Replies of nodes in the form in which people get them.
+//! Converts replies of nodes to the form of the REST API.
 
 use api::{Bytes, Reply};
 use base::number::format_double;
@@ -6,7 +6,7 @@ use cluster::instances::settings::HIDDEN;
 use wire::resp::response::Response;
 
 /// A reply as JSON has it.
-pub(super) fn shown(response: Response) -> Reply {
+pub(crate) fn shown(response: Response) -> Reply {
     match response {
         Response::Null => Reply::Nil,
         Response::Simple(text) => Reply::Status(text),
@@ -30,8 +30,8 @@ pub(super) fn shown(response: Response) -> Reply {
     }
 }
 
-/// The reply to CONFIG GET with other words in the place of passwords. That there is none may be seen.
-pub(super) fn without_secrets(reply: Reply, is_secret: &impl Fn(&str) -> bool) -> Reply {
+/// The reply to CONFIG GET with passwords hidden. An empty password stays visible.
+pub(crate) fn without_secrets(reply: Reply, is_secret: &impl Fn(&str) -> bool) -> Reply {
     let nothing = Reply::Bulk(Bytes::Text(String::new()));
     let value_of = |name: &Reply, value: Reply| match name {
         Reply::Bulk(Bytes::Text(name)) if is_secret(name) && value != nothing => {
@@ -67,12 +67,12 @@ pub(super) fn without_secrets(reply: Reply, is_secret: &impl Fn(&str) -> bool) -
 }
 
 /// As the server writes it.
-pub(super) fn double(number: f64) -> String {
+pub(crate) fn double(number: f64) -> String {
     String::from_utf8_lossy(&format_double(number)).into_owned()
 }
 
-/// Without the part of a character at the end, where something was cut off. Bytes that are no text stay as they are.
-pub(super) fn whole_characters(bytes: &[u8]) -> &[u8] {
+/// Drops an incomplete UTF-8 character from the end of truncated text. Binary data is not changed.
+pub(crate) fn whole_characters(bytes: &[u8]) -> &[u8] {
     match str::from_utf8(bytes) {
         Err(error) if error.error_len().is_none() => &bytes[..error.valid_up_to()],
         _ => bytes,
@@ -80,7 +80,7 @@ pub(super) fn whole_characters(bytes: &[u8]) -> &[u8] {
 }
 
 /// The number in a reply; 0 if it has none.
-pub(super) fn number(response: &Response) -> u64 {
+pub(crate) fn number(response: &Response) -> u64 {
     match response {
         Response::Integer(number) => u64::try_from(*number).unwrap_or(0),
         _ => 0,
@@ -88,7 +88,7 @@ pub(super) fn number(response: &Response) -> u64 {
 }
 
 /// The text of a reply, also of an error; empty if it has none.
-pub(super) fn text(response: &Response) -> String {
+pub(crate) fn text(response: &Response) -> String {
     match response {
         Response::Error(text) => text.clone(),
         other => String::from_utf8_lossy(other.as_bytes().unwrap_or_default()).into_owned(),

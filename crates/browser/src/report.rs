@@ -1,4 +1,4 @@
-//! What nodes say of their clients: who is connected, and which commands took long.
+//! The clients of an instance's nodes, and their slow commands.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -7,22 +7,26 @@ use api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
 use base::NodeId;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Terms};
-use super::link::Batch;
-use super::reply::{number, text};
-use super::target::{Access, Whom};
+use crate::client::{InstanceClient, SendOptions};
+use crate::link::Batch;
+use crate::reply::{number, text};
+use crate::target::{Access, Selector};
 
 /// CLIENT LIST has a line of some hundred bytes for each client.
 const CLIENTS_BYTES_MAX: usize = 16 << 20;
 const LIMIT_MAX: usize = 10_000;
 
-/// Asks every node of the instance. Those that do not answer are left out, unless none does.
-async fn of_all_nodes(asker: &Asker, words: &[&[u8]]) -> Result<Vec<(NodeId, Response)>, ApiError> {
-    let terms = Terms { bytes_max: CLIENTS_BYTES_MAX, ..Terms::new(0, Access::Read) };
+/// Sends a command to every node of the instance. Nodes that do not answer are left out; it is an error if none
+/// answers.
+async fn of_all_nodes(
+    client: &InstanceClient,
+    words: &[&[u8]],
+) -> Result<Vec<(NodeId, Response)>, ApiError> {
+    let options = SendOptions { bytes_max: CLIENTS_BYTES_MAX, ..SendOptions::new(0, Access::Read) };
     let (batch, mut found, mut trouble) = (Batch::of(words), Vec::new(), None);
-    for node in asker.nodes()? {
-        match asker.ask(Whom::Node(node), terms, &batch).await {
-            Ok(heard) => found.push((node, heard.first())),
+    for node in client.nodes()? {
+        match client.send(Selector::Node(node), options, &batch).await {
+            Ok(received) => found.push((node, received.first())),
             Err(error) => trouble = Some(error),
         }
     }
@@ -39,11 +43,15 @@ fn check_limit(limit: usize) -> Result<(), ApiError> {
 }
 
 /// The newest slow commands of all nodes, the newest first.
-pub async fn slow_commands(asker: &Asker, limit: usize) -> Result<Vec<SlowCommand>, ApiError> {
+pub async fn slow_commands(
+    client: &InstanceClient,
+    limit: usize,
+) -> Result<Vec<SlowCommand>, ApiError> {
     check_limit(limit)?;
     let count = limit.to_string();
-    let heard = of_all_nodes(asker, &[b"SLOWLOG", b"GET", count.as_bytes()]).await?;
-    let mut all: Vec<SlowCommand> = heard.iter().flat_map(|(node, log)| slow(*node, log)).collect();
+    let received = of_all_nodes(client, &[b"SLOWLOG", b"GET", count.as_bytes()]).await?;
+    let mut all: Vec<SlowCommand> =
+        received.iter().flat_map(|(node, log)| slow(*node, log)).collect();
     all.sort_by_key(|command| Reverse((command.at_ms, command.id)));
     all.truncate(limit);
     Ok(all)
@@ -69,18 +77,18 @@ fn slow(node: NodeId, log: &Response) -> Vec<SlowCommand> {
     entries.iter().filter_map(command).collect()
 }
 
-/// Clients of all nodes, those that came last first.
-pub async fn clients(asker: &Asker, limit: usize) -> Result<Vec<ClientInfo>, ApiError> {
+/// The clients of all nodes, newest first.
+pub async fn clients(client: &InstanceClient, limit: usize) -> Result<Vec<ClientInfo>, ApiError> {
     check_limit(limit)?;
-    let heard = of_all_nodes(asker, &[b"CLIENT", b"LIST"]).await?;
+    let received = of_all_nodes(client, &[b"CLIENT", b"LIST"]).await?;
     let mut all = Vec::new();
-    for (node, list) in &heard {
-        // A list that is too long is there in part.
+    for (node, list) in &received {
+        // A list that is too long arrives truncated.
         let lines = match list {
             Response::Array(parts) => parts.first().map(text).unwrap_or_default(),
             list => text(list),
         };
-        all.extend(lines.lines().filter_map(|line| client(*node, line)));
+        all.extend(lines.lines().filter_map(|line| parse_client(*node, line)));
     }
     all.sort_by_key(|client| client.age_seconds);
     all.truncate(limit);
@@ -88,7 +96,7 @@ pub async fn clients(asker: &Asker, limit: usize) -> Result<Vec<ClientInfo>, Api
 }
 
 /// A line of CLIENT LIST: `id=7 addr=10.0.0.9:4711 name= ...`.
-fn client(node: NodeId, line: &str) -> Option<ClientInfo> {
+fn parse_client(node: NodeId, line: &str) -> Option<ClientInfo> {
     let fields: HashMap<&str, &str> =
         line.split(' ').filter_map(|field| field.split_once('=')).collect();
     let text = |name: &str| (*fields.get(name).unwrap_or(&"")).to_owned();
@@ -110,7 +118,7 @@ fn client(node: NodeId, line: &str) -> Option<ClientInfo> {
 }
 
 /// Ends the connection of a client.
-pub async fn close_client(asker: &Asker, request: &CloseClient) -> Result<(), ApiError> {
+pub async fn close_client(client: &InstanceClient, request: &CloseClient) -> Result<(), ApiError> {
     if request.node.starts_with("proxy-") {
         let text = "only clients of nodes can be closed here";
         return Err(ApiError::new(ErrorCode::Invalid, text)
@@ -122,8 +130,9 @@ pub async fn close_client(asker: &Asker, request: &CloseClient) -> Result<(), Ap
         .map_err(|_| ApiError::new(ErrorCode::Invalid, "node: a name like node-3"))?;
     let id = request.id.to_string();
     let kill = Batch::of(&[b"CLIENT", b"KILL", b"ID", id.as_bytes()]);
-    let heard = asker.ask(Whom::Node(node), Terms::new(0, Access::Write), &kill).await?;
-    match heard.first() {
+    let received =
+        client.send(Selector::Node(node), SendOptions::new(0, Access::Write), &kill).await?;
+    match received.first() {
         Response::Integer(1..) => Ok(()),
         _ => {
             let text = format!("{node} has no client {id} (any more)");
@@ -140,7 +149,7 @@ mod tests {
     fn lines_of_clients_are_read() {
         let line = "id=7 addr=10.0.0.9:4711 laddr=10.0.0.1:6379 fd=8 name=cart age=90 idle=3 flags=N db=2 cmd=client|list \
                     user=default tot-mem=2048 resp=2 lib-name=redis-py lib-ver=5.0.1";
-        let found = client(NodeId(3), line).unwrap();
+        let found = parse_client(NodeId(3), line).unwrap();
         assert_eq!((found.node.as_str(), found.id, found.db), ("node-3", 7, 2));
         assert_eq!((found.address.as_str(), found.name.as_str()), ("10.0.0.9:4711", "cart"));
         assert_eq!((found.age_seconds, found.idle_seconds, found.memory_bytes), (90, 3, 2048));
@@ -148,8 +157,8 @@ mod tests {
             (found.command.as_str(), found.library.as_str()),
             ("client list", "redis-py 5.0.1")
         );
-        assert_eq!(client(NodeId(3), ""), None);
-        assert_eq!(client(NodeId(3), "id=1").unwrap().library, "");
+        assert_eq!(parse_client(NodeId(3), ""), None);
+        assert_eq!(parse_client(NodeId(3), "id=1").unwrap().library, "");
     }
 
     #[test]

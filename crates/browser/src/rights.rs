@@ -1,4 +1,4 @@
-//! Who may use which command. The flags and categories of the catalog decide; names only where these say nothing, or too much.
+//! Which role may use which command. The catalog's flags and categories decide, with exceptions by name.
 //!
 //! | role | commands |
 //! |---|---|
@@ -6,16 +6,18 @@
 //! | operator | that write, run scripts or publish messages; CONFIG GET, without passwords |
 //! | administrator | that change users, parameters and clients |
 //!
-//! Commands that would bind the connection, or do what the config servers decide, are for nobody: the refusal says what to use instead.
+//! No role may use commands that would tie up the connection, or that do the job of the config servers. The refusal
+//! names an alternative.
 
 use api::PersonRole;
 use catalog::{Category, CommandSpec, Flag};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Right {
-    /// People with this role or a higher one.
+pub(crate) enum Right {
+    /// Users with this role or a higher role.
     Since(PersonRole),
-    /// The same, if they name the instance again: it removes much at once, or stops all clients.
+    /// As `Since`, but the user must confirm with the instance's name: the command removes much data or pauses all
+    /// clients.
     Confirmed(PersonRole),
     /// `NAME` in the text stands for the instance.
     Nobody(&'static str),
@@ -41,7 +43,7 @@ const REPLICAS: &str = "it is for replicas. `pollux instance create NEW --from r
 const MIGRATE: &str = "the node would connect to another server. Use DUMP here and RESTORE there";
 const MODULES: &str = "there are no modules";
 
-pub(super) fn right(spec: &CommandSpec) -> Right {
+pub(crate) fn right(spec: &CommandSpec) -> Right {
     if let Some(text) = instead(spec.name) {
         return Right::Nobody(text);
     }
@@ -69,7 +71,7 @@ fn role(spec: &CommandSpec) -> PersonRole {
     }
 }
 
-/// What has the flags of a change, and shows no more than the pages that every viewer sees.
+/// Commands that are flagged as changes, but show only what every viewer can see anyway.
 fn only_shows(name: &str) -> bool {
     matches!(
         name,
@@ -95,7 +97,7 @@ fn only_shows(name: &str) -> bool {
     )
 }
 
-/// What has no flag of a change, and is more than a look.
+/// Commands that have an effect although no flag says so.
 fn acts(name: &str) -> bool {
     matches!(name, "memory|purge" | "publish" | "spublish")
 }
@@ -159,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    /// Every command of the catalog. Whoever adds one says here who may use it.
+    /// Every command of the catalog. A new command must be added here, with the role that may use it.
     const TABLE: [(&str, &str); 6] = [
         (
             "viewer",

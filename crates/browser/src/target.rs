@@ -1,24 +1,24 @@
-//! Which node answers a question about data. Pure.
+//! Chooses the node for a request. These functions are pure.
 
 use api::{ApiError, ErrorCode, NodePhase};
 use base::{Incarnation, NodeId, ShardId, Slot, Tick};
 use cluster::observed::Observed;
 use cluster::state::{Instance, Shard, State};
 
-/// A node that can be asked.
+/// A node that can take a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Target {
-    pub(super) node: NodeId,
-    pub(super) shard: ShardId,
-    pub(super) incarnation: Incarnation,
+pub(crate) struct Target {
+    pub(crate) node: NodeId,
+    pub(crate) shard: ShardId,
+    pub(crate) incarnation: Incarnation,
     /// Where other nodes reach it, `ip:port`.
-    pub(super) address: String,
-    pub(super) is_master: bool,
+    pub(crate) address: String,
+    pub(crate) is_master: bool,
 }
 
-/// Who is asked.
+/// Selects the shard or node for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Whom {
+pub(crate) enum Selector {
     /// The shard that has this slot.
     Slot(Slot),
     Shard(ShardId),
@@ -26,15 +26,15 @@ pub(super) enum Whom {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Access {
-    /// A replica in sync answers it, if there is one.
+pub(crate) enum Access {
+    /// Goes to a replica that is in sync, or to the master if there is none.
     Read,
-    /// The master does it.
+    /// Goes to the master.
     Write,
 }
 
-/// The instance, unless it is about to go.
-pub(super) fn instance<'a>(state: &'a State, name: &str) -> Result<&'a Instance, ApiError> {
+/// The instance, unless it is being deleted.
+pub(crate) fn instance<'a>(state: &'a State, name: &str) -> Result<&'a Instance, ApiError> {
     let found = state.instances.get(name).filter(|instance| !instance.deleting);
     found
         .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("there is no instance {name:?}")))
@@ -45,33 +45,33 @@ fn shards<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = 
 }
 
 /// All shards of an instance that have slots, in order.
-pub(super) fn shards_of(state: &State, name: &str) -> Result<Vec<ShardId>, ApiError> {
+pub(crate) fn shards_of(state: &State, name: &str) -> Result<Vec<ShardId>, ApiError> {
     let shards = shards(state, instance(state, name)?).filter(|shard| !shard.slots.is_empty());
     Ok(shards.map(|shard| shard.id).collect())
 }
 
-pub(super) fn shard_with(state: &State, name: &str, slot: Slot) -> Result<ShardId, ApiError> {
+pub(crate) fn shard_with(state: &State, name: &str, slot: Slot) -> Result<ShardId, ApiError> {
     let found = shards(state, instance(state, name)?).find(|shard| shard.slots.contains(slot));
     found.map(|shard| shard.id).ok_or_else(|| gone(name))
 }
 
-/// How many replicas should have a write soon.
-pub(super) fn followers(state: &State, name: &str, whom: Whom) -> usize {
+/// The number of in-sync replicas that a write should wait for.
+pub(crate) fn followers(state: &State, name: &str, selector: Selector) -> usize {
     let Ok(instance) = instance(state, name) else { return 0 };
-    let shard = shards(state, instance).find(|shard| is_of(shard, whom));
+    let shard = shards(state, instance).find(|shard| is_of(shard, selector));
     shard.map_or(0, |shard| shard.in_sync.len().saturating_sub(1))
 }
 
-fn is_of(shard: &Shard, whom: Whom) -> bool {
-    match whom {
-        Whom::Slot(slot) => shard.slots.contains(slot),
-        Whom::Shard(id) => shard.id == id,
-        Whom::Node(id) => shard.nodes.contains(&id),
+fn is_of(shard: &Shard, selector: Selector) -> bool {
+    match selector {
+        Selector::Slot(slot) => shard.slots.contains(slot),
+        Selector::Shard(id) => shard.id == id,
+        Selector::Node(id) => shard.nodes.contains(&id),
     }
 }
 
 /// All nodes of an instance that answer.
-pub(super) fn nodes_of(
+pub(crate) fn nodes_of(
     state: &State,
     observed: &Observed,
     name: &str,
@@ -83,14 +83,14 @@ pub(super) fn nodes_of(
 }
 
 /// `avoided`: replicas that have just failed to answer.
-pub(super) fn choose(
+pub(crate) fn choose(
     (state, observed, now): (&State, &Observed, Tick),
     name: &str,
-    whom: Whom,
+    selector: Selector,
     access: Access,
     avoided: &[NodeId],
 ) -> Result<Target, ApiError> {
-    let shard = shards(state, instance(state, name)?).find(|shard| is_of(shard, whom));
+    let shard = shards(state, instance(state, name)?).find(|shard| is_of(shard, selector));
     let shard = shard.ok_or_else(|| gone(name))?;
     let is_ready = |id: &NodeId| {
         observed.live_state(state, *id, now).is_some_and(|it| it.phase == NodePhase::Ready)
@@ -101,17 +101,17 @@ pub(super) fn choose(
             Some(master) => {
                 **id != master && observed.why_behind(state, shard, **id, now).is_none()
             }
-            // They have the newest data that there is.
+            // Without a master, the in-sync replicas have the newest data.
             None => is_ready(id),
         };
         is_near && !avoided.contains(*id)
     };
-    let node = match (whom, access) {
-        (Whom::Node(id), _) => Some(id),
+    let node = match (selector, access) {
+        (Selector::Node(id), _) => Some(id),
         (_, Access::Read) => shard.in_sync.iter().find(is_replica).copied().or(master),
         (_, Access::Write) => master,
     };
-    let node = node.filter(|id| matches!(whom, Whom::Node(_)) || is_ready(id));
+    let node = node.filter(|id| matches!(selector, Selector::Node(_)) || is_ready(id));
     let found = node.and_then(|id| {
         let node = state.nodes.get(&id)?;
         Some(Target {
@@ -129,7 +129,7 @@ fn gone(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("{name} has no such shard or node (any more)"))
 }
 
-/// Why nobody can be asked, in words.
+/// The error for a shard in which no node can take the request.
 fn silent(state: &State, observed: &Observed, shard: &Shard, now: Tick) -> ApiError {
     let master = shard.master();
     let seen = master.and_then(|id| observed.live_state(state, id, now));

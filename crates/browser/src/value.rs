@@ -18,17 +18,17 @@ use api::{
 use base::Slot;
 use wire::resp::response::Response;
 
-use super::asker::{Asker, Heard, Terms};
-use super::keys::{info, refused, scanned_parts};
-use super::link::Batch;
-use super::reply::{double, number, text, whole_characters};
-use super::target::{Access, Whom};
+use crate::client::{InstanceClient, NodeReplies, SendOptions};
+use crate::keys::{info, refused, scanned_parts};
+use crate::link::Batch;
+use crate::reply::{double, number, text, whole_characters};
+use crate::target::{Access, Selector};
 
 /// Bytes of a string on one page.
 const STRING_BYTES: u64 = 64 << 10;
 /// Of longer elements only the beginning is shown.
 const ELEMENT_BYTES_MAX: usize = 16 << 10;
-/// What a node may say for one page; if that is not enough, the page has fewer elements.
+/// The largest reply for one page. If the reply is larger, the page has fewer elements.
 const PAGE_BYTES_MAX: usize = 2 << 20;
 const LIMIT_MAX: usize = 1000;
 const FIND_BYTES_MAX: usize = 256;
@@ -37,7 +37,7 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 /// Bytes of a string that are shown on each side of a match.
 const CONTEXT_BYTES: usize = 60;
 
-/// Which part is wanted.
+/// The requested part of a value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Part {
     pub db: u16,
@@ -52,7 +52,7 @@ pub struct Part {
     pub is_newest_first: bool,
 }
 
-pub async fn page(asker: &Asker, part: &Part) -> Result<ValuePage, ApiError> {
+pub async fn page(client: &InstanceClient, part: &Part) -> Result<ValuePage, ApiError> {
     if !(1..=LIMIT_MAX).contains(&part.limit) {
         return Err(ApiError::new(ErrorCode::Invalid, format!("limit: 1 to {LIMIT_MAX}")));
     }
@@ -60,19 +60,19 @@ pub async fn page(asker: &Asker, part: &Part) -> Result<ValuePage, ApiError> {
         let text = format!("find: at most {FIND_BYTES_MAX} bytes");
         return Err(ApiError::new(ErrorCode::Invalid, text));
     }
-    let mut reader = Reader { asker, part, cursor: part.cursor.clone() };
+    let mut reader = Reader { client, part, cursor: part.cursor.clone() };
     let key = part.key.as_slice();
     let mut about = Batch::of(&[b"TYPE", key]);
     about.add(&[b"PTTL", key]);
     about.add(&[b"MEMORY", b"USAGE", key]);
     about.add(&[b"OBJECT", b"ENCODING", key]);
-    let heard = reader.ask(&about).await?;
-    let found = info(key, heard.replies.get(..3).unwrap_or_default());
+    let received = reader.send(&about).await?;
+    let found = info(key, received.replies.get(..3).unwrap_or_default());
     let found = found.ok_or_else(|| {
         let key = String::from_utf8_lossy(key);
         ApiError::new(ErrorCode::NotFound, format!("there is no key {key:?}"))
     })?;
-    let encoding = heard.replies.get(3).map(text).unwrap_or_default();
+    let encoding = received.replies.get(3).map(text).unwrap_or_default();
     let length: &[u8] = match found.kind.as_str() {
         "string" => b"STRLEN",
         "list" => b"LLEN",
@@ -81,7 +81,7 @@ pub async fn page(asker: &Asker, part: &Part) -> Result<ValuePage, ApiError> {
         "hash" => b"HLEN",
         _ => b"XLEN",
     };
-    let length = number(&reader.ask(&Batch::of(&[length, key])).await?.first());
+    let length = number(&reader.send(&Batch::of(&[length, key])).await?.first());
     let has_groups = found.kind == "stream" && part.cursor.is_empty();
     let groups = if has_groups { reader.groups().await? } else { Vec::new() };
     let (begun, mut scanned) = (Instant::now(), 0);
@@ -205,16 +205,19 @@ fn stream_group(reply: &Response) -> Option<StreamGroup> {
 
 #[derive(Debug)]
 struct Reader<'a> {
-    asker: &'a Asker,
+    client: &'a InstanceClient,
     part: &'a Part,
     /// Where the next read begins.
     cursor: String,
 }
 
 impl Reader<'_> {
-    async fn ask(&self, batch: &Batch) -> Result<Heard, ApiError> {
-        let terms = Terms { bytes_max: PAGE_BYTES_MAX, ..Terms::new(self.part.db, Access::Read) };
-        self.asker.ask(Whom::Slot(Slot::of(&self.part.key)), terms, batch).await
+    async fn send(&self, batch: &Batch) -> Result<NodeReplies, ApiError> {
+        let options = SendOptions {
+            bytes_max: PAGE_BYTES_MAX,
+            ..SendOptions::new(self.part.db, Access::Read)
+        };
+        self.client.send(Selector::Slot(Slot::of(&self.part.key)), options, batch).await
     }
 
     /// A cursor that is a number.
@@ -230,7 +233,7 @@ impl Reader<'_> {
         let last = offset.saturating_add(STRING_BYTES - 1).to_string();
         let first = offset.to_string();
         let words = [b"GETRANGE".as_slice(), &self.part.key, first.as_bytes(), last.as_bytes()];
-        let bytes = match self.ask(&Batch::of(&words)).await?.first() {
+        let bytes = match self.send(&Batch::of(&words)).await?.first() {
             Response::Bulk(bytes) => bytes,
             other => return Err(unexpected(&other)),
         };
@@ -256,7 +259,7 @@ impl Reader<'_> {
         let (first, key) = (start.to_string(), self.part.key.as_slice());
         let mut words = vec![command, key, first.as_bytes(), last.as_bytes()];
         words.extend(options);
-        let items = whole_items(self.ask(&Batch::of(&words)).await?.first())?;
+        let items = whole_items(self.send(&Batch::of(&words)).await?.first())?;
         let next = start.saturating_add(items.len() as u64);
         let is_last = items.is_empty() || next >= length;
         Ok((start, items, if is_last { String::new() } else { next.to_string() }))
@@ -300,12 +303,12 @@ impl Reader<'_> {
                 b"COUNT",
                 count_text.as_bytes(),
             ];
-            let heard = self.ask(&Batch::of(&words)).await?;
-            if heard.is_cut && count > 1 {
+            let received = self.send(&Batch::of(&words)).await?;
+            if received.is_cut && count > 1 {
                 count = count.div_ceil(10);
                 continue;
             }
-            let (next, items) = scanned_parts(heard.first())?;
+            let (next, items) = scanned_parts(received.first())?;
             let next = if next == 0 { String::new() } else { next.to_string() };
             return Ok((next, items));
         }
@@ -328,7 +331,7 @@ impl Reader<'_> {
 
     async fn groups(&self) -> Result<Vec<StreamGroup>, ApiError> {
         let words = [b"XINFO".as_slice(), b"GROUPS", &self.part.key];
-        let groups = whole_items(self.ask(&Batch::of(&words)).await?.first())?;
+        let groups = whole_items(self.send(&Batch::of(&words)).await?.first())?;
         Ok(groups.iter().take(LIMIT_MAX).filter_map(stream_group).collect())
     }
 
@@ -345,9 +348,9 @@ impl Reader<'_> {
         let (key, count) = (self.part.key.as_slice(), self.part.limit.to_string());
         let words =
             [command.as_bytes(), key, start.as_bytes(), end.as_bytes(), b"COUNT", count.as_bytes()];
-        let heard = self.ask(&Batch::of(&words)).await?;
-        let is_cut = heard.is_cut;
-        let entries = whole_items(heard.first())?;
+        let received = self.send(&Batch::of(&words)).await?;
+        let is_cut = received.is_cut;
+        let entries = whole_items(received.first())?;
         let is_last = !is_cut && entries.len() < self.part.limit;
         let (mut items, mut cut) = (Vec::with_capacity(entries.len()), Vec::new());
         for (index, entry) in entries.into_iter().enumerate() {
@@ -376,13 +379,13 @@ fn wrong_cursor() -> ApiError {
 
 fn unexpected(reply: &Response) -> ApiError {
     match reply {
-        // Somebody has replaced the value since its type was asked.
+        // Another client has replaced the value since its type was read.
         Response::Error(text) => refused(text),
         _ => refused("something else than it should"),
     }
 }
 
-/// The items of a list that was perhaps cut off. The last one is left out if it is there in part only, unless there is no other.
+/// The items of a reply that may be truncated. An incomplete last item is dropped, unless it is the only item.
 fn whole_items(reply: Response) -> Result<Vec<Response>, ApiError> {
     let Response::Array(mut items) = reply else { return Err(unexpected(&reply)) };
     items.retain(is_there);
@@ -407,7 +410,7 @@ fn place(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }
 
-/// Elements on their way to a page, with what was left out of them.
+/// Collects the elements of a page, and how many bytes were cut from each.
 #[derive(Debug, Default)]
 struct Elements {
     count: usize,

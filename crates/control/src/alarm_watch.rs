@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{ConfigServer as _, Couriers, Outage};
+use alarms::{ConfigServer as _, Dispatcher, Outage};
 use api::ApiError;
 use base::{Tick, clock};
 use cluster::alarms::model::AlarmChange;
@@ -27,7 +27,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 struct Leading {
     since: Tick,
     watch: Watch,
-    couriers: Couriers,
+    dispatcher: Dispatcher,
 }
 
 /// Runs until the future is dropped. `probes`: see [`Options::probes`](crate::Options::probes).
@@ -44,7 +44,7 @@ async fn watch(controller: &Controller, metrics: &Metrics) {
     let (mut leading, mut outage) = (None, Outage::default());
     loop {
         looks.tick().await;
-        let gap = outage.look(controller, has_leader(&controller.consensus).await);
+        let gap = outage.check(controller, has_leader(&controller.consensus).await);
         // A server that has given up leaves the alarms to its successors.
         let change = match controller.given_up() {
             None => look(controller, metrics, &mut leading, gap),
@@ -59,7 +59,7 @@ async fn watch(controller: &Controller, metrics: &Metrics) {
             controller.record(change).await;
         }
         if let Some(leading) = &mut leading {
-            leading.couriers.step(controller).await;
+            leading.dispatcher.step(controller).await;
         }
     }
 }
@@ -76,7 +76,7 @@ fn look(
     controller.with(|desired, observed, now| {
         let since = observed.leading_since;
         let known = leading.take().filter(|known| known.since == since);
-        let begin = || Leading { since, watch: Watch::new(now), couriers: Couriers::default() };
+        let begin = || Leading { since, watch: Watch::new(now), dispatcher: Dispatcher::default() };
         let known = leading.insert(known.unwrap_or_else(begin));
         let (status, at) = (status(desired, observed, now), clock::unix_ms());
         known.watch.look(&Facts {

@@ -8,7 +8,7 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
-use browser::{Asker, Kind, Part, Search, Typed};
+use browser::{InstanceClient as Asker, Part, RequestKind as Kind, Search, TypedCommand as Typed};
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -54,7 +54,7 @@ async fn keys(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
     Ok(Json(browser::find(&asker, &search).await?))
 }
 
@@ -73,7 +73,7 @@ async fn value(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
     Ok(Json(browser::page(&asker, &part).await?))
 }
 
@@ -109,7 +109,7 @@ async fn carry_out(
 ) -> Result<CommandAnswer, ApiError> {
     typed.check(actor.role, name, &request.confirm)?;
     let asker = Asker::begin(&app.browser, name, Kind::Command).await?;
-    browser::carry_out(&asker, typed, actor.role).await
+    browser::execute(&asker, typed, actor.role).await
 }
 
 async fn commands(Extension(actor): Extension<Actor>) -> Json<Vec<CommandHelp>> {
@@ -194,7 +194,7 @@ async fn slow_log(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<SlowCommand>>, Failure> {
     let limit = limit(query.as_deref(), LIMIT_DEFAULT)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
     Ok(Json(browser::slow_commands(&asker, limit).await?))
 }
 
@@ -204,7 +204,7 @@ async fn clients(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<ClientInfo>>, Failure> {
     let limit = limit(query.as_deref(), CLIENTS_DEFAULT)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
     Ok(Json(browser::clients(&asker, limit).await?))
 }
 
@@ -214,7 +214,7 @@ async fn close(
     body: Bytes,
 ) -> Result<Json<()>, Failure> {
     let request: CloseClient = parse(&body)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Look).await?;
+    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
     browser::close_client(&asker, &request).await?;
     Ok(Json(()))
 }

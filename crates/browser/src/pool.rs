@@ -1,4 +1,4 @@
-//! Links that are open and have nothing to do. A handshake costs a node more than most questions.
+//! A pool of idle links to nodes. A handshake costs a node more than most requests do.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use base::NodeId;
 use tokio::time::{sleep, timeout};
 
-use super::link::{Answers, Batch, Link, LinkError, Own};
-use super::target::Target;
+use crate::link::{Answers, Batch, Identity, Link, LinkError};
+use crate::target::Target;
 
 /// A link that nobody has used for this long is closed.
 const KEPT: Duration = Duration::from_secs(60);
@@ -17,38 +17,38 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const IDLE_COUNT_MAX: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Links {
-    own: Own,
+pub(crate) struct Pool {
+    identity: Identity,
     idle: Mutex<Idle>,
 }
 
 #[derive(Debug, Default)]
 struct Idle {
-    /// The one that was used last is at the end.
-    links: HashMap<NodeId, Vec<Kept>>,
-    /// Somebody looks after them.
+    /// For each node, the most recently used link comes last.
+    links: HashMap<NodeId, Vec<IdleLink>>,
+    /// A task is running that closes old links.
     is_watched: bool,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct IdleLink {
     link: Link,
     target: Target,
     since: Instant,
 }
 
-impl Links {
-    pub(super) fn new(own: Own) -> Arc<Links> {
-        Arc::new(Links { own, idle: Mutex::default() })
+impl Pool {
+    pub(crate) fn new(identity: Identity) -> Arc<Pool> {
+        Arc::new(Pool { identity, idle: Mutex::default() })
     }
 
     fn idle(&self) -> MutexGuard<'_, Idle> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks a node, by a link that is open already if there is one.
-    pub(super) async fn ask(
-        self: &Arc<Links>,
+    /// Sends a batch to a node, on an idle link if there is one.
+    pub(crate) async fn send(
+        self: &Arc<Pool>,
         target: &Target,
         db: u16,
         batch: &Batch,
@@ -56,9 +56,9 @@ impl Links {
     ) -> Result<Answers, LinkError> {
         let mut link = match self.take(target) {
             Some(link) => link,
-            None => Link::open(&self.own, target).await?,
+            None => Link::open(&self.identity, target).await?,
         };
-        let answered = timeout(patience, link.ask(db, batch, bytes_max)).await;
+        let answered = timeout(patience, link.send(db, batch, bytes_max)).await;
         let answers = answered.map_err(|_| LinkError::Silent(patience))??;
         if !answers.is_cut {
             self.keep(link, target);
@@ -77,18 +77,18 @@ impl Links {
         None
     }
 
-    fn keep(self: &Arc<Links>, link: Link, target: &Target) {
+    fn keep(self: &Arc<Pool>, link: Link, target: &Target) {
         let mut idle = self.idle();
         let links = idle.links.entry(target.node).or_default();
         if links.len() < IDLE_COUNT_MAX {
-            links.push(Kept { link, target: target.clone(), since: Instant::now() });
+            links.push(IdleLink { link, target: target.clone(), since: Instant::now() });
         }
         if !std::mem::replace(&mut idle.is_watched, true) {
             tokio::spawn(watch(Arc::downgrade(self)));
         }
     }
 
-    /// Closes what nobody uses. `false`: there is nothing left.
+    /// Closes the links that have been idle for too long. Returns whether any link is left.
     fn close_old(&self) -> bool {
         let mut idle = self.idle();
         idle.links.retain(|_, links| {
@@ -100,7 +100,7 @@ impl Links {
     }
 }
 
-async fn watch(links: Weak<Links>) {
+async fn watch(links: Weak<Pool>) {
     loop {
         sleep(LOOK_EVERY).await;
         if !links.upgrade().is_some_and(|links| links.close_old()) {

@@ -1,4 +1,4 @@
-//! One request of a person about the data of an instance: finds the nodes, and follows when their roles change.
+//! The client for one request to an instance: finds the right node, and retries when roles change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,76 +10,80 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 use wire::resp::response::Response;
 
-use super::link::{Answers, Batch, LinkError};
-use super::pace::{Kind, Pace};
-use super::reply::text;
-use super::target::{Access, Target, Whom, choose, instance, nodes_of, shard_with, shards_of};
 use crate::browser::Browser;
+use crate::link::{Answers, Batch, LinkError};
+use crate::pace::{Pace, RequestKind};
+use crate::reply::text;
+use crate::target::{Access, Selector, Target, choose, instance, nodes_of, shard_with, shards_of};
 
-/// A failover takes a second or two, and an answer that is due may wait for it.
-const PATIENCE: Duration = Duration::from_secs(5);
-const AGAIN: Duration = Duration::from_millis(50);
-/// A node may be busy with a long command of somebody else.
+/// How long a batch is retried. This covers a failover, which takes a second or two.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a node may take to reply. It may be busy with a long command of another client.
 const ANSWER: Duration = Duration::from_secs(5);
-/// The largest reply that is read (bytes), except where something else is said.
-pub(super) const REPLY_BYTES_MAX: usize = 1 << 20;
+/// The default for the largest reply that is read, in bytes.
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 20;
 
-/// How a node says that it did nothing, and that another one may.
+/// Errors with which a node says that it executed nothing, so that the batch can be retried.
 const ELSEWHERE: [&str; 6] =
     ["MOVED ", "READONLY ", "CLUSTERDOWN ", "MASTERDOWN ", "LOADING ", "TRYAGAIN "];
 
-/// How a batch is asked.
+/// How a batch is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Terms {
-    pub(super) db: u16,
-    pub(super) access: Access,
-    pub(super) answer: Duration,
-    pub(super) bytes_max: usize,
-    /// Nobody waits for others: the answer may take as long as the command says.
-    pub(super) is_typed: bool,
+pub(crate) struct SendOptions {
+    pub(crate) db: u16,
+    pub(crate) access: Access,
+    pub(crate) answer: Duration,
+    pub(crate) bytes_max: usize,
+    /// The batch is a command that a user typed. It is not paced, because it may block for a long time.
+    pub(crate) is_typed: bool,
 }
 
-impl Terms {
-    pub(super) fn new(db: u16, access: Access) -> Terms {
-        Terms { db, access, answer: ANSWER, bytes_max: REPLY_BYTES_MAX, is_typed: false }
+impl SendOptions {
+    pub(crate) fn new(db: u16, access: Access) -> SendOptions {
+        SendOptions { db, access, answer: ANSWER, bytes_max: REPLY_BYTES_MAX, is_typed: false }
     }
 }
 
-/// What a node has said.
+/// The replies to a batch, with the node that sent them.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Heard {
-    pub(super) node: NodeId,
-    pub(super) replies: Vec<Response>,
+pub(crate) struct NodeReplies {
+    pub(crate) node: NodeId,
+    pub(crate) replies: Vec<Response>,
     /// See [`Answers::is_cut`].
-    pub(super) is_cut: bool,
+    pub(crate) is_cut: bool,
 }
 
-impl Heard {
+impl NodeReplies {
     /// The only reply, or the first.
-    pub(super) fn first(self) -> Response {
+    pub(crate) fn first(self) -> Response {
         self.replies.into_iter().next().unwrap_or(Response::Null)
     }
 }
 
-/// See the module.
+/// Sends the batches of one request to the nodes of an instance.
 #[derive(Debug)]
-pub struct Asker {
-    pub(super) browser: Arc<Browser>,
-    pub(super) instance: String,
+pub struct InstanceClient {
+    pub(crate) browser: Arc<Browser>,
+    pub(crate) instance: String,
     /// When the instance got its name. A restore in place puts other data under the same name.
     named_at: UnixMs,
     pace: Arc<Pace>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Asker {
-    /// Waits while too many others look at the same instance.
-    pub async fn begin(browser: &Arc<Browser>, name: &str, kind: Kind) -> Result<Asker, ApiError> {
+impl InstanceClient {
+    /// Waits while the instance has too many other requests of this kind.
+    pub async fn begin(
+        browser: &Arc<Browser>,
+        name: &str,
+        kind: RequestKind,
+    ) -> Result<InstanceClient, ApiError> {
         let named_at = browser
             .with(|state, _, _| instance(state, name).map(|_| state.backups_of(name).since))??;
         let pace = browser.pace(name);
         let permit = pace.enter(kind).await?;
-        Ok(Asker {
+        Ok(InstanceClient {
             browser: Arc::clone(browser),
             instance: name.to_owned(),
             named_at,
@@ -88,33 +92,34 @@ impl Asker {
         })
     }
 
-    pub(super) fn edition(&self) -> Result<Edition, ApiError> {
+    pub(crate) fn edition(&self) -> Result<Edition, ApiError> {
         self.browser
             .with(|state, _, _| instance(state, &self.instance).map(|found| found.edition))?
     }
 
     /// The shards with slots, in order.
-    pub(super) fn shards(&self) -> Result<Vec<ShardId>, ApiError> {
+    pub(crate) fn shards(&self) -> Result<Vec<ShardId>, ApiError> {
         self.browser.with(|state, _, _| shards_of(state, &self.instance))?
     }
 
-    pub(super) fn shard_with(&self, slot: Slot) -> Result<ShardId, ApiError> {
+    pub(crate) fn shard_with(&self, slot: Slot) -> Result<ShardId, ApiError> {
         self.browser.with(|state, _, _| shard_with(state, &self.instance, slot))?
     }
 
-    /// Masters and replicas that live.
-    pub(super) fn nodes(&self) -> Result<Vec<NodeId>, ApiError> {
+    /// The masters and replicas that are alive.
+    pub(crate) fn nodes(&self) -> Result<Vec<NodeId>, ApiError> {
         self.browser.with(|state, observed, now| nodes_of(state, observed, &self.instance, now))?
     }
 
-    /// Asks until somebody answers for this part of the instance. If the first reply sends us elsewhere, the whole batch is repeated there.
-    pub(super) async fn ask(
+    /// Sends the batch to the selected node, and retries until a node executes it. If the first reply is a redirection,
+    /// the whole batch is sent again.
+    pub(crate) async fn send(
         &self,
-        whom: Whom,
-        terms: Terms,
+        selector: Selector,
+        options: SendOptions,
         batch: &Batch,
-    ) -> Result<Heard, ApiError> {
-        let deadline = Instant::now() + PATIENCE;
+    ) -> Result<NodeReplies, ApiError> {
+        let deadline = Instant::now() + RETRY_TIME_MAX;
         let mut avoided = Vec::new();
         loop {
             let chosen = self.browser.with(|state, observed, now| {
@@ -122,8 +127,8 @@ impl Asker {
                 Ok::<_, ApiError>(choose(
                     (state, observed, now),
                     &self.instance,
-                    whom,
-                    terms.access,
+                    selector,
+                    options.access,
                     &avoided,
                 ))
             })??;
@@ -132,35 +137,35 @@ impl Asker {
                 Ok(target) => target,
                 Err(error) if is_late || error.code == ErrorCode::NotFound => return Err(error),
                 Err(_) => {
-                    sleep(AGAIN).await;
+                    sleep(RETRY_PAUSE).await;
                     continue;
                 }
             };
-            match self.ask_node(&target, terms, batch).await {
-                Ok(answers) if (terms.is_typed && is_late) || !is_sent_elsewhere(&answers) => {
+            match self.send_to_node(&target, options, batch).await {
+                Ok(answers) if (options.is_typed && is_late) || !is_sent_elsewhere(&answers) => {
                     let Answers { replies, is_cut } = answers;
-                    return Ok(Heard { node: target.node, replies, is_cut });
+                    return Ok(NodeReplies { node: target.node, replies, is_cut });
                 }
                 Ok(answers) if is_late => {
                     let text = answers.replies.first().map(text).unwrap_or_default();
                     let text = format!("{} answers: {text}", target.node);
                     return Err(ApiError::new(ErrorCode::NotEligible, text));
                 }
-                Err(error) if is_late || !may_repeat(&error, terms.access) => {
+                Err(error) if is_late || !may_repeat(&error, options.access) => {
                     return Err(explained(&target, &error));
                 }
                 outcome => tracing::debug!(node = %target.node, ?outcome, "asks again"),
             }
             match target.is_master {
-                // The next one may be a replica that was avoided.
+                // The next master may be a replica that failed earlier.
                 true => avoided.clear(),
                 false => avoided.push(target.node),
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Refuses to go on in other data than that for which it was begun.
+    /// Fails if the instance was restored or replaced since the request began.
     fn check_same(&self, state: &State) -> Result<(), ApiError> {
         instance(state, &self.instance)?;
         if state.backups_of(&self.instance).since == self.named_at {
@@ -170,30 +175,32 @@ impl Asker {
         Err(ApiError::new(ErrorCode::Conflict, text))
     }
 
-    async fn ask_node(
+    async fn send_to_node(
         &self,
         target: &Target,
-        terms: Terms,
+        options: SendOptions,
         batch: &Batch,
     ) -> Result<Answers, LinkError> {
-        let bounds = (terms.answer, terms.bytes_max);
-        let asked = self.browser.links.ask(target, terms.db, batch, bounds);
-        match terms.is_typed {
+        let bounds = (options.answer, options.bytes_max);
+        let asked = self.browser.pool.send(target, options.db, batch, bounds);
+        match options.is_typed {
             true => asked.await,
             false => self.pace.step(target.node, target.is_master, asked).await,
         }
     }
 
-    /// Keys of a database in all shards, asked at most twice a minute. It is no error if a shard does not answer.
-    pub(super) async fn total(&self, db: u16) -> u64 {
+    /// The number of keys of a database in all shards, cached for 30 s. If a shard does not answer, the count is
+    /// partial.
+    pub(crate) async fn total(&self, db: u16) -> u64 {
         if let Some(total) = self.browser.total(&self.instance, db) {
             return total;
         }
         let mut total = 0;
         for shard in self.shards().unwrap_or_default() {
             let size = Batch::of(&[b"DBSIZE"]);
-            let asked = self.ask(Whom::Shard(shard), Terms::new(db, Access::Read), &size).await;
-            match asked.map(Heard::first) {
+            let asked =
+                self.send(Selector::Shard(shard), SendOptions::new(db, Access::Read), &size).await;
+            match asked.map(NodeReplies::first) {
                 Ok(Response::Integer(keys)) => total += u64::try_from(keys).unwrap_or(0),
                 _ => return total,
             }
@@ -203,7 +210,7 @@ impl Asker {
     }
 }
 
-/// Whether the first command is the business of another node, or of this one later: then nothing was done for it.
+/// Whether the first command was not executed, and should be retried at another node or later.
 fn is_sent_elsewhere(answers: &Answers) -> bool {
     let Some(Response::Error(text)) = answers.replies.first() else { return false };
     // A command within a script was refused. Others before it may have written.
