@@ -1,4 +1,4 @@
-//! The proxy as a process: the agent's port and the lookout on the calling thread, and a thread for each worker.
+//! The proxy as a process: the agent's port and the prober on the calling thread, and a thread for each worker.
 
 use std::io;
 use std::net::SocketAddr;

@@ -14,10 +14,6 @@ use base::UnixMs;
 use catalog::CommandSpec;
 use catalog::tracking::{Mode, Tracked};
 use net::{Address, Token};
-use replies::Replies;
-use subscriptions::Subscriptions;
-use tracking::Tracking;
-use transaction::{Transaction, Watch};
 use wire::resp::reply::Protocol;
 use wire::resp::request::RequestParser;
 
@@ -28,6 +24,10 @@ use crate::link::queue::Recipient;
 use crate::metrics::Begun;
 use crate::routing::Reach;
 use crate::settings::{OutputLimit, Settings};
+use replies::Replies;
+use subscriptions::Subscriptions;
+use tracking::Tracking;
+use transaction::{Transaction, Watch};
 
 /// CLIENT LIST shows the first bytes of the output, up to this many, as `obl`, and the rest as `omem`, which tools watch.
 pub(crate) const FIRST_BYTES: usize = 16 << 10;

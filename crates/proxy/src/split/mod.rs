@@ -33,6 +33,9 @@ mod tests;
 use base::Slot;
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::response::encode_command;
+
 use merge::Merge;
 use reports::Report;
 use scan::RandomKey;
@@ -40,8 +43,6 @@ use scored::Scored;
 use sets::Sets;
 use sketches::Sketches;
 use streams::Streams;
-use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
-use wire::resp::response::encode_command;
 
 /// No shard has a slot that is needed. While slots move that lasts for a moment, and the command can begin again.
 pub(crate) const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot not served");
@@ -115,7 +116,7 @@ pub(crate) struct SplitCommand {
     combiner: Combiner,
 }
 
-/// What becomes of the replies to the parts that were asked last.
+/// How the replies to the latest parts are combined.
 #[derive(Debug)]
 enum Combiner {
     /// One shard did everything, and its reply is the answer.

@@ -302,7 +302,7 @@ impl Bench {
         }
     }
 
-    /// As [`Bench::until`]; each turn takes a second, and the lookout takes part.
+    /// As [`Bench::until`]; each turn takes a second, and the prober takes part.
     pub(super) fn pass_seconds_until(&mut self, what: &str, is_so: impl Fn(&Bench) -> bool) {
         self.until(what, |bench| {
             is_so(bench) || {
