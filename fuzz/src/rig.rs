@@ -65,7 +65,7 @@ impl Rig {
                 dir.to_str().expect("the folder for temporary files has a plain name"),
             ),
         ];
-        node.config.load(&directives).expect("the settings are right");
+        node.env.config.load(&directives).expect("the settings are right");
         node.configure(&mut keys);
         let socket = TcpStream::connect(address).expect("the listener takes clients");
         socket.set_nonblocking(true).expect("a socket can be told so");
@@ -85,7 +85,7 @@ impl Rig {
     pub(crate) fn import(&mut self, write: impl FnOnce(&Path) -> io::Result<()>) -> bool {
         fs::create_dir_all(&self.dir).expect("a folder can be made");
         write(&self.dir).expect("files can be written");
-        let loaded = match import::find(&self.executor.node.config) {
+        let loaded = match import::find(&self.executor.node.env.config) {
             Ok(Some(found)) => import::load(&mut self.executor, &found, &|_| false).is_ok(),
             Ok(None) | Err(_) => false,
         };

@@ -62,18 +62,18 @@ impl Pair {
         let store = Store::new(DATABASES_DEFAULT, Graveyard::immediate(), Rng::new(SEED));
         let mut node = Node::new(driver, Limits::default());
         let mut keys = Keyspace::new(store, Rng::new(SEED));
-        node.acl = Acl::new(b"");
+        node.front.acl = Acl::new(b"");
         node.configure(&mut keys);
         // Nothing may go by the clock, which runs on while callgrind is slow: neither periodic work nor the end of a turn.
-        node.is_cron_paused = true;
-        node.limits.client_time = Duration::MAX;
+        node.env.is_cron_paused = true;
+        node.env.limits.client_time = Duration::MAX;
         let owner = Owner {
             cluster: ClusterId(0),
             shard: ShardId(0),
             node: NodeId(0),
             incarnation: Incarnation(1),
         };
-        let mut options = log_options(node.config.settings(), node.net.wake_handle());
+        let mut options = log_options(node.env.config.settings(), node.front.net.wake_handle());
         // Replies that wait for the writer would take as many turns as it is late.
         (options.policy, options.buffer) = (SyncPolicy::Never, None);
         let mut log = Directory::open(dir, owner)?.start(options)?;

@@ -21,7 +21,8 @@ use wire::resp::reply::{ErrorReply, refusal_line};
 
 use crate::client::Session;
 use crate::clock::monotonic_clock;
-use crate::node::{Node, Request};
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 
 /// Rules of this length are read at once: that takes less than a millisecond.
 const AT_ONCE_BYTES: usize = 32 << 10;
@@ -70,32 +71,15 @@ fn read(json: &[u8], former: Option<&Admission>) -> Result<Admission, String> {
 }
 
 /// Whether it is a client of this node, and no link of the cluster or to another server.
-fn is_client(session: &Session) -> bool {
+pub(crate) fn is_client(session: &Session) -> bool {
     let is_link = session.is_internal || session.is_proxied || session.is_master;
     !is_link && session.introduced.is_none()
 }
 
-impl Node {
+impl Frontend {
     /// The node belongs to an instance: the default rules hold until it is told others.
     pub(crate) fn guard(&mut self) {
         self.adopt_access(Admission::new(&AccessRules::default(), refusal_line));
-    }
-
-    /// Whether clients must use TLS, which in the cluster edition only proxies speak. Until the node is told the settings of its
-    /// instance, node.conf decides.
-    pub(crate) fn is_tls_only(&self) -> bool {
-        let settings = self.config.settings();
-        let has_no_plain_port =
-            self.instance.as_ref().map_or(settings.port == 0, |it| it.has_no_plain_port);
-        self.sharding.is_some() && has_no_plain_port && settings.tls_port != 0
-    }
-
-    /// Closes the clients at the node's own port, if clients must use TLS.
-    pub(crate) fn close_plain_clients(&mut self) {
-        if self.is_tls_only() {
-            let clients = self.clients.iter().filter(|session| is_client(session));
-            self.requests.extend(clients.map(|session| Request::Close(session.token)));
-        }
     }
 
     /// Goes by these rules from now on. A long list takes effect a moment later if there are clients.
@@ -142,11 +126,8 @@ impl Node {
     fn adopt_access(&mut self, admission: Admission) {
         let admission = Arc::new(admission);
         self.net.set_admission(Some(Arc::clone(&admission)));
-        let is_out = |session: &&Session| is_client(session) && !admission.allows(&session.peer);
-        let out = self.clients.iter().filter(is_out).map(|session| Request::Close(session.token));
-        let before = self.requests.len();
-        self.requests.extend(out);
-        let closed = self.requests.len() - before;
+        let closed =
+            self.close_where(|session| is_client(session) && !admission.allows(&session.peer));
         if admission.version() > 0 {
             info!(version = admission.version(), closed, "new access rules");
         }
@@ -154,9 +135,9 @@ impl Node {
     }
 
     /// Counts connections that the rules have refused, and tells of them in the log, rarely.
-    pub(crate) fn note_refused(&mut self) {
+    pub(crate) fn note_refused(&mut self, env: &mut Environment) {
         let refused = self.net.take_refused();
-        self.counters.denied_connections += refused.count;
+        env.counters.denied_connections += refused.count;
         let now = monotonic_clock();
         match refused.newest {
             Some((peer, why)) => {

@@ -3,18 +3,17 @@
 use acl::Denial;
 use base::{Slot, Tick};
 use binlog::Health;
-use catalog::{Category, CommandSpec, Flag, is_never_queued};
+use catalog::{Args, Category, CommandSpec, Flag, is_never_queued};
 use wire::resp::reply::{ErrorReply, Protocol};
 
 use crate::client::Session;
 use crate::clock::monotonic_clock;
-use crate::command::Args;
-use crate::command::absent::NO_MODULES;
-use crate::handler::may_replicate;
+use crate::holds::Holds;
 use crate::keyspace::Keyspace;
 use crate::migrations::Migrations;
-use crate::node::{Holds, Node};
-use crate::replicate::Replication;
+use crate::node::Node;
+use crate::queued::may_replicate;
+use crate::replicate::{NO_REPLICAS, Replication};
 use crate::script::flags::ScriptFlag;
 use crate::script::{self, Scripts};
 use crate::sharding::Sharding;
@@ -58,8 +57,12 @@ const DISK_FULL: ErrorReply = ErrorReply::new(
     "MISCONF The disk of this node is full: nothing can be written, not even that keys are deleted, until there is \
      space. Free space on the disk",
 );
-pub(crate) const NO_REPLICAS: ErrorReply =
-    ErrorReply::new("NOREPLICAS Not enough good replicas to write.");
+/// `enable-module-command` is always `no`: said already when such a command is queued.
+pub(crate) const NO_MODULES: ErrorReply = ErrorReply::new(
+    "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run \
+         it from a local connection, otherwise you need to set this option in the configuration file, and \
+         then restart the server.",
+);
 pub(crate) const NOT_IN_TRANSACTION: ErrorReply =
     ErrorReply::new("ERR Command not allowed inside a transaction");
 

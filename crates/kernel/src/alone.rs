@@ -33,14 +33,18 @@ use std::time::Duration;
 
 use base::{ClusterId, Epoch, Incarnation, NodeId, ShardId, UnixMs};
 use binlog::{Directory, OpenError, Owner};
+use import::Found;
+use past::Past;
 use store::dict::HashSeed;
 use tracing::{info, warn};
+use volatile::VolatileDirectory;
 
 use crate::boot::{self, ListenError};
 use crate::clock::{self, monotonic_clock};
 use crate::command::table;
 use crate::config::Config;
 use crate::config::file::Directive;
+use crate::departure;
 use crate::journal;
 use crate::keyspace::Keyspace;
 use crate::listeners::Listeners;
@@ -51,9 +55,6 @@ use crate::persist::{Restore, RestoreError, RestoreProgress};
 use crate::stopper::Stopper;
 use crate::turn::Executor;
 use crate::users::aclfile::{UsersError, load_at_start};
-use import::Found;
-use past::Past;
-use volatile::VolatileDirectory;
 
 /// Where the log lies in the directory `dir`.
 const LOG_DIRECTORY: &str = "binlog";
@@ -164,9 +165,9 @@ impl Alone {
         fit_descriptors(&mut config)?;
         let mut executor = Executor::start(config)?;
         let node = &mut executor.node;
-        load_at_start(&mut node.acl, &node.config)?;
-        let listeners = Listeners::open(&mut node.net, node.config.settings())?;
-        node.listeners = Some(listeners);
+        load_at_start(&mut node.front.acl, &node.env.config)?;
+        let listeners = Listeners::open(&mut node.front.net, node.env.config.settings())?;
+        node.front.listeners = Some(listeners);
         let directory = has_log.then(|| Directory::open(&log, OWNER)).transpose()?;
         if let Some(torn) = directory.as_ref().and_then(Directory::torn) {
             warn!(file = %torn.file.display(), bytes = torn.bytes, why = torn.why, "torn end of the log cut");
@@ -180,7 +181,7 @@ impl Alone {
             warn!("another node of this process has seeded the hash");
         }
         let stopper = Stopper::new(executor.wake_handle());
-        executor.node.stopper = Some(stopper.clone());
+        executor.node.departure.stopper = Some(stopper.clone());
         Ok(Alone { executor, dir, directory, stopper })
     }
 
@@ -195,7 +196,7 @@ impl Alone {
     }
 
     fn listeners(&self) -> &Listeners {
-        self.executor.node.listeners.as_ref().expect("opened with the node")
+        self.executor.node.front.listeners.as_ref().expect("opened with the node")
     }
 
     pub fn stopper(&self) -> Stopper {
@@ -206,7 +207,7 @@ impl Alone {
     pub fn run(mut self, tell: &mut dyn FnMut(Stage)) -> Result<(), AloneError> {
         boot::hurry();
         let Some(loaded) = self.load(tell)? else { return Ok(()) };
-        let is_volatile = self.executor.node.config.settings().is_volatile;
+        let is_volatile = self.executor.node.env.config.settings().is_volatile;
         let (_removed_at_end, directory) = match self.directory.take().filter(|_| !is_volatile) {
             Some(directory) => (None, directory),
             None => {
@@ -215,7 +216,7 @@ impl Alone {
                 (Some(volatile), directory)
             }
         };
-        let settings = self.executor.node.config.settings();
+        let settings = self.executor.node.env.config.settings();
         let options = boot::lone_log_options(settings, self.executor.wake_handle());
         let mut appender = directory.start(options)?;
         if appender.epoch() < EPOCH {
@@ -225,14 +226,15 @@ impl Alone {
         let newest_time = self.executor.keys.newest_time();
         let log = self.executor.keys.log().expect("attached above").log();
         let node = &mut self.executor.node;
-        node.clock.begin_in(log.directory(), newest_time);
-        node.facts.persistence.last_save_at = node.clock.peek();
+        node.env.clock.begin_in(log.directory(), newest_time);
+        node.checkpointer.facts.last_save_at = node.env.clock.peek();
         journal::set_role('M');
         tell(Stage::Ready(loaded));
         resume_replication(&mut self.executor)?;
         let served = self.serve();
-        self.executor.node.take_leave(&self.executor.keys);
-        let past = self.executor.node.replication_past(&self.executor.keys);
+        let Executor { node, keys, .. } = &self.executor;
+        departure::log_lagging_replicas(&node.env, &node.front, keys);
+        let past = node.follower.replication_past(keys);
         // A log that failed cannot be stopped cleanly either; why it failed is the better answer.
         let Some(appender) = self.executor.keys.detach_log() else { return served };
         served?;
@@ -254,9 +256,10 @@ impl Alone {
             if farewell::save(&mut self.executor)? {
                 return Ok(());
             }
-            self.executor.node.shutdown = None;
+            let node = &mut self.executor.node;
+            node.departure.is_due = false;
             self.stopper.take_back();
-            self.executor.node.go_on();
+            node.departure.cancel(&mut node.env, &mut node.front);
         }
     }
 
@@ -264,13 +267,13 @@ impl Alone {
     fn load(&mut self, tell: &mut dyn FnMut(Stage)) -> Result<Option<RestoreProgress>, AloneError> {
         if let Some(directory) = &self.directory {
             // What is loaded may have times of the system's clock.
-            self.executor.node.clock.begin_in(directory.path(), UnixMs(0));
+            self.executor.node.env.clock.begin_in(directory.path(), UnixMs(0));
         }
         if let Some(found) = self.find_import()? {
             return self.import(&found);
         }
         let Some(directory) = &self.directory else { return Ok(Some(RestoreProgress::default())) };
-        let settings = self.executor.node.config.settings();
+        let settings = self.executor.node.env.config.settings();
         if let Some(export) =
             Export::of(settings, directory.path()).filter(|_| !settings.is_volatile)
         {
@@ -280,7 +283,7 @@ impl Alone {
         let mut restore = Restore::begin(directory)?;
         restore.accept_foreign_images();
         let executor = &mut self.executor;
-        executor.node.is_loading = true;
+        executor.node.env.is_loading = true;
         let mut reported = monotonic_clock();
         let mut delayed_until = reported;
         while !restore.is_done() {
@@ -297,21 +300,21 @@ impl Alone {
             let progress = restore.progress();
             let loaded = (progress.keys + progress.ops).saturating_sub(before.keys + before.ops);
             delayed_until = monotonic_clock().plus(load_delay(&executor.node, loaded));
-            executor.node.facts.persistence.load = progress.facts(executor.node.now);
+            executor.node.env.facts.load = progress.facts(executor.node.env.now);
             let now = monotonic_clock();
             if now.since(reported) >= REPORT_EVERY {
                 reported = now;
                 tell(Stage::Loading(progress));
             }
         }
-        executor.node.is_loading = false;
-        executor.node.facts.persistence.keys_loaded = executor.keys.store().len() as u64;
+        executor.node.env.is_loading = false;
+        executor.node.env.facts.keys_loaded = executor.keys.store().len() as u64;
         Ok(Some(restore.progress()))
     }
 
     /// What has the say instead of the log: see the table of the module.
     fn find_import(&self) -> Result<Option<Found>, AloneError> {
-        let config = &self.executor.node.config;
+        let config = &self.executor.node.env.config;
         let has_data = |directory: &&Directory| {
             directory.position().opid > 0 || !directory.checkpoints().is_empty()
         };
@@ -341,10 +344,10 @@ impl Alone {
     /// Takes over what was found. `None`: the node was stopped meanwhile.
     fn import(&mut self, found: &Found) -> Result<Option<RestoreProgress>, AloneError> {
         let executor = &mut self.executor;
-        executor.node.is_loading = true;
+        executor.node.env.is_loading = true;
         let stopper = &self.stopper;
         let is_over = |executor: &Executor| is_over(executor, stopper);
-        let is_volatile = executor.node.config.settings().is_volatile;
+        let is_volatile = executor.node.env.config.settings().is_volatile;
         let is_complete = match self.directory.take().filter(|_| !is_volatile) {
             None => import::load(executor, found, &is_over)?,
             Some(mut directory) => {
@@ -353,7 +356,7 @@ impl Alone {
                 if is_complete {
                     directory = set_aside(directory)?;
                     import::begin_log(&mut directory, &kept)?;
-                    let settings = executor.node.config.settings();
+                    let settings = executor.node.env.config.settings();
                     if let Some(export) = Export::of(settings, directory.path()) {
                         export.note(found.is_image)?;
                     }
@@ -366,9 +369,9 @@ impl Alone {
         if !is_complete {
             return Ok(None);
         }
-        executor.node.is_loading = false;
+        executor.node.env.is_loading = false;
         let keys = executor.keys.store().len() as u64;
-        executor.node.facts.persistence.keys_loaded = keys;
+        executor.node.env.facts.keys_loaded = keys;
         Ok(Some(RestoreProgress { keys, ..RestoreProgress::default() }))
     }
 }
@@ -405,7 +408,7 @@ fn set_aside(directory: Directory) -> Result<Directory, AloneError> {
 
 /// `key-load-delay` for so many keys.
 fn load_delay(node: &Node, keys: u64) -> Duration {
-    let delay_us = u64::try_from(node.config.settings().process.key_load_delay_us).unwrap_or(0);
+    let delay_us = u64::try_from(node.env.config.settings().process.key_load_delay_us).unwrap_or(0);
     Duration::from_micros(delay_us.saturating_mul(keys))
 }
 
@@ -428,11 +431,14 @@ fn resume_replication(executor: &mut Executor) -> Result<(), AloneError> {
 
 /// `replicaof` of the configuration; `db` is selected in the master's stream. `false`: this node is a master.
 fn follow_as_configured(node: &mut Node, keys: &mut Keyspace, db: u16) -> bool {
-    let replicaof = node.config.settings().replicaof.clone();
+    let replicaof = node.env.config.settings().replicaof.clone();
     let Some((host, port)) = replicaof.split_once(' ') else { return false };
     let port = port.trim().parse();
     match port {
-        Ok(port) => node.follow_redis(keys, host.to_owned(), port, db),
+        Ok(port) => {
+            let (parts, mut around) = node.split(keys);
+            parts.follower.follow_redis(&mut around, host.to_owned(), port, db);
+        }
         Err(_) => warn!(replicaof, "no port to connect to"),
     }
     port.is_ok()
@@ -440,18 +446,19 @@ fn follow_as_configured(node: &mut Node, keys: &mut Keyspace, db: u16) -> bool {
 
 /// Turns until the node is told to end.
 fn serve(executor: &mut Executor) -> Result<(), AloneError> {
-    while executor.node.shutdown.is_none() {
+    while !executor.node.departure.is_due {
         executor.turn()?;
         executor.follow_redis()?;
-        executor.look_after_departure();
+        let node = &mut executor.node;
+        node.departure.poll(&mut node.env, &mut node.front, &executor.keys);
         let log = executor.keys.log().expect("a node that serves has a log").log();
-        executor.node.facts.persistence.log_failed = !log.is_sound();
+        executor.node.env.facts.log_failed = !log.is_sound();
     }
     Ok(())
 }
 
 fn is_over(executor: &Executor, stopper: &Stopper) -> bool {
-    executor.node.shutdown.is_some() || stopper.is_wanted()
+    executor.node.departure.is_due || stopper.is_wanted()
 }
 
 /// Makes `dir` absolute, so that CONFIG GET tells where the data is; it must be there already.

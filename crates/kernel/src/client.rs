@@ -19,10 +19,10 @@ use protocol::handshake::Peer;
 use wire::resp::reply::Protocol;
 use wire::resp::request::RequestParser;
 
-use crate::handler::Queued;
 use crate::input::CLIENT_COMMANDS_MAX;
-use crate::interop::Downstream;
+use crate::interop::downstream::Downstream;
 use crate::keyspace::Keyspace;
+use crate::queued::Queued;
 use crate::stats::ClientWait;
 use crate::stop::{BlockOn, TimeoutReply};
 

@@ -6,7 +6,7 @@ use net::Driver;
 use wire::resp::reply::Protocol;
 
 use crate::client::{Session, Subscriptions, Watched};
-use crate::node::Node;
+use crate::frontend::Frontend;
 
 /// What TYPE filters by. Links between the nodes of an instance are neither listed nor killed; those of replicas and
 /// masters of Redis are.
@@ -64,12 +64,18 @@ const BUFFER_BYTES_MIN: usize = 1 << 10;
 /// The line with its line break. `fd` is the connection's place, which is as unique. `request` is the length of the
 /// request that runs, for the client that has sent it: it has left the input buffer, but not yet the memory.
 /// `is_broken`: a key that it watches has changed.
-pub(crate) fn line(session: &Session, node: &Node, is_broken: bool, request: usize) -> Vec<u8> {
-    let (net, now) = (&node.net, node.now);
+pub(crate) fn line(
+    session: &Session,
+    front: &Frontend,
+    now: UnixMs,
+    is_broken: bool,
+    request: usize,
+) -> Vec<u8> {
+    let net = &front.net;
     let (input_capacity, output_capacity) = net.buffer_bytes(session.token);
     let input = net.input_length(session.token) + request;
     // A long argument is told of without what stands before it, as in Redis, which has put that elsewhere.
-    let input = input - node.clients.before_long_argument(session.token).min(input);
+    let input = input - front.clients.before_long_argument(session.token).min(input);
     let output = net.output_pending(session.token);
     let multi = session.transaction.as_ref();
     let multi_bytes: usize =

@@ -18,8 +18,6 @@
 //! - The first shard gets its mark last, and only while all others certainly hold.
 //! - The numbers of cuts grow, and no op before a cut is younger than its number.
 
-mod turn;
-
 use base::{Tick, UnixMs};
 
 /// How long a mark keeps a master from writing, ms.

@@ -11,7 +11,7 @@
 //! - A turn is held up for about [`SLICE`] at most.
 //! - A pass that gained little is repeated only when more is wasted, or after a long pause: some waste cannot be moved.
 
-mod turn;
+mod step;
 
 use std::mem;
 use std::time::Duration;

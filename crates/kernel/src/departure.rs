@@ -10,8 +10,6 @@
 //! - While the node waits nothing new is written, so its replicas can catch up.
 //! - The log is complete in any case: what is at stake is only what the replicas have.
 
-mod turn;
-
 use base::Tick;
 use net::Token;
 use wire::resp::reply::ErrorReply;
@@ -19,90 +17,123 @@ use wire::resp::reply::ErrorReply;
 use crate::client::Session;
 use crate::clock::monotonic_clock;
 use crate::config::ShutdownWords;
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::keyspace::Keyspace;
-use crate::node::{Node, Shutdown};
+use crate::stopper::Stopper;
 
-pub(crate) const GIVEN_UP: ErrorReply =
-    ErrorReply::new("ERR Errors trying to SHUTDOWN. Check logs.");
+const GIVEN_UP: ErrorReply = ErrorReply::new("ERR Errors trying to SHUTDOWN. Check logs.");
 
-/// A node that waits for its replicas before it ends.
-#[derive(Clone, Copy, Debug)]
+/// The state of a shutdown.
+#[derive(Debug, Default)]
 pub(crate) struct Departure {
-    until: Tick,
+    /// The executor ends after this turn.
+    pub(crate) is_due: bool,
+    /// The options of SHUTDOWN, or those that the settings give for a signal.
+    pub(crate) options: ShutdownWords,
+    /// Set by the handler of signals.
+    pub(crate) stopper: Option<Stopper>,
+    /// Until when the node waits for its replicas; `None`: the node does not wait.
+    waits_until: Option<Tick>,
 }
 
 impl Departure {
-    /// Milliseconds that the node waits at most from now on.
-    pub(crate) fn left_ms(self) -> u64 {
-        self.until.ms_since(monotonic_clock())
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waits_until.is_some()
     }
-}
 
-impl Node {
+    /// How much longer the node waits for its replicas at most (ms); `None`: the node does not wait.
+    pub(crate) fn left_ms(&self) -> Option<u64> {
+        self.waits_until.map(|until| until.ms_since(monotonic_clock()))
+    }
+
     /// Ends the node, at once or when its replicas have caught up.
-    pub(crate) fn depart(&mut self, keys: &mut Keyspace, is_now: bool) {
-        if self.departure.is_some() && !is_now {
+    pub(crate) fn begin(
+        &mut self,
+        env: &mut Environment,
+        front: &mut Frontend,
+        keys: &Keyspace,
+        is_now: bool,
+    ) {
+        if self.is_waiting() && !is_now {
             return;
         }
-        let timeout_ms = u64::from(self.config.settings().process.shutdown_timeout_seconds) * 1000;
-        if is_now || timeout_ms == 0 || keys.is_replica() || self.are_replicas_in_sync(keys) {
-            self.shutdown = Some(Shutdown::Clean);
+        let timeout_ms = u64::from(env.config.settings().process.shutdown_timeout_seconds) * 1000;
+        if is_now || timeout_ms == 0 || keys.is_replica() || are_replicas_in_sync(front, keys) {
+            self.is_due = true;
             return;
         }
         tracing::info!("Waiting for replicas before shutting down.");
-        self.departure = Some(Departure { until: monotonic_clock().plus_ms(timeout_ms) });
-        self.holds.is_departing = true;
-        self.source.wants_acks = true;
+        self.waits_until = Some(monotonic_clock().plus_ms(timeout_ms));
+        env.holds.is_departing = true;
+        front.source.wants_acks = true;
+    }
+
+    /// Begins a shutdown after a signal, and ends the wait for replicas. Called after every turn.
+    pub(crate) fn poll(&mut self, env: &mut Environment, front: &mut Frontend, keys: &Keyspace) {
+        if let Some(stopper) = self.stopper.as_ref().filter(|stopper| stopper.is_wanted())
+            && !env.is_cron_paused
+            && !self.is_waiting()
+            && !self.is_due
+        {
+            let process = &env.config.settings().process;
+            self.options =
+                if stopper.is_interrupt() { process.on_sigint } else { process.on_sigterm };
+            self.begin(env, front, keys, self.options.is_now);
+        }
+        if self.left_ms().is_some_and(|left| left == 0 || are_replicas_in_sync(front, keys)) {
+            self.is_due = true;
+        }
     }
 
     /// SHUTDOWN ABORT. `false`: there is nothing to abort.
-    pub(crate) fn stay(&mut self) -> bool {
+    pub(crate) fn abort(&mut self, env: &mut Environment, front: &mut Frontend) -> bool {
         let was_signalled = self.stopper.as_ref().is_some_and(|stopper| stopper.take_back());
-        if self.departure.is_none() && !was_signalled {
+        if !self.is_waiting() && !was_signalled {
             return false;
         }
         tracing::info!("Shutdown manually aborted.");
-        self.go_on();
+        self.cancel(env, front);
         true
     }
 
-    /// The node does not end after all: writes go on, and clients that wait for the end hear an error.
-    pub(crate) fn go_on(&mut self) {
-        (self.departure, self.ending) = (None, ShutdownWords::default());
-        self.holds.is_departing = false;
+    /// Cancels the shutdown: writes go on, and clients that wait in SHUTDOWN receive an error.
+    pub(crate) fn cancel(&mut self, env: &mut Environment, front: &mut Frontend) {
+        (self.waits_until, self.options) = (None, ShutdownWords::default());
+        env.holds.is_departing = false;
         let is_waiting = |session: &&Session| {
             session.blocked.as_ref().is_some_and(|parked| parked.command.spec.name == "shutdown")
         };
         let waiting: Vec<Token> =
-            self.clients.iter().filter(is_waiting).map(|session| session.token).collect();
+            front.clients.iter().filter(is_waiting).map(|session| session.token).collect();
         for token in waiting {
-            self.unblock(token, Some(GIVEN_UP));
+            front.unblock(token, Some(GIVEN_UP));
         }
     }
+}
 
-    /// Says which replicas are left behind.
-    pub(crate) fn take_leave(&self, keys: &Keyspace) {
-        let offset = keys.stream().offset();
-        let (mut online, mut in_sync) = (0, 0);
-        for (peer, replica) in self.online_replicas() {
-            online += 1;
-            if replica.acked >= offset {
-                in_sync += 1;
-                continue;
-            }
-            let lag_seconds = self.now.0.saturating_sub(replica.acked_at.0) / 1000;
-            tracing::warn!(
-                "Lagging replica {peer} reported offset {} behind master, lag={lag_seconds}, state=online.",
-                offset - replica.acked
-            );
+/// Logs the replicas that have not caught up at the shutdown.
+pub(crate) fn log_lagging_replicas(env: &Environment, front: &Frontend, keys: &Keyspace) {
+    let offset = keys.stream().offset();
+    let (mut online, mut in_sync) = (0, 0);
+    for (peer, replica) in front.online_replicas() {
+        online += 1;
+        if replica.acked >= offset {
+            in_sync += 1;
+            continue;
         }
-        if online > 0 {
-            tracing::info!("{in_sync} of {online} replicas are in sync when shutting down.");
-        }
+        let lag_seconds = env.now.0.saturating_sub(replica.acked_at.0) / 1000;
+        tracing::warn!(
+            "Lagging replica {peer} reported offset {} behind master, lag={lag_seconds}, state=online.",
+            offset - replica.acked
+        );
     }
+    if online > 0 {
+        tracing::info!("{in_sync} of {online} replicas are in sync when shutting down.");
+    }
+}
 
-    fn are_replicas_in_sync(&self, keys: &Keyspace) -> bool {
-        let offset = keys.stream().offset();
-        self.online_replicas().all(|(_, replica)| replica.acked >= offset)
-    }
+fn are_replicas_in_sync(front: &Frontend, keys: &Keyspace) -> bool {
+    let offset = keys.stream().offset();
+    front.online_replicas().all(|(_, replica)| replica.acked >= offset)
 }

@@ -20,8 +20,9 @@ mod room;
 
 use store::memory;
 
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 
 /// The newest records of the log stay in memory for replicas, beside `maxmemory`. They get this part of it.
 const TAIL_PART: u64 = 16;
@@ -66,32 +67,36 @@ impl Eviction {
     }
 }
 
-impl Node {
-    /// Bytes that evict no key: what replicas are still to be sent, and what the log and a snapshot have not written.
-    /// A key that is evicted before a snapshot has come to it is copied: if the copy counted, it would evict the next one.
-    /// Redis does not count these buffers either (`freeMemoryGetNotCountedMemory` in evict.c), nor what its child copies.
-    pub(crate) fn not_counted(&self, keys: &Keyspace) -> u64 {
-        let log = keys.log().map_or(0, |log| log.log().tail_bytes());
-        let snapshot = keys.store().bytes_kept_for_snapshot();
-        let waiting = self.replica_buffers() + log + keys.open_bytes() + snapshot;
-        waiting as u64 + self.backlog_beyond_bound(keys)
-    }
+/// Bytes that evict no key: what replicas are still to be sent, and what the log and a snapshot have not written.
+/// A key that is evicted before a snapshot has come to it is copied: if the copy counted, it would evict the next one.
+/// Redis does not count these buffers either (`freeMemoryGetNotCountedMemory` in evict.c), nor what its child copies.
+pub(crate) fn not_counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
+    let log = keys.log().map_or(0, |log| log.log().tail_bytes());
+    let snapshot = keys.store().bytes_kept_for_snapshot();
+    let waiting = front.replica_buffers() + log + keys.open_bytes() + snapshot;
+    waiting as u64 + backlog_beyond_bound(env, keys)
+}
 
-    /// Keeps the log's tail in proportion to `maxmemory`. Replicas read older records from the disk.
-    pub(crate) fn limit_log_tail(&self, keys: &Keyspace) {
-        let bytes_max = match self.limits.maxmemory {
-            0 => u64::MAX,
-            maxmemory => (maxmemory / TAIL_PART).max(TAIL_BYTES_MIN),
-        };
-        if let Some(log) = keys.log() {
-            log.log().limit_tail(usize::try_from(bytes_max).unwrap_or(usize::MAX));
-        }
-    }
+/// Bytes of the backlog beyond `repl-backlog-size`. A replica still needs them, or did until a moment ago.
+pub(crate) fn backlog_beyond_bound(env: &Environment, keys: &Keyspace) -> u64 {
+    let allocated = keys.stream().backlog().map_or(0, |backlog| backlog.allocated);
+    allocated.saturating_sub(env.config.settings().repl_backlog_size)
+}
 
-    /// What the data takes in memory, about (bytes). An image of it is smaller.
-    pub(crate) fn data_bytes(&self, keys: &Keyspace) -> u64 {
-        let unfreed = keys.store().graveyard().unfreed_bytes();
-        let others = self.facts.startup_bytes + self.not_counted(keys) + unfreed as u64;
-        memory::used_bytes().saturating_sub(others)
+/// Keeps the log's tail in proportion to `maxmemory`. Replicas read older records from the disk.
+pub(crate) fn limit_log_tail(env: &Environment, keys: &Keyspace) {
+    let bytes_max = match env.limits.maxmemory {
+        0 => u64::MAX,
+        maxmemory => (maxmemory / TAIL_PART).max(TAIL_BYTES_MIN),
+    };
+    if let Some(log) = keys.log() {
+        log.log().limit_tail(usize::try_from(bytes_max).unwrap_or(usize::MAX));
     }
+}
+
+/// An estimate of the data's size in memory (bytes). An image of the data is smaller.
+pub(crate) fn data_bytes(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
+    let unfreed = keys.store().graveyard().unfreed_bytes();
+    let others = env.facts.startup_bytes + not_counted(env, front, keys) + unfreed as u64;
+    memory::used_bytes().saturating_sub(others)
 }

@@ -13,21 +13,22 @@ use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use crate::admit::{Admission, House};
-use crate::blocking::{Blocking, Unserved};
 use crate::client::{Blocked, ReplyMode, Session};
 use crate::clock::monotonic_clock;
 use crate::command::table::{self, Resolved};
 use crate::command::{Args, CmdResult, Handler, NodeTurn, Queued, Stop, Turn, internal};
 use crate::eviction::Room;
-use crate::handler::may_replicate;
+use crate::frontend::Request;
 use crate::input::Input;
 use crate::keyspace::Keyspace;
 use crate::latency;
 use crate::monitor::Shown;
-use crate::node::{Node, Request};
+use crate::node::Node;
+use crate::queued::may_replicate;
 use crate::slowlog;
 use crate::stats::Ended;
 use crate::tracking::Current;
+use crate::unserved::Unserved;
 
 /// What is queued is a request that goes on, and is bounded like one.
 pub(crate) const TRANSACTION_TOO_LARGE: ErrorReply =
@@ -58,11 +59,8 @@ pub(crate) enum After {
 pub(crate) struct Stage<'a> {
     pub(crate) node: &'a mut Node,
     pub(crate) keys: &'a mut Keyspace,
-    pub(crate) blocking: &'a mut Blocking,
     /// Where commands of the kind Node write, as they may reach all outputs.
     pub(crate) scratch: &'a mut Vec<u8>,
-    /// Clients to be looked at again in the next turn.
-    pub(crate) resumed: &'a mut Vec<Token>,
     /// Inputs of the batch that have not had their turn.
     pub(crate) later: &'a mut [Input],
 }
@@ -77,7 +75,7 @@ impl Stage<'_> {
         args: &Args<'_>,
         slot: Option<Slot>,
     ) -> After {
-        if self.node.clients.get_mut(token).is_some_and(|session| session.is_internal) {
+        if self.node.front.clients.get_mut(token).is_some_and(|session| session.is_internal) {
             return self.perform_internal(token, args);
         }
         let Resolved::Known { spec, handler } = resolved else {
@@ -91,30 +89,30 @@ impl Stage<'_> {
             let spec = if let Resolved::WrongArity { spec } = resolved { Some(spec) } else { None };
             return self.refuse(token, spec, args, &error);
         };
-        if self.node.tracking.is_on() {
-            self.node.bound_tracking(self.keys.rng());
+        if self.node.front.tracking.is_on() {
+            self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
         }
         // In the middle of a script's group no key may go.
         let is_full = !self.is_aside() && self.make_room() == Room::None;
         self.node.is_full = is_full;
         let house = House {
             scripts: &self.node.scripts,
-            migrations: &self.node.migrations,
-            holds: &self.node.holds,
-            holds_master: (self.keys.waits_for_log || self.node.holds.pause.is_some())
-                && self.node.is_master_link(token),
-            is_loading: self.node.is_loading,
+            migrations: &self.node.front.migrations,
+            holds: &self.node.env.holds,
+            holds_master: (self.keys.waits_for_log || self.node.env.holds.pause.is_some())
+                && self.node.follower.is_master_link(token),
+            is_loading: self.node.env.is_loading,
             is_loading_aside: self.node.is_loading_aside(),
             replication: self.node.replication.as_deref(),
             sharding: self.node.sharding.as_deref(),
             slot,
             wants_replicas: self.node.lacks_replicas(),
-            tick: self.node.tick,
+            tick: self.node.env.tick,
             is_full,
-            is_read_only: self.node.config.settings().replica_read_only,
+            is_read_only: self.node.env.config.settings().replica_read_only,
             is_stale: self.node.is_stale(),
         };
-        let Some(session) = self.node.clients.get_mut(token) else { return After::Stop };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return After::Stop };
         if session.is_replica() && !matches!(spec.name, "replconf" | "psync" | "sync") {
             return self.dismiss_replica(token, spec);
         }
@@ -130,7 +128,7 @@ impl Stage<'_> {
             }
             Admission::Leave => {
                 session.close_after_reply = true;
-                self.node.touch(token);
+                self.node.front.touch(token);
                 After::Stop
             }
             Admission::Deny(denial) => {
@@ -142,9 +140,9 @@ impl Stage<'_> {
                 // What a master has done is to be done here.
                 let bytes_max = match session.is_master {
                     true => usize::MAX,
-                    false => self.node.limits.client_query_buffer_limit,
+                    false => self.node.env.limits.client_query_buffer_limit,
                 };
-                if !transaction.take(Queued::new(spec, handler, args), bytes_max) {
+                if !transaction.take(Queued::new(spec, args), bytes_max) {
                     return self.refuse(token, Some(spec), args, &TRANSACTION_TOO_LARGE);
                 }
                 self.answer(token, |reply| reply.simple("QUEUED"));
@@ -153,10 +151,17 @@ impl Stage<'_> {
         }
     }
 
+    /// See [`crate::eviction::Eviction::make_room`].
+    #[inline]
+    pub(crate) fn make_room(&mut self) -> Room {
+        let Node { eviction, env, front, .. } = &mut *self.node;
+        eviction.make_room(env, front, self.keys)
+    }
+
     /// Whether a proxy that speaks for its clients says something for itself.
     #[cold]
     fn is_order_of_proxy(&self, token: Token, args: &Args<'_>) -> bool {
-        args.is(0, "POLLUX") && self.node.clients.get(token).is_some_and(|it| it.is_proxied)
+        args.is(0, "POLLUX") && self.node.front.clients.get(token).is_some_and(|it| it.is_proxied)
     }
 
     /// Whether the command comes while a script runs: the script is in the middle of its group, which is to stay as it is.
@@ -168,7 +173,7 @@ impl Stage<'_> {
     /// Ends the connection of a replica that asks for something: it would take the answer for a part of its stream.
     #[cold]
     fn dismiss_replica(&mut self, token: Token, spec: &CommandSpec) -> After {
-        let Some(session) = self.node.clients.get(token) else { return After::Stop };
+        let Some(session) = self.node.front.clients.get(token) else { return After::Stop };
         if spec.has(Flag::Readonly) || spec.has(Flag::Write) || may_replicate(spec) {
             tracing::warn!(
                 "== CRITICAL == This master is sending an error to its replica: \
@@ -181,7 +186,7 @@ impl Stage<'_> {
             "Replica generated a reply to command '{}', disconnecting it: {peer}",
             spec.name
         );
-        self.node.close(token);
+        self.node.front.close(token);
         self.carry_out_requests();
         After::Stop
     }
@@ -203,9 +208,9 @@ impl Stage<'_> {
         } else if let Err(Stop::Error(error)) = self.call_node(token, internal::pollux, args) {
             self.answer(token, |reply| reply.error(&error));
         }
-        self.node.touch(token);
+        self.node.front.touch(token);
         self.carry_out_requests();
-        match self.node.clients.get(token) {
+        match self.node.front.clients.get(token) {
             Some(session) if !session.close_after_reply => After::Next,
             _ => After::Stop,
         }
@@ -219,16 +224,16 @@ impl Stage<'_> {
         handler: Handler,
         args: &Args<'_>,
     ) -> After {
-        if let Some(session) = self.node.clients.get_mut(token) {
+        if let Some(session) = self.node.front.clients.get_mut(token) {
             session.last_command = Some(spec);
             session.commands += 1;
             if session.reply_mode == ReplyMode::SkipNext {
                 session.reply_mode = ReplyMode::Skip;
             }
         }
-        self.node.show_command_of(Shown::Before, token, spec, args);
+        self.node.front.show_command_of(&mut self.node.env, Shown::Before, token, spec, args);
         let result = self.call(token, spec, handler, args);
-        self.node.show_command_of(Shown::After, token, spec, args);
+        self.node.front.show_command_of(&mut self.node.env, Shown::After, token, spec, args);
         match result {
             Ok(()) => self.account(token, spec, args, Ended::Replied),
             Err(Stop::Error(error)) => {
@@ -239,30 +244,30 @@ impl Stage<'_> {
             }
             Err(Stop::Block(on)) => {
                 // It is counted when its wait ends.
-                let session = self.node.clients.get_mut(token).expect("its command just ran");
+                let session = self.node.front.clients.get_mut(token).expect("its command just ran");
                 if session.plays_file {
                     return After::Next;
                 }
                 let command = match &on.again {
-                    Some(words) => Queued::of_words(spec, handler, words),
-                    None => Queued::new(spec, handler, args),
+                    Some(words) => Queued::of_words(spec, words),
+                    None => Queued::new(spec, args),
                 };
-                self.blocking.park(self.keys, session, on, command);
+                self.node.front.blocking.park(self.keys, session, on, command);
                 return After::Stop;
             }
         }
         self.end_caching(token, spec);
         // First: who was unblocked or closed by a transaction gets nothing of what it has pushed, as in Redis.
-        if !self.node.requests.is_empty() {
+        if !self.node.front.requests.is_empty() {
             self.carry_out_requests();
         }
         if self.keys.interest.has_ready() && !self.is_aside() {
             self.serve_ready();
-            if !self.node.requests.is_empty() {
+            if !self.node.front.requests.is_empty() {
                 self.carry_out_requests();
             }
         }
-        match self.node.clients.get(token) {
+        match self.node.front.clients.get(token) {
             Some(session) if !session.close_after_reply => After::Next,
             _ => After::Stop,
         }
@@ -273,8 +278,8 @@ impl Stage<'_> {
     fn account(&mut self, token: Token, spec: &'static CommandSpec, args: &Args<'_>, ended: Ended) {
         let took = count_call(self.node, spec, ended);
         self.node.top_keys.count(self.keys, spec, args);
-        if took >= self.node.limits.noteworthy
-            && let Some(caller) = self.node.clients.get(token).map(Caller::of)
+        if took >= self.node.env.limits.noteworthy
+            && let Some(caller) = self.node.front.clients.get(token).map(Caller::of)
         {
             note_slow(self.node, caller, spec, args, took);
         }
@@ -296,7 +301,8 @@ impl Stage<'_> {
         let op_before = self.keys.begin_command();
         let is_quoted = self.keys.begin_call(spec);
         if self.keys.is_replica() {
-            let is_master = self.node.clients.get(token).is_some_and(|session| session.is_master);
+            let is_master =
+                self.node.front.clients.get(token).is_some_and(|session| session.is_master);
             self.keys.removes_due = spec.has(Flag::Write) && !is_master;
         }
         let result = self.call_handler(token, handler, args);
@@ -304,15 +310,16 @@ impl Stage<'_> {
         self.keys.removes_due = false;
         let op = self.keys.end_command();
         if self.keys.has_removed_many() {
-            self.node.note_removal(self.keys, token, spec, op_before);
+            let session = self.node.front.clients.get(token);
+            self.node.removals.note_command(&self.node.env, self.keys, session, spec, op_before);
         }
         self.keys.commit_if_large();
         self.tell_news(Current::client(token));
-        if self.node.tracking.is_on() {
+        if self.node.front.tracking.is_on() {
             self.track(token, spec, args);
         }
         if op != op_before
-            && let Some(session) = self.node.clients.get_mut(token)
+            && let Some(session) = self.node.front.clients.get_mut(token)
         {
             session.waits_for_op = op;
         }
@@ -331,24 +338,24 @@ impl Stage<'_> {
     #[inline]
     pub(crate) fn tell_news(&mut self, current: Current) {
         if self.keys.has_news() {
-            self.node.tell_news(current, self.keys);
+            self.node.front.tell_news(&mut self.node.env, current, self.keys);
         }
     }
 
     /// Remembers what a client has read, if it tracks keys, and tells it what it has changed in a transaction.
     #[cold]
     fn track(&mut self, token: Token, spec: &CommandSpec, args: &Args<'_>) {
-        self.node.tell_own(Current::client(token));
+        self.node.front.tell_own(&mut self.node.env, Current::client(token));
         if spec.has(Flag::Readonly) {
-            self.node.remember_read(token, spec, args);
+            self.node.front.remember_read(token, spec, args);
         }
     }
 
     /// CLIENT CACHING holds for one command, or for one transaction.
     #[inline]
     fn end_caching(&mut self, token: Token, spec: &CommandSpec) {
-        if self.node.tracking.is_on()
-            && let Some(session) = self.node.clients.get_mut(token)
+        if self.node.front.tracking.is_on()
+            && let Some(session) = self.node.front.clients.get_mut(token)
             && session.transaction.is_none()
             && let Some(tracked) = &mut session.tracking
             && !spec.name.starts_with("client|")
@@ -364,8 +371,8 @@ impl Stage<'_> {
         run: fn(&mut Turn<'_>, &Args<'_>) -> CmdResult,
         args: &Args<'_>,
     ) -> CmdResult {
-        let session = self.node.clients.get_mut(token).expect("looked up by the caller");
-        let buffer = match self.node.net.output(token) {
+        let session = self.node.front.clients.get_mut(token).expect("looked up by the caller");
+        let buffer = match self.node.front.net.output(token) {
             Some(output) => output.chunk(),
             // The client has closed its connection without reading. Its commands still run.
             None => {
@@ -394,17 +401,17 @@ impl Stage<'_> {
         run: fn(&mut NodeTurn<'_>, &Args<'_>) -> CmdResult,
         args: &Args<'_>,
     ) -> CmdResult {
-        let mut session = self.node.clients.take_session(token).expect("looked up by the caller");
-        let pending = self.node.net.output(token).map_or(0, |output| output.chunk().len());
+        let mut session =
+            self.node.front.clients.take_session(token).expect("looked up by the caller");
+        let pending = self.node.front.net.output(token).map_or(0, |output| output.chunk().len());
         self.scratch.clear();
         self.keys.serve(&session);
         let reply = ReplyWriter::new(self.scratch, session.protocol);
         let turn = Turn { keys: self.keys, reply, session: &mut session };
-        let (node, blocking) = (&mut *self.node, &mut *self.blocking);
-        let result = run(&mut NodeTurn { turn, node, blocking, later: self.later }, args);
+        let result = run(&mut NodeTurn { turn, node: self.node, later: self.later }, args);
         self.node.top_keys.replied = self.scratch.len();
         if result.is_ok() && session.reply_mode == ReplyMode::On {
-            if let Some(output) = self.node.net.output(token) {
+            if let Some(output) = self.node.front.net.output(token) {
                 // What the command pushed to its own client (PUBLISH) leaves behind the reply.
                 let buffer = output.buffer();
                 let pushed = buffer.split_off(pending.min(buffer.len()));
@@ -417,18 +424,20 @@ impl Stage<'_> {
         if self.scratch.capacity() > SCRATCH_KEPT_MAX {
             self.keys.store().graveyard().discard_vec(std::mem::take(self.scratch));
         }
-        self.node.clients.put_session(session);
+        self.node.front.clients.put_session(session);
         // A fence that the command has set holds from here, not from the next turn on.
-        self.keys.hold_still(self.node.is_still(self.node.tick));
+        self.keys.hold_still(self.node.is_still(self.node.env.tick));
         result
     }
 
     fn note_master_error(&mut self, token: Token, name: &str, args: &Args<'_>, error: &ErrorReply) {
-        let Some(session) = self.node.clients.get(token).filter(|session| session.is_master) else {
+        let Some(session) = self.node.front.clients.get(token).filter(|session| session.is_master)
+        else {
             return;
         };
         let is_of_file = session.plays_file;
-        self.node.note_master_error(self.keys, is_of_file, name, args, error);
+        let (parts, mut around) = self.node.split(self.keys);
+        parts.follower.note_master_error(&mut around, is_of_file, name, args, error);
     }
 
     /// Refuses a command before it runs; a transaction that is being queued is doomed by it.
@@ -446,23 +455,27 @@ impl Stage<'_> {
         );
         self.note_master_error(token, &name, args, error);
         if let Some(spec) = spec {
-            self.node.counters.reject(spec.id);
+            self.node.env.counters.reject(spec.id);
             self.end_caching(token, spec);
             if spec.name == "exec" {
                 return self.abort(token, spec, args, error);
             }
         }
         count_error(self.node, error);
-        if let Some(session) = self.node.clients.get_mut(token)
+        if let Some(session) = self.node.front.clients.get_mut(token)
             && let Some(transaction) = &mut session.transaction
         {
             transaction.is_doomed = true;
         }
         self.answer(token, |reply| reply.error(error));
-        if self.node.clients.get(token).is_some_and(|session| session.is_upstream()) {
+        if self.node.front.clients.get(token).is_some_and(|session| session.is_upstream()) {
             // Nothing runs after a write at which the node has stopped following.
             self.carry_out_requests();
-            return if self.node.clients.get(token).is_some() { After::Next } else { After::Stop };
+            return if self.node.front.clients.get(token).is_some() {
+                After::Next
+            } else {
+                After::Stop
+            };
         }
         After::Next
     }
@@ -479,7 +492,7 @@ impl Stage<'_> {
         if spec.name != "exec" {
             return self.refuse(token, Some(spec), args, error);
         }
-        self.node.counters.reject(spec.id);
+        self.node.env.counters.reject(spec.id);
         self.end_transaction(token);
         count_error(self.node, error);
         self.answer(token, |reply| reply.error(error));
@@ -488,11 +501,11 @@ impl Stage<'_> {
 
     /// Ends a connection at which a web page made a browser knock: what follows in the body would be commands.
     fn cut_off(&mut self, token: Token) -> After {
-        if let Some(session) = self.node.clients.get(token) {
+        if let Some(session) = self.node.front.clients.get(token) {
             let (peer, why) = (session.peer.clone(), "a word of HTTP".to_owned());
-            self.node.web_requests.note(peer, why, monotonic_clock());
+            self.node.front.web_requests.note(peer, why, monotonic_clock());
         }
-        self.node.close(token);
+        self.node.front.close(token);
         self.carry_out_requests();
         After::Stop
     }
@@ -505,7 +518,7 @@ impl Stage<'_> {
         args: &Args<'_>,
         reason: &ErrorReply,
     ) -> After {
-        self.node.show_command_of(Shown::After, token, spec, args);
+        self.node.front.show_command_of(&mut self.node.env, Shown::After, token, spec, args);
         self.end_transaction(token);
         let reason = reason.0.strip_prefix("ERR ").unwrap_or(&reason.0);
         let text = format!("EXECABORT Transaction discarded because of: {reason}");
@@ -517,7 +530,7 @@ impl Stage<'_> {
 
     /// Forgets what a client has queued and what it watches.
     fn end_transaction(&mut self, token: Token) {
-        let Some(session) = self.node.clients.get_mut(token) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
         if let Some(transaction) = session.transaction.take() {
             self.keys.forget_queue(transaction);
         }
@@ -526,19 +539,19 @@ impl Stage<'_> {
 
     /// Writes a reply that no handler wrote.
     pub(crate) fn answer(&mut self, token: Token, write: impl FnOnce(&mut ReplyWriter<'_>)) {
-        let Some(session) = self.node.clients.get_mut(token) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
         if session.reply_mode != ReplyMode::On {
             return end_skip(session);
         }
         let protocol = session.protocol;
-        let Some(output) = self.node.net.output(token) else { return };
+        let Some(output) = self.node.front.net.output(token) else { return };
         write(&mut ReplyWriter::new(output.chunk(), protocol));
-        self.node.touch(token);
+        self.node.front.touch(token);
     }
 
     /// Runs the commands of parked clients whose keys have arrived, until none is ready.
     pub(crate) fn serve_ready(&mut self) {
-        if self.node.holds.hold_log() {
+        if self.node.env.holds.hold_log() {
             // They are looked at again in every turn.
             return;
         }
@@ -548,14 +561,17 @@ impl Stage<'_> {
                 while let Some(waiter) = self.keys.interest.next_waiting(&arrived, behind) {
                     behind = Some(waiter);
                     let (_, token) = waiter;
-                    let session = self.node.clients.get(token);
+                    let session = self.node.front.clients.get(token);
                     let blocked = session.and_then(|session| session.blocked.as_ref());
                     let Some(blocked) = blocked else { continue };
                     let awaited = blocked.on.awaited;
                     let is_served = self.keys.is_served(arrived.db, &arrived.key, awaited);
                     let sharding = self.node.sharding.as_deref();
                     let is_held = sharding.is_some_and(|it| it.holds_parked(&blocked.command));
-                    if is_served && !is_held && !self.node.migrations.postpone(&blocked.command) {
+                    if is_served
+                        && !is_held
+                        && !self.node.front.migrations.postpone(&blocked.command)
+                    {
                         self.rerun(token);
                     }
                 }
@@ -565,47 +581,47 @@ impl Stage<'_> {
 
     /// Runs the command of a parked client again; it stays parked if there is nothing to take.
     pub(crate) fn rerun(&mut self, token: Token) {
-        let Some(session) = self.node.clients.get_mut(token) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
         let Some(blocked) = session.blocked.take() else { return };
         let command = &blocked.command;
         if let Err(denial) = session.check(command.spec, &command.args()) {
             let error = deny(self.node, token, command.spec, &command.args(), denial);
             return self.deny_parked(token, blocked, &error);
         }
-        let result = self.call(token, command.spec, command.handler, &command.args());
+        let result = self.call(token, command.spec, table::handler_of(command), &command.args());
         let ended = if result.is_ok() { Ended::Replied } else { Ended::Failed };
-        let Some(session) = self.node.clients.get_mut(token) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
         session.blocked = Some(blocked);
         if let Err(Stop::Block(_)) = result {
             return;
         }
-        if let Some(Blocked { command, .. }) = self.blocking.unpark(self.keys, session) {
+        if let Some(Blocked { command, .. }) = self.node.front.blocking.unpark(self.keys, session) {
             self.account(token, command.spec, &command.args(), ended);
         }
         if let Err(Stop::Error(error)) = result {
             count_error(self.node, &error);
             self.answer(token, |reply| reply.error(&error));
         }
-        self.node.touch(token);
-        self.resumed.push(token);
+        self.node.front.touch(token);
+        self.node.front.ready.push(token);
     }
 
     /// Ends the wait of a client that in the meantime has lost the right to its command.
     fn deny_parked(&mut self, token: Token, blocked: Blocked, error: &ErrorReply) {
-        self.node.counters.reject(blocked.command.spec.id);
+        self.node.env.counters.reject(blocked.command.spec.id);
         count_error(self.node, error);
-        if let Some(session) = self.node.clients.get_mut(token) {
+        if let Some(session) = self.node.front.clients.get_mut(token) {
             session.blocked = Some(blocked);
-            self.blocking.unpark(self.keys, session);
+            self.node.front.blocking.unpark(self.keys, session);
         }
         self.answer(token, |reply| reply.error(error));
-        self.resumed.push(token);
+        self.node.front.ready.push(token);
     }
 
     /// Ends the wait of a parked client without serving it.
     pub(crate) fn end_wait(&mut self, token: Token, error: Option<&ErrorReply>) {
-        let Some(session) = self.node.clients.get_mut(token) else { return };
-        let Some(blocked) = self.blocking.unpark(self.keys, session) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
+        let Some(blocked) = self.node.front.blocking.unpark(self.keys, session) else { return };
         let (unserved, ended) = match error {
             Some(error) => (Unserved::Error(error.clone()), Ended::Failed),
             None => (Unserved::timeout(&blocked.on, self.node, self.keys), Ended::Replied),
@@ -613,81 +629,49 @@ impl Stage<'_> {
         count_call(self.node, blocked.command.spec, ended);
         error.into_iter().for_each(|error| count_error(self.node, error));
         self.answer(token, |reply| unserved.write(reply));
-        self.resumed.push(token);
+        self.node.front.ready.push(token);
     }
 
     /// What commands, or the end of a checkpoint, have asked to be done to clients.
     pub(crate) fn carry_out_requests(&mut self) {
-        for request in std::mem::take(&mut self.node.requests) {
+        for request in std::mem::take(&mut self.node.front.requests) {
             // While a script runs, connections are closed, but not its own; everything else waits for its end.
             let is_later = match &request {
-                Request::Close(token) => self.node.clients.get(*token).is_none(),
+                Request::Close(token) => self.node.front.clients.get(*token).is_none(),
                 _ => true,
             };
             if is_later && self.is_aside() {
-                self.node.requests.push(request);
+                self.node.front.requests.push(request);
                 continue;
             }
             match request {
-                Request::Close(token) => {
-                    self.node.net.close(token);
-                    self.forget(token);
-                }
+                Request::Close(token) => self.node.front.disconnect(self.keys, token),
                 Request::Attach(token, ask) => {
-                    self.forget(token);
-                    let mut replication =
-                        self.node.replication.take().expect("only then a replica asks");
-                    replication.attach(self.node, self.keys, token, *ask);
-                    self.node.replication = Some(replication);
+                    self.node.front.forget(self.keys, token);
+                    let (parts, mut around) = self.node.split(self.keys);
+                    let replication = parts.replication.expect("only then a replica asks");
+                    replication.attach(&mut around, token, *ask);
                 }
                 Request::Give(token, request) => {
-                    self.forget(token);
-                    self.node.give_slots(self.keys, token, &request);
+                    self.node.front.forget(self.keys, token);
+                    let (parts, mut around) = self.node.split(self.keys);
+                    parts.moves.give_slots(
+                        &mut around,
+                        parts.replication.as_deref(),
+                        token,
+                        &request,
+                    );
                 }
                 Request::Unblock { token, error } => self.end_wait(token, error.as_ref()),
                 Request::Rerun(token) => self.rerun(token),
                 Request::UnblockAll(error) => {
-                    for token in self.blocking.parked().collect::<Vec<Token>>() {
+                    for token in self.node.front.blocking.parked().collect::<Vec<Token>>() {
                         self.end_wait(token, Some(&error));
                     }
                 }
             }
         }
     }
-
-    /// Drops a client whose connection is gone.
-    pub(crate) fn forget(&mut self, token: Token) {
-        self.retire(token);
-        let gone = self.node.clients.remove(token);
-        if let Some(transaction) = gone.and_then(|session| session.transaction) {
-            self.keys.forget_queue(transaction);
-        }
-    }
-
-    /// Ends what a client is interested in. One that only waits until its last replies have left stays among
-    /// the clients: it counts, its output is bounded, and it is closed together with the others.
-    pub(crate) fn retire(&mut self, token: Token) {
-        let Some(mut session) = self.node.clients.take_session(token) else { return };
-        retire(&mut session, self.node, self.blocking, self.keys);
-        self.node.clients.put_session(session);
-    }
-}
-
-/// As [`Stage::retire`], of a session that is not among the clients: its command runs.
-pub(crate) fn retire(
-    session: &mut Session,
-    node: &mut Node,
-    blocking: &mut Blocking,
-    keys: &mut Keyspace,
-) {
-    node.pubsub.unsubscribe_all(session);
-    node.tracking.disable(session);
-    if std::mem::take(&mut session.is_monitor) {
-        node.monitors.retain(|monitor| *monitor != session.token);
-    }
-    blocking.unpark(keys, session);
-    keys.unwatch(session);
-    node.follow_trackers(keys);
 }
 
 /// Notes that the user of a client may not run this; what the client is told.
@@ -698,11 +682,11 @@ pub(crate) fn deny(
     args: &Args<'_>,
     denial: Denial,
 ) -> ErrorReply {
-    let mut session = node.clients.take_session(token).expect("looked up by the caller");
+    let mut session = node.front.clients.take_session(token).expect("looked up by the caller");
     session.last_command = Some(spec);
-    node.note_denial(&session, session.context(), denial, spec, args);
+    node.front.note_denial(&node.env, &session, session.context(), denial, spec, args);
     let text = denial.text(&session.user, spec);
-    node.clients.put_session(session);
+    node.front.clients.put_session(session);
     format!("NOPERM {text}").into()
 }
 
@@ -718,10 +702,10 @@ fn end_skip(session: &mut Session) {
 #[inline]
 pub(crate) fn count_call(node: &mut Node, spec: &CommandSpec, ended: Ended) -> Duration {
     let tick = monotonic_clock();
-    let took = tick.since(node.tick);
-    node.tick = tick;
+    let took = tick.since(node.env.tick);
+    node.env.tick = tick;
     let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-    node.counters.record(spec.id, ns, ended, node.limits.latency_tracking);
+    node.env.counters.record(spec.id, ns, ended, node.env.limits.latency_tracking);
     took
 }
 
@@ -746,28 +730,25 @@ pub(crate) fn note_slow(
     args: &Args<'_>,
     took: Duration,
 ) {
-    let is_slow = |bound: Option<Duration>| bound.is_some_and(|bound| took >= bound);
-    if is_slow(node.limits.latency_threshold) {
-        let is_fast = spec.has(Flag::Fast);
-        let event = if is_fast { latency::FAST_COMMAND } else { latency::COMMAND };
-        node.latency.note(event, node.clock.unix_seconds(), took);
-    }
-    if is_slow(node.limits.slowlog_slower_than) && !spec.has(Flag::SkipSlowlog) {
+    let event = if spec.has(Flag::Fast) { latency::FAST_COMMAND } else { latency::COMMAND };
+    node.env.note_latency(event, took);
+    let is_slow = node.env.limits.slowlog_slower_than.is_some_and(|bound| took >= bound);
+    if is_slow && !spec.has(Flag::SkipSlowlog) {
         let entry = slowlog::Entry {
             id: 0,
-            unix_seconds: node.clock.unix_seconds(),
+            unix_seconds: node.env.clock.unix_seconds(),
             micros: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
             args: slowlog::trimmed(spec, args),
             address: caller.address,
             client_name: caller.name,
         };
-        node.slowlog.push(entry, node.config.settings().slowlog_max_len);
+        node.env.slowlog.push(entry, node.env.config.settings().slowlog_max_len);
     }
 }
 
 /// Counts an error reply, unless the command says that it was.
 pub(crate) fn count_error(node: &mut Node, error: &ErrorReply) {
     if !std::mem::take(&mut node.is_error_counted) {
-        node.counters.error(&error.0);
+        node.env.counters.error(&error.0);
     }
 }

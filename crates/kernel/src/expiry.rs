@@ -47,19 +47,20 @@ impl Executor {
     /// A beat has come.
     pub(crate) fn begin_expiry_cycle(&mut self) {
         if let Some(log) = self.keys.log() {
-            self.node.clock.keep_lead(log.log().directory());
+            self.node.env.clock.keep_lead(log.log().directory());
         }
-        if self.keys.is_replica() && self.node.is_active_expire_on {
+        if self.keys.is_replica() && self.node.env.is_active_expire_on {
             self.keys.expire_own();
         }
         let percent = CYCLE_PERCENT + CYCLE_PERCENT_PER_EFFORT * self.effort();
-        self.expiry.left = Duration::from_secs(1) / self.node.limits.hz.max(1) * percent / 100;
+        self.expiry.left = Duration::from_secs(1) / self.node.env.limits.hz.max(1) * percent / 100;
     }
 
     /// The turn's share of the running cycle.
     pub(crate) fn expire(&mut self) {
-        let is_allowed =
-            self.node.is_active_expire_on && !self.node.is_loading && self.keys.may_clean_up();
+        let is_allowed = self.node.env.is_active_expire_on
+            && !self.node.env.is_loading
+            && self.keys.may_clean_up();
         if !is_allowed {
             self.expiry.left = Duration::ZERO;
         }
@@ -80,22 +81,19 @@ impl Executor {
                 break true;
             }
         };
-        if self.node.limits.latency_threshold.is_some_and(|bound| spent >= bound) {
-            let at = self.node.clock.unix_seconds();
-            self.node.latency.note(latency::EXPIRE_CYCLE, at, spent);
-        }
+        self.node.env.note_latency(latency::EXPIRE_CYCLE, spent);
         if is_over {
             self.expiry.left = Duration::ZERO;
         } else {
             self.expiry.left = self.expiry.left.saturating_sub(spent);
-            self.node.counters.expired_time_cap_reached += u64::from(!self.expiry.is_running());
+            self.node.env.counters.expired_time_cap_reached += u64::from(!self.expiry.is_running());
         }
     }
 
     /// A slice of the keys; whether another is worth its time.
     fn expire_keys(&mut self, budget: usize) -> bool {
         let slice = self.keys.expire_slice(budget);
-        let counters = &mut self.node.counters;
+        let counters = &mut self.node.env.counters;
         if slice.examined > 0 {
             let percent = 100.0 * slice.due as f64 / slice.examined as f64;
             counters.expired_stale_percent +=
@@ -112,6 +110,6 @@ impl Executor {
 
     /// Steps of `active-expire-effort` above the least.
     fn effort(&self) -> u32 {
-        self.node.config.settings().active_expire_effort.saturating_sub(1)
+        self.node.env.config.settings().active_expire_effort.saturating_sub(1)
     }
 }

@@ -1,10 +1,15 @@
-//! The function of a command, and a command that is kept for later: queued by MULTI, or parked until a key arrives.
+//! The function of a command, and the context in which the function runs.
 
-use catalog::{Args, CommandSpec};
-use wire::resp::request::Span;
+use catalog::{Args, CommandSpec, Flag};
+use wire::resp::reply::ReplyWriter;
 
-use crate::node::{NodeTurn, Turn};
+use crate::client::Session;
+use crate::input::Input;
+use crate::keyspace::Keyspace;
+use crate::monitor::Shown;
+use crate::node::Node;
 use crate::stop::CmdResult;
+use crate::tracking::Current;
 
 /// The function behind a command name.
 #[derive(Clone, Copy, Debug)]
@@ -18,56 +23,56 @@ pub enum Handler {
 /// What one command file binds: `("get", ...)`, `("client|list", ...)`.
 pub(crate) type Binding = (&'static str, Handler);
 
-/// A command with its own copy of the arguments.
-#[derive(Clone, Debug)]
-pub struct Queued {
-    pub spec: &'static CommandSpec,
-    pub handler: Handler,
-    buffer: Box<[u8]>,
-    spans: Box<[Span]>,
+/// The context of a command. The fields are separate so that a value can be borrowed from
+/// `keys` while it is written to `reply`.
+#[derive(Debug)]
+pub struct Turn<'a> {
+    pub keys: &'a mut Keyspace,
+    pub reply: ReplyWriter<'a>,
+    pub session: &'a mut Session,
 }
 
-impl Queued {
-    pub fn new(spec: &'static CommandSpec, handler: Handler, args: &Args<'_>) -> Queued {
-        Queued::copy(spec, handler, args.iter_from(0))
-    }
-
-    /// The command with other arguments, its name included.
-    pub(crate) fn of_words(
-        spec: &'static CommandSpec,
-        handler: Handler,
-        words: &[Vec<u8>],
-    ) -> Queued {
-        Queued::copy(spec, handler, words.iter().map(Vec::as_slice))
-    }
-
-    fn copy<'w>(
-        spec: &'static CommandSpec,
-        handler: Handler,
-        words: impl Iterator<Item = &'w [u8]> + Clone,
-    ) -> Queued {
-        let length = words.clone().map(<[u8]>::len).sum();
-        let mut buffer = Vec::with_capacity(length);
-        let spans = words.map(|arg| {
-            let start = buffer.len();
-            buffer.extend_from_slice(arg);
-            Span { start, length: arg.len() }
-        });
-        let spans = spans.collect();
-        Queued { spec, handler, buffer: buffer.into_boxed_slice(), spans }
-    }
-
-    pub fn args(&self) -> Args<'_> {
-        Args::new(&self.buffer, &self.spans)
-    }
-
-    /// Memory held by the arguments (bytes).
-    pub fn bytes(&self) -> usize {
-        self.buffer.len() + size_of_val(&*self.spans)
-    }
+/// The context of a command that needs the node.
+#[derive(Debug)]
+pub struct NodeTurn<'a> {
+    pub turn: Turn<'a>,
+    pub node: &'a mut Node,
+    /// What other clients have sent, and is parsed already: for a command that lasts, as others are served meanwhile.
+    pub(crate) later: &'a mut [Input],
 }
 
-/// Commands that do not write by themselves, but may cause something that replicas are to see.
-pub(crate) fn may_replicate(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "publish" | "spublish" | "pfcount" | "eval" | "evalsha" | "fcall")
+impl NodeTurn<'_> {
+    /// Every client, the running one included.
+    pub fn sessions(&self) -> impl Iterator<Item = &Session> {
+        self.node.front.clients.iter().chain([&*self.turn.session])
+    }
+
+    /// Whether clients may not write because this node follows another one.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.turn.keys.is_replica() && self.node.env.config.settings().replica_read_only
+    }
+
+    /// Notifies other clients of the changes that the running command has made so far.
+    pub(crate) fn tell_news(&mut self) {
+        if self.turn.keys.has_news() {
+            self.node.front.tell_news(
+                &mut self.node.env,
+                Current::running(self.turn.session),
+                self.turn.keys,
+            );
+        }
+    }
+
+    /// Shows a command inside a transaction to the clients that monitor.
+    #[inline]
+    pub(crate) fn show(&mut self, when: Shown, spec: &CommandSpec, args: &Args<'_>) {
+        self.node.front.show_command(&mut self.node.env, when, self.turn.session, spec, args);
+    }
+
+    /// Remembers the keys that a command inside a transaction or script has just read.
+    pub(crate) fn remember_read(&mut self, spec: &CommandSpec, args: &Args<'_>) {
+        if self.node.front.tracking.is_on() && spec.has(Flag::Readonly) {
+            self.node.front.tracking.remember(self.turn.session, spec, args);
+        }
+    }
 }

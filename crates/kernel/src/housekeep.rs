@@ -6,7 +6,6 @@ use base::UnixMs;
 use net::Token;
 use tracing::warn;
 
-use crate::blocking::Blocking;
 use crate::client::Session;
 use crate::client_list;
 use crate::clock::monotonic_clock;
@@ -39,18 +38,18 @@ impl Housekeeper {
         if now < self.next_beat && self.next_beat.0 - now.0 <= 1000 {
             return false;
         }
-        self.next_beat = now.plus_ms(1000 / u64::from(node.limits.hz.max(1)));
+        self.next_beat = now.plus_ms(1000 / u64::from(node.env.limits.hz.max(1)));
         true
     }
 
     /// How long the executor may wait when no socket has anything.
-    pub(crate) fn time_to_next(&self, node: &Node, blocking: &Blocking, now: UnixMs) -> Duration {
-        let pause_end = node.holds.pause.map(|pause| pause.until);
-        let deadlines = blocking.earliest_deadline().into_iter().chain(pause_end);
+    pub(crate) fn time_to_next(&self, node: &Node, now: UnixMs) -> Duration {
+        let pause_end = node.env.holds.pause.map(|pause| pause.until);
+        let deadlines = node.front.blocking.earliest_deadline().into_iter().chain(pause_end);
         let earliest = deadlines.fold(self.next_beat, UnixMs::min);
         // A clock that was set back must not stop the beat.
         let time = Duration::from_millis(earliest.0.saturating_sub(now.0).min(1000));
-        let hold_end = node.holds.earliest_end().map(|until| until.since(monotonic_clock()));
+        let hold_end = node.env.holds.earliest_end().map(|until| until.since(monotonic_clock()));
         hold_end.map_or(time, |left| left.min(time))
     }
 }
@@ -58,8 +57,8 @@ impl Housekeeper {
 impl Executor {
     /// The beat's share of the clients: closes idle ones, gives memory of silent ones back.
     pub(crate) fn look_after_clients(&mut self) {
-        let places = self.node.clients.places();
-        let hz = usize::try_from(self.node.limits.hz.max(1)).expect("hz is small");
+        let places = self.node.front.clients.places();
+        let hz = usize::try_from(self.node.env.limits.hz.max(1)).expect("hz is small");
         for _ in 0..(places / hz).max(CLIENTS_PER_BEAT_MIN).min(places) {
             if self.housekeeper.next_place >= places {
                 self.housekeeper.next_place = 0;
@@ -68,18 +67,17 @@ impl Executor {
             }
             let place = self.housekeeper.next_place;
             self.housekeeper.next_place += 1;
-            let Some(session) = self.node.clients.at(place) else { continue };
+            let Some(session) = self.node.front.clients.at(place) else { continue };
             let token = session.token;
             if !session.is_internal {
-                let bytes = client_list::memory_bytes(session, &self.node.net) as u64;
+                let bytes = client_list::memory_bytes(session, &self.node.front.net) as u64;
                 self.housekeeper.walked_bytes += bytes;
             }
-            let silent_ms = self.node.now.0.saturating_sub(session.active_at.0);
-            if is_idle(session, silent_ms, self.node.limits.timeout) || self.is_stuck(token) {
-                self.node.net.close(token);
-                self.stage(|stage| stage.forget(token));
+            let silent_ms = self.node.env.now.0.saturating_sub(session.active_at.0);
+            if is_idle(session, silent_ms, self.node.env.limits.timeout) || self.is_stuck(token) {
+                self.node.front.disconnect(&mut self.keys, token);
             } else if silent_ms >= TRIM_AFTER_MS {
-                self.node.net.trim(token);
+                self.node.front.net.trim(token);
             }
             self.bound_output(token);
         }
@@ -87,10 +85,11 @@ impl Executor {
 
     /// Whether a client that is leaving takes its last replies no more.
     fn is_stuck(&mut self, token: Token) -> bool {
-        let now = self.node.now;
-        let is_leaving = self.node.clients.get(token).is_some_and(|session| session.is_leaving());
-        let pending = self.node.net.output_pending(token);
-        let Some(client) = self.node.clients.client(token).filter(|_| is_leaving) else {
+        let now = self.node.env.now;
+        let is_leaving =
+            self.node.front.clients.get(token).is_some_and(|session| session.is_leaving());
+        let pending = self.node.front.net.output_pending(token);
+        let Some(client) = self.node.front.clients.client(token).filter(|_| is_leaving) else {
             return false;
         };
         let (left, since) = *client.leaving.get_or_insert((pending, now));
@@ -103,34 +102,35 @@ impl Executor {
 
     /// Notes what a client uses now, when `maxmemory-clients` wants to know.
     pub(crate) fn measure(&mut self, token: Token) {
-        if self.node.config.settings().maxmemory_clients == 0 {
+        if self.node.env.config.settings().maxmemory_clients == 0 {
             return;
         }
-        let Some(session) = self.node.clients.get(token).filter(|session| !session.is_proxied)
+        let Some(session) =
+            self.node.front.clients.get(token).filter(|session| !session.is_proxied)
         else {
             return;
         };
-        let bytes = client_list::memory_bytes(session, &self.node.net) as u64;
-        self.node.clients.note_bytes(token, bytes);
+        let bytes = client_list::memory_bytes(session, &self.node.front.net) as u64;
+        self.node.front.clients.note_bytes(token, bytes);
     }
 
     /// Closes clients if those that have been measured exceed `maxmemory-clients`.
     pub(crate) fn bound_measured(&mut self) {
-        let bound = self.node.config.settings().maxmemory_clients;
-        let is_due = self.node.clients.is_measure_due();
-        if bound > 0 && (is_due || self.node.clients.noted_bytes() > bound) {
+        let bound = self.node.env.config.settings().maxmemory_clients;
+        let is_due = self.node.front.clients.is_measure_due();
+        if bound > 0 && (is_due || self.node.front.clients.noted_bytes() > bound) {
             self.bound_clients();
         }
     }
 
     /// `maxmemory-clients`: closes the clients that use most, until the others fit.
     pub(crate) fn bound_clients(&mut self) {
-        let bound = self.node.config.settings().maxmemory_clients;
+        let bound = self.node.env.config.settings().maxmemory_clients;
         if bound == 0 {
             return;
         }
-        let net = &self.node.net;
-        let measured: Vec<(u64, Token, bool)> = (self.node.clients.iter())
+        let net = &self.node.front.net;
+        let measured: Vec<(u64, Token, bool)> = (self.node.front.clients.iter())
             .filter(|session| !session.is_proxied)
             .map(|session| {
                 let bytes = client_list::memory_bytes(session, net) as u64;
@@ -143,44 +143,47 @@ impl Executor {
             })
             .collect();
         for (bytes, token, _) in &measured {
-            self.node.clients.note_bytes(*token, *bytes);
+            self.node.front.clients.note_bytes(*token, *bytes);
         }
         let mut largest: Vec<(u64, Token)> =
             measured.into_iter().filter(|(.., may_go)| *may_go).map(|(b, t, _)| (b, t)).collect();
         largest.sort_unstable();
-        while self.node.clients.noted_bytes() > bound
+        while self.node.front.clients.noted_bytes() > bound
             && let Some((bytes, token)) = largest.pop()
         {
             warn!(bytes, "client closed: all clients together exceed maxmemory-clients");
-            self.node.counters.evicted_clients += 1;
-            self.node.net.close(token);
-            self.stage(|stage| stage.forget(token));
+            self.node.env.counters.evicted_clients += 1;
+            self.node.front.disconnect(&mut self.keys, token);
         }
-        let beyond = self.node.clients.noted_bytes().saturating_sub(bound);
+        let beyond = self.node.front.clients.noted_bytes().saturating_sub(bound);
         self.node.eviction.clients_that_stay = beyond;
     }
 
     /// Closes a client that does not take its replies fast enough.
     pub(crate) fn bound_output(&mut self, token: Token) {
-        let mut pending = self.node.net.output_pending(token) as u64;
-        let now = self.node.now;
-        let Some(session) = self.node.clients.get(token) else { return };
+        let mut pending = self.node.front.net.output_pending(token) as u64;
+        let now = self.node.env.now;
+        let Some(session) = self.node.front.clients.get(token) else { return };
         let limit = if session.is_internal || session.is_proxied {
             OutputLimit::NONE
         } else if let Some(replica) = session.downstream.as_deref().filter(|d| d.is_replica()) {
             // What waits in the backlog waits for this client. What would be kept without it costs nothing.
             pending += self.keys.stream().offset().saturating_sub(replica.sent);
-            self.node.limits.output_replica.at_least(self.node.config.settings().repl_backlog_size)
+            self.node
+                .env
+                .limits
+                .output_replica
+                .at_least(self.node.env.config.settings().repl_backlog_size)
         } else if session.is_authenticated {
             let is_subscribed = session.is_subscribed();
-            let unsent = self.node.net.output_pending(token);
+            let unsent = self.node.front.net.output_pending(token);
             pending = client_list::counted_output(unsent, is_subscribed);
-            self.node.limits.output(is_subscribed)
+            self.node.env.limits.output(is_subscribed)
         } else {
             OutputLimit::STRANGER
         };
         let id = session.id;
-        let Some(client) = self.node.clients.client(token) else { return };
+        let Some(client) = self.node.front.clients.client(token) else { return };
         let is_over = |bound: u64| bound > 0 && pending > bound;
         if !is_over(limit.soft_bytes) {
             client.over_soft_limit_since = None;
@@ -194,9 +197,8 @@ impl Executor {
         let is_soft_over = is_over(limit.soft_bytes) && is_over_for > limit.soft_for;
         if is_over(limit.hard_bytes) || is_soft_over {
             warn!(client = id.0, pending, "client closed: it does not read its replies");
-            self.node.counters.output_limit_closed += 1;
-            self.node.net.close(token);
-            self.stage(|stage| stage.forget(token));
+            self.node.env.counters.output_limit_closed += 1;
+            self.node.front.disconnect(&mut self.keys, token);
         }
     }
 }

@@ -22,7 +22,9 @@ use protocol::parameters::known_name;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::client::Session;
-use crate::node::{Node, NodeTurn, Request};
+use crate::frontend::Request;
+use crate::handler::NodeTurn;
+use crate::node::Node;
 use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 
 /// How long a client waits for the config servers, ms: an election takes a second, and a proposal may take three.
@@ -91,7 +93,7 @@ impl Node {
     pub(crate) fn wish(&self) -> Option<ChangeRequest> {
         let waits = |waiting: &&Waiting| {
             waiting.reply.is_none()
-                || is_waiting(self.clients.get(waiting.client), waiting.wish.number)
+                || is_waiting(self.front.clients.get(waiting.client), waiting.wish.number)
         };
         self.instance.as_ref()?.wishes.iter().find(waits).map(|waiting| waiting.wish.clone())
     }
@@ -109,11 +111,12 @@ impl Node {
         if let Some(held) = instance.held.get_mut(&number) {
             held.outcome = Some(error.take().map_or(Ok(()), Err));
         }
-        if is_waiting(self.clients.get(client), number)
-            && let Some(blocked) = self.clients.get_mut(client).and_then(|it| it.blocked.as_mut())
+        if is_waiting(self.front.clients.get(client), number)
+            && let Some(blocked) =
+                self.front.clients.get_mut(client).and_then(|it| it.blocked.as_mut())
         {
             blocked.on.on_timeout = reply.unwrap_or(blocked.on.on_timeout);
-            self.requests.push(Request::Unblock { token: client, error });
+            self.front.requests.push(Request::Unblock { token: client, error });
         }
         is_void
     }
@@ -195,7 +198,7 @@ pub(crate) fn end_transaction(cx: &mut NodeTurn<'_>, begin: usize) -> CmdResult 
 
 fn wait_for(cx: &mut NodeTurn<'_>, wish: ChangeRequest, reply: Option<TimeoutReply>) -> BlockOn {
     let client = cx.turn.session.token;
-    let clients = &cx.node.clients;
+    let clients = &cx.node.front.clients;
     let instance = cx.node.instance.as_mut().expect("only the node of an instance asks");
     instance.wishes_made += 1;
     let number = instance.wishes_made;
@@ -208,7 +211,7 @@ fn wait_for(cx: &mut NodeTurn<'_>, wish: ChangeRequest, reply: Option<TimeoutRep
     BlockOn {
         keys: Vec::new(),
         awaited: Awaited::List,
-        deadline: Some(cx.node.now.plus_ms(WISH_MS)),
+        deadline: Some(cx.node.env.now.plus_ms(WISH_MS)),
         on_timeout: TimeoutReply::Unsettled { number },
         again: None,
     }

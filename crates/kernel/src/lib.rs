@@ -8,9 +8,8 @@
 //!        +------------- output <--- barrier <-----+
 //! ```
 //!
-//! Layers, each of which imports from those before it only (`cargo xtask tidy`):
-//! settings, keyspace, node (clients, images, links), commands, turn, process. What the executor does for a module in a
-//! turn is in that module's `turn.rs`.
+//! `layers.txt` lists the layers of the crate; a module imports only from its own layer and lower ones. [`node`] shows the parts of
+//! a node.
 //!
 //! Invariants
 //! - One thread, the executor, owns keys, clients and everything else in a [`node::Node`].
@@ -24,6 +23,7 @@ mod barrier;
 mod batch;
 pub mod blocking;
 pub mod boot;
+mod bus;
 pub mod client;
 mod client_list;
 mod clock;
@@ -33,10 +33,14 @@ mod cuts;
 mod defrag;
 mod departure;
 mod disk;
+pub mod environment;
 mod eviction;
 mod execute;
 mod expiry;
+pub mod facts;
+pub mod frontend;
 pub mod handler;
+pub mod holds;
 mod housekeep;
 pub mod info;
 mod input;
@@ -57,6 +61,7 @@ mod oom;
 mod pacer;
 pub mod persist;
 pub mod pubsub;
+pub mod queued;
 mod refusals;
 mod removals;
 pub mod replicate;
@@ -67,9 +72,11 @@ pub mod slowlog;
 pub mod stats;
 pub mod stop;
 pub mod stopper;
+mod surroundings;
 mod top_keys;
 pub mod tracking;
 pub mod turn;
+mod unserved;
 pub mod users;
 
 /// The version of Redis whose behaviour clients may rely on.

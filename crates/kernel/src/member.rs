@@ -24,12 +24,13 @@ use tracing::{info, warn};
 use trust::Credentials;
 
 use crate::boot;
+use crate::clock::monotonic_clock;
 use crate::config::file::Directive;
 use crate::config::{Config, DirectiveError};
 use crate::refusals::Refusals;
 use crate::replicate::Replication;
 use crate::stopper::Stopper;
-use crate::turn::{Executor, monotonic_clock};
+use crate::turn::Executor;
 
 /// Where the log lies in the directory of a node.
 const LOG_DIRECTORY: &str = "binlog";
@@ -150,13 +151,13 @@ impl Member {
         boot::provide_descriptors(config.settings().maxclients.saturating_add(links))?;
         let mut executor = Executor::start(config)?;
         let node = &mut executor.node;
-        node.guard();
+        node.front.guard();
         let failed = |error| MemberError::Listen { address: listen, error };
         let mut refused = Refusals::new("no secure connection");
         let on_refusal = move |peer, why| refused.note(peer, why, monotonic_clock());
-        let opened = NodeListener::open(listen, &identity, &mut node.net, on_refusal);
+        let opened = NodeListener::open(listen, &identity, &mut node.front.net, on_refusal);
         let (listener, address) = opened.map_err(failed)?;
-        let link_socket = open_link_socket(dir, &mut node.net).inspect_err(|error| {
+        let link_socket = open_link_socket(dir, &mut node.front.net).inspect_err(|error| {
             info!(%error, "no socket for proxies of this host: they use the node address");
         });
         if let Some(credentials) = &identity.credentials {
@@ -174,7 +175,7 @@ impl Member {
             epoch = %directory.epoch(),
             "waiting for an order"
         );
-        let wake = node.net.wake_handle();
+        let wake = node.front.net.wake_handle();
         // Nothing may change by itself before a role says so.
         executor.keys.set_replica(true);
         let mut replication =
@@ -209,7 +210,7 @@ impl Member {
 
     fn serve(&mut self) -> Result<(), MemberError> {
         let executor = &mut self.executor;
-        while executor.node.shutdown.is_none() && !self.stopper.is_wanted() {
+        while !executor.node.departure.is_due && !self.stopper.is_wanted() {
             executor.turn()?;
             executor.adopt()?;
             let replication = executor.node.replication.as_ref();
@@ -217,7 +218,7 @@ impl Member {
                 return Err(MemberError::DataLost { why: why.to_owned() });
             }
             let log = executor.keys.log().map(binlog::Appender::log);
-            executor.node.facts.persistence.log_failed = log.is_some_and(|log| !log.is_sound());
+            executor.node.env.facts.log_failed = log.is_some_and(|log| !log.is_sound());
         }
         info!("stopping");
         Ok(())

@@ -13,7 +13,9 @@ use binlog::Appender;
 use store::memory;
 
 use crate::clock::{awake_clock, monotonic_clock};
-use crate::node::{Node, NodeTurn};
+use crate::eviction;
+use crate::handler::NodeTurn;
+use crate::node::Node;
 use crate::replicate::Replication;
 
 /// A metric and its value.
@@ -42,7 +44,7 @@ impl Node {
     /// Counts what the threads of replicas have sent since the last call.
     pub(crate) fn count_sent(&mut self) {
         let sent = self.replication.as_deref().map_or(0, Replication::take_sent);
-        self.counters.repl_bytes_out += sent;
+        self.env.counters.repl_bytes_out += sent;
     }
 }
 
@@ -56,7 +58,7 @@ pub(crate) fn figures(cx: &mut NodeTurn<'_>) -> Figures {
     for (name, value) in lasting(cx).into_iter().chain(present(cx)) {
         figures.put(name, value);
     }
-    for (class, durations) in Class::ALL.into_iter().zip(&cx.node.counters.latencies) {
+    for (class, durations) in Class::ALL.into_iter().zip(&cx.node.env.counters.latencies) {
         figures.put_durations(class.latency(), durations);
     }
     figures
@@ -65,7 +67,7 @@ pub(crate) fn figures(cx: &mut NodeTurn<'_>) -> Figures {
 /// CONFIG RESETSTAT: what INFO shows counts from 0 again, and what is told here goes on.
 pub(crate) fn reset_counters(cx: &mut NodeTurn<'_>) {
     let before = resettable(cx);
-    cx.node.counters.reset();
+    cx.node.env.counters.reset();
     cx.turn.keys.reset_tally();
     let after = resettable(cx);
     let taken = before.iter().zip(&after).map(|((_, before), (_, after))| before - after);
@@ -73,7 +75,7 @@ pub(crate) fn reset_counters(cx: &mut NodeTurn<'_>) {
 }
 
 fn resettable(cx: &NodeTurn<'_>) -> [Figure; RESETTABLE] {
-    let (stats, tally) = (&cx.node.counters, cx.turn.keys.tally());
+    let (stats, tally) = (&cx.node.env.counters, cx.turn.keys.tally());
     let [read, write, other] = stats.calls_by_class();
     [
         (Class::Read.commands(), read),
@@ -101,38 +103,45 @@ fn lasting(cx: &NodeTurn<'_>) -> [Figure; 5] {
     let node = &*cx.node;
     let lived = monotonic_clock().0.saturating_sub(node.metrics.began.0);
     [
-        ("slow_commands", node.slowlog.total()),
-        ("authentication_failures", node.acl.log.denials().auth),
+        ("slow_commands", node.env.slowlog.total()),
+        ("authentication_failures", node.front.acl.log.denials().auth),
         ("ops", cx.turn.keys.logged_ops()),
-        ("executor_busy_us", lived.saturating_sub(node.counters.waited_ns) / 1000),
-        ("executor_idle_us", node.counters.waited_ns / 1000),
+        ("executor_busy_us", lived.saturating_sub(node.env.counters.waited_ns) / 1000),
+        ("executor_idle_us", node.env.counters.waited_ns / 1000),
     ]
 }
 
 /// What is so now.
 fn present(cx: &NodeTurn<'_>) -> [Figure; 13] {
     let (node, keys) = (&*cx.node, &*cx.turn.keys);
-    let (clients, store) = (&node.clients, keys.store());
+    let (clients, store) = (&node.front.clients, keys.store());
     let volatile: usize = (0..store.databases()).map(|db| store.db(db).volatile_len()).sum();
     let replication = node.replication.as_deref();
     let (lag_ops, lag_ms) = replication.map_or((0, 0), |role| role.lag(keys, monotonic_clock()));
     let log = keys.log().map(Appender::log);
     let checkpoints = log.as_ref().map(|log| log.manifest().checkpoints).unwrap_or_default();
     let checkpoint_bytes: u64 = checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
-    let waits_ms = log.map_or(0, |log| node.disk.waits_ms(awake_clock(), log.policy()));
+    let waits_ms = log.map_or(0, |log| node.env.disk.waits_ms(awake_clock(), log.policy()));
     [
         ("clients", clients.count().saturating_sub(clients.peers()) as u64),
-        ("clients_limit", node.limits.maxclients as u64),
-        ("clients_blocked", cx.blocking.count() as u64),
+        ("clients_limit", node.env.limits.maxclients as u64),
+        ("clients_blocked", node.front.blocking.count() as u64),
         ("clients_memory_bytes", node.metrics.clients_bytes),
         ("keys", store.len() as u64),
         ("keys_with_expiry", volatile as u64),
-        ("memory_used_bytes", memory::used_bytes().saturating_sub(node.not_counted(keys))),
-        ("memory_limit_bytes", node.limits.maxmemory),
+        (
+            "memory_used_bytes",
+            memory::used_bytes().saturating_sub(eviction::not_counted(
+                &node.env,
+                &node.front,
+                keys,
+            )),
+        ),
+        ("memory_limit_bytes", node.env.limits.maxmemory),
         ("is_master", u64::from(replication.is_some_and(Replication::is_master))),
         ("replica_lag_ops", lag_ops),
         ("replica_lag_ms", lag_ms),
-        ("log_bytes", node.facts.persistence.log_bytes + checkpoint_bytes),
+        ("log_bytes", node.checkpointer.facts.log_bytes + checkpoint_bytes),
         ("log_waits_ms", waits_ms),
     ]
 }

@@ -11,8 +11,6 @@
 //! - What has arrived is deleted even if the client is gone by then.
 //! - Nothing is deleted after a change of roles: the data may be another.
 
-mod turn;
-
 use std::io;
 use std::thread;
 
@@ -23,8 +21,8 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
-use crate::handler::{Queued, may_replicate};
 use crate::keyspace::Keyspace;
+use crate::queued::{Queued, may_replicate};
 
 /// Each has a thread that mostly waits.
 const MIGRATIONS_MAX: usize = 64;
@@ -70,9 +68,9 @@ struct Migration {
 pub(crate) struct Migrations {
     all: Vec<Migration>,
     /// One has ended: what was held for its keys may go on.
-    has_ended: bool,
+    pub(crate) has_ended: bool,
     /// A parked command (BLMOVE) was not served because of a key that is on its way.
-    has_postponed: bool,
+    pub(crate) has_postponed: bool,
 }
 
 /// Does `work` on a thread, and wakes the executor when it is done.
@@ -134,7 +132,7 @@ impl Migrations {
     }
 
     /// Clients whose threads are done.
-    fn poll(&mut self) -> Vec<Token> {
+    pub(crate) fn poll(&mut self) -> Vec<Token> {
         for one in self.all.iter_mut().filter(|one| one.outcome.is_none()) {
             one.outcome = match one.thread.try_recv() {
                 Ok(outcome) => Some(outcome),

@@ -16,12 +16,9 @@ use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
 use crate::clock::wall_clock_micros;
-use crate::handler::{Binding, Handler};
-use crate::node::{Node, NodeTurn};
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::slowlog;
-use crate::stop::CmdResult;
-
-pub(crate) const COMMANDS: &[Binding] = &[("monitor", Handler::Node(monitor))];
 
 /// MONITOR answers more than once, which a transaction or a script cannot.
 pub(crate) const NOT_IN_TRANSACTION: ErrorReply =
@@ -50,17 +47,7 @@ impl Shown {
     }
 }
 
-fn monitor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let session = &mut *cx.turn.session;
-    if !session.is_monitor {
-        session.is_monitor = true;
-        cx.node.monitors.push(session.token);
-        cx.turn.reply.ok();
-    }
-    Ok(())
-}
-
-impl Node {
+impl Frontend {
     /// The client watches no more.
     pub(crate) fn end_monitor(&mut self, session: &mut Session) {
         if std::mem::take(&mut session.is_monitor) {
@@ -70,8 +57,15 @@ impl Node {
 
     /// Shows a command to all who watch.
     #[cold]
-    pub(crate) fn show(&mut self, db: u16, source: &str, spec: &CommandSpec, args: &Args<'_>) {
-        if self.is_loading {
+    pub(crate) fn show(
+        &mut self,
+        env: &mut Environment,
+        db: u16,
+        source: &str,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+    ) {
+        if env.is_loading {
             return;
         }
         let micros = wall_clock_micros();
@@ -87,16 +81,22 @@ impl Node {
             if let Some(output) = self.net.output(token) {
                 output.buffer().extend_from_slice(line.as_bytes());
                 let is_subscribed = self.clients.get(token).is_some_and(Session::is_subscribed);
-                self.bound_told(token, is_subscribed);
+                self.bound_told(env, token, is_subscribed);
             }
         }
     }
 
     /// Shows a command that a script has called.
     #[inline]
-    pub(crate) fn show_scripted(&mut self, db: u16, spec: &CommandSpec, args: &Args<'_>) {
+    pub(crate) fn show_scripted(
+        &mut self,
+        env: &mut Environment,
+        db: u16,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+    ) {
         if !self.monitors.is_empty() && Shown::of(spec) == Shown::After {
-            self.show(db, "lua", spec, args);
+            self.show(env, db, "lua", spec, args);
         }
     }
 
@@ -104,13 +104,14 @@ impl Node {
     #[inline]
     pub(crate) fn show_command(
         &mut self,
+        env: &mut Environment,
         when: Shown,
         session: &Session,
         spec: &CommandSpec,
         args: &Args<'_>,
     ) {
         if !self.monitors.is_empty() && Shown::of(spec) == when {
-            self.show(session.db, &source(&session.peer), spec, args);
+            self.show(env, session.db, &source(&session.peer), spec, args);
         }
     }
 
@@ -118,6 +119,7 @@ impl Node {
     #[inline]
     pub(crate) fn show_command_of(
         &mut self,
+        env: &mut Environment,
         when: Shown,
         token: Token,
         spec: &CommandSpec,
@@ -128,7 +130,7 @@ impl Node {
             && let Some(session) = self.clients.get(token)
         {
             let (db, source) = (session.db, source(&session.peer));
-            self.show(db, &source, spec, args);
+            self.show(env, db, &source, spec, args);
         }
     }
 }

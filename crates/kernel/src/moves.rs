@@ -19,7 +19,6 @@ mod give;
 mod release;
 mod removal;
 mod take;
-mod turn;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,10 +34,14 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::clock::{awake_clock, monotonic_clock};
+use crate::environment::Environment;
+use crate::eviction::data_bytes;
+use crate::frontend::Frontend;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 use crate::pacer::{Others, Pacer, SLICE};
 use crate::replicate::Replication;
+use crate::sharding::Sharding;
+use crate::surroundings::Surroundings;
 
 /// How long records of clients of the giving shard are applied between two turns.
 const FOLLOW_SLICE: Duration = Duration::from_millis(1);
@@ -78,28 +81,61 @@ pub(crate) struct Moves {
     rest: Option<Duration>,
 }
 
-impl Node {
-    /// `POLLUX MOVES`. `version`: older orders than those that it has do not count; 0: these have none.
-    pub(crate) fn hear_moves(&mut self, json: &[u8], version: u64) -> Result<(), ErrorReply> {
-        let orders = serde_json::from_slice(json);
-        let orders: Vec<MoveOrder> =
-            orders.map_err(|error| ErrorReply::from(format!("ERR invalid moves: {error}")))?;
-        self.moves.hear(orders, version);
-        self.hold_fenced();
-        Ok(())
-    }
-
-    /// There are new routes, or orders: has commands on slots that are being handed over wait by those as well.
-    pub(crate) fn hold_fenced(&mut self) {
-        self.moves.is_news = true;
-        if let Some(sharding) = &mut self.sharding {
-            sharding.note_moves(&self.moves.slots());
-            sharding.fence(self.moves.fenced.as_ref());
-        }
-    }
+/// The parts of a master that the work of a move reads.
+#[derive(Clone, Copy, Debug)]
+struct MoveContext<'a> {
+    env: &'a Environment,
+    front: &'a Frontend,
+    replication: &'a Replication,
+    sharding: &'a Sharding,
 }
 
 impl Moves {
+    /// `POLLUX MOVES`. Orders with an older `version` than the current orders are ignored; 0: the orders have no version.
+    pub(crate) fn receive_orders(
+        &mut self,
+        json: &[u8],
+        version: u64,
+        sharding: Option<&mut Sharding>,
+    ) -> Result<(), ErrorReply> {
+        let orders = serde_json::from_slice(json);
+        let orders: Vec<MoveOrder> =
+            orders.map_err(|error| ErrorReply::from(format!("ERR invalid moves: {error}")))?;
+        self.hear(orders, version);
+        self.hold_fenced(sharding);
+        Ok(())
+    }
+
+    /// After new routes or orders: tells `sharding` which slots move, and on which slots commands must wait.
+    pub(crate) fn hold_fenced(&mut self, sharding: Option<&mut Sharding>) {
+        self.is_news = true;
+        if let Some(sharding) = sharding {
+            sharding.note_moves(&self.slots());
+            sharding.fence(self.fenced.as_ref());
+        }
+    }
+
+    /// Whether [`Moves::poll`] has nothing to do.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.all.is_empty() && !self.is_news
+    }
+
+    /// Advances all moves by one slice; no command runs meanwhile. Returns whether commands that a fence held may run.
+    pub(crate) fn poll(&mut self, around: Surroundings<'_>, role: Option<&Replication>) -> bool {
+        let Surroundings { env, front, keys, mut sharding, .. } = around;
+        let master = role.filter(|role| role.is_master() && sharding.is_some());
+        self.assign(keys, master.is_some());
+        let is_released = self.renew_fence(sharding.as_deref_mut(), keys);
+        self.exchange(keys, monotonic_clock());
+        (self.is_news, self.rest) = (false, None);
+        if let (Some(replication), Some(sharding)) = (master, sharding)
+            && keys.may_clean_up()
+        {
+            self.work(MoveContext { env, front, replication, sharding }, keys, awake_clock());
+        }
+        is_released
+    }
+
     fn hear(&mut self, orders: Vec<MoveOrder>, version: u64) {
         if version < self.version {
             return;
@@ -164,7 +200,7 @@ impl Moves {
 
     /// Begins and ends fences. Between two turns no command runs, so whatever was written on these slots is in the log by now. Returns
     /// whether commands that were held may run.
-    fn renew_fence(&mut self, node: &mut Node, keys: &mut Keyspace) -> bool {
+    fn renew_fence(&mut self, sharding: Option<&mut Sharding>, keys: &mut Keyspace) -> bool {
         // A fence has an op of its own, behind which nothing may come while another one holds all writes.
         let may_begin = keys.may_clean_up();
         let mut is_changed = self.is_news;
@@ -190,7 +226,7 @@ impl Moves {
             one.order.slots.iter().for_each(|slot| fenced.insert(slot));
         }
         let former = std::mem::replace(&mut self.fenced, is_held.then_some(fenced));
-        if let Some(sharding) = &mut node.sharding {
+        if let Some(sharding) = sharding {
             sharding.fence(self.fenced.as_ref());
         }
         for (given, count) in begun {
@@ -232,10 +268,10 @@ impl Moves {
     }
 
     /// Copies and deletes for a slice.
-    fn work(&mut self, node: &Node, keys: &mut Keyspace, begin: Awake) {
-        let rest = self.pacer.rest(begin, Others::of(&node.counters, 0));
+    fn work(&mut self, cx: MoveContext<'_>, keys: &mut Keyspace, begin: Awake) {
+        let rest = self.pacer.rest(begin, Others::of(&cx.env.counters, 0));
         let paced = if rest.is_none() { begin.plus(SLICE) } else { begin };
-        let maxmemory = node.limits.maxmemory;
+        let maxmemory = cx.env.limits.maxmemory;
         let (mut has_paced, mut has_urgent, mut waits) = (false, false, false);
         for at in 0..self.all.len() {
             let is_taken = self.is_taken(at);
@@ -249,14 +285,14 @@ impl Moves {
                     let order = Order { id: order.id, slots: &order.slots, from, shard: *shard };
                     if take.is_following() {
                         let until = awake_clock().plus(FOLLOW_SLICE);
-                        has_urgent |= take.step(order, node, keys, until);
-                    } else if maxmemory > 0 && node.data_bytes(keys) > maxmemory {
+                        has_urgent |= take.step(order, cx, keys, until);
+                    } else if maxmemory > 0 && data_bytes(cx.env, cx.front, keys) > maxmemory {
                         take.error = Some(NO_ROOM.to_owned());
                     } else {
                         if take.error.as_deref() == Some(NO_ROOM) {
                             take.error = None;
                         }
-                        has_paced |= take.step(order, node, keys, paced);
+                        has_paced |= take.step(order, cx, keys, paced);
                     }
                     if let Some(taking) = &mut keys.taking {
                         // At once: the next command may be a FLUSHALL.
@@ -271,7 +307,7 @@ impl Moves {
                     if !is_taken && keys.count_in(&order.slots) > 0 =>
                 {
                     waits = true;
-                    if release.is_allowed(node, keys, &order.slots, monotonic_clock()) {
+                    if release.is_allowed(cx, keys, &order.slots, monotonic_clock()) {
                         has_paced = true;
                         release.step(keys, &order.slots, paced);
                     }

@@ -4,23 +4,22 @@
 //! - A client is listed under a name exactly while the name is in its `Subscriptions`.
 //! - Whether a client came by a proxy does not change while it is subscribed.
 
-mod bus;
 mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::glob;
 use hashbrown::HashMap;
+use kept::Kept;
 use net::Token;
 use replication::bus::Audience;
+use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::client::{Names, Session, Subscriptions};
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::keyspace::{Keyspace, Notice};
-use crate::node::{Node, NodeTurn};
 use crate::tracking::Current;
-pub(crate) use bus::MessageBus;
-use kept::Kept;
-use wire::resp::reply::{Protocol, ReplyWriter};
 
 /// The three kinds of names that a client can listen to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,6 +137,23 @@ impl PubSub {
         self.shard_channels.keys().filter(|name| is_wanted(name)).cloned().collect()
     }
 
+    /// Writes the messages that a client has missed under a name to which the client has just subscribed.
+    pub(crate) fn catch_up(
+        &self,
+        scope: Scope,
+        name: &[u8],
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) {
+        for (channel, text) in self.kept.missed(scope, name) {
+            match scope {
+                Scope::Channel => push(out, protocol, &[b"message", channel, text]),
+                Scope::Pattern => push(out, protocol, &[b"pmessage", name, channel, text]),
+                Scope::ShardChannel => push(out, protocol, &[b"smessage", channel, text]),
+            }
+        }
+    }
+
     pub fn channels(&self) -> usize {
         self.channels.len()
     }
@@ -152,46 +168,19 @@ impl PubSub {
     }
 }
 
-impl NodeTurn<'_> {
-    /// Sends `message` to everybody who listens, at other nodes too; returns the number of deliveries at this one.
-    pub(crate) fn publish(&mut self, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
-        self.tell_news();
-        let audience = match scope {
-            Scope::Channel | Scope::Pattern => self.pass_on(channel, message),
-            Scope::ShardChannel => Audience::Everybody,
-        };
-        self.node.publish(Current::running(self.turn.session), scope, channel, message, audience)
-    }
-
-    /// Tells the running client what it has missed under a name that it subscribes to.
-    pub(crate) fn catch_up(&mut self, scope: Scope, name: &[u8]) {
-        let protocol = self.turn.session.protocol;
-        let out = self.turn.reply.buffer();
-        for (channel, text) in self.node.pubsub.kept.missed(scope, name) {
-            match scope {
-                Scope::Channel => push(out, protocol, &[b"message", channel, text]),
-                Scope::Pattern => push(out, protocol, &[b"pmessage", name, channel, text]),
-                Scope::ShardChannel => push(out, protocol, &[b"smessage", channel, text]),
-            }
-        }
-    }
-
-    /// Tells others what the running command has changed so far.
-    pub(crate) fn tell_news(&mut self) {
-        if self.turn.keys.has_news() {
-            self.node.tell_news(Current::running(self.turn.session), self.turn.keys);
-        }
-    }
-}
-
-impl Node {
+impl Frontend {
     /// Tells clients that track keys, and subscribers to keyspace events, what has happened. The latter hear of the keys of
     /// this node only.
     #[cold]
-    pub(crate) fn tell_news(&mut self, current: Current, keys: &mut Keyspace) {
+    pub(crate) fn tell_news(
+        &mut self,
+        env: &mut Environment,
+        current: Current,
+        keys: &mut Keyspace,
+    ) {
         let changes = keys.interest.take_changes();
         if !changes.is_empty() {
-            self.invalidate(current, changes, keys.store().graveyard());
+            self.invalidate(env, current, changes, keys.store().graveyard());
             self.follow_trackers(keys);
         }
         let notices = keys.take_notices();
@@ -204,18 +193,19 @@ impl Node {
             let event = event.as_bytes();
             if wanted.by_key {
                 let channel = [format!("__keyspace@{db}__:").as_bytes(), &key].concat();
-                self.publish(current, Scope::Channel, &channel, event, Audience::Everybody);
+                self.publish(env, current, Scope::Channel, &channel, event, Audience::Everybody);
             }
             if wanted.by_event {
                 let channel = [format!("__keyevent@{db}__:").as_bytes(), event].concat();
-                self.publish(current, Scope::Channel, &channel, &key, Audience::Everybody);
+                self.publish(env, current, Scope::Channel, &channel, &key, Audience::Everybody);
             }
         }
     }
 
     /// Sends `message` to those of the audience who listen; returns the number of deliveries.
-    fn publish(
+    pub(crate) fn publish(
         &mut self,
+        env: &mut Environment,
         current: Current,
         scope: Scope,
         channel: &[u8],
@@ -223,7 +213,7 @@ impl Node {
         audience: Audience,
     ) -> usize {
         let is_shard = scope == Scope::ShardChannel;
-        let Node { pubsub, clients, .. } = self;
+        let Frontend { pubsub, clients, .. } = self;
         if audience != Audience::Direct {
             pubsub.kept.add(scope, channel, message);
         }
@@ -245,12 +235,12 @@ impl Node {
             .collect();
         let kind: &[u8] = if is_shard { b"smessage" } else { b"message" };
         for token in &direct {
-            self.push(current, *token, &[kind, channel, message]);
+            self.push(env, current, *token, &[kind, channel, message]);
         }
         let mut deliveries = direct.len();
         for (pattern, listeners) in &matching {
             for token in listeners {
-                self.push(current, *token, &[b"pmessage", pattern, channel, message]);
+                self.push(env, current, *token, &[b"pmessage", pattern, channel, message]);
             }
             deliveries += listeners.len();
         }
@@ -278,14 +268,14 @@ impl Node {
 
     /// Appends out-of-band data for a client that listens. What the running client gets leaves behind the
     /// reply to its command.
-    fn push(&mut self, current: Current, token: Token, parts: &[&[u8]]) {
+    fn push(&mut self, env: &mut Environment, current: Current, token: Token, parts: &[&[u8]]) {
         let Some(protocol) = current.protocol(self, token) else { return };
         self.touch(token);
         let Some(output) = self.net.output(token) else { return };
         let is_running = current.is_running(token);
         // The reply of the running command is put in front of what is in its buffer now.
         push(if is_running { output.buffer() } else { output.chunk() }, protocol, parts);
-        self.bound_told(token, true);
+        self.bound_told(env, token, true);
     }
 }
 

@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 
 use base::UnixMs;
 use catalog::CommandSpec;
-use net::Token;
 use protocol::message::Removal;
 
+use crate::client::Session;
+use crate::environment::Environment;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 
 /// The newest ones are enough, and the newest hour: who needs more looks into the archive.
 const KEPT: usize = 8;
@@ -36,25 +36,24 @@ impl Removals {
         let recent = self.0.iter().filter(|removal| now.0 < removal.at_ms.0 + KEPT_MS);
         recent.cloned().collect()
     }
-}
 
-impl Node {
     /// A command has removed many keys, or all of a database. `op_before`: the newest op when it began.
     #[cold]
-    pub(crate) fn note_removal(
+    pub(crate) fn note_command(
         &mut self,
+        env: &Environment,
         keys: &Keyspace,
-        token: Token,
+        session: Option<&Session>,
         spec: &CommandSpec,
         op_before: u64,
     ) {
-        let percent = self.config.settings().mass_removal_percent;
+        let percent = env.config.settings().mass_removal_percent;
         if percent == 0 {
             return;
         }
         let Some((removed, keys_before)) = keys.removed_share(percent) else { return };
-        let Some((log, session)) = keys.log().zip(self.clients.get(token)) else { return };
-        self.removals.note(Removal {
+        let Some((log, session)) = keys.log().zip(session) else { return };
+        self.note(Removal {
             before: log.log().history().position(op_before),
             at_ms: keys.now(),
             command: spec.name.to_ascii_uppercase(),

@@ -24,7 +24,7 @@
 //! - Nothing is repaired: a difference is told, loudly, and stays told until a later round finds none.
 //! - A replay from the node's own disk takes no digests: its marks are of the past.
 
-mod turn;
+pub(crate) mod rounds;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

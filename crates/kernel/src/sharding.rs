@@ -11,7 +11,6 @@
 //! - Whether this node may answer follows from its role, never from the routes, which may be older or newer than that.
 //! - Clients of a proxy may name keys of several slots, if this shard has them all: the proxy has split the command.
 
-mod change;
 mod cuts;
 mod failures;
 mod fence;
@@ -24,11 +23,12 @@ use base::{NodeId, Slot, SlotSet};
 use binlog::Owner;
 use catalog::routing::{Routing, routing, slot_of_scan};
 use catalog::{Args, CommandSpec, Flag, Group};
+use failures::Failures;
 use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
-use crate::handler::may_replicate;
-use failures::Failures;
+use crate::frontend::{Frontend, Request};
+use crate::queued::may_replicate;
 
 const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");
@@ -168,6 +168,11 @@ impl Sharding {
         &self.routes
     }
 
+    /// The slots of this shard.
+    pub(crate) fn slots(&self) -> &SlotSet {
+        &self.slots
+    }
+
     /// Whether this node answers for all of these slots as their master.
     pub(crate) fn serves_all(&self, slots: &SlotSet) -> bool {
         self.standing == Standing::Master && slots.iter().all(|slot| self.slots.contains(slot))
@@ -291,6 +296,17 @@ impl Sharding {
         other.map_or(NOT_SERVED, |NodeRoute { client, .. }| {
             format!("MOVED {} {}:{}", slot.get(), client.ip(), client.port()).into()
         })
+    }
+
+    /// Ends the waits for keys in the slots that `is_gone` selects. The waiting clients receive a redirection.
+    pub(crate) fn redirect_blocked(&self, front: &mut Frontend, is_gone: impl Fn(Slot) -> bool) {
+        for session in front.clients.iter() {
+            let keys = session.blocked.iter().flat_map(|blocked| &blocked.on.keys);
+            if let Some(slot) = keys.map(|key| Slot::of(key)).find(|slot| is_gone(*slot)) {
+                let error = Some(self.redirect(slot));
+                front.requests.push(Request::Unblock { token: session.token, error });
+            }
+        }
     }
 
     /// The node whose clients all hear what is published in this channel; `None`: it is this one, or there is none at present.

@@ -29,8 +29,9 @@ use store::{Graveyard, Rng};
 use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::client::{ClientId, Session};
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::keyspace::{Change, Keyspace};
-use crate::node::{Node, NodeTurn};
 
 /// Keys that one look at a table above `tracking-table-max-keys` gives up; more each time it was not enough.
 const KEYS_GIVEN_UP: usize = 100;
@@ -89,9 +90,9 @@ impl Current {
     }
 
     /// The protocol that a client speaks; `None` when it is gone.
-    pub(crate) fn protocol(&self, node: &Node, token: Token) -> Option<Protocol> {
+    pub(crate) fn protocol(&self, front: &Frontend, token: Token) -> Option<Protocol> {
         let running = self.running_as(token).map(|running| running.protocol);
-        running.or_else(|| node.clients.get(token).map(|session| session.protocol))
+        running.or_else(|| front.clients.get(token).map(|session| session.protocol))
     }
 }
 
@@ -217,7 +218,7 @@ impl Tracking {
     }
 
     /// Remembers the keys that a command of `session` has read.
-    fn remember(&mut self, session: &Session, spec: &CommandSpec, args: &Args<'_>) {
+    pub(crate) fn remember(&mut self, session: &Session, spec: &CommandSpec, args: &Args<'_>) {
         let remembers = session.tracking.as_ref().is_some_and(|tracked| tracked.remembers());
         // What a script reads is remembered by the commands that it calls.
         let is_script = matches!(spec.name, "eval_ro" | "evalsha_ro" | "fcall_ro");
@@ -244,7 +245,7 @@ impl Tracking {
 /// What a client is told: the keys, or everything (null).
 type Told<'a> = Option<&'a [&'a [u8]]>;
 
-impl Node {
+impl Frontend {
     /// Has the keyspace list changes while somebody is to hear of them. What a client has read stays in the table
     /// when it stops tracking: it may begin again, and hears of it then, as in Redis.
     pub(crate) fn follow_trackers(&self, keys: &mut Keyspace) {
@@ -255,6 +256,7 @@ impl Node {
     #[cold]
     pub(crate) fn invalidate(
         &mut self,
+        env: &mut Environment,
         current: Current,
         changes: Vec<Change>,
         graveyard: &Graveyard,
@@ -263,12 +265,12 @@ impl Node {
             match change {
                 Change::Key { key, by_client } => {
                     self.tracking.note_broadcast(&key, current.token.filter(|_| by_client));
-                    self.invalidate_key(current, &key);
+                    self.invalidate_key(env, current, &key);
                 }
                 Change::All => {
                     let clients: Vec<Token> = self.tracking.clients.iter().copied().collect();
                     for token in clients {
-                        self.tell_or_keep(current, token, None);
+                        self.tell_or_keep(env, current, token, None);
                     }
                     let table = std::mem::take(&mut self.tracking.table);
                     let keys = table.keys.len();
@@ -276,22 +278,22 @@ impl Node {
                 }
             }
         }
-        self.tell_own(current);
+        self.tell_own(env, current);
     }
 
     /// The client of the running command hears of what it has changed itself when its session is back.
-    pub(crate) fn tell_own(&mut self, current: Current) {
+    pub(crate) fn tell_own(&mut self, env: &mut Environment, current: Current) {
         let Some(token) = current.token.filter(|_| current.running.is_none()) else { return };
         for key in std::mem::take(&mut self.tracking.own) {
             match key {
-                Some(key) => self.tell(current, token, Some(&[&key])),
-                None => self.tell(current, token, None),
+                Some(key) => self.tell(env, current, token, Some(&[&key])),
+                None => self.tell(env, current, token, None),
             }
         }
     }
 
     /// Tells who may hold `key`, and forgets that they do.
-    fn invalidate_key(&mut self, current: Current, key: &[u8]) {
+    fn invalidate_key(&mut self, env: &mut Environment, current: Current, key: &[u8]) {
         for id in self.tracking.table.take(key).unwrap_or_default() {
             let Some(token) = self.clients.by_id(id) else { continue };
             let is_current = current.token == Some(token);
@@ -305,21 +307,27 @@ impl Node {
                     self.tracking.own.push(Some(key.into()));
                 }
             } else if self.clients.get(token).is_some_and(wants) {
-                self.tell(current, token, Some(&[key]));
+                self.tell(env, current, token, Some(&[key]));
             }
         }
     }
 
-    fn tell_or_keep(&mut self, current: Current, token: Token, told: Told<'_>) {
+    fn tell_or_keep(
+        &mut self,
+        env: &mut Environment,
+        current: Current,
+        token: Token,
+        told: Told<'_>,
+    ) {
         if current.running_as(token).is_some() {
             self.tracking.own.push(None);
         } else {
-            self.tell(current, token, told);
+            self.tell(env, current, token, told);
         }
     }
 
     /// Sends an invalidation to a tracking client, or to the one it redirects to.
-    fn tell(&mut self, current: Current, token: Token, told: Told<'_>) {
+    fn tell(&mut self, env: &mut Environment, current: Current, token: Token, told: Told<'_>) {
         let Some(session) = self.clients.get(token) else { return };
         let protocol = session.protocol;
         let Some(tracked) = &session.tracking else { return };
@@ -328,7 +336,7 @@ impl Node {
             if protocol == Protocol::Resp3 || session.is_proxied {
                 let is_subscribed = session.is_subscribed();
                 self.send_told(token, Protocol::Resp3, Protocol::Resp3, told);
-                self.bound_told(token, is_subscribed);
+                self.bound_told(env, token, is_subscribed);
             }
             return;
         };
@@ -342,7 +350,7 @@ impl Node {
         };
         if to_protocol == Protocol::Resp3 || is_subscribed {
             self.send_told(to, to_protocol, protocol, told);
-            self.bound_told(to, is_subscribed);
+            self.bound_told(env, to, is_subscribed);
         }
     }
 
@@ -389,7 +397,7 @@ impl Node {
 
     /// Tells the clients in broadcast mode what has changed in this turn.
     #[cold]
-    pub(crate) fn broadcast(&mut self) {
+    pub(crate) fn broadcast(&mut self, env: &mut Environment) {
         self.tracking.has_broadcasts = false;
         let mut prefixes = std::mem::take(&mut self.tracking.prefixes);
         for audience in prefixes.values_mut() {
@@ -403,13 +411,13 @@ impl Node {
                     session.tracking.as_ref().is_some_and(|tracked| tracked.no_loop)
                 });
                 if !no_loop {
-                    self.tell(Current::nobody(), *token, Some(&all));
+                    self.tell(env, Current::nobody(), *token, Some(&all));
                     continue;
                 }
                 let of_others = changed.iter().filter(|(_, by)| **by != Some(*token));
                 let of_others: Vec<&[u8]> = of_others.map(|(key, _)| &**key).collect();
                 if !of_others.is_empty() {
-                    self.tell(Current::nobody(), *token, Some(&of_others));
+                    self.tell(env, Current::nobody(), *token, Some(&of_others));
                 }
             }
         }
@@ -426,8 +434,8 @@ impl Node {
 
     /// Keeps the table below `tracking-table-max-keys`: clients are told that keys drawn by chance have changed.
     #[cold]
-    pub(crate) fn bound_tracking(&mut self, rng: &mut Rng) {
-        let bound = self.config.settings().tracking_table_max_keys;
+    pub(crate) fn bound_tracking(&mut self, env: &mut Environment, rng: &mut Rng) {
+        let bound = env.config.settings().tracking_table_max_keys;
         let bound = usize::try_from(bound).unwrap_or(usize::MAX);
         let is_over = |tracking: &Tracking| bound > 0 && tracking.keys() > bound;
         if !is_over(&self.tracking) {
@@ -441,19 +449,10 @@ impl Node {
             }
             let drawn = rng.index(self.tracking.table.order.len());
             let key = Arc::clone(&self.tracking.table.order[drawn]);
-            self.invalidate_key(Current::nobody(), &key);
+            self.invalidate_key(env, Current::nobody(), &key);
         }
         self.tracking.looks_in_vain =
             if is_over(&self.tracking) { self.tracking.looks_in_vain + 1 } else { 0 };
-    }
-}
-
-impl NodeTurn<'_> {
-    /// Remembers the keys that a command inside a transaction or script has just read.
-    pub(crate) fn remember_read(&mut self, spec: &CommandSpec, args: &Args<'_>) {
-        if self.node.tracking.is_on() && spec.has(Flag::Readonly) {
-            self.node.tracking.remember(self.turn.session, spec, args);
-        }
     }
 }
 

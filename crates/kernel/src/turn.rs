@@ -10,9 +10,10 @@
 //!   newest op that it can show.
 //! - Nothing in a turn waits, except `accept` for something to do.
 
+mod parts;
+
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use acl::Acl;
@@ -24,12 +25,12 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::request::RequestLimits;
 
 use crate::batch::{Batch, Next};
-use crate::blocking::Blocking;
 use crate::boot;
 use crate::client::Session;
-pub(crate) use crate::clock::{awake_clock, monotonic_clock, wall_clock};
+use crate::clock::{awake_clock, monotonic_clock};
 use crate::command::table::Resolved;
 use crate::config::Config;
+use crate::eviction;
 use crate::execute::{After, Stage};
 use crate::expiry::ExpiryCycle;
 use crate::housekeep::Housekeeper;
@@ -37,7 +38,7 @@ use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
 use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
-use crate::persist::checkpoint::Checkpointer;
+use crate::scrub;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
 
@@ -76,13 +77,9 @@ const DISK_PATIENCE: Duration = Duration::from_millis(10);
 pub struct Executor {
     pub node: Node,
     pub keys: Keyspace,
-    pub(crate) blocking: Blocking,
     pub(crate) housekeeper: Housekeeper,
     pub(crate) expiry: ExpiryCycle,
-    pub(crate) checkpointer: Checkpointer,
     events: Vec<Event>,
-    /// Clients with input to parse, in order of arrival.
-    ready: Vec<Token>,
     /// Clients with a long input: see [`Executor::parse`].
     deferred: VecDeque<Token>,
     /// Replies to short requests wait for the end of this turn.
@@ -110,23 +107,19 @@ impl Executor {
             info!(%why, "no io_uring: epoll moves the bytes of clients");
         }
         let mut node = Node::new(net, Limits::of(settings));
-        node.acl = Acl::new(settings.requirepass.as_bytes());
-        node.config = config;
+        node.front.acl = Acl::new(settings.requirepass.as_bytes());
+        node.env.config = config;
         node.configure(&mut keys);
         Ok(Executor::new(node, keys))
     }
 
     pub fn new(node: Node, keys: Keyspace) -> Executor {
-        let checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
         Executor {
             node,
             keys,
-            blocking: Blocking::default(),
             housekeeper: Housekeeper::default(),
             expiry: ExpiryCycle::default(),
-            checkpointer,
             events: Vec::new(),
-            ready: Vec::new(),
             deferred: VecDeque::new(),
             has_short_requests: false,
             held: Vec::new(),
@@ -140,7 +133,7 @@ impl Executor {
 
     /// Ends a wait of the executor from another thread.
     pub fn wake_handle(&self) -> Wake {
-        self.node.net.wake_handle()
+        self.node.front.net.wake_handle()
     }
 
     /// One turn; waits at its beginning when there is nothing to do.
@@ -172,15 +165,15 @@ impl Executor {
 
     /// Whether the end of the turn, behind its replies, has left something that others are to hear.
     fn has_more_to_say(&self) -> bool {
-        !self.node.touched.is_empty() || self.node.tracking.has_broadcasts()
+        !self.node.front.touched.is_empty() || self.node.front.tracking.has_broadcasts()
     }
 
     /// How long the turn may wait for something to do.
     fn patience(&self) -> Duration {
         let is_cleaning_up = self.expiry.is_running()
             || self.node.eviction.is_unfinished
-            || self.node.sink.as_ref().is_some_and(|sink| sink.is_busy(monotonic_clock()));
-        if !self.ready.is_empty() || !self.deferred.is_empty() {
+            || self.node.follower.sink.as_ref().is_some_and(|sink| sink.is_busy(monotonic_clock()));
+        if !self.node.front.ready.is_empty() || !self.deferred.is_empty() {
             Duration::ZERO
         } else if self.keys.is_log_behind() {
             LOG_PATIENCE
@@ -189,13 +182,16 @@ impl Executor {
             Duration::ZERO
         } else {
             let tick = monotonic_clock();
-            let now = self.node.clock.at(tick);
-            let beat = self.housekeeper.time_to_next(&self.node, &self.blocking, now);
+            let now = self.node.env.clock.at(tick);
+            let beat = self.housekeeper.time_to_next(&self.node, now);
             let replication = self.node.replication.as_ref();
             let role = replication.map_or(Duration::MAX, |role| role.patience(tick));
-            let disks =
-                if self.blocking.quorums().is_empty() { Duration::MAX } else { DISK_PATIENCE };
-            let walks = self.checkpointer.patience().min(self.keys.scrub.patience());
+            let disks = if self.node.front.blocking.quorums().is_empty() {
+                Duration::MAX
+            } else {
+                DISK_PATIENCE
+            };
+            let walks = self.node.checkpointer.patience().min(self.keys.scrub.patience());
             let walks =
                 walks.min(self.node.moves.patience()).min(self.node.defrag.patience(awake_clock));
             beat.min(walks).min(role).min(disks)
@@ -207,14 +203,14 @@ impl Executor {
         let begun = monotonic_clock();
         self.wait(patience)?;
         let now = monotonic_clock();
-        self.node.now = self.node.clock.read_now(now);
+        self.node.env.now = self.node.env.clock.read_now(now);
         // With io_uring the wait sends and receives, which is work.
-        let waited = self.node.net.take_idle().unwrap_or(now.since(begun));
-        self.node.counters.waited_ns += u64::try_from(waited.as_nanos()).unwrap_or(0);
+        let waited = self.node.front.net.take_idle().unwrap_or(now.since(begun));
+        self.node.env.counters.waited_ns += u64::try_from(waited.as_nanos()).unwrap_or(0);
         self.waits.begin_turn(begun, waited, now);
         let is_still = self.node.is_still(now);
-        self.keys.begin_turn(self.node.clock.times(), is_still);
-        self.node.counters.turns += 1;
+        self.keys.begin_turn(self.node.env.clock.times(), is_still);
+        self.node.env.counters.turns += 1;
         Ok(())
     }
 
@@ -222,25 +218,25 @@ impl Executor {
     /// replies that it holds back. What clients have ready comes before that: their effects join the batch,
     /// and the writer, who may live on the same core, is woken once for all of them.
     fn wait(&mut self, patience: Duration) -> io::Result<()> {
-        let is_owing = self.keys.has_open_batch() || self.node.barrier.oldest_op().is_some();
+        let is_owing = self.keys.has_open_batch() || self.node.front.barrier.oldest_op().is_some();
         if is_owing && !patience.is_zero() {
-            self.node.net.wait(Some(Duration::ZERO), &mut self.events)?;
+            self.node.front.net.wait(Some(Duration::ZERO), &mut self.events)?;
             if self.events.iter().any(is_of_client) {
                 return Ok(());
             }
             self.hand_over();
-            if let Some(op) = self.node.barrier.oldest_op() {
+            if let Some(op) = self.node.front.barrier.oldest_op() {
                 if self.keys.wake_when_passed(op) {
-                    self.node.net.wait(Some(patience), &mut self.events)?;
+                    self.node.front.net.wait(Some(patience), &mut self.events)?;
                     self.keys.cancel_wake();
                 } else if self.node.passed_op(&self.keys) < op {
                     // Another node is waited for: each word of it wakes.
-                    self.node.net.wait(Some(patience), &mut self.events)?;
+                    self.node.front.net.wait(Some(patience), &mut self.events)?;
                 }
                 return Ok(());
             }
         }
-        self.node.net.wait(Some(patience), &mut self.events)
+        self.node.front.net.wait(Some(patience), &mut self.events)
     }
 
     /// Sorts what has happened: new clients, clients with input, clients that are gone.
@@ -253,38 +249,39 @@ impl Executor {
                 }
                 Event::AcceptFailed { error, .. } => warn!(%error, "cannot accept connections"),
                 Event::Received { token, count } => {
-                    self.node.counters.bytes_in += count as u64;
-                    self.node.counters.reads_processed += 1;
-                    let now = self.node.now;
-                    if let Some(session) = self.node.clients.get_mut(token) {
+                    self.node.env.counters.bytes_in += count as u64;
+                    self.node.env.counters.reads_processed += 1;
+                    let now = self.node.env.now;
+                    if let Some(session) = self.node.front.clients.get_mut(token) {
                         session.active_at = now;
                         if !self.deferred.is_empty() {
                             self.renew_wait(token);
                         }
-                        if self.node.net.input_length(token) > SHORT_INPUT_BYTES {
+                        if self.node.front.net.input_length(token) > SHORT_INPUT_BYTES {
                             self.defer(token);
                         } else {
-                            self.ready.push(token);
+                            self.node.front.ready.push(token);
                         }
                         self.measure(token);
                     }
                 }
                 Event::Ended { token } => {
-                    if let Some(session) = self.node.clients.get_mut(token) {
+                    if let Some(session) = self.node.front.clients.get_mut(token) {
                         session.has_ended = true;
-                        self.ready.push(token);
+                        self.node.front.ready.push(token);
                     }
                 }
                 Event::Closed { token, reason } => {
                     if let CloseReason::Failed(error) = &reason {
-                        let peer = self.node.clients.get(token).map(|client| client.peer.clone());
-                        self.node.note_failure(peer, error);
+                        let peer =
+                            self.node.front.clients.get(token).map(|client| client.peer.clone());
+                        self.node.front.note_failure(peer, error);
                     }
-                    self.stage(|stage| stage.forget(token));
+                    self.node.front.forget(&mut self.keys, token);
                 }
                 Event::Woken => {
                     while let Some(token) = self.node.welcome_arrival() {
-                        self.ready.push(token);
+                        self.node.front.ready.push(token);
                     }
                 }
             }
@@ -295,14 +292,15 @@ impl Executor {
 
     /// Forgets since when the client waits. One that sends all the time always has requests left, and they are not that old.
     fn renew_wait(&mut self, token: Token) {
-        if let Some(client) = self.node.clients.client(token).filter(|client| !client.is_held) {
+        if let Some(client) = self.node.front.clients.client(token).filter(|client| !client.is_held)
+        {
             client.wait.since = None;
         }
     }
 
     /// Lists a client with much to run.
     fn defer(&mut self, token: Token) {
-        if let Some(client) = self.node.clients.client(token)
+        if let Some(client) = self.node.front.clients.client(token)
             && !client.is_deferred
         {
             client.is_deferred = true;
@@ -316,16 +314,16 @@ impl Executor {
     fn parse(&mut self) {
         self.batch.clear();
         let mut taken = 0;
-        while taken < self.ready.len() && self.batch.has_room() {
-            let token = self.ready[taken];
+        while taken < self.node.front.ready.len() && self.batch.has_room() {
+            let token = self.node.front.ready[taken];
             taken += 1;
             self.parse_input(token);
         }
-        self.ready.drain(..taken);
+        self.node.front.ready.drain(..taken);
         let short = self.batch.count();
         self.has_short_requests = short > 0;
         while let Some(token) = self.deferred.pop_front() {
-            if let Some(client) = self.node.clients.client(token) {
+            if let Some(client) = self.node.front.clients.client(token) {
                 client.is_deferred = false;
             }
             self.parse_input(token);
@@ -338,14 +336,15 @@ impl Executor {
     }
 
     fn parse_input(&mut self, token: Token) {
-        let bulk_bytes_max = self.node.limits.proto_max_bulk_len;
-        let Some(client) = self.node.clients.client(token).filter(|client| !client.is_held) else {
+        let bulk_bytes_max = self.node.env.limits.proto_max_bulk_len;
+        let Some(client) = self.node.front.clients.client(token).filter(|client| !client.is_held)
+        else {
             return;
         };
         let commands_max = client.commands_per_turn;
-        let Some((parser, session)) = self.node.clients.parts(token) else { return };
+        let Some((parser, session)) = self.node.front.clients.parts(token) else { return };
         if session.blocked.is_some() || session.close_after_reply {
-            if session.may_be_cut_short() && self.node.net.input_length(token) > 0 {
+            if session.may_be_cut_short() && self.node.front.net.input_length(token) > 0 {
                 return self.stage(|stage| stage.end_wait(token, None));
             }
             return self.let_go_if_ended(token);
@@ -355,7 +354,7 @@ impl Executor {
             unauthenticated: !session.is_authenticated,
             ..RequestLimits::default()
         };
-        let bytes = self.node.net.take_input(token);
+        let bytes = self.node.front.net.take_input(token);
         if !bytes.is_empty() {
             self.batch.add(token, session.db, bytes, parser, &limits, commands_max);
         } else if !self.batch.has_input_of(token) {
@@ -368,18 +367,18 @@ impl Executor {
     /// Runs the batch, client by client.
     fn execute(&mut self) {
         let mut batch = std::mem::take(&mut self.batch);
-        self.node.tick = monotonic_clock();
+        self.node.env.tick = monotonic_clock();
         for at in 0..batch.inputs.len() {
             // Disconnect clients that exceed their memory limit before the next client runs.
             self.bound_measured();
             let token = batch.inputs[at].token;
-            self.node.touch(token);
+            self.node.front.touch(token);
             let mut ran = Counts::default();
             let after = match self.keys.is_abandoned() {
                 true => After::Stop,
                 false => self.execute_input(&mut batch, at, &mut ran),
             };
-            if let Some(client) = self.node.clients.client(token) {
+            if let Some(client) = self.node.front.clients.client(token) {
                 client.wait.ran.add(ran);
             }
             let input = &mut batch.inputs[at];
@@ -389,22 +388,23 @@ impl Executor {
             let rest = input.rest;
             let (bytes, consumed) = (input.take_bytes(), input.consumed);
             // Not only when the replies of the turn leave: who asks later in this turn shall not meet it any more.
-            if self.node.net.output_pending(token) > OUTPUT_BOUND_MIN {
+            if self.node.front.net.output_pending(token) > OUTPUT_BOUND_MIN {
                 self.bound_output(token);
                 self.measure(token);
             }
-            if self.node.is_master_link(token) {
-                self.relay(token, &bytes[..consumed]);
+            if self.node.follower.is_master_link(token) {
+                let (parts, mut around) = self.node.split(&mut self.keys);
+                parts.follower.relay(&mut around, token, &bytes[..consumed]);
             }
-            self.node.net.put_input(token, bytes, consumed);
+            self.node.front.net.put_input(token, bytes, consumed);
             match after {
                 After::Next => self.end_input(token, rest),
                 After::Stop => {
                     self.restart_parser(token);
                     self.let_go_if_ended(token);
-                    if self.node.clients.get(token).is_some_and(Session::may_be_cut_short) {
+                    if self.node.front.clients.get(token).is_some_and(Session::may_be_cut_short) {
                         // What ends the wait may have come with the command.
-                        self.ready.push(token);
+                        self.node.front.ready.push(token);
                     }
                 }
                 After::Yield => {
@@ -415,7 +415,7 @@ impl Executor {
                     self.restart_parser(token);
                     let is_for_key = after == After::HeldForKey;
                     let held = if is_for_key { &mut self.held_for_keys } else { &mut self.held };
-                    if let Some(client) = self.node.clients.client(token) {
+                    if let Some(client) = self.node.front.clients.client(token) {
                         client.is_held = true;
                         self.waits.postpone(&mut client.wait);
                         held.push(token);
@@ -425,14 +425,14 @@ impl Executor {
         }
         self.batch = batch;
         // Who was served while a script ran may have sent more.
-        self.ready.append(&mut self.node.scripts.heard);
+        self.node.front.ready.append(&mut self.node.scripts.heard);
     }
 
     /// Counts the commands that have run in `ran`.
     fn execute_input(&mut self, batch: &mut Batch, at: usize, ran: &mut Counts) -> After {
         let token = batch.inputs[at].token;
-        let pending = self.node.net.output_pending(token);
-        let began = self.node.tick;
+        let pending = self.node.front.net.output_pending(token);
+        let began = self.node.env.tick;
         let mut looked = began;
         let mut after = After::Next;
         let requests = batch.inputs[at].requests.clone();
@@ -452,12 +452,12 @@ impl Executor {
             if index + 1 == requests.end {
                 break;
             }
-            if self.node.net.output_pending(token) > pending + OUTPUT_PER_TURN
+            if self.node.front.net.output_pending(token) > pending + OUTPUT_PER_TURN
                 || self.is_time_up(token, began, &mut looked)
             {
                 // What is parsed and does not run is parsed again.
                 let count = index + 1 - requests.start;
-                if let Some(client) = self.node.clients.client(token) {
+                if let Some(client) = self.node.front.clients.client(token) {
                     client.commands_per_turn = (count + count / 4 + 1).min(CLIENT_COMMANDS_MAX);
                 }
                 return After::Yield;
@@ -469,23 +469,23 @@ impl Executor {
     /// Whether a client whose commands run since `began` has to let others pass. `looked`: when they were looked for last.
     #[inline]
     fn is_time_up(&mut self, token: Token, began: Tick, looked: &mut Tick) -> bool {
-        let now = self.node.tick;
-        if now.since(*looked) < self.node.limits.client_time {
+        let now = self.node.env.tick;
+        if now.since(*looked) < self.node.env.limits.client_time {
             return false;
         }
         *looked = now;
         self.has_short_requests
-            || !self.ready.is_empty()
+            || !self.node.front.ready.is_empty()
             || now.since(began) >= CLIENT_TIME_ALONE_MAX
             // The next wait meets the same error, and tells it.
-            || self.node.net.is_awaited(token).unwrap_or(true)
+            || self.node.front.net.is_awaited(token).unwrap_or(true)
     }
 
     /// Everything that was complete has run; what stands behind it?
     fn end_input(&mut self, token: Token, rest: Rest) {
         match rest {
             Rest::More => {
-                if let Some(client) = self.node.clients.client(token) {
+                if let Some(client) = self.node.front.clients.client(token) {
                     client.commands_per_turn =
                         (2 * client.commands_per_turn).min(CLIENT_COMMANDS_MAX);
                 }
@@ -493,16 +493,19 @@ impl Executor {
             }
             Rest::Partial(length) => {
                 let is_exempt = |client: &Session| client.is_master || client.is_proxied;
-                let is_bounded = !self.node.clients.get(token).is_some_and(is_exempt);
-                if length > self.node.limits.client_query_buffer_limit && is_bounded {
+                let is_bounded = !self.node.front.clients.get(token).is_some_and(is_exempt);
+                if length > self.node.env.limits.client_query_buffer_limit && is_bounded {
                     warn!(length, "client closed: its request exceeds client-query-buffer-limit");
-                    self.node.counters.query_limit_closed += 1;
-                    self.node.net.close(token);
-                    self.stage(|stage| stage.forget(token));
+                    self.node.env.counters.query_limit_closed += 1;
+                    self.node.front.disconnect(&mut self.keys, token);
                 } else if length > 0 {
-                    let expected =
-                        self.node.clients.parts(token).map_or(0, |(parser, _)| parser.expected());
-                    self.node.net.allow_input(token, length + PARTIAL_BYTES_MORE, expected);
+                    let expected = self
+                        .node
+                        .front
+                        .clients
+                        .parts(token)
+                        .map_or(0, |(parser, _)| parser.expected());
+                    self.node.front.net.allow_input(token, length + PARTIAL_BYTES_MORE, expected);
                     self.measure(token);
                 }
                 self.let_go_if_ended(token);
@@ -510,7 +513,7 @@ impl Executor {
             Rest::Broken(error) => {
                 let error = ErrorReply::from(error);
                 self.stage(|stage| stage.answer(token, |reply| reply.error(&error)));
-                if let Some(session) = self.node.clients.get_mut(token) {
+                if let Some(session) = self.node.front.clients.get_mut(token) {
                     session.close_after_reply = true;
                 }
             }
@@ -521,42 +524,36 @@ impl Executor {
     /// left to run, or it waits for what may never come (BLPOP), where Redis ends it too. An answer that is certain to come
     /// (SAVE) is waited for.
     fn let_go_if_ended(&mut self, token: Token) {
-        let Some(session) = self.node.clients.get_mut(token) else { return };
+        let Some(session) = self.node.front.clients.get_mut(token) else { return };
         if !session.may_go() {
             return;
         }
         let is_link = session.is_internal || session.is_master || session.is_replica();
-        if is_link || self.node.net.is_flushed(token) {
-            self.node.net.close(token);
-            return self.stage(|stage| stage.forget(token));
+        if is_link || self.node.front.net.is_flushed(token) {
+            return self.node.front.disconnect(&mut self.keys, token);
         }
         session.close_after_reply = true;
-        self.node.touch(token);
-    }
-
-    /// The client has input that did not come from its socket in this turn.
-    pub(crate) fn hear(&mut self, token: Token) {
-        self.ready.push(token);
+        self.node.front.touch(token);
     }
 
     fn release_held(&mut self, held: &[Token]) {
         for token in held {
-            if let Some(client) = self.node.clients.client(*token) {
+            if let Some(client) = self.node.front.clients.client(*token) {
                 client.is_held = false;
-                self.ready.push(*token);
+                self.node.front.ready.push(*token);
             }
         }
     }
 
     /// Lets those try again that wait for keys on their way to other servers.
-    pub(crate) fn release_held_for_keys(&mut self) {
+    fn release_held_for_keys(&mut self) {
         let held = std::mem::take(&mut self.held_for_keys);
         self.release_held(&held);
     }
 
     /// The bytes behind the last executed command will be parsed again from its end.
     fn restart_parser(&mut self, token: Token) {
-        if let Some((parser, _)) = self.node.clients.parts(token) {
+        if let Some((parser, _)) = self.node.front.clients.parts(token) {
             parser.reset();
         }
     }
@@ -579,112 +576,112 @@ impl Executor {
     fn reply(&mut self) {
         self.silence_if_run_out();
         self.keys.keep();
-        if self.node.tracking.has_broadcasts() {
-            self.node.broadcast();
+        if self.node.front.tracking.has_broadcasts() {
+            self.node.front.broadcast(&mut self.node.env);
         }
         let passed = self.node.passed_op(&self.keys);
-        let mut touched = std::mem::take(&mut self.node.touched);
+        let mut touched = std::mem::take(&mut self.node.front.touched);
         for token in touched.drain(..) {
             self.release(token, passed);
             self.measure(token);
         }
-        self.node.touched = touched;
+        self.node.front.touched = touched;
         self.bound_measured();
-        let net = &mut self.node.net;
-        self.node.barrier.pass(passed, |token, end| {
+        let net = &mut self.node.front.net;
+        self.node.front.barrier.pass(passed, |token, end| {
             if let Some(output) = net.output(token) {
                 output.release_to(end);
             }
         });
         // An empty barrier may have been cleared, with ops that never pass.
-        let ended = if self.node.barrier.oldest_op().is_some() { passed } else { u64::MAX };
-        self.waits.end_turn(ended, self.node.tick, &mut self.node.counters.latencies);
-        self.node.net.flush();
-        for buffer in self.node.net.take_spent() {
+        let ended = if self.node.front.barrier.oldest_op().is_some() { passed } else { u64::MAX };
+        self.waits.end_turn(ended, self.node.env.tick, &mut self.node.env.counters.latencies);
+        self.node.front.net.flush();
+        for buffer in self.node.front.net.take_spent() {
             self.keys.store().graveyard().discard_vec(buffer);
         }
-        let sent = self.node.net.take_sent();
-        self.node.counters.bytes_out += sent.bytes;
-        self.node.counters.writes_processed += sent.writes;
+        let sent = self.node.front.net.take_sent();
+        self.node.env.counters.bytes_out += sent.bytes;
+        self.node.env.counters.writes_processed += sent.writes;
         self.node.eviction.settle(passed, self.keys.newest_op());
     }
 
     fn release(&mut self, token: Token, passed: u64) {
-        let session = self.node.clients.get(token);
+        let session = self.node.front.clients.get(token);
         let state = session.map(|session| (session.awaited_op(&self.keys), session.is_leaving()));
-        let Some(client) = self.node.clients.client(token) else { return };
+        let Some(client) = self.node.front.clients.client(token) else { return };
         client.is_touched = false;
         let Some((waits_for, is_leaving)) = state else { return };
         let op = (waits_for > passed).then_some(waits_for);
-        let latencies = &mut self.node.counters.latencies;
-        self.waits.answer(&mut client.wait, op, self.node.tick, latencies);
+        let latencies = &mut self.node.env.counters.latencies;
+        self.waits.answer(&mut client.wait, op, self.node.env.tick, latencies);
         if !client.is_held && !client.is_deferred {
             client.wait.since = None;
         }
-        if let Some(output) = self.node.net.output(token) {
+        if let Some(output) = self.node.front.net.output(token) {
             if waits_for > passed {
-                self.node.barrier.hold(waits_for, token, output.end());
+                self.node.front.barrier.hold(waits_for, token, output.end());
             } else {
                 output.release();
             }
         }
         if is_leaving {
-            self.node.net.close_after_flush(token);
-            self.stage(|stage| stage.retire(token));
+            self.node.front.net.close_after_flush(token);
+            self.node.front.retire(&mut self.keys, token);
         }
         self.bound_output(token);
     }
 
     /// Periodic work, deadlines, and the ends of holds.
     fn housekeep(&mut self) {
-        let now = self.node.now;
-        for token in self.blocking.overdue(now) {
+        let now = self.node.env.now;
+        for token in self.node.front.blocking.overdue(now) {
             self.stage(|stage| stage.end_wait(token, None));
         }
-        if !self.node.holds.is_empty() {
-            self.node.holds.expire(now, monotonic_clock());
+        if !self.node.env.holds.is_empty() {
+            self.node.env.holds.expire(now, monotonic_clock());
             self.node.record_slots(&mut self.keys);
         }
-        if self.node.holds.is_empty() && !self.keys.waits_for_log {
+        if self.node.env.holds.is_empty() && !self.keys.waits_for_log {
             let held = std::mem::take(&mut self.held);
             self.release_held(&held);
         }
         self.end_migrations();
-        if self.node.counters.turns.is_multiple_of(TURNS_PER_STEP) {
+        if self.node.env.counters.turns.is_multiple_of(TURNS_PER_STEP) {
             self.keys.housekeep();
         }
-        self.checkpointer.poll(&mut self.node, &mut self.keys);
+        self.node.checkpointer.poll(&self.node.env, &mut self.node.front, &mut self.keys);
         self.node.tend_bus();
-        self.node.tend_access();
-        if !self.node.requests.is_empty() {
+        self.node.front.tend_access();
+        if !self.node.front.requests.is_empty() {
             self.stage(|stage| stage.carry_out_requests());
         }
         self.replicate();
         self.move_slots();
-        self.draw_cut();
-        self.scrub();
-        self.node.tend_top_keys(&self.keys);
+        self.node.draw_cut(&mut self.keys);
+        scrub::rounds::poll(&self.node.env, self.node.replication.as_deref(), &mut self.keys);
+        self.node.top_keys.poll(&self.node.env, &self.keys);
         self.answer_waiting();
-        if !self.node.is_cron_paused && self.housekeeper.is_due(&self.node, now) {
+        if !self.node.env.is_cron_paused && self.housekeeper.is_due(&self.node, now) {
             self.batch.trim();
             if self.node.eviction.was_quiet() {
-                self.node.net.set_memory_scarce(false);
+                self.node.front.net.set_memory_scarce(false);
             }
             self.look_after_clients();
-            self.node.failed_handshakes.tell(monotonic_clock());
-            self.node.web_requests.tell(monotonic_clock());
-            self.node.note_refused();
+            self.node.front.failed_handshakes.tell(monotonic_clock());
+            self.node.front.web_requests.tell(monotonic_clock());
+            self.node.front.note_refused(&mut self.node.env);
             self.bound_clients();
-            self.node.bound_tracking(self.keys.rng());
+            self.node.front.bound_tracking(&mut self.node.env, self.keys.rng());
             self.begin_expiry_cycle();
-            self.look_at_fragmentation();
+            self.node.defrag.check(&self.node.env.config.settings().defrag);
             self.node.count_sent();
-            self.node.limit_log_tail(&self.keys);
-            self.node.counters.sample(monotonic_clock(), store::memory::used_bytes());
-            self.node.disk.look(self.keys.log(), awake_clock());
+            eviction::limit_log_tail(&self.node.env, &self.keys);
+            self.node.env.counters.sample(monotonic_clock(), store::memory::used_bytes());
+            self.node.env.disk.look(self.keys.log(), awake_clock());
         }
         self.expire();
-        self.defragment();
+        self.node.defrag.step(&mut self.node.env, self.keys.store_mut());
         self.stage(|stage| {
             stage.make_room();
             // The master's effects, or a key that went without a command, concern clients that wait.
@@ -703,9 +700,7 @@ impl Executor {
             later,
             node: &mut self.node,
             keys: &mut self.keys,
-            blocking: &mut self.blocking,
             scratch: &mut self.scratch,
-            resumed: &mut self.ready,
         })
     }
 }

@@ -14,13 +14,13 @@ use binlog::MANIFEST;
 use tracing::{error, info, warn};
 
 use super::AloneError;
-use crate::node::{SaveKind, Saving};
+use crate::persist::checkpoint::{SaveKind, Saving};
 use crate::persist::export::Export;
 use crate::turn::Executor;
 
 /// Whether a node that is to end may do so: its image is written, or not needed.
 pub(super) fn save(executor: &mut Executor) -> Result<bool, AloneError> {
-    let (settings, ending) = (executor.node.config.settings(), executor.node.ending);
+    let (settings, ending) = (executor.node.env.config.settings(), executor.node.departure.options);
     let Some(log) = executor.keys.log().map(|log| log.log()) else { return Ok(true) };
     let Some(export) = Export::of(settings, log.directory()) else { return Ok(true) };
     let (is_volatile, directory) = (settings.is_volatile, log.directory().display());
@@ -39,10 +39,10 @@ pub(super) fn save(executor: &mut Executor) -> Result<bool, AloneError> {
         // If it cannot be made, nor can the image.
         let _ = log.disk().create_directory(log.directory());
     }
-    executor.node.holds.is_departing = true;
+    executor.node.env.holds.is_departing = true;
     // One that is being made has only a part of the data, and its thread stands back for others: redis-server kills the child that
     // makes it, too (`finishShutdown` in server.c).
-    executor.node.save_cancelled = true;
+    executor.node.checkpointer.save_cancelled = true;
     finish(executor)?;
     let newest = |executor: &Executor| {
         let newest = log.manifest().checkpoints.pop()?;
@@ -53,10 +53,10 @@ pub(super) fn save(executor: &mut Executor) -> Result<bool, AloneError> {
         return Ok(true);
     }
     info!("Saving the final RDB snapshot before exiting.");
-    executor.node.saving = Saving::Wanted(SaveKind::Snapshot);
+    executor.node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
     finish(executor)?;
     let file = export.file.display();
-    let has_failed = executor.node.facts.persistence.last_save_failed;
+    let has_failed = executor.node.checkpointer.facts.last_save_failed;
     let is_kept = if is_volatile { !has_failed } else { !is_removed || newest(executor).is_some() };
     match (is_kept, has_failed) {
         (true, false) => info!("DB saved on disk"),
@@ -73,7 +73,7 @@ pub(super) fn save(executor: &mut Executor) -> Result<bool, AloneError> {
 
 /// Turns until no image is being made.
 fn finish(executor: &mut Executor) -> Result<(), AloneError> {
-    while !matches!(executor.node.saving, Saving::Idle | Saving::Unavailable) {
+    while !matches!(executor.node.checkpointer.saving, Saving::Idle | Saving::Unavailable) {
         executor.turn()?;
     }
     Ok(())

@@ -38,7 +38,9 @@ use std::time::Duration;
 use base::{OpId, Position};
 use binlog::{Directory, History, RealDisk};
 use catalog::{CommandSpec, Flag, Group};
+use copy::Copying;
 use image::{FileLoader, FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
+pub use manifest::{manifests, parts, whole_of};
 use net::{TcpOptions, Token};
 use tracing::{info, warn};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
@@ -48,13 +50,11 @@ use crate::clock::{Times, monotonic_clock};
 use crate::command::Args;
 use crate::command::table::{self, Resolved};
 use crate::config::Config;
-use crate::handler::may_replicate;
-use crate::info::LoadFacts;
+use crate::facts::LoadFacts;
 use crate::limits::MASTER_BULK_BYTES_MAX;
 use crate::persist::lower_priority;
+use crate::queued::may_replicate;
 use crate::turn::Executor;
-use copy::Copying;
-pub use manifest::{manifests, parts, whole_of};
 
 /// How long loading goes on between two turns.
 const SLICE: Duration = Duration::from_millis(5);
@@ -276,7 +276,7 @@ pub fn load(
     is_over: &dyn Fn(&Executor) -> bool,
 ) -> Result<bool, AloneError> {
     let Some((last, before)) = found.files.split_last() else { return Ok(true) };
-    let failed_before = executor.node.counters.unexpected_error_replies;
+    let failed_before = executor.node.env.counters.unexpected_error_replies;
     let mut reader = CommandReader::new(executor)?;
     let mut read_all = || {
         for path in before {
@@ -287,13 +287,13 @@ pub fn load(
         reader.read(executor, last, found.may_be_cut, is_over)
     };
     let outcome = read_all();
-    executor.node.net.close(reader.token);
-    executor.stage(|stage| stage.forget(reader.token));
+    executor.node.front.net.close(reader.token);
+    executor.node.front.forget(&mut executor.keys, reader.token);
     if !outcome? {
         return Ok(false);
     }
     info!(keys = executor.keys.store().len(), file = %last.display(), "data of Redis imported");
-    let failed = executor.node.counters.unexpected_error_replies - failed_before;
+    let failed = executor.node.env.counters.unexpected_error_replies - failed_before;
     if failed > 0 {
         warn!(failed, "commands of the AOF failed: the data may not be what it was in Redis");
     }
@@ -306,7 +306,7 @@ fn write_image(executor: &mut Executor, path: &Path) -> Result<(), AloneError> {
     let writer = FileWriter::create(path, Arc::new(RealDisk), false, graveyard, lower_priority);
     let writer = Arc::new(writer.map_err(|error| wrong(path, &error))?);
     let memory_bytes = store::memory::used_bytes();
-    let Times { now, lead_ms } = executor.node.clock.times();
+    let Times { now, lead_ms } = executor.node.env.clock.times();
     let (position, stream_db, slots) = (POSITION, None, None);
     let info = SnapshotInfo { position, now, lead_ms, memory_bytes, stream_db, slots };
     let store = executor.keys.store_mut();
@@ -351,13 +351,13 @@ fn load_image(
     loader: &mut FileLoader,
     is_over: &dyn Fn(&Executor) -> bool,
 ) -> Result<Option<u64>, AloneError> {
-    let started_at = executor.node.now;
+    let started_at = executor.node.env.now;
     loop {
         executor.turn_at_once()?;
         if is_over(executor) {
             return Ok(None);
         }
-        executor.node.facts.persistence.load = LoadFacts {
+        executor.node.env.facts.load = LoadFacts {
             started_at,
             bytes_total: loader.bytes_total(),
             bytes_loaded: loader.bytes_read(),
@@ -393,8 +393,9 @@ impl CommandReader {
         let socket = TcpStream::connect(listener.local_addr()?)?;
         let (peer, address) = listener.accept()?;
         let node = &mut executor.node;
-        let token = node.net.adopt(socket, &TcpOptions::default())?;
-        let session = node.clients.insert(token, address.into(), address.into(), node.now);
+        let token = node.front.net.adopt(socket, &TcpOptions::default())?;
+        let session =
+            node.front.clients.insert(token, address.into(), address.into(), node.env.now);
         session.become_file();
         let parser = RequestParser::new();
         let left_out = BTreeSet::new();
@@ -469,7 +470,7 @@ impl CommandReader {
                     }
                     perform(self.token, &mut self.left_out, executor, path, &args)?;
                     at += consumed;
-                    let session = executor.node.clients.get(self.token);
+                    let session = executor.node.front.clients.get(self.token);
                     if session.is_some_and(|session| session.transaction.is_none()) {
                         self.complete = self.played + at as u64;
                     }
@@ -492,7 +493,7 @@ impl CommandReader {
         may_be_cut: bool,
     ) -> Result<(), AloneError> {
         self.parser.reset();
-        let session = executor.node.clients.get_mut(self.token);
+        let session = executor.node.front.clients.get_mut(self.token);
         let transaction = session.and_then(|session| session.transaction.take());
         if rest.is_empty() && transaction.is_none() {
             return Ok(());
@@ -582,10 +583,13 @@ fn perform(
         }
         return Ok(());
     }
-    let failed_before = executor.node.counters.unexpected_error_replies;
-    assert!(executor.node.clients.get(token).is_some(), "the connection of the file is held open");
+    let failed_before = executor.node.env.counters.unexpected_error_replies;
+    assert!(
+        executor.node.front.clients.get(token).is_some(),
+        "the connection of the file is held open"
+    );
     executor.stage(|stage| stage.perform(token, resolved, args, None));
-    let has_failed = executor.node.counters.unexpected_error_replies > failed_before;
+    let has_failed = executor.node.env.counters.unexpected_error_replies > failed_before;
     if has_failed && spec.name == "select" {
         let db = String::from_utf8_lossy(args.key(1)).into_owned();
         let why = format!("SELECT {db} fails: the setting `databases` rules it out");

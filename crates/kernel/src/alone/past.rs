@@ -13,7 +13,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use crate::interop::is_id;
+use crate::interop::link::is_id;
 
 const FILE: &str = "replication.state";
 const VERSION: &str = "1";

@@ -9,9 +9,7 @@ use protocol::message::{ChangeRequest, ChangeUser};
 use tracing::warn;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::help::wrong_form;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn, wrong_form};
 use crate::clock::Times;
 use crate::instance::{ask_for, asker};
 use crate::users::aclfile;
@@ -53,15 +51,15 @@ fn whoami(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 fn users(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let users = cx.node.acl.users();
+    let users = cx.node.front.acl.users();
     cx.turn.reply.array(users.len());
     users.for_each(|user| cx.turn.reply.bulk(user.name()));
     Ok(())
 }
 
 fn list(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.array(cx.node.acl.users().len());
-    cx.node.acl.lines().for_each(|line| cx.turn.reply.bulk(&line));
+    cx.turn.reply.array(cx.node.front.acl.users().len());
+    cx.node.front.acl.lines().for_each(|line| cx.turn.reply.bulk(&line));
     Ok(())
 }
 
@@ -71,18 +69,18 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let text = "ERR Usernames can't contain spaces or null characters";
         return Err(ErrorReply::new(text).into());
     }
-    let user = cx.node.acl.changed_user(name, &args.from(3));
+    let user = cx.node.front.acl.changed_user(name, &args.from(3));
     let user = user.map_err(|refusal| error(format!("ERR {refusal}")))?;
     if !belongs_to_instance(cx) {
-        cx.replace_user(user);
-    } else if cx.node.acl.user(name).is_none_or(|held| held.line() != user.line()) {
+        cx.node.front.replace_user(cx.turn.session, user);
+    } else if cx.node.front.acl.user(name).is_none_or(|held| held.line() != user.line()) {
         let rules = args.iter_from(3).map(|rule| text(&acl::hash_password(rule)));
         let change =
             ChangeUser { name: text(name)?, rules: Some(rules.collect::<Result<_, _>>()?) };
         let by = asker(cx, "ACL SETUSER");
         if cx.turn.session.runs_transaction {
             cx.node.check_wishes()?;
-            cx.replace_user(user);
+            cx.node.front.replace_user(cx.turn.session, user);
         }
         return ask_for(
             cx,
@@ -96,7 +94,7 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 
 /// Whether the config servers keep the users, for all nodes alike.
 fn belongs_to_instance(cx: &NodeTurn<'_>) -> bool {
-    cx.node.instance.is_some() && cx.node.config.settings().aclfile.is_empty()
+    cx.node.instance.is_some() && cx.node.env.config.settings().aclfile.is_empty()
 }
 
 fn text(bytes: &[u8]) -> Result<String, Stop> {
@@ -111,7 +109,7 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     }
     if belongs_to_instance(cx) {
         let names: BTreeSet<&[u8]> = args.iter_from(2).collect();
-        let known = names.into_iter().filter(|name| cx.node.acl.user(name).is_some());
+        let known = names.into_iter().filter(|name| cx.node.front.acl.user(name).is_some());
         let change = |name| Ok(ChangeUser { name: text(name)?, rules: None });
         let users: Vec<ChangeUser> = known.map(change).collect::<Result<_, Stop>>()?;
         if !users.is_empty() {
@@ -119,7 +117,7 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             if cx.turn.session.runs_transaction {
                 cx.node.check_wishes()?;
                 for user in &users {
-                    cx.remove_user(user.name.as_bytes());
+                    cx.node.front.remove_user(cx.turn.session, user.name.as_bytes());
                 }
             }
             return ask_for(
@@ -129,14 +127,15 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             );
         }
     }
-    let removed = args.iter_from(2).filter(|name| cx.remove_user(name)).count();
+    let removed =
+        args.iter_from(2).filter(|name| cx.node.front.remove_user(cx.turn.session, name)).count();
     cx.turn.reply.count(removed);
     Ok(())
 }
 
 fn getuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let reply = &mut cx.turn.reply;
-    let Some(user) = cx.node.acl.user(args.key(2)) else {
+    let Some(user) = cx.node.front.acl.user(args.key(2)) else {
         reply.null();
         return Ok(());
     };
@@ -217,7 +216,7 @@ fn genpass(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 /// `ACL DRYRUN user command [arg ...]`
 fn dryrun(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let name = |at: usize| String::from_utf8_lossy(args.key(at));
-    let user = cx.node.acl.user(args.key(2));
+    let user = cx.node.front.acl.user(args.key(2));
     let user = user.ok_or_else(|| error(format!("ERR User '{}' not found", name(2))))?;
     let inner = args.tail(3);
     let container = catalog::find(inner.key(0));
@@ -241,7 +240,7 @@ fn log(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let count = match args.len() {
         2 => LOG_ENTRIES,
         3 if args.is(2, "RESET") => {
-            cx.node.acl.log.clear();
+            cx.node.front.acl.log.clear();
             cx.turn.reply.ok();
             return Ok(());
         }
@@ -249,11 +248,11 @@ fn log(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         _ => return Err(wrong_form(args)),
     };
     let count = usize::try_from(count).unwrap_or(0);
-    let entries = cx.node.acl.log.entries().take(count);
+    let entries = cx.node.front.acl.log.entries().take(count);
     cx.turn.reply.array(entries.len());
     for entry in entries {
-        let age_ms = cx.node.now.0.saturating_sub(entry.incident.at.0);
-        write_entry(&mut cx.turn.reply, entry, cx.node.clock.times(), age_ms);
+        let age_ms = cx.node.env.now.0.saturating_sub(entry.incident.at.0);
+        write_entry(&mut cx.turn.reply, entry, cx.node.env.clock.times(), age_ms);
     }
     Ok(())
 }
@@ -294,13 +293,13 @@ fn load(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         cx.turn.reply.ok();
         return Ok(());
     }
-    let settings = cx.node.config.settings();
+    let settings = cx.node.env.config.settings();
     if settings.aclfile.is_empty() {
         return Err(NO_FILE.into());
     }
     let users = aclfile::load(settings, settings.acl_pubsub_opens);
     let users = users.map_err(|problems| error(format!("ERR {problems}")))?;
-    cx.replace_all_users(users);
+    cx.node.front.replace_all_users(cx.turn.session, users);
     cx.turn.reply.ok();
     Ok(())
 }
@@ -311,8 +310,8 @@ fn save(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         cx.turn.reply.ok();
         return Ok(());
     }
-    let path = aclfile::path(cx.node.config.settings()).ok_or(NO_FILE)?;
-    if let Err(problem) = aclfile::save(&path, cx.node.acl.lines()) {
+    let path = aclfile::path(cx.node.env.config.settings()).ok_or(NO_FILE)?;
+    if let Err(problem) = aclfile::save(&path, cx.node.front.acl.lines()) {
         warn!(path = %path.display(), error = %problem, "the aclfile was not written");
         return Err(ErrorReply::new(
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",

@@ -20,8 +20,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use super::bounds;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -42,7 +41,7 @@ const FIELD_BYTES_MAX: u64 = 9;
 
 /// Bytes that an offset may address.
 fn addressable_bytes(cx: &NodeTurn<'_>) -> u64 {
-    let bulk_max = cx.node.config.settings().proto_max_bulk_len;
+    let bulk_max = cx.node.env.config.settings().proto_max_bulk_len;
     bulk_max.min(store::apply::STRING_BYTES_MAX - FIELD_BYTES_MAX)
 }
 

@@ -7,12 +7,10 @@ use catalog::check_name;
 use net::{Address, Token};
 use wire::resp::reply::ErrorReply;
 
-use super::help::wrong_form;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn, wrong_form};
 use crate::client::{ReplyMode, Session};
 use crate::client_list::{ClientType, line};
-use crate::node::Pause;
+use crate::holds::Pause;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("client|getname", Handler::Data(getname)),
@@ -124,12 +122,12 @@ fn pause(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     };
     let ms = args.int(2).map_err(|_| error("ERR timeout is not an integer or out of range"))?;
     let ms = u64::try_from(ms).map_err(|_| error("ERR timeout is negative"))?;
-    let until = cx.node.now.plus_ms(ms);
+    let until = cx.node.env.now.plus_ms(ms);
     if i64::try_from(until.0).is_err() {
         return Err(error("ERR timeout is out of range"));
     }
-    let old = cx.node.holds.pause.filter(|pause| pause.until > cx.node.now);
-    cx.node.holds.pause = Some(Pause {
+    let old = cx.node.env.holds.pause.filter(|pause| pause.until > cx.node.env.now);
+    cx.node.env.holds.pause = Some(Pause {
         until: old.map_or(until, |old| old.until.max(until)),
         is_all: is_all || old.is_some_and(|old| old.is_all),
     });
@@ -138,7 +136,7 @@ fn pause(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn unpause(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.node.holds.pause = None;
+    cx.node.env.holds.pause = None;
     cx.turn.reply.ok();
     Ok(())
 }
@@ -154,6 +152,7 @@ fn unblock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let id = args.int(2)?;
     let token = cx
         .node
+        .front
         .clients
         .iter()
         .find(|session| i64::try_from(session.id.0) == Ok(id))
@@ -161,14 +160,15 @@ fn unblock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         .map(|session| session.token);
     let reason =
         with_error.then(|| ErrorReply::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
-    let is_done = token.is_some_and(|token| cx.node.unblock(token, reason));
+    let is_done = token.is_some_and(|token| cx.node.front.unblock(token, reason));
     cx.turn.reply.integer(i64::from(is_done));
     Ok(())
 }
 
 fn info(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let is_broken = cx.turn.keys.interest.is_broken(cx.turn.session.token);
-    let line = line(cx.turn.session, cx.node, is_broken, args.request_bytes());
+    let line =
+        line(cx.turn.session, &cx.node.front, cx.node.env.now, is_broken, args.request_bytes());
     cx.turn.reply.verbatim("txt", &line);
     Ok(())
 }
@@ -204,7 +204,7 @@ fn list(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let is_caller = session.token == cx.turn.session.token;
         let request = if is_caller { args.request_bytes() } else { 0 };
         let is_broken = cx.turn.keys.interest.is_broken(session.token);
-        text.extend_from_slice(&line(session, cx.node, is_broken, request));
+        text.extend_from_slice(&line(session, &cx.node.front, cx.node.env.now, is_broken, request));
     }
     cx.turn.reply.verbatim("txt", &text);
     Ok(())
@@ -283,10 +283,11 @@ fn kill(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let victims = if is_old_form {
         Victims { address: Some(args.key(2)), ..Victims::default() }
     } else {
-        Victims::parse(args, &cx.node.acl)?
+        Victims::parse(args, &cx.node.front.acl)?
     };
     let others: Vec<Token> = cx
         .node
+        .front
         .clients
         .iter()
         .filter(|session| victims.include(session))
@@ -298,7 +299,7 @@ fn kill(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Err(error("ERR No such client"));
     }
     for token in others {
-        cx.node.close(token);
+        cx.node.front.close(token);
     }
     if includes_me {
         cx.turn.session.close_after_reply = true;

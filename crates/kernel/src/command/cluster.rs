@@ -11,8 +11,7 @@ use binlog::Owner;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::help::help;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
 use crate::clock::monotonic_clock;
 use crate::node::Node;
 use crate::sharding::Sharding;

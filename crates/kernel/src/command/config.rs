@@ -9,8 +9,7 @@ use protocol::parameters;
 use tracing::{info, warn};
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
 use crate::admit::LOADING;
 use crate::boot::{self, ListenError};
 use crate::config::Config;
@@ -26,7 +25,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let found = cx.node.config.matching(&args.from(2));
+    let found = cx.node.env.config.matching(&args.from(2));
     // The node of an instance has its port from the cluster, not from its parameters.
     let port = cx.node.client_port().map(|port| port.to_string());
     let has_shards = cx.node.sharding.is_some();
@@ -60,8 +59,8 @@ fn set(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if cx.node.instance.is_some() {
         return set_for_instance(cx, &pairs, is_local);
     }
-    let before = cx.node.config.clone();
-    let changed = cx.node.config.set(&pairs, is_local)?;
+    let before = cx.node.env.config.clone();
+    let changed = cx.node.env.config.set(&pairs, is_local)?;
     let said: Vec<&str> = pairs.iter().filter_map(|(name, _)| str::from_utf8(name).ok()).collect();
     enact(cx, before, &changed, &said)?;
     cx.turn.reply.ok();
@@ -70,7 +69,7 @@ fn set(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 
 /// Asks the config servers for the change: it is to hold on all nodes, also on later ones.
 fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: bool) -> CmdResult {
-    let mut next = cx.node.config.clone();
+    let mut next = cx.node.env.config.clone();
     let changed = next.set(pairs, is_local)?;
     for name in &changed {
         if let Some(why) = parameters::elsewhere(name) {
@@ -98,7 +97,7 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
     // The port of TLS is for the next master.
     if cx.turn.session.runs_transaction && !changed.contains(&"tls-port") {
         cx.node.check_wishes()?;
-        let before = std::mem::replace(&mut cx.node.config, next);
+        let before = std::mem::replace(&mut cx.node.env.config, next);
         enact(cx, before, &changed, &changed)?;
     }
     let by = asker(cx, "CONFIG SET");
@@ -114,22 +113,22 @@ pub(crate) fn enact(
     said: &[&str],
 ) -> CmdResult {
     if changed.contains(&"dir") {
-        cx.node.config = before;
+        cx.node.env.config = before;
         return failed("dir", "the data cannot move while the server runs");
     }
     if changed.contains(&"maxclients")
-        && let Err(error) = provide_clients(cx.node.config.settings().maxclients)
+        && let Err(error) = provide_clients(cx.node.env.config.settings().maxclients)
     {
-        cx.node.config = before;
+        cx.node.env.config = before;
         return Err(error);
     }
     // Also when only the files have changed, and not their names.
     let mut acceptor = None;
     if let Some(name) = said.iter().map(|name| name.as_bytes()).find(|name| is_of_tls(name)) {
-        acceptor = match boot::check_tls(cx.node.config.settings()) {
+        acceptor = match boot::check_tls(cx.node.env.config.settings()) {
             Ok(acceptor) => acceptor,
             Err(error) => {
-                cx.node.config = before;
+                cx.node.env.config = before;
                 return Err(tls_unchanged(name, &error));
             }
         };
@@ -137,15 +136,15 @@ pub(crate) fn enact(
     if let Some(name) = changed.iter().find(|name| matches!(**name, "port" | "bind" | "tls-port"))
         && let Err(error) = listen(cx.node, name)
     {
-        cx.node.config = before;
+        cx.node.env.config = before;
         return Err(error);
     }
     if changed.iter().any(|name| name.starts_with("oom-score-adj")) {
         let is_replica = cx.turn.keys.is_replica();
-        if let Err(problem) = cx.node.oom.apply(cx.node.config.settings(), is_replica) {
+        if let Err(problem) = cx.node.env.oom.apply(cx.node.env.config.settings(), is_replica) {
             warn!(%problem, "oom_score_adj cannot be set");
-            cx.node.config = before;
-            cx.node.oom.follow_role(cx.node.config.settings(), is_replica);
+            cx.node.env.config = before;
+            cx.node.env.oom.follow_role(cx.node.env.config.settings(), is_replica);
             return failed(
                 "oom-score-adj",
                 "Failed to apply new oom_score_adj configuration, check server logs.",
@@ -153,15 +152,15 @@ pub(crate) fn enact(
         }
     }
     if let Some(acceptor) = acceptor {
-        cx.node.net.set_tls(&acceptor);
+        cx.node.front.net.set_tls(&acceptor);
     }
     if !changed.is_empty() {
         cx.node.configure(cx.turn.keys);
     }
     if changed.contains(&"requirepass") {
-        let mut user = User::clone(cx.node.acl.default_user());
-        user.set_password(cx.node.config.settings().requirepass.as_bytes());
-        cx.replace_user(user);
+        let mut user = User::clone(cx.node.front.acl.default_user());
+        user.set_password(cx.node.env.config.settings().requirepass.as_bytes());
+        cx.node.front.replace_user(cx.turn.session, user);
     }
     Ok(())
 }
@@ -192,11 +191,11 @@ fn failed(name: &str, problem: &str) -> CmdResult {
 /// Listens where the configuration says from now on.
 fn listen(node: &mut Node, name: &str) -> CmdResult {
     // The node of a cluster serves its endpoint, which is not its own to move.
-    let Some(mut listeners) = node.listeners.take() else {
+    let Some(mut listeners) = node.front.listeners.take() else {
         return failed(name, "can't set immutable config");
     };
-    let changed = listeners.change(&mut node.net, node.config.settings());
-    node.listeners = Some(listeners);
+    let changed = listeners.change(&mut node.front.net, node.env.config.settings());
+    node.front.listeners = Some(listeners);
     match changed {
         Ok(()) => Ok(()),
         Err(error @ ListenError::InUse { .. }) => {
@@ -241,13 +240,13 @@ fn rewrite(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 
 /// `is_all`: what has its default is written as well.
 pub(super) fn rewrite_file(cx: &mut NodeTurn<'_>, is_all: bool) -> CmdResult {
-    let Some(path) = cx.node.config.file() else {
+    let Some(path) = cx.node.env.config.file() else {
         return Err(Stop::Error(ErrorReply::new(
             "ERR The server is running without a config file",
         )));
     };
     let users = user_lines(cx.node)?;
-    if let Err(error) = cx.node.config.rewrite(path, &users, is_all) {
+    if let Err(error) = cx.node.env.config.rewrite(path, &users, is_all) {
         warn!(path = %path.display(), %error, "configuration file was not rewritten");
         return Err(Stop::Error(format!("ERR Rewriting config file: {error}").into()));
     }
@@ -258,10 +257,10 @@ pub(super) fn rewrite_file(cx: &mut NodeTurn<'_>, is_all: bool) -> CmdResult {
 
 /// The users as lines of the configuration file; none when they live in an aclfile.
 fn user_lines(node: &Node) -> Result<Vec<String>, Stop> {
-    if !node.config.settings().aclfile.is_empty() {
+    if !node.env.config.settings().aclfile.is_empty() {
         return Ok(Vec::new());
     }
-    node.acl.lines().map(String::from_utf8).collect::<Result<_, _>>().map_err(|_| {
+    node.front.acl.lines().map(String::from_utf8).collect::<Result<_, _>>().map_err(|_| {
         Stop::Error(ErrorReply::new(
             "ERR Rewriting config file: the rules of a user are not UTF-8 text; use an ACL file",
         ))

@@ -5,8 +5,7 @@ use base::access::Refusal;
 use catalog::Hello;
 use wire::resp::reply::{ErrorReply, Protocol};
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
 use crate::client::ReplyMode;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -53,7 +52,7 @@ fn auth(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         3 => (args.key(1), args.key(2)),
         _ => return Err(ErrorReply::SYNTAX.into()),
     };
-    if args.len() == 2 && cx.node.acl.default_user().needs_no_password() {
+    if args.len() == 2 && cx.node.front.acl.default_user().needs_no_password() {
         return Err(ErrorReply::NO_PASSWORD_SET.into());
     }
     log_in(cx, args, user, password)?;
@@ -62,18 +61,19 @@ fn auth(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn log_in(cx: &mut NodeTurn<'_>, args: &Args<'_>, user: &[u8], password: &[u8]) -> CmdResult {
-    if cx.node.access.is_refused(&cx.turn.session.peer) {
+    if cx.node.front.access.is_refused(&cx.turn.session.peer) {
         cx.turn.session.close_after_reply = true;
         return Err(ErrorReply::refused(Refusal::Failures).into());
     }
-    let Some(found) = cx.node.acl.authenticate(user, password) else {
-        cx.node.note_failed_login(cx.turn.session, user, args);
+    let Some(found) = cx.node.front.acl.authenticate(user, password) else {
+        cx.node.front.note_failed_login(&cx.node.env, cx.turn.session, user, args);
         let session = &mut *cx.turn.session;
-        session.close_after_reply |= cx.node.access.note_failure(&session.peer, (user, password));
+        session.close_after_reply |=
+            cx.node.front.access.note_failure(&session.peer, (user, password));
         return Err(ErrorReply::WRONG_PASSWORD.into());
     };
     cx.turn.session.log_in(found);
-    cx.node.net.set_known(cx.turn.session.token);
+    cx.node.front.net.set_known(cx.turn.session.token);
     Ok(())
 }
 
@@ -116,7 +116,7 @@ fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn select(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let db = u16::try_from(args.int32(1)?).ok().filter(|db| *db < cx.node.limits.databases);
+    let db = u16::try_from(args.int32(1)?).ok().filter(|db| *db < cx.node.env.limits.databases);
     let db = db.ok_or(ErrorReply::new("ERR DB index is out of range"))?;
     cx.turn.session.db = db;
     cx.turn.keys.select(db);
@@ -127,7 +127,7 @@ fn select(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 /// Back to the state of a fresh connection.
 fn reset(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     start_anew(cx);
-    cx.turn.session.start_as_default(&cx.node.acl);
+    cx.turn.session.start_as_default(&cx.node.front.acl);
     cx.turn.reply.simple("RESET");
     Ok(())
 }
@@ -139,10 +139,10 @@ pub(super) fn start_anew(cx: &mut NodeTurn<'_>) {
         cx.turn.keys.forget_queue(transaction);
     }
     cx.turn.keys.unwatch(session);
-    cx.node.pubsub.unsubscribe_all(session);
-    cx.node.tracking.disable(session);
-    cx.node.end_monitor(session);
-    cx.node.follow_trackers(cx.turn.keys);
+    cx.node.front.pubsub.unsubscribe_all(session);
+    cx.node.front.tracking.disable(session);
+    cx.node.front.end_monitor(session);
+    cx.node.front.follow_trackers(cx.turn.keys);
     session.db = 0;
     session.name.clear();
     session.protocol = Protocol::Resp2;

@@ -10,9 +10,9 @@ use wire::record::HEADER_BYTES as RECORD_BYTES;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::digest::{self, Digest, Scores};
-use super::help::wrong_form;
-use super::table::Binding;
-use super::{Args, Awaited, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
+use super::{
+    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, wrong_form,
+};
 use crate::clock::monotonic_clock;
 
 pub(crate) const COMMANDS: &[Binding] = &[("debug", Handler::Node(debug))];
@@ -71,7 +71,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
 
 fn debug(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let is_local = cx.turn.session.peer.is_local();
-    if !cx.node.config.settings().enable_debug_command.allows(is_local) {
+    if !cx.node.env.config.settings().enable_debug_command.allows(is_local) {
         return Err(Stop::Error(ErrorReply::new(NOT_ALLOWED)));
     }
     let count = i64::try_from(args.len()).unwrap_or(i64::MAX);
@@ -110,8 +110,8 @@ fn sleep(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if !cx.turn.keys.is_for_script {
         // For a script time stands still.
         let node = &mut *cx.node;
-        node.now = node.clock.read();
-        cx.turn.keys.begin_turn(node.clock.times(), node.is_still(monotonic_clock()));
+        node.env.now = node.env.clock.read();
+        cx.turn.keys.begin_turn(node.env.clock.times(), node.is_still(monotonic_clock()));
     }
     cx.turn.reply.ok();
     Ok(())
@@ -130,13 +130,13 @@ fn set_skip_checksums(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn set_active_expire(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.node.is_active_expire_on = args.key(2) != b"0";
+    cx.node.env.is_active_expire_on = args.key(2) != b"0";
     cx.turn.reply.ok();
     Ok(())
 }
 
 fn pause_cron(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.node.is_cron_paused = args.key(2) != b"0";
+    cx.node.env.is_cron_paused = args.key(2) != b"0";
     cx.turn.reply.ok();
     Ok(())
 }
@@ -170,8 +170,8 @@ fn stringmatch_len(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 
 fn clock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     match args.is(2, "FREEZE") {
-        true => cx.node.clock.freeze(),
-        false => cx.node.clock.skew(args.int(2)?),
+        true => cx.node.env.clock.freeze(),
+        false => cx.node.env.clock.skew(args.int(2)?),
     }
     cx.turn.reply.ok();
     Ok(())
@@ -265,8 +265,8 @@ fn populate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         |at: usize| -> Result<u64, Stop> { Ok(u64::try_from(args.int(at)?).map_err(|_| RANGE)?) };
     // DEBUG counts as no write, so nobody has asked this before.
     let is_writable_replica = cx.turn.keys.is_replica()
-        && cx.node.sink.is_some()
-        && !cx.node.config.settings().replica_read_only;
+        && cx.node.follower.sink.is_some()
+        && !cx.node.env.config.settings().replica_read_only;
     if !cx.turn.keys.may_clean_up() && !is_writable_replica {
         return Err(ErrorReply::new("ERR this node takes no writes at the moment").into());
     }
@@ -305,7 +305,7 @@ fn reload(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let text = "ERR Error trying to load the RDB dump, check server logs.";
         return Err(Stop::Error(ErrorReply::new(text)));
     }
-    match image::reload(store, cx.node.now) {
+    match image::reload(store, cx.node.env.now) {
         Ok(()) => {
             cx.turn.reply.ok();
             Ok(())

@@ -5,8 +5,8 @@ use catalog::{
 };
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::table::{self, Binding};
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::table;
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("command", Handler::Data(command)),

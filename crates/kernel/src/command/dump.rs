@@ -9,8 +9,7 @@ use wire::rdb::dump::{self, OpenError};
 use wire::rdb::load::Value;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::interop::stream::Phrase;
 use crate::keyspace::{Class, Keyspace};
 use crate::persist::unfold;

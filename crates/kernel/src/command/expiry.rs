@@ -8,8 +8,7 @@ use store::Entry;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::clock::Times;
 use crate::keyspace::{Class, Keyspace};
 

@@ -9,10 +9,8 @@ use wire::rdb::save::Writer;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::shebang::LibraryHeader;
 
-use super::help::help;
 use super::script::key_count;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
 use crate::clock::awake_clock;
 use crate::script::library::{CLIENT_TIME, Function, Functions, Registered};
 use crate::script::run::{Call, run};
@@ -24,7 +22,6 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("function|delete", Handler::Node(delete)),
     ("function|dump", Handler::Node(dump)),
     ("function|flush", Handler::Node(flush)),
-    ("function|help", Handler::Data(help)),
     ("function|kill", Handler::Node(kill)),
     ("function|list", Handler::Node(list)),
     ("function|load", Handler::Node(load)),
@@ -98,7 +95,7 @@ fn delete(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 /// `FUNCTION FLUSH [ASYNC | SYNC]`
 fn flush(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() > 3 {
-        return Err(super::help::wrong_form(args));
+        return Err(super::wrong_form(args));
     }
     if args.len() == 3 && !args.is(2, "ASYNC") && !args.is(2, "SYNC") {
         return Err(error("FUNCTION FLUSH only supports SYNC|ASYNC option"));
@@ -129,7 +126,7 @@ enum Policy {
 /// `FUNCTION RESTORE payload [APPEND | REPLACE | FLUSH]`
 fn restore(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() > 4 {
-        return Err(super::help::wrong_form(args));
+        return Err(super::wrong_form(args));
     }
     let policy = match args.get(3) {
         None => Policy::Append,

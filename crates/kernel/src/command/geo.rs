@@ -4,13 +4,12 @@ mod hash;
 mod search;
 mod shape;
 
+use hash::{Cell, Point, STEPS};
 use store::Zset;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::table::Binding;
 use super::zset;
-use super::{Args, CmdResult, Handler, Stop, Turn};
-use hash::{Cell, Point, STEPS};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("geoadd", Handler::Data(geoadd)),

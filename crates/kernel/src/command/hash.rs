@@ -13,8 +13,7 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null, pair, pairs};
 use super::scan::{self, Scan};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[

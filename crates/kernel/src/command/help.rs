@@ -2,22 +2,27 @@
 
 use catalog::{CommandSpec, Syntax};
 
-use super::table::{self, Binding};
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::table;
+use super::{Args, Binding, CmdResult, Handler, Turn};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("acl|help", Handler::Data(help)),
     ("client|help", Handler::Data(help)),
     ("command|help", Handler::Data(help)),
     ("config|help", Handler::Data(help)),
+    ("function|help", Handler::Data(help)),
     ("latency|help", Handler::Data(help)),
     ("memory|help", Handler::Data(help)),
+    ("module|help", Handler::Data(help)),
     ("object|help", Handler::Data(help)),
     ("pubsub|help", Handler::Data(help)),
+    ("script|help", Handler::Data(help)),
     ("slowlog|help", Handler::Data(help)),
+    ("xgroup|help", Handler::Data(help)),
+    ("xinfo|help", Handler::Data(help)),
 ];
 
-/// HELP of the container that `args` name; command files of other containers bind it too.
+/// HELP of the container that `args` name.
 pub(crate) fn help(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     let container = catalog::find(args.key(0)).expect("resolved by this name");
     let lines = lines(container);
@@ -26,14 +31,6 @@ pub(crate) fn help(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
         cx.reply.simple(line);
     }
     Ok(())
-}
-
-/// The error to a subcommand with more arguments than any of its forms has.
-pub(crate) fn wrong_form(args: &Args<'_>) -> Stop {
-    let name = String::from_utf8_lossy(args.key(1));
-    let container = String::from_utf8_lossy(args.key(0)).to_uppercase();
-    let text = "ERR unknown subcommand or wrong number of arguments for";
-    Stop::Error(format!("{text} '{name}'. Try {container} HELP.").into())
 }
 
 fn lines(container: &CommandSpec) -> Vec<String> {

@@ -11,8 +11,7 @@ use wire::hyperloglog::{
 };
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -43,7 +42,7 @@ fn peek<'k>(keys: &'k mut Keyspace, key: &[u8]) -> Result<Option<(&'k [u8], Enco
 }
 
 fn sparse_bytes_max(cx: &NodeTurn<'_>) -> usize {
-    usize::try_from(cx.node.config.settings().hll_sparse_max_bytes).unwrap_or(usize::MAX)
+    usize::try_from(cx.node.env.config.settings().hll_sparse_max_bytes).unwrap_or(usize::MAX)
 }
 
 // --- PFADD

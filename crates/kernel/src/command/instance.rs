@@ -12,24 +12,24 @@ use super::{NodeTurn, Stop};
 
 /// Makes parameters and users those of the instance.
 pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &NodeSettings) -> Result<(), ErrorReply> {
-    let (next, mut problems) = cx.node.config.with_instance(&told.params);
+    let (next, mut problems) = cx.node.env.config.with_instance(&told.params);
     // No listener moves: the next master reads it when it opens the endpoint.
-    cx.node.config.take_from(&next, &["tls-port"]);
-    let changed = cx.node.config.differing(&next);
+    cx.node.env.config.take_from(&next, &["tls-port"]);
+    let changed = cx.node.env.config.differing(&next);
     // The files of TLS fit together or not, and have to be read again also when their names are the same.
     let (of_tls, others): (Vec<&str>, Vec<&str>) =
         changed.iter().partition(|name| name.starts_with("tls-"));
     let has_tls = told.params.keys().any(|name| name.starts_with("tls-"));
     let groups = others.iter().map(std::slice::from_ref).chain([of_tls.as_slice()]);
     for names in groups.filter(|names| !names.is_empty() || has_tls) {
-        let before = cx.node.config.clone();
-        cx.node.config.take_from(&next, names);
+        let before = cx.node.env.config.clone();
+        cx.node.env.config.take_from(&next, names);
         let said: &[&str] = if names.is_empty() { &["tls-cert-file"] } else { names };
         if let Err(Stop::Error(error)) = enact(cx, before, names, said) {
             problems.push(error.0.into_owned());
         }
     }
-    if cx.node.config.settings().aclfile.is_empty() || !told.users.is_empty() {
+    if cx.node.env.config.settings().aclfile.is_empty() || !told.users.is_empty() {
         adopt_users(cx, told, &mut problems);
     }
     let instance = cx.node.instance.get_or_insert_default();
@@ -51,24 +51,25 @@ pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &NodeSettings) -> Result<(), Er
 }
 
 fn adopt_users(cx: &mut NodeTurn<'_>, told: &NodeSettings, problems: &mut Vec<String>) {
-    let settings = cx.node.config.settings();
+    let settings = cx.node.env.config.settings();
     let (requirepass, opens_channels) = (&settings.requirepass, settings.acl_pubsub_opens);
     let (users, wrong) = acl::users_of_instance(&told.users, requirepass, opens_channels);
     problems.extend(wrong);
     let gone: Vec<Vec<u8>> = cx
         .node
+        .front
         .acl
         .users()
         .map(|user| user.name().to_vec())
         .filter(|name| !users.iter().any(|user| user.name() == name))
         .collect();
     for name in gone {
-        cx.remove_user(&name);
+        cx.node.front.remove_user(cx.turn.session, &name);
     }
     for user in users {
         let is_same = |held: &Arc<User>| held.line() == user.line();
-        if !cx.node.acl.user(user.name()).is_some_and(is_same) {
-            cx.replace_user(user);
+        if !cx.node.front.acl.user(user.name()).is_some_and(is_same) {
+            cx.node.front.replace_user(cx.turn.session, user);
         }
     }
 }

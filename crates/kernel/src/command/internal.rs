@@ -70,9 +70,9 @@ use super::{Args, CmdResult, NodeTurn, connection, instance};
 use crate::client::{Counted, ReadTerms};
 use crate::clock::monotonic_clock;
 use crate::cuts::Ready;
+use crate::frontend::{Ask, Request};
 use crate::metrics;
-use crate::node::{Request, Shutdown};
-use crate::replicate::{Ask, Order, Replication};
+use crate::replicate::{Order, Replication};
 
 const FOREIGN: ErrorReply = ErrorReply::new("ERR this address is for the cluster's own traffic");
 const NOT_FOR_PROXIES: ErrorReply =
@@ -164,7 +164,7 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         b"SETTLED" => settled(cx, &words)?,
         b"FLIP" => flip(cx, &words)?,
         b"CLOCK" => clock(cx, &words)?,
-        b"SHUTDOWN" => cx.node.shutdown = Some(Shutdown::Clean),
+        b"SHUTDOWN" => cx.node.departure.is_due = true,
         other => {
             let name = String::from_utf8_lossy(other).into_owned();
             return Err(ErrorReply::from(format!("ERR unknown order '{name}'")).into());
@@ -195,7 +195,7 @@ fn milliseconds(words: &[&[u8]], at: usize) -> Result<u64, ErrorReply> {
 
 fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let is_link = matches!(cx.turn.session.peer, Address::Unix(_));
-    let shown = cx.node.net.peer_certificate(cx.turn.session.token).map(Name::of);
+    let shown = cx.node.front.net.peer_certificate(cx.turn.session.token).map(Name::of);
     let checked = Hello::parse(&args.from(2)).and_then(|hello| {
         replication(cx).identity().check(&hello)?;
         if is_link && !matches!(hello.from, Peer::Proxy(_)) {
@@ -274,7 +274,7 @@ fn client(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), Erro
     let session = &mut *cx.turn.session;
     session.log_in(&Arc::new(User::default_user(b"")));
     session.is_internal = false;
-    cx.node.clients.count_as(session.token, Counted::Client);
+    cx.node.front.clients.count_as(session.token, Counted::Client);
     Ok(())
 }
 
@@ -328,7 +328,7 @@ fn routes(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
 fn moves(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let version = if words.len() < 2 { 0 } else { word(words, 1, "version")? };
     count(words, words.len().clamp(1, 2))?;
-    cx.node.hear_moves(words[0], version)
+    cx.node.moves.receive_orders(words[0], version, cx.node.sharding.as_deref_mut())
 }
 
 /// The proxy has checked the password of the user; what the user may do is checked here.
@@ -337,7 +337,7 @@ fn serve(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     connection::start_anew(cx);
     let session = &mut *cx.turn.session;
     (session.is_internal, session.is_proxied) = (true, false);
-    cx.node.clients.count_as(session.token, Counted::Peer);
+    cx.node.front.clients.count_as(session.token, Counted::Peer);
     let (words, options) = words.split_at(words.len().min(3));
     count(words, 3)?;
     let tracked = match options {
@@ -348,11 +348,11 @@ fn serve(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     if cx.node.sharding.is_none() {
         return Err(NO_ROUTES);
     }
-    let Some(user) = cx.node.acl.user(words[0]).cloned() else {
+    let Some(user) = cx.node.front.acl.user(words[0]).cloned() else {
         return Err(format!("NOUSER {}", String::from_utf8_lossy(words[0])).into());
     };
     let db: u16 = word(words, 1, "database")?;
-    if db >= cx.node.limits.databases {
+    if db >= cx.node.env.limits.databases {
         return Err(ErrorReply::new("ERR DB index is out of range"));
     }
     let protocol = match words[2] {
@@ -364,11 +364,11 @@ fn serve(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     session.log_in(&user);
     (session.db, session.protocol) = (db, protocol);
     (session.is_internal, session.is_proxied) = (false, true);
-    cx.node.clients.count_as(session.token, Counted::Proxied);
-    cx.node.clients.note_bytes(session.token, 0);
+    cx.node.front.clients.count_as(session.token, Counted::Proxied);
+    cx.node.front.clients.note_bytes(session.token, 0);
     if let Some(tracked) = tracked {
-        cx.node.tracking.enable(cx.turn.session, tracked);
-        cx.node.follow_trackers(cx.turn.keys);
+        cx.node.front.tracking.enable(cx.turn.session, tracked);
+        cx.node.front.follow_trackers(cx.turn.keys);
     }
     cx.turn.keys.select(db);
     cx.turn.reply.set_protocol(protocol);
@@ -413,9 +413,9 @@ fn denied(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
         object: words[2].to_vec(),
         username: words[3].to_vec(),
         client: words[4].to_vec(),
-        at: cx.node.now,
+        at: cx.node.env.now,
     };
-    cx.node.acl.log.add(incident);
+    cx.node.front.acl.log.add(incident);
     Ok(())
 }
 
@@ -432,7 +432,7 @@ fn fence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     tracing::info!(%epoch, ms, "writes are held");
     let now = monotonic_clock();
     replication(cx).fence(Some(now));
-    cx.node.holds.fence_until = Some(now.plus_ms(ms));
+    cx.node.env.holds.fence_until = Some(now.plus_ms(ms));
     Ok(())
 }
 
@@ -442,13 +442,13 @@ fn unfence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     replication(cx).check_master(epoch)?;
     tracing::info!(%epoch, "writes go on");
     replication(cx).fence(None);
-    cx.node.holds.fence_until = None;
+    cx.node.env.holds.fence_until = None;
     Ok(())
 }
 
 fn source(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
-    cx.node.order_adoption(words[0])
+    cx.node.follower.order_adoption(words[0])
 }
 
 fn scrub(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
@@ -471,7 +471,7 @@ fn settings(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
 
 fn access(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
-    cx.node.hear_access(words[0])
+    cx.node.front.hear_access(words[0])
 }
 
 fn settled(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
@@ -485,14 +485,14 @@ fn settled(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
 }
 
 fn check_debug(cx: &NodeTurn<'_>) -> Result<(), ErrorReply> {
-    let is_allowed = cx.node.config.settings().enable_debug_command.allows(true);
+    let is_allowed = cx.node.env.config.settings().enable_debug_command.allows(true);
     is_allowed.then_some(()).ok_or(ErrorReply::new("ERR only with enable-debug-command"))
 }
 
 fn clock(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     check_debug(cx)?;
-    cx.node.clock.begin_anew(word(words, 0, "time")?);
+    cx.node.env.clock.begin_anew(word(words, 0, "time")?);
     Ok(())
 }
 
@@ -510,8 +510,8 @@ fn sync(cx: &mut NodeTurn<'_>, peer: Peer, epoch: Epoch, words: &[&[u8]]) -> Cmd
     let request = SyncRequest::parse(words)?;
     replication(cx).check_master(epoch)?;
     replication(cx).check_complete()?;
-    let ask = Ask { node, request, checkpoints: Arc::clone(&cx.node.checkpoints) };
-    cx.node.requests.push(Request::Attach(cx.turn.session.token, Box::new(ask)));
+    let ask = Ask { node, request };
+    cx.node.front.requests.push(Request::Attach(cx.turn.session.token, Box::new(ask)));
     Ok(())
 }
 
@@ -520,8 +520,8 @@ fn slots(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
         return Err(ErrorReply::new("ERR only a node copies slots").into());
     }
     let request = SlotsRequest::parse(words)?;
-    cx.node.check_slots(cx.turn.keys, &request)?;
-    cx.node.requests.push(Request::Give(cx.turn.session.token, Box::new(request)));
+    cx.node.moves.check_slots(&cx.node.env.clock, cx.turn.keys, &request)?;
+    cx.node.front.requests.push(Request::Give(cx.turn.session.token, Box::new(request)));
     Ok(())
 }
 

@@ -6,8 +6,7 @@ use base::number::parse_i64;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[

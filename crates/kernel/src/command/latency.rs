@@ -6,8 +6,7 @@
 use catalog::CommandSpec;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
 use crate::latency::{Event, Sample};
 use crate::stats::Histogram;
 
@@ -22,7 +21,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 
 /// `LATENCY HISTOGRAM [command ...]`; a container stands for its subcommands.
 fn histogram(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let stats = &cx.node.counters;
+    let stats = &cx.node.env.counters;
     let mut wanted: Vec<&'static CommandSpec> = Vec::new();
     if args.len() == 2 {
         wanted.extend(stats.commands().map(|(spec, _)| spec));
@@ -60,7 +59,7 @@ fn shown_us(bound_ns: u64) -> u64 {
 }
 
 fn latest(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let (events, reply) = (cx.node.latency.events(), &mut cx.turn.reply);
+    let (events, reply) = (cx.node.env.latency.events(), &mut cx.turn.reply);
     reply.array(events.len());
     for (name, event) in events {
         reply.array(4);
@@ -72,7 +71,7 @@ fn latest(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 fn history(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let samples = cx.node.latency.get(args.key(2)).map(Event::samples);
+    let samples = cx.node.env.latency.get(args.key(2)).map(Event::samples);
     let reply = &mut cx.turn.reply;
     reply.array(samples.as_ref().map_or(0, ExactSizeIterator::len));
     for sample in samples.into_iter().flatten() {
@@ -93,7 +92,7 @@ fn write_number(reply: &mut ReplyWriter<'_>, number: u64) {
 
 /// `LATENCY RESET [event ...]`: how many were forgotten.
 fn reset(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let monitor = &mut cx.node.latency;
+    let monitor = &mut cx.node.env.latency;
     let forgotten = if args.len() == 2 {
         monitor.clear()
     } else {
@@ -108,7 +107,7 @@ const HEIGHTS: [char; 4] = ['_', 'o', 'O', '#'];
 
 /// One column a sample, oldest first, between the shortest and the longest of them.
 fn graph(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let Some(event) = cx.node.latency.get(args.key(2)) else {
+    let Some(event) = cx.node.env.latency.get(args.key(2)) else {
         let event = String::from_utf8_lossy(args.key(2));
         let text = format!("ERR No samples available for event '{event}'");
         return Err(Stop::Error(ErrorReply::from(text)));
@@ -128,15 +127,15 @@ fn graph(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let threshold_ms = cx.node.config.settings().latency_monitor_threshold_ms;
+    let threshold_ms = cx.node.env.config.settings().latency_monitor_threshold_ms;
     let mut text = String::new();
     if threshold_ms == 0 {
         text += "The latency monitor is off. Switch it on with CONFIG SET latency-monitor-threshold \
                  <milliseconds>; LATENCY HISTOGRAM and SLOWLOG tell how long commands take.\n";
-    } else if cx.node.latency.events().len() == 0 {
+    } else if cx.node.env.latency.events().len() == 0 {
         text += &format!("Nothing took longer than {threshold_ms} ms.\n");
     }
-    for (name, event) in cx.node.latency.events() {
+    for (name, event) in cx.node.env.latency.events() {
         let (count, longest) = (event.samples().len(), event.longest_ms());
         let sum: u64 = event.samples().map(|sample| sample.ms).sum();
         let mean = sum / count.max(1) as u64;

@@ -11,8 +11,7 @@
 use store::Value;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
 
 pub(crate) const COMMANDS: &[Binding] = &[("lcs", Handler::Node(lcs))];
 
@@ -58,7 +57,7 @@ fn lcs(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let b = text(cx, args.key(2))?;
     let options = Options::parse(args)?;
     let table_bytes = (a.len() as u64 + 1).saturating_mul(b.len() as u64 + 1).saturating_mul(4);
-    if table_bytes > cx.node.config.settings().proto_max_bulk_len {
+    if table_bytes > cx.node.env.config.settings().proto_max_bulk_len {
         return Err(Stop::Error(ErrorReply::new(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         )));

@@ -10,8 +10,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::bounds::{self, POP_KEYS};
 use super::element::{element, element_or_null};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[

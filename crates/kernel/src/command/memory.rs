@@ -4,8 +4,7 @@ use base::number::format_double;
 use store::memory::{GiveBack, Usage};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
 use crate::info::MemoryReport;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -113,7 +112,7 @@ const DIAGNOSIS_BYTES_MIN: u64 = 5 << 20;
 /// What looks wrong, each with its number.
 fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     let report = MemoryReport::of(cx);
-    let clients = cx.node.clients.count().max(1) as u64;
+    let clients = cx.node.front.clients.count().max(1) as u64;
     let mut found = Vec::new();
     if report.used < DIAGNOSIS_BYTES_MIN {
         found.push("The node uses so little memory that ratios would say nothing.".to_owned());

@@ -19,8 +19,9 @@ use protocol::client::Client;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::{Response, encode_command};
 
-use super::table::Binding;
-use super::{Args, Awaited, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
+use super::{
+    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn,
+};
 use crate::boot;
 use crate::keyspace::Keyspace;
 use crate::migrations::{self, Outcome};
@@ -99,11 +100,11 @@ impl<'a> Request<'a> {
 
 fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     // The command runs again when its thread is done.
-    if let Some((_, outcome)) = cx.node.migrations.take_outcome(cx.turn.session.token) {
+    if let Some((_, outcome)) = cx.node.front.migrations.take_outcome(cx.turn.session.token) {
         return finish(&mut cx.turn, outcome);
     }
     let request = Request::parse(args)?;
-    let settings = cx.node.config.settings();
+    let settings = cx.node.env.config.settings();
     let tls = settings.tls_links.cluster.then(|| boot::connector(settings)).transpose();
     let tls = tls.map_err(|_| NO_CONNECTION)?;
     let (mut commands, keys) = restores(cx.turn.keys, &request);
@@ -111,7 +112,7 @@ fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         cx.turn.reply.simple("NOKEY");
         return Ok(());
     }
-    cx.node.migrations.has_room()?;
+    cx.node.front.migrations.has_room()?;
     let mut bytes = Vec::new();
     if !request.auth.is_empty() {
         let words: Vec<&[u8]> =
@@ -135,12 +136,12 @@ fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         keys: keys.clone(),
         is_copy: request.is_copy,
     };
-    let thread = migrations::start(cx.node.net.wake_handle(), || transfer.run())?;
+    let thread = migrations::start(cx.node.front.net.wake_handle(), || transfer.run())?;
     if is_in_group {
         let outcome = thread.recv_timeout(timeout).unwrap_or_else(|_| Outcome::failed(NOT_READ));
         return finish(&mut cx.turn, outcome);
     }
-    cx.node.migrations.add(cx.turn.session, keys, thread);
+    cx.node.front.migrations.add(cx.turn.session, keys, thread);
     Err(Stop::Block(BlockOn {
         keys: Vec::new(),
         awaited: Awaited::List,

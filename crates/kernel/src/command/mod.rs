@@ -14,7 +14,7 @@
 //!   before it changes one: an error leaves the data as it was.
 //! - A handler that stops with an error or to block has written no reply; the shell writes it.
 
-pub(crate) mod absent;
+mod absent;
 mod acl;
 mod bitmap;
 mod bounds;
@@ -60,7 +60,17 @@ pub mod transaction;
 mod walk;
 mod zset;
 
-pub use crate::handler::{Handler, Queued};
-pub use crate::node::{NodeTurn, Turn};
-pub use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 pub use catalog::Args;
+
+pub(crate) use crate::handler::Binding;
+pub use crate::handler::{Handler, NodeTurn, Turn};
+pub use crate::queued::Queued;
+pub use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
+
+/// The error to a subcommand with more arguments than any of its forms has.
+fn wrong_form(args: &Args<'_>) -> Stop {
+    let name = String::from_utf8_lossy(args.key(1));
+    let container = String::from_utf8_lossy(args.key(0)).to_uppercase();
+    let text = "ERR unknown subcommand or wrong number of arguments for";
+    Stop::Error(format!("{text} '{name}'. Try {container} HELP.").into())
+}

@@ -3,8 +3,7 @@
 use store::{Entry, StringRef, Value};
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("object|encoding", Handler::Data(encoding)),
@@ -64,7 +63,7 @@ const SHARED: i64 = i32::MAX as i64;
 /// Values are never shared between keys; small integers need no memory of their own, and are told to be shared, but where
 /// Redis needs a clock for each: under a policy that goes by use.
 fn refcount(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let settings = cx.node.config.settings();
+    let settings = cx.node.env.config.settings();
     let may_share = settings.maxmemory == 0
         || !(settings.maxmemory_policy.is_lru() || settings.maxmemory_policy.is_lfu());
     let cx = &mut cx.turn;

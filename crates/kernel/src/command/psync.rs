@@ -2,9 +2,9 @@
 
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
-use crate::interop::{Downstream, Filter, Phase, full_from};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use crate::interop::downstream::{Downstream, Filter, Phase};
+use crate::interop::source::serve::full_from;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("psync", Handler::Node(psync)),
@@ -50,7 +50,8 @@ fn replconf(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             return Ok(());
         } else if args.is(at, "getack") {
             // Only the master may ask; it is told at the end of the turn.
-            if let Some(sink) = cx.node.sink.as_mut().filter(|_| cx.turn.session.is_master) {
+            if let Some(sink) = cx.node.follower.sink.as_mut().filter(|_| cx.turn.session.is_master)
+            {
                 sink.owes_ack = true;
             }
             return Ok(());
@@ -81,7 +82,7 @@ fn filter(names: &[u8]) -> Result<Filter, Stop> {
 
 /// `REPLCONF ACK offset` is never answered, and means nothing from a client that is no replica.
 fn acknowledge(cx: &mut NodeTurn<'_>, args: &Args<'_>, at: usize) {
-    let now = cx.node.now;
+    let now = cx.node.env.now;
     let Some(replica) = cx.turn.session.downstream.as_deref_mut() else { return };
     let offset = args.int(at + 1).ok().and_then(|offset| u64::try_from(offset).ok());
     if let Some(offset) = offset.filter(|_| replica.is_replica()) {
@@ -98,9 +99,10 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             let text = "ERR PSYNC FAILOVER replid must match my replid.";
             return Err(ErrorReply::new(text).into());
         }
-        if cx.node.sink.is_some() {
-            cx.node.lead_alone(cx.turn.keys);
-            cx.node.config.note_master("");
+        if cx.node.follower.sink.is_some() {
+            let (parts, mut around) = cx.node.split(cx.turn.keys);
+            parts.follower.lead_alone(&mut around);
+            cx.node.env.config.note_master("");
             let peer = &cx.turn.session.peer;
             tracing::info!("MASTER MODE enabled (failover request from '{peer}')");
         }
@@ -117,7 +119,7 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let stream = cx.turn.keys.stream();
     let has = has.filter(|has| stream.can_continue(args.key(1), *has));
     let Some(has) = has else {
-        cx.node.counters.sync_partial_refused += u64::from(!args.is(1, "?"));
+        cx.node.env.counters.sync_partial_refused += u64::from(!args.is(1, "?"));
         ask_for_all(cx, false);
         return Ok(());
     };
@@ -127,8 +129,8 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         "CONTINUE".to_owned()
     };
     cx.turn.reply.simple(&answer);
-    cx.node.counters.sync_partial_ok += 1;
-    let now = cx.node.now;
+    cx.node.env.counters.sync_partial_ok += 1;
+    let now = cx.node.env.now;
     let replica = downstream(cx);
     (replica.sent, replica.acked, replica.acked_at) = (has, has, now);
     replica.phase = Phase::Online;
@@ -147,10 +149,10 @@ fn sync(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 
 /// Whether the client is a replica already, so that there is nothing to do. Who is not connected to a master cannot be one.
 fn is_settled(cx: &NodeTurn<'_>) -> Result<bool, Stop> {
-    if cx.node.failover.is_some() {
+    if cx.node.follower.failover.is_some() {
         return Err(FAILING_OVER.into());
     }
-    if cx.node.sink.as_ref().is_some_and(|sink| !sink.is_up()) {
+    if cx.node.follower.sink.as_ref().is_some_and(|sink| !sink.is_up()) {
         return Err(NO_MASTER_LINK.into());
     }
     Ok(cx.turn.session.is_replica())
@@ -158,10 +160,10 @@ fn is_settled(cx: &NodeTurn<'_>) -> Result<bool, Stop> {
 
 /// The replica gets the next checkpoint; the executor does the rest.
 fn ask_for_all(cx: &mut NodeTurn<'_>, is_old: bool) {
-    cx.node.counters.sync_full += 1;
+    cx.node.env.counters.sync_full += 1;
     cx.turn.keys.stream_mut().open();
-    let sent = full_from(cx.node, cx.turn.keys);
-    let (now, tick) = (cx.node.now, cx.node.tick);
+    let sent = full_from(&cx.node.checkpointer, cx.turn.keys);
+    let (now, tick) = (cx.node.env.now, cx.node.env.tick);
     let replica = downstream(cx);
     (replica.sent, replica.acked_at, replica.is_old) = (sent, now, is_old);
     replica.phase = Phase::Gathering { since: tick };
@@ -171,6 +173,6 @@ fn ask_for_all(cx: &mut NodeTurn<'_>, is_old: bool) {
 /// The client is a replica from now on: what it gets does not count as that of clients.
 fn add_replica(cx: &mut NodeTurn<'_>) {
     let token = cx.turn.session.token;
-    cx.node.net.set_paced(token, false);
-    cx.node.source.add(token);
+    cx.node.front.net.set_paced(token, false);
+    cx.node.front.source.add(token);
 }

@@ -1,9 +1,7 @@
 //! SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE, their opposites, PUBLISH, SPUBLISH, PUBSUB.
 
-use super::help::wrong_form;
-use super::{Args, CmdResult, Handler, NodeTurn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, wrong_form};
 use crate::client::ReplyMode;
-use crate::command::table::Binding;
 use crate::pubsub::Scope;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -34,10 +32,11 @@ fn subscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult 
         Scope::ShardChannel => b"ssubscribe",
     };
     for name in args.iter_from(1) {
-        let is_new = cx.node.pubsub.subscribe(scope, name, cx.turn.session);
+        let is_new = cx.node.front.pubsub.subscribe(scope, name, cx.turn.session);
         confirm(cx, kind, Some(name), scope);
         if has_missed && is_new {
-            cx.catch_up(scope, name);
+            let protocol = cx.turn.session.protocol;
+            cx.node.front.pubsub.catch_up(scope, name, protocol, cx.turn.reply.buffer());
         }
     }
     push_to_silent(cx, before);
@@ -53,7 +52,7 @@ fn unsubscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResul
     };
     if args.len() > 1 {
         for name in args.iter_from(1) {
-            cx.node.pubsub.unsubscribe(scope, name, cx.turn.session);
+            cx.node.front.pubsub.unsubscribe(scope, name, cx.turn.session);
             confirm(cx, kind, Some(name), scope);
         }
         push_to_silent(cx, before);
@@ -61,7 +60,7 @@ fn unsubscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResul
     }
     let all = scope.of(&mut cx.turn.session.subscriptions).in_order();
     for name in &all {
-        cx.node.pubsub.unsubscribe(scope, name, cx.turn.session);
+        cx.node.front.pubsub.unsubscribe(scope, name, cx.turn.session);
         confirm(cx, kind, Some(name), scope);
     }
     if all.is_empty() {
@@ -77,9 +76,9 @@ fn push_to_silent(cx: &mut NodeTurn<'_>, before: usize) {
     if session.reply_mode == ReplyMode::On {
         return;
     }
-    let Some(output) = cx.node.net.output(session.token) else { return };
+    let Some(output) = cx.node.front.net.output(session.token) else { return };
     output.buffer().extend_from_slice(&cx.turn.reply.buffer()[before..]);
-    cx.node.touch(session.token);
+    cx.node.front.touch(session.token);
 }
 
 fn confirm(cx: &mut NodeTurn<'_>, kind: &[u8], name: Option<&[u8]>, scope: Scope) {
@@ -110,7 +109,7 @@ fn names(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
     if args.len() > 3 {
         return Err(wrong_form(args));
     }
-    let names: Vec<&[u8]> = cx.node.pubsub.names(scope, args.get(2)).collect();
+    let names: Vec<&[u8]> = cx.node.front.pubsub.names(scope, args.get(2)).collect();
     cx.turn.reply.array(names.len());
     for name in names {
         cx.turn.reply.bulk(name);
@@ -122,12 +121,12 @@ fn counts(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
     cx.turn.reply.array(2 * (args.len() - 2));
     for name in args.iter_from(2) {
         cx.turn.reply.bulk(name);
-        cx.turn.reply.count(cx.node.pubsub.listeners(scope, name));
+        cx.turn.reply.count(cx.node.front.pubsub.listeners(scope, name));
     }
     Ok(())
 }
 
 fn numpat(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.count(cx.node.pubsub.patterns());
+    cx.turn.reply.count(cx.node.front.pubsub.patterns());
     Ok(())
 }

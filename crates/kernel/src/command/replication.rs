@@ -6,10 +6,8 @@
 use base::UnixMs;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, Awaited, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
-use crate::interop::{Order, Target};
-use crate::replicate::refresh_facts;
+use super::{Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
+use crate::interop::failover::{Order, Target};
 use crate::stop::Quorum;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -35,11 +33,11 @@ fn wait_for(cx: &mut NodeTurn<'_>, quorum: Quorum, timeout_ms: u64) -> CmdResult
         quorum.reply(&mut cx.turn.reply, reached);
         return Ok(());
     }
-    cx.node.source.wants_acks = !cx.node.source.is_empty();
+    cx.node.front.source.wants_acks = !cx.node.front.source.is_empty();
     Err(Stop::Block(BlockOn {
         keys: Vec::new(),
         awaited: Awaited::List,
-        deadline: (timeout_ms > 0).then(|| cx.node.now.plus_ms(timeout_ms)),
+        deadline: (timeout_ms > 0).then(|| cx.node.env.now.plus_ms(timeout_ms)),
         on_timeout: TimeoutReply::Reached(quorum),
         again: None,
     }))
@@ -108,7 +106,7 @@ fn waitaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 /// `REPLICAOF host port`, `REPLICAOF NO ONE`. In an instance that is for the config server to decide: a node that changed its
 /// role by itself could be a second master.
 fn replicaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    if cx.node.failover.is_some() {
+    if cx.node.follower.failover.is_some() {
         let text = "ERR REPLICAOF not allowed while failing over.";
         return Err(ErrorReply::new(text).into());
     }
@@ -116,8 +114,9 @@ fn replicaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         if cx.node.replication.is_some() && cx.turn.keys.is_replica() {
             return Err(NOT_BY_CLIENTS.into());
         }
-        cx.node.lead_alone(cx.turn.keys);
-        cx.node.config.note_master("");
+        let (parts, mut around) = cx.node.split(cx.turn.keys);
+        parts.follower.lead_alone(&mut around);
+        cx.node.env.config.note_master("");
         cx.turn.reply.ok();
         return Ok(());
     }
@@ -134,12 +133,13 @@ fn replicaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if cx.turn.keys.log().is_none() {
         return Err(NOT_WITHOUT_LOG.into());
     }
-    if cx.node.sink.as_ref().is_some_and(|sink| sink.is_of(&host, port)) {
+    if cx.node.follower.sink.as_ref().is_some_and(|sink| sink.is_of(&host, port)) {
         cx.turn.reply.simple("OK Already connected to specified master");
         return Ok(());
     }
-    cx.node.config.note_master(&format!("{host} {port}"));
-    cx.node.follow_redis(cx.turn.keys, host, port, 0);
+    cx.node.env.config.note_master(&format!("{host} {port}"));
+    let (parts, mut around) = cx.node.split(cx.turn.keys);
+    parts.follower.follow_redis(&mut around, host, port, 0);
     cx.turn.reply.ok();
     Ok(())
 }
@@ -147,14 +147,15 @@ fn replicaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 /// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT ms]`. In an instance nobody but the config server moves a mastership.
 fn failover(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() == 2 && args.is(1, "abort") {
-        if !cx.node.abort_failover(cx.turn.keys, "Failover manually aborted") {
+        let (parts, mut around) = cx.node.split(cx.turn.keys);
+        if !parts.follower.abort_failover(&mut around, "Failover manually aborted") {
             return Err(ErrorReply::new("ERR No failover in progress.").into());
         }
         cx.turn.reply.ok();
         return Ok(());
     }
     let order = failover_order(args)?;
-    if cx.node.failover.is_some() {
+    if cx.node.follower.failover.is_some() {
         return Err(ErrorReply::new("ERR FAILOVER already in progress.").into());
     }
     if cx.turn.keys.is_replica() {
@@ -166,7 +167,8 @@ fn failover(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             "ERR FAILOVER is not available: `pollux instance failover NAME` moves the master";
         return Err(ErrorReply::new(text).into());
     }
-    cx.node.begin_failover(order)?;
+    let (parts, mut around) = cx.node.split(cx.turn.keys);
+    parts.follower.begin_failover(&mut around, order)?;
     cx.turn.reply.ok();
     Ok(())
 }
@@ -198,8 +200,8 @@ fn failover_order(args: &Args<'_>) -> Result<Order, Stop> {
 }
 
 fn role(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    refresh_facts(cx);
-    let facts = &cx.node.facts.replication;
+    cx.node.refresh_facts(cx.turn.keys);
+    let facts = &cx.node.env.facts.replication;
     let offset = i64::try_from(cx.node.replication_offset(cx.turn.keys)).unwrap_or(i64::MAX);
     let reply = &mut cx.turn.reply;
     if let Some(master) = &facts.master {

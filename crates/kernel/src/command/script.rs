@@ -3,9 +3,7 @@
 use catalog::NOT_DEBUGGED;
 use wire::resp::reply::ErrorReply;
 
-use super::help::help;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
 use crate::script::Kind;
 use crate::script::run::{Call, run};
 
@@ -17,7 +15,6 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("script|debug", Handler::Data(debug)),
     ("script|exists", Handler::Node(exists)),
     ("script|flush", Handler::Node(flush)),
-    ("script|help", Handler::Data(help)),
     ("script|kill", Handler::Node(kill)),
     ("script|load", Handler::Node(load)),
 ];

@@ -2,14 +2,15 @@
 
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, Awaited, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
+use super::{
+    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn,
+};
 use crate::clock::wall_clock_micros;
 use crate::config::ShutdownWords;
 use crate::info;
-use crate::node::{SaveKind, Saving, Shutdown};
-use crate::persist::checkpoint::{CANCELLED, Settled};
-use crate::replicate::refresh_facts;
+use crate::node::Node;
+use crate::persist::checkpoint::{CANCELLED, SaveKind, Saving};
+use crate::persist::requests::Settled;
 use crate::script;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -18,6 +19,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("info", Handler::Node(info)),
     ("lastsave", Handler::Node(lastsave)),
     ("lolwut", Handler::Data(lolwut)),
+    ("monitor", Handler::Node(monitor)),
     ("save", Handler::Node(save)),
     ("shutdown", Handler::Node(shutdown)),
     ("time", Handler::Data(time)),
@@ -28,7 +30,7 @@ fn error(text: &'static str) -> Stop {
 }
 
 fn info(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    refresh_facts(cx);
+    cx.node.refresh_facts(cx.turn.keys);
     let text = info::text(cx, &args.from(1));
     cx.turn.reply.verbatim("txt", text.as_bytes());
     Ok(())
@@ -47,8 +49,8 @@ fn time(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 fn lastsave(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let at = cx.node.facts.persistence.last_save_at;
-    let at = cx.node.clock.times().to_system(at).seconds();
+    let at = cx.node.checkpointer.facts.last_save_at;
+    let at = cx.node.env.clock.times().to_system(at).seconds();
     cx.turn.reply.integer(i64::try_from(at).unwrap_or(i64::MAX));
     Ok(())
 }
@@ -68,18 +70,18 @@ enum Order {
 
 /// Asks for a checkpoint; refused when one of its kind is on its way.
 fn want_save(cx: &mut NodeTurn<'_>, kind: SaveKind) -> Result<Order, Stop> {
-    match cx.node.saving {
+    match cx.node.checkpointer.saving {
         Saving::Unavailable => Err(error("ERR This node keeps its data in memory only")),
         Saving::Wanted(running) | Saving::Running(running) if running == kind => {
             let is_rewrite = kind == SaveKind::Rewrite;
             Err(error(if is_rewrite { REWRITE_IN_PROGRESS } else { IN_PROGRESS }))
         }
         Saving::Wanted(_) | Saving::Running(_) => {
-            cx.node.save_next = Some(kind);
+            cx.node.checkpointer.save_next = Some(kind);
             Ok(Order::Follows)
         }
         Saving::Idle => {
-            cx.node.saving = Saving::Wanted(kind);
+            cx.node.checkpointer.saving = Saving::Wanted(kind);
             Ok(Order::Begins)
         }
     }
@@ -89,14 +91,14 @@ fn want_save(cx: &mut NodeTurn<'_>, kind: SaveKind) -> Result<Order, Stop> {
 /// have ordered is theirs, and one that makes the log short is given up as well: nobody sees a difference.
 fn cancel_save(cx: &mut NodeTurn<'_>) -> CmdResult {
     let node = &mut *cx.node;
-    let is_snapshot_next = node.save_next == Some(SaveKind::Snapshot);
-    let is_running = match node.saving {
+    let is_snapshot_next = node.checkpointer.save_next == Some(SaveKind::Snapshot);
+    let is_running = match node.checkpointer.saving {
         Saving::Running(SaveKind::Snapshot) => true,
         Saving::Running(SaveKind::Rewrite) => !is_snapshot_next,
         Saving::Wanted(_) | Saving::Idle | Saving::Unavailable => false,
     };
     let text = if is_running {
-        match node.checkpoints.settled() {
+        match node.checkpointer.requests.settled() {
             Some(Settled::ForReplicas) => {
                 return Err(error("ERR A replica waits for the background save in progress"));
             }
@@ -105,10 +107,10 @@ fn cancel_save(cx: &mut NodeTurn<'_>) -> CmdResult {
             }
             None => {}
         }
-        node.save_cancelled = true;
+        node.checkpointer.save_cancelled = true;
         CANCELLED
-    } else if is_snapshot_next || matches!(node.saving, Saving::Wanted(_)) {
-        node.forget_save(CANCELLED);
+    } else if is_snapshot_next || matches!(node.checkpointer.saving, Saving::Wanted(_)) {
+        node.checkpointer.cancel_next(&mut node.front);
         "Scheduled save cancelled"
     } else {
         return Err(error("ERR Background saving is currently not in progress or scheduled"));
@@ -129,7 +131,7 @@ fn bgsave(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let is_rewriting = |saving| {
         matches!(saving, Saving::Wanted(SaveKind::Rewrite) | Saving::Running(SaveKind::Rewrite))
     };
-    if !is_schedule && is_rewriting(cx.node.saving) {
+    if !is_schedule && is_rewriting(cx.node.checkpointer.saving) {
         return Err(error(OTHER_IN_PROGRESS));
     }
     let text = match want_save(cx, SaveKind::Snapshot)? {
@@ -176,7 +178,7 @@ fn shutdown(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Err(ErrorReply::SYNTAX.into());
     }
     if has("ABORT") {
-        if !cx.node.stay() {
+        if !cx.node.departure.abort(&mut cx.node.env, &mut cx.node.front) {
             return Err(error("ERR No shutdown in progress."));
         }
         cx.turn.reply.ok();
@@ -188,14 +190,15 @@ fn shutdown(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Err(script::busy(running.kind).into());
     }
     let ending = ShutdownWords::new(has);
-    cx.node.ending = ending;
+    cx.node.departure.options = ending;
     if cx.node.replication.is_some() {
-        cx.node.shutdown = Some(Shutdown::Clean);
+        cx.node.departure.is_due = true;
         return Ok(());
     }
     // While a script runs nobody else would be served, and nobody would end the wait.
     let is_alone = cx.node.scripts.running.is_some();
-    cx.node.depart(cx.turn.keys, ending.is_now || is_alone);
+    let Node { departure, env, front, .. } = &mut *cx.node;
+    departure.begin(env, front, cx.turn.keys, ending.is_now || is_alone);
     if is_alone {
         return Ok(());
     }
@@ -230,5 +233,15 @@ fn lolwut(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     let (redis, own) = (crate::REDIS_VERSION, env!("CARGO_PKG_VERSION"));
     let text = format!("{GEMINI}Redis ver. {redis} (Pollux {own})\n");
     cx.reply.verbatim("txt", text.as_bytes());
+    Ok(())
+}
+
+fn monitor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+    let session = &mut *cx.turn.session;
+    if !session.is_monitor {
+        session.is_monitor = true;
+        cx.node.front.monitors.push(session.token);
+        cx.turn.reply.ok();
+    }
     Ok(())
 }

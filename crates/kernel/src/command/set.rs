@@ -9,8 +9,7 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null};
 use super::scan::{self, Scan};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, Handler, Turn};
 use crate::keyspace::{Class, in_parts};
 
 pub(crate) const COMMANDS: &[Binding] = &[

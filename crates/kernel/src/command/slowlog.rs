@@ -3,9 +3,7 @@
 use base::number::parse_i64;
 use wire::resp::reply::ErrorReply;
 
-use super::help::wrong_form;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, wrong_form};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("slowlog|get", Handler::Node(get)),
@@ -27,7 +25,7 @@ fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         },
         _ => return Err(wrong_form(args)),
     };
-    let entries = cx.node.slowlog.newest(count);
+    let entries = cx.node.env.slowlog.newest(count);
     let reply = &mut cx.turn.reply;
     reply.array(entries.len());
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
@@ -47,12 +45,12 @@ fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn len(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.count(cx.node.slowlog.len());
+    cx.turn.reply.count(cx.node.env.slowlog.len());
     Ok(())
 }
 
 fn reset(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.node.slowlog.clear();
+    cx.node.env.slowlog.clear();
     cx.turn.reply.ok();
     Ok(())
 }

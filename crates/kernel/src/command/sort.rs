@@ -18,8 +18,7 @@ use wire::effect::{Effect, End};
 use wire::listpack::{Element, TextBuffer};
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::client::Session;
 use crate::keyspace::{Class, Keyspace, Stored, in_parts};
 

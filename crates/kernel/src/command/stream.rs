@@ -15,9 +15,7 @@ use wire::stream::node::Entry;
 use wire::stream::{IdText, StreamId};
 
 use super::element::element;
-use super::help::help;
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -30,11 +28,9 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("xgroup|createconsumer", Handler::Data(group::create_consumer)),
     ("xgroup|delconsumer", Handler::Data(group::delete_consumer)),
     ("xgroup|destroy", Handler::Data(group::destroy)),
-    ("xgroup|help", Handler::Data(help)),
     ("xgroup|setid", Handler::Data(group::set_id)),
     ("xinfo|consumers", Handler::Data(info::consumers)),
     ("xinfo|groups", Handler::Data(info::groups)),
-    ("xinfo|help", Handler::Data(help)),
     ("xinfo|stream", Handler::Data(info::stream)),
     ("xlen", Handler::Data(xlen)),
     ("xpending", Handler::Data(pending::xpending)),

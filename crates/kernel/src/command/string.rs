@@ -6,8 +6,7 @@ use wire::effect::{Effect, Expiry};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::expiry::{self, Unit};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
 use crate::clock::Times;
 use crate::keyspace::{Class, Keyspace};
 
@@ -295,7 +294,7 @@ fn append(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     let keys = &mut *cx.turn.keys;
     let old = keys.peek_string(key)?.map_or(0, StringRef::len);
-    check_length(cx.node.config.settings().proto_max_bulk_len, old as u64, value)?;
+    check_length(cx.node.env.config.settings().proto_max_bulk_len, old as u64, value)?;
     let length = keys.apply(Effect::Append { key, value });
     keys.notify(Class::String, "append", key);
     cx.turn.reply.integer(length.0);
@@ -312,7 +311,7 @@ fn setrange(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         cx.turn.reply.count(old);
         return Ok(());
     }
-    check_length(cx.node.config.settings().proto_max_bulk_len, offset, value)?;
+    check_length(cx.node.env.config.settings().proto_max_bulk_len, offset, value)?;
     let length = keys.apply(Effect::SetRange { key, offset, value });
     keys.notify(Class::String, "setrange", key);
     cx.turn.reply.integer(length.0);

@@ -4,11 +4,9 @@ use std::collections::HashMap;
 use std::sync::{LazyLock, OnceLock};
 
 use catalog::{COMMAND_COUNT, CommandId, CommandSpec};
-
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Handler};
-pub(crate) use crate::handler::Binding;
+use super::{Args, Binding, Handler, Queued};
 
 /// All command files.
 const FILES: &[&[Binding]] = &[
@@ -34,7 +32,6 @@ const FILES: &[&[Binding]] = &[
     super::list::COMMANDS,
     super::memory::COMMANDS,
     super::migrate::COMMANDS,
-    crate::monitor::COMMANDS,
     super::object::COMMANDS,
     super::psync::COMMANDS,
     super::pubsub::COMMANDS,
@@ -66,6 +63,12 @@ static HANDLERS: LazyLock<[Option<Handler>; COMMAND_COUNT]> = LazyLock::new(|| {
 #[inline]
 pub fn handler(id: CommandId) -> Option<Handler> {
     HANDLERS[id.index()]
+}
+
+/// The function of a command that was queued or parked.
+#[inline]
+pub(crate) fn handler_of(command: &Queued) -> Handler {
+    handler(command.spec.id).expect("only commands with a handler are queued")
 }
 
 /// What a client's words name.

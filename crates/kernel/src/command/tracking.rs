@@ -2,8 +2,7 @@
 
 use catalog::tracking::Tracked;
 
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
 use crate::client::ClientId;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -15,14 +14,14 @@ pub(crate) const COMMANDS: &[Binding] = &[
 
 /// `CLIENT TRACKING ON | OFF [option ...]`
 fn tracking(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let clients = &cx.node.clients;
+    let clients = &cx.node.front.clients;
     let is_client = |id: u64| clients.by_id(ClientId(id)).is_some();
     let tracked = Tracked::parse(&args.from(2), cx.turn.session.tracking.as_deref(), is_client)?;
     match tracked {
-        Some(tracked) => cx.node.tracking.enable(cx.turn.session, tracked),
-        None => cx.node.tracking.disable(cx.turn.session),
+        Some(tracked) => cx.node.front.tracking.enable(cx.turn.session, tracked),
+        None => cx.node.front.tracking.disable(cx.turn.session),
     }
-    cx.node.follow_trackers(cx.turn.keys);
+    cx.node.front.follow_trackers(cx.turn.keys);
     cx.turn.reply.ok();
     Ok(())
 }

@@ -7,15 +7,17 @@ use acl::Denial;
 use catalog::Flag;
 use wire::resp::reply::ErrorReply;
 
-use super::table::Binding;
-use super::{Args, BlockOn, CmdResult, Handler, NodeTurn, Queued, Stop, TimeoutReply, Turn};
-use crate::blocking::Unserved;
+use super::table;
+use super::{
+    Args, Binding, BlockOn, CmdResult, Handler, NodeTurn, Queued, Stop, TimeoutReply, Turn,
+};
 use crate::client::{Transaction, Watched};
 use crate::clock::wall_clock_micros;
 use crate::execute;
 use crate::instance;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
+use crate::unserved::Unserved;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("multi", Handler::Data(multi)),
@@ -109,8 +111,9 @@ fn exec(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 
 /// The rules have changed since the command was queued.
 fn deny_queued(cx: &mut NodeTurn<'_>, command: &Queued, denial: Denial) {
-    let session = &*cx.turn.session;
-    cx.node.note_denial(session, session.context(), denial, command.spec, &command.args());
+    let (session, node) = (&*cx.turn.session, &mut *cx.node);
+    let (spec, args) = (command.spec, command.args());
+    node.front.note_denial(&node.env, session, session.context(), denial, spec, &args);
     let error = ErrorReply::from(format!("NOPERM {}", denial.text_in_exec()));
     execute::count_error(cx.node, &error);
     cx.turn.reply.error(&error);
@@ -130,20 +133,20 @@ fn run_queued(cx: &mut NodeTurn<'_>, command: &Queued) {
         .flatten();
     let is_monitor = command.spec.name == "monitor";
     let refusal = refusal.or_else(|| is_monitor.then_some(monitor::NOT_IN_TRANSACTION));
-    cx.node.show_command(Shown::Before, cx.turn.session, command.spec, &args);
+    cx.show(Shown::Before, command.spec, &args);
     let is_quoted = cx.turn.keys.begin_call(command.spec);
-    let result = match (refusal, command.handler) {
+    let result = match (refusal, table::handler_of(command)) {
         (Some(error), _) => Err(Stop::Error(error)),
         (None, Handler::Data(run)) => run(&mut cx.turn, &args),
         (None, Handler::Node(run)) => run(cx, &args),
     };
     cx.turn.keys.end_call(is_quoted, &args);
-    cx.node.show_command(Shown::After, cx.turn.session, command.spec, &args);
+    cx.show(Shown::After, command.spec, &args);
     let ended = if matches!(result, Err(Stop::Error(_))) { Ended::Failed } else { Ended::Replied };
     let took = execute::count_call(cx.node, command.spec, ended);
     cx.node.top_keys.replied = cx.turn.reply.buffer().len().saturating_sub(before);
     cx.node.top_keys.count(cx.turn.keys, command.spec, &args);
-    if took >= cx.node.limits.noteworthy {
+    if took >= cx.node.env.limits.noteworthy {
         let caller = execute::Caller::of(cx.turn.session);
         execute::note_slow(cx.node, caller, command.spec, &args, took);
     }
@@ -156,8 +159,9 @@ fn run_queued(cx: &mut NodeTurn<'_>, command: &Queued) {
             execute::count_error(cx.node, &error);
             if cx.turn.session.is_master {
                 let is_of_file = cx.turn.session.plays_file;
-                let (node, keys) = (&mut *cx.node, &mut *cx.turn.keys);
-                node.note_master_error(keys, is_of_file, command.spec.name, &args, &error);
+                let (parts, mut around) = cx.node.split(cx.turn.keys);
+                let name = command.spec.name;
+                parts.follower.note_master_error(&mut around, is_of_file, name, &args, &error);
             }
             cx.turn.reply.error(&error);
         }

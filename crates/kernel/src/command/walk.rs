@@ -13,8 +13,7 @@ use store::Entry;
 use wire::listpack::Element;
 
 use super::scan::{Body, Scan};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, Handler, Turn};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("scan", Handler::Data(scan)),

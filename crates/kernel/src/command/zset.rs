@@ -8,7 +8,10 @@ mod range;
 
 use std::ops::Range;
 
+pub(super) use add::{add, only};
 use base::number::{format_double, format_double_17};
+use interval::Interval;
+pub(super) use range::{Members, replace};
 use store::Zset;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
@@ -16,13 +19,8 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null, pair, pairs, score};
 use super::scan::{self, Scan};
-use super::table::Binding;
-use super::{Args, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, Handler, Turn};
 use crate::keyspace::Class;
-use interval::Interval;
-
-pub(super) use add::{add, only};
-pub(super) use range::{Members, replace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("zadd", Handler::Data(add::zadd)),

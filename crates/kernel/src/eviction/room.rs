@@ -4,44 +4,51 @@ use std::time::Duration;
 
 use store::memory;
 
-use super::{Eviction, Room};
+use super::{Eviction, Room, not_counted};
 use crate::clock::monotonic_clock;
-use crate::execute::Stage;
+use crate::environment::Environment;
+use crate::frontend::Frontend;
+use crate::keyspace::Keyspace;
 use crate::latency;
 
 /// Evictions between two looks at the clock.
 const KEYS_PER_LOOK: u32 = 16;
 
-impl Stage<'_> {
+impl Eviction {
     /// Evicts keys while the data takes more than `maxmemory`, within the time that one command may take.
     #[inline]
-    pub(crate) fn make_room(&mut self) -> Room {
-        let maxmemory = self.node.limits.maxmemory;
+    pub(crate) fn make_room(
+        &mut self,
+        env: &mut Environment,
+        front: &mut Frontend,
+        keys: &mut Keyspace,
+    ) -> Room {
+        let maxmemory = env.limits.maxmemory;
         if maxmemory == 0 || memory::used_bytes() <= maxmemory {
-            self.node.eviction.is_unfinished = false;
+            self.is_unfinished = false;
             return Room::Enough;
         }
-        let room = self.evict(maxmemory);
-        self.node.eviction.is_unfinished = room == Room::Unfinished;
+        let room = self.evict(env, front, keys);
+        self.is_unfinished = room == Room::Unfinished;
         room
     }
 
     #[cold]
-    fn evict(&mut self, maxmemory: u64) -> Room {
-        if !self.keys.may_clean_up() || self.node.is_loading {
+    fn evict(&mut self, env: &mut Environment, front: &mut Frontend, keys: &mut Keyspace) -> Room {
+        if !keys.may_clean_up() || env.is_loading {
             return Room::Enough;
         }
         // In this order: what is freed between the two looks must not evict keys.
-        let unfreed = self.unfreed();
-        let before = (self.counted(), unfreed);
-        let Eviction { caused, leaving, .. } = self.node.eviction;
-        let buffers = self.node.net.spent_bytes() as u64;
-        let spared = caused + leaving.0 + before.1 + buffers + self.clients_to_go();
-        let excess = before.0.saturating_sub(spared).saturating_sub(maxmemory);
+        let unfreed_before = unfreed(keys);
+        let counted_before = counted(env, front, keys);
+        let Eviction { caused, leaving, .. } = *self;
+        let buffers = front.net.spent_bytes() as u64;
+        let spared = caused + leaving.0 + unfreed_before + buffers + self.clients_to_go(env, front);
+        let excess = counted_before.saturating_sub(spared).saturating_sub(env.limits.maxmemory);
         if excess == 0 {
             return Room::Enough;
         }
-        let settings = self.node.config.settings();
+        let settings = env.config.settings();
         let (policy, samples) = (settings.maxmemory_policy, settings.maxmemory_samples as usize);
         let patience = patience(settings.maxmemory_eviction_tenacity);
         let began = monotonic_clock();
@@ -54,54 +61,46 @@ impl Stage<'_> {
             if is_look_due && monotonic_clock().since(began) > patience {
                 break Room::Unfinished;
             }
-            let Some(bytes) = self.keys.evict(policy, samples) else { break Room::None };
+            let Some(bytes) = keys.evict(policy, samples) else { break Room::None };
             freed += bytes;
             evicted += 1;
         };
         if evicted > 0 {
-            self.note_caused(before, freed);
+            // Memory above the expected amount was taken by the log, replicas and notifications of these evictions.
+            let expected = (counted_before + unfreed(keys)).saturating_sub(unfreed_before + freed);
+            self.caused += counted(env, front, keys).saturating_sub(expected);
+            self.is_recent = true;
+            front.net.set_memory_scarce(true);
             // The command that follows is not to blame for this time.
-            self.node.tick = monotonic_clock();
-            let took = self.node.tick.since(began);
-            if self.node.limits.latency_threshold.is_some_and(|bound| took >= bound) {
-                let at = self.node.clock.unix_seconds();
-                self.node.latency.note(latency::EVICTION_CYCLE, at, took);
-            }
+            env.tick = monotonic_clock();
+            let took = env.tick.since(began);
+            env.note_latency(latency::EVICTION_CYCLE, took);
         }
         room
     }
 
-    /// Used memory but for what evicts no key. What is freed between the two looks must not count: so in this order.
-    fn counted(&self) -> u64 {
-        let not_counted = self.node.not_counted(self.keys);
-        memory::used_bytes().saturating_sub(not_counted)
-    }
-
-    /// What was removed and waits to be freed: evicting keys for it would be evicting twice.
-    fn unfreed(&self) -> u64 {
-        self.keys.store().graveyard().unfreed_bytes() as u64
-    }
-
-    /// Keys of `freed` bytes went. `before`: bytes that counted, and of them those that waited to be freed. What is more now
-    /// than there should be was taken by telling of it.
-    fn note_caused(&mut self, before: (u64, u64), freed: u64) {
-        let expected = (before.0 + self.unfreed()).saturating_sub(before.1 + freed);
-        self.node.eviction.caused += self.counted().saturating_sub(expected);
-        self.node.eviction.is_recent = true;
-        self.node.net.set_memory_scarce(true);
-    }
-
     /// What clients take beyond `maxmemory-clients`, but for those that may not be closed: others are, before anything else is
     /// done for a client.
-    fn clients_to_go(&self) -> u64 {
-        match self.node.config.settings().maxmemory_clients {
+    fn clients_to_go(&self, env: &Environment, front: &Frontend) -> u64 {
+        match env.config.settings().maxmemory_clients {
             0 => 0,
             bound => {
-                let beyond = self.node.clients.noted_bytes().saturating_sub(bound);
-                beyond.saturating_sub(self.node.eviction.clients_that_stay)
+                let beyond = front.clients.noted_bytes().saturating_sub(bound);
+                beyond.saturating_sub(self.clients_that_stay)
             }
         }
     }
+}
+
+/// Used memory, except memory that evicts no key. Read in this order, so that memory freed between the two reads does not count.
+fn counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
+    let not_counted = not_counted(env, front, keys);
+    memory::used_bytes().saturating_sub(not_counted)
+}
+
+/// Bytes that were removed and wait to be freed. Evicting keys for these bytes would be evicting twice.
+fn unfreed(keys: &Keyspace) -> u64 {
+    keys.store().graveyard().unfreed_bytes() as u64
 }
 
 /// How long one command may evict, by `maxmemory-eviction-tenacity` (0..=100). Source: redis.conf; up to 10 it

@@ -9,8 +9,8 @@
 //! A field of something that this program does not have (forks, Lua, modules) is there with the value of
 //! a Redis that does not use it.
 
-mod facts;
 mod process;
+mod refresh;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
@@ -18,21 +18,22 @@ use std::fmt::{self, Display, Write};
 use base::number::format_bytes;
 use catalog::CommandSpec;
 use store::Store;
+use store::libraries::Libraries;
+use store::memory::Usage;
 
 use crate::client::Session;
 use crate::client_list;
 use crate::clock::awake_clock;
 use crate::disk::room_name;
-use crate::interop::Failover;
+use crate::eviction;
+use crate::facts::ReplicaFacts;
+use crate::handler::NodeTurn;
+use crate::interop::failover::Failover;
 use crate::keyspace::Keyspace;
-use crate::node::{NodeTurn, SaveKind, Saving};
+use crate::persist::checkpoint::{SaveKind, Saving};
 use crate::script::Scripts;
 use crate::stats::{CommandStats, Stats};
 use crate::stop::Awaited;
-use store::libraries::Libraries;
-use store::memory::Usage;
-
-pub use facts::{Facts, LoadFacts, MasterFacts, PersistenceFacts, ReplicaFacts, ReplicationFacts};
 
 /// The sections in the order in which they are shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -127,22 +128,22 @@ pub(crate) fn text(cx: &NodeTurn<'_>, names: &[&[u8]]) -> String {
             Section::Replication => replication(&mut out, cx),
             Section::Cpu => cpu(&mut out),
             Section::Modules => {}
-            Section::Commandstats => commandstats(&mut out, &cx.node.counters),
-            Section::Errorstats => errorstats(&mut out, &cx.node.counters),
+            Section::Commandstats => commandstats(&mut out, &cx.node.env.counters),
+            Section::Errorstats => errorstats(&mut out, &cx.node.env.counters),
             Section::Latencystats => {
-                let percentiles = &cx.node.config.settings().latency_percentiles;
-                latencystats(&mut out, &cx.node.counters, percentiles);
+                let percentiles = &cx.node.env.config.settings().latency_percentiles;
+                latencystats(&mut out, &cx.node.env.counters, percentiles);
             }
             Section::Cluster => {
                 out.field("cluster_enabled", u8::from(cx.node.sharding.is_some()));
             }
-            Section::Keyspace => keyspace(&mut out, cx.turn.keys, cx.node.now.0),
+            Section::Keyspace => keyspace(&mut out, cx.turn.keys, cx.node.env.now.0),
             Section::Pollux => pollux(&mut out, cx),
         }
     }
     // The proxy waits for such a node, whichever sections were asked for.
     let is_master = cx.node.replication.as_ref().is_none_or(|it| it.is_master());
-    if cx.turn.session.is_proxied && (cx.node.is_loading || !is_master) {
+    if cx.turn.session.is_proxied && (cx.node.env.is_loading || !is_master) {
         out.section(Section::Persistence.title());
         out.field("loading", 1);
     }
@@ -187,9 +188,9 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 fn server(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (node, settings) = (&*cx.node, cx.node.config.settings());
-    let system_now = node.clock.times().system_now().0;
-    let uptime_seconds = system_now.saturating_sub(node.facts.started_at.0) / 1000;
+    let (node, settings) = (&*cx.node, cx.node.env.config.settings());
+    let system_now = node.env.clock.times().system_now().0;
+    let uptime_seconds = system_now.saturating_sub(node.env.facts.started_at.0) / 1000;
     let executable = std::env::current_exe().unwrap_or_default();
     out.field("redis_version", crate::REDIS_VERSION);
     out.field("redis_git_sha1", "00000000");
@@ -199,27 +200,27 @@ fn server(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("os", process::system_name());
     out.field("arch_bits", usize::BITS);
     out.field("monotonic_clock", "POSIX clock_gettime");
-    out.field("multiplexing_api", if node.net.has_ring() { "io_uring" } else { "epoll" });
+    out.field("multiplexing_api", if node.front.net.has_ring() { "io_uring" } else { "epoll" });
     out.field("atomicvar_api", "c11-builtin");
     out.field("gcc_version", "0.0.0");
     out.field("process_id", std::process::id());
     out.field("process_supervised", "no");
-    out.field("run_id", &node.facts.run_id);
+    out.field("run_id", &node.env.facts.run_id);
     out.field("tcp_port", node.client_port().unwrap_or(settings.port));
     out.field("server_time_usec", system_now * 1000);
     out.field("uptime_in_seconds", uptime_seconds);
     out.field("uptime_in_days", uptime_seconds / 86_400);
     out.field("hz", settings.hz);
     out.field("configured_hz", settings.hz);
-    out.field("lru_clock", (node.now.0 / 1000) & 0xff_ffff);
+    out.field("lru_clock", (node.env.now.0 / 1000) & 0xff_ffff);
     out.field("executable", executable.display());
-    let config_file = node.config.file().map(|path| path.display().to_string());
+    let config_file = node.env.config.file().map(|path| path.display().to_string());
     out.field("config_file", config_file.unwrap_or_default());
     out.field("io_threads_active", 0);
-    if let Some(departure) = node.departure {
-        out.field("shutdown_in_milliseconds", departure.left_ms());
+    if let Some(left_ms) = node.departure.left_ms() {
+        out.field("shutdown_in_milliseconds", left_ms);
     }
-    if let Some(listeners) = &node.listeners {
+    if let Some(listeners) = &node.front.listeners {
         listeners.describe(settings, |number, text| out.field(&format!("listener{number}"), text));
     }
 }
@@ -227,8 +228,8 @@ fn server(out: &mut Fields, cx: &NodeTurn<'_>) {
 fn clients(out: &mut Fields, cx: &NodeTurn<'_>) {
     let (mut input_max, mut output_max, mut blocked) = (0, 0, 0);
     for session in cx.sessions() {
-        input_max = input_max.max(cx.node.net.input_length(session.token));
-        output_max = output_max.max(cx.node.net.output_pending(session.token));
+        input_max = input_max.max(cx.node.front.net.input_length(session.token));
+        output_max = output_max.max(cx.node.front.net.output_pending(session.token));
         blocked += usize::from(session.blocked.is_some());
     }
     let mut blocking_keys: BTreeMap<(u16, &[u8]), bool> = BTreeMap::new();
@@ -241,14 +242,14 @@ fn clients(out: &mut Fields, cx: &NodeTurn<'_>) {
     }
     // Replicas are told of on their own.
     let replicas = cx.sessions().filter(|session| session.is_replica()).count();
-    let count = cx.node.clients.count() + cx.node.clients.proxied();
+    let count = cx.node.front.clients.count() + cx.node.front.clients.proxied();
     out.field("connected_clients", count.saturating_sub(replicas));
     out.field("cluster_connections", 0);
-    out.field("maxclients", cx.node.limits.maxclients);
+    out.field("maxclients", cx.node.env.limits.maxclients);
     out.field("client_recent_max_input_buffer", input_max);
     out.field("client_recent_max_output_buffer", output_max);
-    out.field("blocked_clients", blocked + cx.node.clients.held());
-    out.field("tracking_clients", cx.node.tracking.clients());
+    out.field("blocked_clients", blocked + cx.node.front.clients.held());
+    out.field("tracking_clients", cx.node.front.tracking.clients());
     out.field("clients_in_timeout_table", 0);
     out.field("total_blocking_keys", blocking_keys.len());
     let on_nokey = blocking_keys.values().filter(|is_for_group| **is_for_group).count();
@@ -283,25 +284,26 @@ impl MemoryReport {
         let resident = process::resident_bytes();
         // A program without the counting allocator knows only what the system says.
         let used = Some(store::memory::used_bytes()).filter(|used| *used > 0).unwrap_or(resident);
-        let bytes = |session: &Session| client_list::memory_bytes(session, &cx.node.net) as u64;
+        let bytes =
+            |session: &Session| client_list::memory_bytes(session, &cx.node.front.net) as u64;
         let clients = cx.sessions().filter(|session| !session.is_replica()).map(bytes).sum();
         let outputs = cx.sessions().filter(|session| session.is_replica()).map(bytes).sum::<u64>();
-        let backlog = cx.node.backlog_beyond_bound(cx.turn.keys);
+        let backlog = eviction::backlog_beyond_bound(&cx.node.env, cx.turn.keys);
         let replicas = if outputs > 0 { outputs + backlog } else { 0 };
         let log = cx.turn.keys.log();
         let log_tail = log.map_or(0, |log| log.log().tail_bytes() as u64);
         let tables: u64 = (0..store.databases()).map(|db| store.db(db).table_bytes() as u64).sum();
         MemoryReport {
             used,
-            peak: cx.node.counters.memory_peak_bytes.max(used),
+            peak: cx.node.env.counters.memory_peak_bytes.max(used),
             resident,
             allocator: Usage::now().unwrap_or(Usage { allocated: used, active: resident }),
-            startup: cx.node.facts.startup_bytes.min(used),
+            startup: cx.node.env.facts.startup_bytes.min(used),
             clients,
             replicas,
-            not_counted: cx.node.not_counted(cx.turn.keys),
+            not_counted: eviction::not_counted(&cx.node.env, &cx.node.front, cx.turn.keys),
             log_tail,
-            overhead: cx.node.facts.startup_bytes.min(used)
+            overhead: cx.node.env.facts.startup_bytes.min(used)
                 + clients
                 + replicas
                 + log_tail
@@ -337,7 +339,7 @@ fn scripts(out: &mut Fields, scripts: &Scripts, libraries: &Libraries) {
 
 fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     let report = MemoryReport::of(cx);
-    let settings = cx.node.config.settings();
+    let settings = cx.node.env.config.settings();
     let dataset = report.dataset();
     let per_cent = |part, whole| format!("{:.2}%", 100.0 * ratio(part, whole));
     out.bytes("used_memory", report.used);
@@ -384,13 +386,13 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
 }
 
 fn persistence(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (node, facts) = (&*cx.node, &cx.node.facts.persistence);
+    let (node, facts) = (&*cx.node, &cx.node.checkpointer.facts);
     let status = |failed: bool| if failed { "err" } else { "ok" };
     let seconds = |value: Option<u64>| value.map_or("-1".to_owned(), |value| value.to_string());
-    let running = facts.save_started_at.map(|since| node.now.0.saturating_sub(since.0) / 1000);
-    let runs = |kind| matches!(node.saving, Saving::Wanted(of) | Saving::Running(of) if of == kind);
+    let running = facts.save_started_at.map(|since| node.env.now.0.saturating_sub(since.0) / 1000);
+    let runs = |kind| matches!(node.checkpointer.saving, Saving::Wanted(of) | Saving::Running(of) if of == kind);
     let (is_saving, is_rewriting) = (runs(SaveKind::Snapshot), runs(SaveKind::Rewrite));
-    out.field("loading", u8::from(node.is_loading));
+    out.field("loading", u8::from(node.env.is_loading));
     out.field("async_loading", u8::from(node.is_loading_aside()));
     out.zeros(&["current_cow_peak", "current_cow_size", "current_cow_size_age"]);
     out.field("current_fork_perc", "0.00");
@@ -399,34 +401,34 @@ fn persistence(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("checkpoint_longest_slice_usec", facts.longest_slice_us);
     out.field("rdb_changes_since_last_save", facts.changes_since_save);
     out.field("rdb_bgsave_in_progress", u8::from(is_saving));
-    let last_save_at = node.clock.times().to_system(facts.last_save_at);
+    let last_save_at = node.env.clock.times().to_system(facts.last_save_at);
     out.field("rdb_last_save_time", last_save_at.seconds());
     out.field("rdb_last_bgsave_status", status(facts.last_save_failed));
     out.field("rdb_last_bgsave_time_sec", seconds(facts.last_save_seconds));
     out.field("rdb_current_bgsave_time_sec", seconds(running.filter(|_| is_saving)));
     out.field("rdb_saves", facts.saves);
     out.field("rdb_last_cow_size", 0);
-    out.field("rdb_last_load_keys_expired", facts.keys_expired_at_load);
-    out.field("rdb_last_load_keys_loaded", facts.keys_loaded);
+    out.field("rdb_last_load_keys_expired", node.env.facts.keys_expired_at_load);
+    out.field("rdb_last_load_keys_loaded", node.env.facts.keys_loaded);
     out.field("aof_enabled", 1);
     out.field("aof_rewrite_in_progress", u8::from(is_rewriting));
-    let is_scheduled = node.save_next == Some(SaveKind::Rewrite);
+    let is_scheduled = node.checkpointer.save_next == Some(SaveKind::Rewrite);
     out.field("aof_rewrite_scheduled", u8::from(is_scheduled));
     out.field("aof_last_rewrite_time_sec", seconds(facts.last_rewrite_seconds));
     out.field("aof_current_rewrite_time_sec", seconds(running.filter(|_| is_rewriting)));
     out.field("aof_last_bgrewrite_status", status(facts.last_save_failed));
     out.field("aof_rewrites", facts.rewrites);
     out.zeros(&["aof_rewrites_consecutive_failures"]);
-    out.field("aof_last_write_status", status(facts.log_failed));
+    out.field("aof_last_write_status", status(node.env.facts.log_failed));
     out.zeros(&["aof_last_cow_size", "module_fork_in_progress", "module_fork_last_cow_size"]);
     // The log takes the place of Redis' AOF.
     out.field("aof_current_size", facts.log_bytes);
     out.zeros(&["aof_base_size", "aof_pending_rewrite", "aof_buffer_length"]);
     out.zeros(&["aof_pending_bio_fsync", "aof_delayed_fsync"]);
-    if node.is_loading {
-        let load = &facts.load;
+    if node.env.is_loading {
+        let load = &node.env.facts.load;
         let loaded = 100.0 * ratio(load.bytes_loaded, load.bytes_total);
-        let elapsed = node.now.0.saturating_sub(load.started_at.0) / 1000;
+        let elapsed = node.env.now.0.saturating_sub(load.started_at.0) / 1000;
         let eta = match load.bytes_loaded {
             0 => 1,
             done => elapsed * load.bytes_total.saturating_sub(done) / done,
@@ -441,9 +443,9 @@ fn persistence(out: &mut Fields, cx: &NodeTurn<'_>) {
 }
 
 fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (node, stats, tally) = (&*cx.node, &cx.node.counters, cx.turn.keys.tally());
+    let (node, stats, tally) = (&*cx.node, &cx.node.env.counters, cx.turn.keys.tally());
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
-    out.field("total_connections_received", node.clients.total());
+    out.field("total_connections_received", node.front.clients.total());
     out.field("total_commands_processed", stats.commands);
     out.field("instantaneous_ops_per_sec", stats.ops_per_second());
     out.field("total_net_input_bytes", stats.bytes_in + stats.repl_bytes_in);
@@ -471,9 +473,9 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.zeros(&["total_eviction_exceeded_time", "current_eviction_exceeded_time"]);
     out.field("keyspace_hits", tally.hits);
     out.field("keyspace_misses", tally.misses);
-    out.field("pubsub_channels", node.pubsub.channels());
-    out.field("pubsub_patterns", node.pubsub.patterns());
-    out.field("pubsubshard_channels", node.pubsub.shard_channels());
+    out.field("pubsub_channels", node.front.pubsub.channels());
+    out.field("pubsub_patterns", node.front.pubsub.patterns());
+    out.field("pubsubshard_channels", node.front.pubsub.shard_channels());
     out.zeros(&["latest_fork_usec", "total_forks", "migrate_cached_sockets"]);
     out.field("slave_expires_tracked_keys", cx.turn.keys.own_deadlines());
     out.field("active_defrag_hits", stats.defrag.hits);
@@ -482,9 +484,9 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("active_defrag_key_misses", stats.defrag.key_misses);
     out.field("total_active_defrag_time", stats.defrag_time.as_millis());
     out.field("current_active_defrag_time", node.defrag.running_ms(awake_clock()));
-    out.field("tracking_total_keys", node.tracking.keys());
-    out.field("tracking_total_items", node.tracking.items());
-    out.field("tracking_total_prefixes", node.tracking.prefixes());
+    out.field("tracking_total_keys", node.front.tracking.keys());
+    out.field("tracking_total_items", node.front.tracking.items());
+    out.field("tracking_total_prefixes", node.front.tracking.prefixes());
     out.field("unexpected_error_replies", stats.unexpected_error_replies);
     out.field("total_error_replies", stats.error_replies);
     out.field("dump_payload_sanitizations", 0);
@@ -497,7 +499,7 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("eventloop_cycles", stats.turns);
     out.field("eventloop_duration_sum", stats.command_ns_total() / 1000);
     out.field("eventloop_duration_cmd_sum", stats.command_ns_total() / 1000);
-    let denials = cx.node.acl.log.denials();
+    let denials = cx.node.front.acl.log.denials();
     out.field("acl_access_denied_auth", denials.auth);
     out.field("acl_access_denied_cmd", denials.command);
     out.field("acl_access_denied_key", denials.key);
@@ -505,7 +507,7 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
 }
 
 fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let facts = &cx.node.facts.replication;
+    let facts = &cx.node.env.facts.replication;
     let offset = cx.node.replication_offset(cx.turn.keys);
     let stream = cx.turn.keys.stream();
     out.field("role", if cx.turn.keys.is_replica() { "slave" } else { "master" });
@@ -530,19 +532,19 @@ fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
         if !master.is_up() {
             out.field("master_link_down_since_seconds", master.down_seconds);
         }
-        if let Some((_, why)) = cx.node.sink.as_ref().and_then(|sink| sink.stopped()) {
+        if let Some((_, why)) = cx.node.follower.sink.as_ref().and_then(|sink| sink.stopped()) {
             out.field("pollux_master_link_stopped", why.escape_debug());
         }
         // No Sentinel of the source may make an instance its master.
-        let is_adopting = cx.node.adoption.is_some();
-        let priority = cx.node.config.settings().replica_priority;
+        let is_adopting = cx.node.follower.adoption.is_some();
+        let priority = cx.node.env.config.settings().replica_priority;
         out.field("slave_priority", if is_adopting { 0 } else { priority });
-        let is_read_only = cx.node.config.settings().replica_read_only;
+        let is_read_only = cx.node.env.config.settings().replica_read_only;
         out.field("slave_read_only", u8::from(is_read_only));
         out.field("replica_announced", u8::from(!is_adopting));
     }
     out.field("connected_slaves", facts.replicas.len());
-    if cx.node.limits.wants_replicas {
+    if cx.node.env.limits.wants_replicas {
         out.field("min_slaves_good_slaves", facts.good_replicas);
     }
     for (index, replica) in facts.replicas.iter().enumerate() {
@@ -555,7 +557,7 @@ fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
     for (name, value) in &facts.sync {
         out.line(format_args!("{name}:{value}"));
     }
-    let failover = cx.node.failover.as_ref();
+    let failover = cx.node.follower.failover.as_ref();
     out.field("master_failover_state", failover.map_or("no-failover", Failover::state));
     out.field("master_replid", stream.id());
     let (second_id, second_offset) = stream.second();
@@ -564,7 +566,7 @@ fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("second_repl_offset", second_offset);
     let (first, length) = backlog(cx);
     out.field("repl_backlog_active", u8::from(first > 0));
-    out.field("repl_backlog_size", cx.node.config.settings().repl_backlog_size);
+    out.field("repl_backlog_size", cx.node.env.config.settings().repl_backlog_size);
     out.field("repl_backlog_first_byte_offset", first);
     out.field("repl_backlog_histlen", length);
 }
@@ -575,7 +577,7 @@ fn backlog(cx: &NodeTurn<'_>) -> (u64, u64) {
     if let Some(backlog) = cx.turn.keys.stream().backlog() {
         return (backlog.first, backlog.bytes);
     }
-    let facts = &cx.node.facts.replication;
+    let facts = &cx.node.env.facts.replication;
     let has_peers = facts.master.is_some() || !facts.replicas.is_empty();
     let log = cx.turn.keys.log().filter(|_| cx.node.replication.is_some() && has_peers);
     let Some(log) = log else { return (0, 0) };
@@ -586,7 +588,7 @@ fn backlog(cx: &NodeTurn<'_>) -> (u64, u64) {
 
 /// What Redis has no words for. OpIDs count ops, not bytes; without a log they are 0.
 fn pollux(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (keys, facts) = (&*cx.turn.keys, &cx.node.facts.replication);
+    let (keys, facts) = (&*cx.turn.keys, &cx.node.env.facts.replication);
     let log = keys.log();
     let position = log.map(binlog::Appender::position);
     out.field("pollux_version", env!("CARGO_PKG_VERSION"));
@@ -598,13 +600,13 @@ fn pollux(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("pollux_opid_written", log.map_or(0, binlog::Appender::written));
     out.field("pollux_opid_durable", log.map_or(0, binlog::Appender::durable));
     out.field("pollux_discarded_ops", facts.discarded_ops);
-    out.field("pollux_writes_held", u8::from(cx.node.holds.hold_writes()));
+    out.field("pollux_writes_held", u8::from(cx.node.env.holds.hold_writes()));
     out.field("pollux_newest_cut", keys.newest_cut().number);
     let (bus, received) = cx.node.bus.counts();
     out.field("pollux_bus_messages_sent", bus.sent);
     out.field("pollux_bus_messages_received", received);
     out.field("pollux_bus_messages_dropped", bus.dropped);
-    let (clock, disk) = (cx.node.clock.facts(), cx.node.disk.facts(awake_clock()));
+    let (clock, disk) = (cx.node.env.clock.facts(), cx.node.env.disk.facts(awake_clock()));
     out.field("pollux_clock_ahead_ms", clock.ahead_ms);
     out.field("pollux_clock_steps", clock.steps);
     out.field("pollux_disk_write_stalled_ms", disk.write_stalled_ms);

@@ -14,16 +14,19 @@
 //! - The server's last write is here when its offset of a moment at which it took no more writes was reached, and is complete
 //!   when every node of the in-sync set has the op.
 
-mod turn;
-
-use protocol::message::{Ending, Source, SourceState};
+use binlog::OpenError;
+use protocol::message::{Ending, Source, SourceState, SourceStop};
 use wire::resp::reply::ErrorReply;
 
 use super::probe::{Findings, Probe};
 use crate::clock::monotonic_clock;
+use crate::environment::Environment;
+use crate::eviction::data_bytes;
+use crate::frontend::Frontend;
+use crate::interop::follower::Follower;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 use crate::replicate::Replication;
+use crate::surroundings::Surroundings;
 
 /// What is known of the server, and how far the instance is.
 #[derive(Debug)]
@@ -50,7 +53,7 @@ impl Adoption {
     }
 }
 
-impl Node {
+impl Follower {
     /// `POLLUX SOURCE`: `-`, or a [`Source`] as JSON.
     pub(crate) fn order_adoption(&mut self, word: &[u8]) -> Result<(), ErrorReply> {
         if word == b"-" {
@@ -80,11 +83,13 @@ impl Node {
     /// What `POLLUX STATE` tells.
     pub(crate) fn adoption_report(
         &self,
+        env: &Environment,
+        front: &Frontend,
         keys: &Keyspace,
         replication: &Replication,
     ) -> Option<SourceState> {
         let adoption = self.adoption.as_deref()?;
-        let facts = self.sink.as_ref().map(|sink| sink.facts(self));
+        let facts = self.sink.as_ref().map(|sink| sink.facts(front, env.now));
         let link = facts.as_ref().map_or("waiting", |facts| facts.state);
         let is_up = link == "connected";
         let findings = adoption.findings();
@@ -101,15 +106,84 @@ impl Node {
             source_keys: findings.keys,
             differing_keys: adoption.differing_keys.filter(|_| is_up),
             is_complete: is_up && adoption.last_op.is_some_and(|op| replication.is_held_by_set(op)),
-            is_replacing: self.is_loading
+            is_replacing: env.is_loading
                 && self.sink.as_ref().is_some_and(|sink| sink.is_replacing()),
             silent_ms: findings.heard_at.map(|at| monotonic_clock().ms_since(at)),
             problem: self.sink.as_ref().and_then(|sink| sink.problem()).or(findings.problem),
             stopped: self.sink.as_ref().and_then(|sink| sink.stopped()).map(|(reason, _)| reason),
             values: findings.values,
-            data_bytes: self.data_bytes(keys),
-            maxmemory: self.limits.maxmemory,
+            data_bytes: data_bytes(env, front, keys),
+            maxmemory: env.limits.maxmemory,
         })
+    }
+
+    /// Follows the adopted server while this node is the master of the instance. Called after every turn.
+    pub(crate) fn adopt(
+        &mut self,
+        around: &mut Surroundings<'_>,
+        role: Option<&mut Replication>,
+    ) -> Result<(), OpenError> {
+        let is_leading = role.as_deref().is_some_and(|replication| {
+            replication.is_master() && replication.check_complete().is_ok()
+        });
+        let is_following = is_leading && self.adoption.is_some();
+        if let Some(replication) = role {
+            replication.follow_source(is_following);
+        }
+        if !is_following {
+            self.end_adoption(around, is_leading);
+            return Ok(());
+        }
+        if around.env.holds.fence_until.is_some() {
+            // Another node is to have everything; what comes now is for that one, or comes again.
+            self.leave_master(around.front);
+            return Ok(());
+        }
+        let mut adoption = self.adoption.take().expect("looked at above");
+        if self.sink.is_none() {
+            let Source { host, port, .. } = adoption.order.clone();
+            self.follow_redis(around, host, port, 0);
+            if let Some(sink) = &mut self.sink {
+                sink.log_in_as(adoption.login());
+            }
+        }
+        if adoption.probe.is_none() {
+            let Source { host, port, .. } = adoption.order.clone();
+            let request = self.request(around, (host, port), Some(adoption.login()));
+            let probe = request.and_then(|request| {
+                Probe::start(request, around.front.net.wake_handle())
+                    .map_err(|error| error.to_string())
+            });
+            match probe {
+                Ok(probe) => adoption.probe = Some(probe),
+                Err(error) => tracing::warn!(error, "the source cannot be asked"),
+            }
+        }
+        if let Some(why) = adoption.findings().partial {
+            self.stop_following(around, SourceStop::PartOfCluster, &why);
+        }
+        let is_up = self.sink.as_ref().is_some_and(|sink| sink.is_up());
+        adoption.look(is_up, around.keys.stream().offset(), around.keys);
+        self.adoption = Some(adoption);
+        self.poll(around)
+    }
+
+    /// The instance has its data and takes writes, or this node is not its master any more.
+    fn end_adoption(&mut self, around: &mut Surroundings<'_>, is_leading: bool) {
+        if let Some(adoption) = &mut self.adoption {
+            (adoption.probe, adoption.last_op) = (None, None);
+        }
+        let Some(sink) = &self.sink else { return };
+        if sink.is_replacing() {
+            around.env.is_loading = false;
+        }
+        if is_leading {
+            self.lead_alone(around);
+        } else {
+            // What comes next is not of the history that was followed.
+            self.ask_for_image(around);
+            self.sink = None;
+        }
     }
 }
 

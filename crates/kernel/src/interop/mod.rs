@@ -15,22 +15,18 @@
 //! - The stream is one sequence of bytes for all replicas; an offset counts its bytes, as in Redis.
 //! - What a replica was not sent yet stays in the backlog; a replica that falls behind its output limit is closed.
 
-mod adopt;
+pub(crate) mod adopt;
 mod backlog;
-mod failover;
+pub(crate) mod downstream;
+pub(crate) mod failover;
+pub(crate) mod follower;
 mod image;
-mod link;
+pub(crate) mod link;
 mod probe;
 pub(crate) mod quote;
-mod sink;
-mod source;
+pub(crate) mod sink;
+pub(crate) mod source;
 pub mod stream;
 mod translate;
 mod unpack;
 mod values;
-
-pub(crate) use adopt::Adoption;
-pub(crate) use failover::{Failover, Order, Target};
-pub(crate) use link::is_id;
-pub(crate) use sink::{ROLE_CHANGED, Sink};
-pub(crate) use source::{Downstream, Filter, Phase, Source, full_from, refresh_replicas};

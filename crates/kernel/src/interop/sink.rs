@@ -14,34 +14,32 @@
 //! - The log begins anew with the image, by one step (`Directory::start_over`). In an instance the log goes on, and has the keys
 //!   of the image as ops of their own: its other nodes read it.
 
+mod follow;
 mod stop;
-mod turn;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use base::Tick;
+use base::{Tick, UnixMs};
 use image::FileLoader;
 use net::Token;
 use protocol::message::SourceStop;
 use store::Store;
-use wire::resp::reply::ErrorReply;
 
 use super::link::{Attached, Link, Request, Stage};
 use super::unpack::{Batch, Unpacking};
+use crate::blocking::ROLE_CHANGED;
 use crate::boot;
 use crate::clock::monotonic_clock;
 use crate::config::Settings;
-use crate::info::MasterFacts;
+use crate::facts::MasterFacts;
+use crate::frontend::Frontend;
+use crate::interop::follower::Follower;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
+use crate::surroundings::Surroundings;
 
 /// Pause before the master is asked again.
 const RETRY_MS: u64 = 1000;
-pub(crate) const ROLE_CHANGED: ErrorReply = ErrorReply::new(
-    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
-);
-
 /// An image on its way into a store of its own.
 #[derive(Debug)]
 struct Loading {
@@ -214,9 +212,9 @@ impl Sink {
     }
 
     /// What INFO and ROLE tell.
-    pub(crate) fn facts(&self, node: &Node) -> MasterFacts {
-        let heard = self.master().and_then(|master| node.clients.get(master));
-        let silent = heard.map(|session| node.now.0.saturating_sub(session.active_at.0) / 1000);
+    pub(crate) fn facts(&self, front: &Frontend, now: UnixMs) -> MasterFacts {
+        let heard = self.master().and_then(|master| front.clients.get(master));
+        let silent = heard.map(|session| now.0.saturating_sub(session.active_at.0) / 1000);
         let (state, received) = match &self.phase {
             Phase::Idle { .. } => ("connect", None),
             Phase::Talking { link, .. } => match link.stage() {
@@ -242,21 +240,21 @@ impl Sink {
             received,
             unread: self
                 .master()
-                .map_or(0, |master| node.net.input_length(master) + self.pending.len()),
+                .map_or(0, |master| front.net.input_length(master) + self.pending.len()),
             down_seconds: monotonic_clock().ms_since(self.down_since) / 1000,
         }
     }
 }
 
-impl Node {
+impl Follower {
     /// What a link to `host`:`port` begins with; it names no place for an image yet. `login`: other than by the settings.
     pub(super) fn request(
         &self,
-        keys: &Keyspace,
+        around: &Surroundings<'_>,
         (host, port): (String, u16),
         login: Option<(String, String)>,
     ) -> Result<Request, String> {
-        let (settings, stream) = (self.config.settings(), keys.stream());
+        let (settings, stream) = (around.env.config.settings(), around.keys.stream());
         let tls = settings.tls_links.replication.then(|| boot::connector(settings)).transpose();
         let tls = tls.map_err(|error| error.to_string())?;
         // Where we are served in the way in which we follow.
@@ -293,28 +291,48 @@ impl Node {
 
     /// REPLICAOF: from now on the data is that of the node at `host`:`port`.
     /// `db` is selected in the stream where this node stands, if it is of the same history.
-    pub(crate) fn follow_redis(&mut self, keys: &mut Keyspace, host: String, port: u16, db: u16) {
+    pub(crate) fn follow_redis(
+        &mut self,
+        around: &mut Surroundings<'_>,
+        host: String,
+        port: u16,
+        db: u16,
+    ) {
         tracing::info!(
             "Before turning into a replica of {host}:{port}, the history up to here is kept."
         );
-        self.leave_master();
+        self.leave_master(around.front);
         let db = self.sink.take().map_or(db, |sink| sink.db);
         self.sink = Some(Box::new(Sink { db, ..Sink::new(host, port) }));
-        keys.set_replica(true);
-        keys.stream_mut().relay(db);
-        self.oom.follow_role(self.config.settings(), true);
-        self.unblock_all(ROLE_CHANGED);
-    }
-
-    /// Whether the link to the master is down, and `replica-serve-stale-data` rules out to answer from what is here.
-    pub(crate) fn is_stale(&self) -> bool {
-        self.sink.as_ref().is_some_and(|sink| !sink.is_up())
-            && !self.config.settings().replica_serve_stale_data
+        around.keys.set_replica(true);
+        around.keys.stream_mut().relay(db);
+        around.env.oom.follow_role(around.env.config.settings(), true);
+        around.front.unblock_all(ROLE_CHANGED);
     }
 
     /// Whether this is the connection of the master that this node follows as a replica of Redis.
     pub(crate) fn is_master_link(&self, token: Token) -> bool {
         self.sink.as_ref().is_some_and(|sink| sink.master() == Some(token))
+    }
+
+    /// REPLICAOF NO ONE: the data is this node's own, and the history goes on under a new name.
+    pub(crate) fn lead_alone(&mut self, around: &mut Surroundings<'_>) {
+        self.leave_master(around.front);
+        if self.sink.take().is_some() {
+            tracing::info!("MASTER MODE enabled");
+            around.env.oom.follow_role(around.env.config.settings(), false);
+            around.keys.set_replica(false);
+            around.keys.stream_mut().lead();
+            around.front.close_replicas();
+        }
+    }
+
+    /// Ends the link to the master, of which something could not be done here. The data is of no history any more, and a
+    /// history that nobody has is continued by nobody: whomever this node follows next begins with an image.
+    pub(crate) fn ask_for_image(&mut self, around: &mut Surroundings<'_>) {
+        around.keys.stream_mut().rename();
+        around.front.close_replicas();
+        self.leave_master(around.front);
     }
 
     /// History, offset and selected database to be kept for the next start; `None`: nobody takes part in it.
@@ -324,29 +342,9 @@ impl Node {
         stream.is_open().then(|| (stream.id().to_owned(), stream.offset(), db))
     }
 
-    /// REPLICAOF NO ONE: the data is this node's own, and the history goes on under a new name.
-    pub(crate) fn lead_alone(&mut self, keys: &mut Keyspace) {
-        self.leave_master();
-        if self.sink.take().is_some() {
-            tracing::info!("MASTER MODE enabled");
-            self.oom.follow_role(self.config.settings(), false);
-            keys.set_replica(false);
-            keys.stream_mut().lead();
-            self.close_replicas();
-        }
-    }
-
-    /// Ends the link to the master, of which something could not be done here. The data is of no history any more, and a
-    /// history that nobody has is continued by nobody: whomever this node follows next begins with an image.
-    pub(crate) fn ask_for_image(&mut self, keys: &mut Keyspace) {
-        keys.stream_mut().rename();
-        self.close_replicas();
-        self.leave_master();
-    }
-
-    pub(super) fn leave_master(&mut self) {
+    pub(super) fn leave_master(&self, front: &mut Frontend) {
         if let Some(master) = self.sink.as_ref().and_then(|sink| sink.master()) {
-            self.close(master);
+            front.close(master);
         }
     }
 }

@@ -33,13 +33,15 @@ use wire::rdb::RdbError;
 use wire::record::{Flags, Head, Origin};
 use wire::resp::reply::ErrorReply;
 
+use super::Moves;
 use super::extract::Extract;
 use super::filter::{self, Untold};
-use crate::clock::monotonic_clock;
+use crate::clock::{Clock, monotonic_clock};
 use crate::keyspace::Keyspace;
-use crate::node::Node;
-use crate::persist::checkpoint::CheckpointRequests;
+use crate::persist::requests::CheckpointRequests;
+use crate::replicate::Replication;
 use crate::scrub::SlotsWalk;
+use crate::surroundings::Surroundings;
 
 /// Time between two signs of life.
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -172,14 +174,15 @@ impl Drop for Give {
     }
 }
 
-impl Node {
+impl Moves {
     /// What a master is answered that asks for slots.
     fn answer_slots(
         &self,
+        clock: &Clock,
         keys: &Keyspace,
         request: &SlotsRequest,
     ) -> Result<(SlotsAnswer, Arc<Given>), ErrorReply> {
-        let given = self.moves.given(request).ok_or(NOT_GIVEN)?;
+        let given = self.given(request).ok_or(NOT_GIVEN)?;
         let log = keys.log().ok_or(NOT_GIVEN)?.log();
         if reaches_back(&log, request.position) {
             return Ok((SlotsAnswer::Continue, given));
@@ -188,40 +191,49 @@ impl Node {
             return Err(HANDING_OVER);
         }
         let (count, lead_ms) = (keys.count_in(&request.slots) as u64, keys.times().lead_ms);
-        Ok((SlotsAnswer::Full { keys: count, lead_ms, now: Some(self.clock.peek()) }, given))
+        Ok((SlotsAnswer::Full { keys: count, lead_ms, now: Some(clock.peek()) }, given))
     }
 
     /// Whether a master that asks for slots gets them.
     pub(crate) fn check_slots(
         &self,
+        clock: &Clock,
         keys: &Keyspace,
         request: &SlotsRequest,
     ) -> Result<(), ErrorReply> {
-        self.answer_slots(keys, request).map(drop)
+        self.answer_slots(clock, keys, request).map(drop)
     }
 
     /// The connection of a master that has asked leaves the executor, and gets a thread.
-    pub(crate) fn give_slots(&mut self, keys: &Keyspace, token: Token, request: &SlotsRequest) {
-        if let Err(error) = self.start_sending(keys, token, request) {
+    pub(crate) fn give_slots(
+        &self,
+        around: &mut Surroundings<'_>,
+        role: Option<&Replication>,
+        token: Token,
+        request: &SlotsRequest,
+    ) {
+        if let Err(error) = self.start_sending(around, role, token, request) {
             tracing::warn!(%error, "a master that copies slots was lost at once");
-            self.net.close(token);
+            around.front.net.close(token);
         }
     }
 
     fn start_sending(
-        &mut self,
-        keys: &Keyspace,
+        &self,
+        around: &mut Surroundings<'_>,
+        role: Option<&Replication>,
         token: Token,
         request: &SlotsRequest,
     ) -> io::Result<()> {
+        let keys = &*around.keys;
         let log = keys.log().ok_or(io::ErrorKind::NotConnected)?.log();
         // Registered before the answer is decided, so that the log which that promises stays.
         let consumer = log.register_consumer(request.position.opid);
-        let answered = self.answer_slots(keys, request);
+        let answered = self.answer_slots(&around.env.clock, keys, request);
         let (answer, given) = answered.map_err(|error| io::Error::other(error.0))?;
-        let queue = self.replication.as_ref().and_then(|role| role.snapshot_queue());
+        let queue = role.and_then(Replication::snapshot_queue);
         let queue = queue.ok_or(io::ErrorKind::NotConnected)?;
-        let Detached { stream, output: mut greeting, .. } = self.net.detach(token)?;
+        let Detached { stream, output: mut greeting, .. } = around.front.net.detach(token)?;
         stream.socket().set_nodelay(true)?;
         stream.socket().set_write_timeout(Some(STALL_MAX))?;
         let (_, output) = stream.split()?;
@@ -233,9 +245,9 @@ impl Node {
             slots: request.slots.clone(),
             output,
             log,
-            checkpoints: Arc::clone(&self.checkpoints),
+            checkpoints: Arc::clone(&around.checkpointer.requests),
             queue,
-            clock: self.clock.shared(),
+            clock: around.env.clock.shared(),
             about: (keys.store().thresholds(), *keys.store().access()),
             consumer: Some(consumer).filter(|_| is_continued),
             told_at: Instant::now(),

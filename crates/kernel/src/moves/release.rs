@@ -6,9 +6,9 @@
 use base::{Awake, SlotSet, Tick};
 use replication::slots::{OwnerCheck, SlotsTarget};
 
+use super::MoveContext;
 use super::removal::Removal;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 
 /// Between two rounds of questions, ms.
 const RETRY_MS: u64 = 100;
@@ -33,7 +33,7 @@ impl Release {
     /// Whether the copy may be deleted. Asks the owners of the slots if that is due.
     pub(super) fn is_allowed(
         &mut self,
-        node: &Node,
+        cx: MoveContext<'_>,
         keys: &Keyspace,
         slots: &SlotSet,
         now: Tick,
@@ -44,7 +44,7 @@ impl Release {
                 outcome.map(|()| *self = Release::at_once(keys))
             }
             None if self.removal.is_none() && now >= self.ask_at => {
-                ask_owners(node, slots).map(|check| self.check = Some(check))
+                ask_owners(cx, slots).map(|check| self.check = Some(check))
             }
             Some(None) | None => Ok(()),
         };
@@ -66,10 +66,8 @@ impl Release {
     }
 }
 
-fn ask_owners(node: &Node, slots: &SlotSet) -> Result<OwnerCheck, String> {
-    let (Some(sharding), Some(replication)) = (&node.sharding, &node.replication) else {
-        return Err("there are no routes".to_owned());
-    };
+fn ask_owners(cx: MoveContext<'_>, slots: &SlotSet) -> Result<OwnerCheck, String> {
+    let MoveContext { front, replication, sharding, .. } = cx;
     let (mut owners, mut unowned) = (Vec::new(), slots.len());
     for route in sharding.routes().shards.iter().filter(|route| route.slots.meets(slots)) {
         let master = route.master.as_ref();
@@ -88,5 +86,5 @@ fn ask_owners(node: &Node, slots: &SlotSet) -> Result<OwnerCheck, String> {
     if unowned > 0 {
         return Err(format!("the routes give {unowned} of them to no shard"));
     }
-    OwnerCheck::start(owners, node.net.wake_handle()).map_err(|error| error.to_string())
+    OwnerCheck::start(owners, front.net.wake_handle()).map_err(|error| error.to_string())
 }

@@ -25,12 +25,13 @@ use replication::slots::{SlotsAnswer, SlotsEvent, SlotsLink, SlotsRequest, Slots
 use wire::effect::{Effect, shifted};
 use wire::record::Record;
 
+use super::MoveContext;
 use super::comparison::{Comparison, Verdict};
 use super::give::Fence;
 use super::removal::{Removal, swapped};
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::keyspace::{Keyspace, WholeChange};
-use crate::node::Node;
+use crate::replicate::Replication;
 
 /// Between two attempts to reach the giving master, ms.
 const RETRY_MS: u64 = 250;
@@ -216,7 +217,7 @@ impl Take {
     pub(super) fn step(
         &mut self,
         order: Order<'_>,
-        node: &Node,
+        cx: MoveContext<'_>,
         keys: &mut Keyspace,
         until: Awake,
     ) -> bool {
@@ -224,7 +225,7 @@ impl Take {
             return false;
         }
         let now = monotonic_clock();
-        self.ask(order, node, now);
+        self.ask(order, cx, now);
         if self.is_following() && !self.is_even() {
             let since = *self.uneven_since.get_or_insert(now);
             if now.ms_since(since) >= WHOLE_CHANGE_MS {
@@ -250,11 +251,11 @@ impl Take {
                     self.give_up(&why, now);
                 }
             } else if let Some(event) = self.link.as_ref().and_then(SlotsLink::try_next) {
-                self.take_event(event, keys, node.clock.peek(), now);
+                self.take_event(event, keys, cx.env.clock.peek(), now);
             }
         };
         self.compare(keys, order.slots, now);
-        self.look_who_has(node, keys);
+        self.look_who_has(cx.replication, keys);
         has_more
     }
 
@@ -275,7 +276,7 @@ impl Take {
     }
 
     /// Asks the giving master, if nobody is asked and it is time; at once if there is another one.
-    fn ask(&mut self, order: Order<'_>, node: &Node, now: Tick) {
+    fn ask(&mut self, order: Order<'_>, cx: MoveContext<'_>, now: Tick) {
         let from = Some((order.from.node, order.from.address));
         if self.asked != from {
             if self.asked.is_some_and(|(node, _)| node != order.from.node) {
@@ -284,7 +285,6 @@ impl Take {
             }
             (self.link, self.asked, self.ask_at) = (None, from, now);
         }
-        let Some(replication) = &node.replication else { return };
         if self.link.is_some() || now < self.ask_at {
             return;
         }
@@ -292,15 +292,15 @@ impl Take {
         // What is not applied yet comes again.
         (self.records, self.applied) = (Vec::new(), 0);
         let target = SlotsTarget {
-            identity: replication.identity().clone(),
-            epoch: replication.epoch(),
+            identity: cx.replication.identity().clone(),
+            epoch: cx.replication.epoch(),
             shard: order.shard,
             node: order.from.node,
             address: order.from.address,
         };
         let (id, slots, position) = (order.id, order.slots.clone(), self.position);
         let request = SlotsRequest { id, slots, position, compares: self.comparison.ask() };
-        match SlotsLink::start(target, request, node.net.wake_handle()) {
+        match SlotsLink::start(target, request, cx.front.net.wake_handle()) {
             Ok(link) => self.link = Some(link),
             Err(error) => self.note(&error.to_string()),
         }
@@ -372,8 +372,7 @@ impl Take {
     }
 
     /// Notes how far every node has come that may take over here.
-    fn look_who_has(&mut self, node: &Node, keys: &Keyspace) {
-        let Some(replication) = &node.replication else { return };
+    fn look_who_has(&mut self, replication: &Replication, keys: &Keyspace) {
         if !keys.is_synced(self.image_end) {
             // Old data: a power cut may take what was written in the last second, and not this.
             return;

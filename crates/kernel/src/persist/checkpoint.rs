@@ -1,7 +1,7 @@
 //! Checkpoints on order: one walk of the keyspace serves everyone who waits for it.
 //!
 //! ```text
-//!   BGSAVE, save points --Node::saving--.
+//!   BGSAVE, save points -----Saving-----.
 //!   replicas' senders --want--> CheckpointRequests --poll (executor)--> Snapshot --chunks--> file
 //!          ^                                                                                  |
 //!          `------------- end of the round <--- manifest <--- install (a thread) <------------'
@@ -17,8 +17,8 @@
 mod spacing;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -26,17 +26,21 @@ use base::{Awake, Position, UnixMs};
 use binlog::{Log, Room};
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use net::Wake;
-use replication::sender::CheckpointMaker;
+use spacing::{LogBounds, Spacing};
 use store::Progress;
+use wire::resp::reply::ErrorReply;
 
 use super::export::Export;
 use super::lower_priority;
-use crate::clock::{Times, awake_clock};
+use super::requests::CheckpointRequests;
+use crate::clock::{Times, awake_clock, wall_clock};
 use crate::config::SavePoint;
+use crate::environment::Environment;
+use crate::eviction::data_bytes;
+use crate::facts::CheckpointFacts;
+use crate::frontend::{Frontend, Request};
 use crate::keyspace::Keyspace;
-use crate::node::{Node, SaveKind, Saving};
 use crate::pacer::{Others, Pacer, SLICE};
-use spacing::{LogBounds, Spacing};
 
 /// Keys visited between two looks at the clock.
 const KEYS_PER_STEP: usize = 64;
@@ -75,131 +79,24 @@ static NEXT_IMAGE: AtomicU64 = AtomicU64::new(0);
 /// Pause between two looks at a walk that waits for the disk.
 const DISK_PATIENCE: Duration = Duration::from_millis(2);
 
-#[derive(Debug, Default)]
-struct State {
-    is_wanted: bool,
-    /// Between the beginning of a walk and the installation of its file.
-    is_round: bool,
-    /// Rounds that ended, well or not.
-    rounds: u64,
-    /// Where the newest checkpoint stands, or why the latest round made none.
-    outcome: Option<Result<Position, String>>,
-    /// Why `dump.rdb` does not have the newest checkpoint, although it should.
-    unsaved: Option<String>,
-    /// Keys visited by the walk, and keys in all.
-    walk: (u64, u64),
-    /// A replica waits for the round that is under way.
-    is_for_replicas: bool,
-    /// The file is complete and is being named in the manifest.
-    is_installing: bool,
+/// The state of checkpoints on demand. A command sets `Wanted`, and the [`Checkpointer`] does the rest.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Saving {
+    /// There is no directory to write to.
+    #[default]
+    Unavailable,
+    Idle,
+    Wanted(SaveKind),
+    Running(SaveKind),
 }
 
-/// Why a round cannot be cancelled.
+/// What a checkpoint is for. They are all alike; INFO tells them apart as Redis does its RDB files and AOF rewrites.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Settled {
-    ForReplicas,
-    Complete,
-}
-
-/// Requests for checkpoints, shared by the executor and the threads that wait for one.
-#[derive(Debug)]
-pub struct CheckpointRequests {
-    state: Mutex<State>,
-    news: Condvar,
-    wake: Wake,
-}
-
-impl CheckpointRequests {
-    /// `wake` wakes the executor that makes the checkpoints.
-    pub fn new(wake: Wake) -> CheckpointRequests {
-        CheckpointRequests { state: Mutex::default(), news: Condvar::new(), wake }
-    }
-
-    /// Rounds that have ended.
-    pub(crate) fn rounds(&self) -> u64 {
-        self.lock().rounds
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Orders a checkpoint, unless one is being made. Returns the number of rounds that have ended.
-    pub fn want(&self) -> u64 {
-        let mut state = self.lock();
-        state.is_wanted |= !state.is_round;
-        state.is_for_replicas = true;
-        let rounds = state.rounds;
-        drop(state);
-        // It fails only when the executor is gone.
-        let _ = self.wake.wake();
-        rounds
-    }
-
-    /// Waits until more than `rounds` rounds have ended, but not longer than `patience`. `None`: not
-    /// yet; else how the latest ended.
-    pub fn wait(&self, rounds: u64, patience: Duration) -> Option<Result<Position, String>> {
-        let (state, _) = self
-            .news
-            .wait_timeout_while(self.lock(), patience, |state| state.rounds <= rounds)
-            .unwrap_or_else(PoisonError::into_inner);
-        if state.rounds > rounds { state.outcome.clone() } else { None }
-    }
-
-    fn walked(&self, done: u64, total: u64) {
-        self.lock().walk = (done, total);
-    }
-
-    /// Orders a checkpoint for the node itself.
-    fn want_own(&self) {
-        self.lock().is_wanted = true;
-    }
-
-    /// Why the round under way must go on, if it must.
-    pub(crate) fn settled(&self) -> Option<Settled> {
-        let state = self.lock();
-        match (state.is_installing, state.is_for_replicas) {
-            (true, _) => Some(Settled::Complete),
-            (false, true) => Some(Settled::ForReplicas),
-            (false, false) => None,
-        }
-    }
-
-    /// Takes the order, if there is one: the round begins. Not while the file of the one before is
-    /// being installed, nor before the node was told of its end; it was told of `told` rounds.
-    fn begin_round(&self, told: u64) -> bool {
-        let mut state = self.lock();
-        if state.is_round || state.rounds > told {
-            return false;
-        }
-        state.is_round = std::mem::take(&mut state.is_wanted);
-        state.is_round
-    }
-
-    fn end_round(&self, outcome: Result<Position, String>) {
-        let mut state = self.lock();
-        state.rounds += 1;
-        (state.is_round, state.is_for_replicas, state.is_installing) = (false, false, false);
-        state.outcome = Some(outcome);
-        drop(state);
-        self.news.notify_all();
-        // It fails only when the executor is gone.
-        let _ = self.wake.wake();
-    }
-}
-
-impl CheckpointMaker for CheckpointRequests {
-    fn request(&self) -> u64 {
-        self.want()
-    }
-
-    fn progress(&self) -> (u64, u64) {
-        self.lock().walk
-    }
-
-    fn wait(&self, rounds: u64, patience: Duration) -> Option<Result<Position, String>> {
-        CheckpointRequests::wait(self, rounds, patience)
-    }
+pub(crate) enum SaveKind {
+    /// SAVE, BGSAVE, a save point, a replica that needs everything.
+    Snapshot,
+    /// BGREWRITEAOF, or the log has become long: it is cut after the checkpoint.
+    Rewrite,
 }
 
 /// A walk under way.
@@ -235,16 +132,24 @@ enum Pace {
     Waiting,
 }
 
-/// The executor's side: takes orders, walks, and tells the node.
+/// Makes the checkpoints of a node: takes requests, walks the keyspace, and answers the clients that wait.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
-    checkpoints: Arc<CheckpointRequests>,
+    pub(crate) requests: Arc<CheckpointRequests>,
+    pub(crate) saving: Saving,
+    /// The checkpoint that a command has requested to follow the running one.
+    pub(crate) save_next: Option<SaveKind>,
+    /// BGSAVE CANCEL: the running checkpoint is abandoned at the next poll.
+    pub(crate) save_cancelled: bool,
+    /// The op at which the running checkpoint stands.
+    pub(crate) round_op: Option<u64>,
+    pub(crate) facts: CheckpointFacts,
     running: Option<Running>,
     /// A walk that was given up goes on until its end; only then the next one may begin.
     is_draining: bool,
     pace: Pace,
     pacer: Pacer,
-    /// Rounds that the node was told of.
+    /// Rounds whose end was recorded.
     told: u64,
     /// The latest round counts as a save: for `save` lines, LASTSAVE and INFO.
     is_save: bool,
@@ -262,9 +167,15 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    pub(crate) fn new(checkpoints: Arc<CheckpointRequests>) -> Checkpointer {
+    /// `wake` wakes the executor that polls the checkpointer.
+    pub(crate) fn new(wake: Wake) -> Checkpointer {
         Checkpointer {
-            checkpoints,
+            requests: Arc::new(CheckpointRequests::new(wake)),
+            saving: Saving::default(),
+            save_next: None,
+            save_cancelled: false,
+            round_op: None,
+            facts: CheckpointFacts { last_save_at: wall_clock(), ..CheckpointFacts::default() },
             running: None,
             is_draining: false,
             pace: Pace::Idle,
@@ -290,36 +201,36 @@ impl Checkpointer {
         }
     }
 
-    /// A slice of the walk; begins one that is ordered, and tells the node when one is complete.
-    pub(crate) fn poll(&mut self, node: &mut Node, keys: &mut Keyspace) {
+    /// A slice of the walk; begins a requested checkpoint, and records the end of a checkpoint.
+    pub(crate) fn poll(&mut self, env: &Environment, front: &mut Frontend, keys: &mut Keyspace) {
         self.pace = Pace::Idle;
-        if std::mem::take(&mut node.save_cancelled) {
+        if std::mem::take(&mut self.save_cancelled) {
             self.give_up(keys, CANCELLED);
-            self.rests_since = Some(node.now);
+            self.rests_since = Some(env.now);
         }
         if keys.is_disk_scarce() && self.running.as_ref().is_some_and(|run| !run.is_thrifty) {
             self.give_up(keys, NO_ROOM);
         }
         let held = keys.store().bytes_kept_for_snapshot() as u64;
-        let held_max = held_bytes_max(node.limits.maxmemory);
+        let held_max = held_bytes_max(env.limits.maxmemory);
         if self.running.is_some() && held > held_max {
             self.give_up(keys, TOO_SLOW);
         }
-        self.tell(node, keys);
+        self.note_outcome(env, front, keys);
         if self.is_draining || self.running.is_some() {
-            self.work(node, keys);
+            self.work(env, keys);
         } else if held > held_max / 2 && !keys.scrub.is_walking() {
             // It is still being freed after an earlier walk. The next one would be given up for it.
             self.pace = Pace::Waiting;
         } else {
-            self.take_order(node, keys);
+            self.take_order(env, front, keys);
         }
     }
 
     /// The slice of this turn, unless it is not the walk's turn.
-    fn work(&mut self, node: &mut Node, keys: &mut Keyspace) {
+    fn work(&mut self, env: &Environment, keys: &mut Keyspace) {
         let begin = awake_clock();
-        let others = Others::of(&node.counters, keys.newest_op());
+        let others = Others::of(&env.counters, keys.newest_op());
         if let Some(rest) = self.pacer.rest(begin, others) {
             self.pace = Pace::Resting(rest);
             return;
@@ -332,11 +243,11 @@ impl Checkpointer {
                 self.is_draining = matches!(progress, Progress::Walking);
             }
         } else {
-            self.step(node, keys, until);
+            self.step(env, keys, until);
         }
         let end = awake_clock();
         self.pacer.walked(begin, end);
-        let longest = &mut node.facts.persistence.longest_slice_us;
+        let longest = &mut self.facts.longest_slice_us;
         *longest = (*longest).max(u64::try_from(end.since(begin).as_micros()).unwrap_or(u64::MAX));
     }
 
@@ -351,7 +262,7 @@ impl Checkpointer {
         if let Some(running) = self.running.take() {
             running.snapshot.abort(keys.store_mut());
             self.is_draining = true;
-            self.checkpoints.end_round(Err(why.to_owned()));
+            self.requests.end_round(Err(why.to_owned()));
         }
     }
 
@@ -366,73 +277,73 @@ impl Checkpointer {
         self.is_draining = false;
     }
 
-    fn take_order(&mut self, node: &mut Node, keys: &mut Keyspace) {
+    fn take_order(&mut self, env: &Environment, front: &Frontend, keys: &mut Keyspace) {
         if keys.scrub.is_walking() {
             // There is one walk at a time. What would only keep the log short can wait for it.
-            if matches!(node.saving, Saving::Wanted(_)) || self.checkpoints.lock().is_wanted {
-                keys.let_checkpoint_pass(node.holds.is_departing || keys.is_disk_scarce());
+            if matches!(self.saving, Saving::Wanted(_)) || self.requests.lock().is_wanted {
+                keys.let_checkpoint_pass(env.holds.is_departing || keys.is_disk_scarce());
                 if let Some((done, total)) = keys.scrub.progress() {
                     // A replica that waits must see that something moves.
-                    self.checkpoints.walked(done, total);
+                    self.requests.walked(done, total);
                 }
             }
             return;
         }
-        if node.saving == Saving::Idle
-            && let Some(kind) = self.due(node, keys)
+        if self.saving == Saving::Idle
+            && let Some(kind) = self.due(env, front, keys)
         {
-            node.saving = Saving::Wanted(kind);
+            self.saving = Saving::Wanted(kind);
         }
-        let is_for_replicas = !matches!(node.saving, Saving::Wanted(_));
-        match (keys.log().is_some(), node.saving) {
-            (true, Saving::Unavailable) => node.saving = Saving::Idle,
+        let is_for_replicas = !matches!(self.saving, Saving::Wanted(_));
+        match (keys.log().is_some(), self.saving) {
+            (true, Saving::Unavailable) => self.saving = Saving::Idle,
             (true, Saving::Wanted(kind)) => {
-                self.checkpoints.want_own();
-                node.saving = Saving::Running(kind);
+                self.requests.want_own();
+                self.saving = Saving::Running(kind);
             }
-            (false, Saving::Idle) => node.saving = Saving::Unavailable,
+            (false, Saving::Idle) => self.saving = Saving::Unavailable,
             _ => {}
         }
-        if !self.checkpoints.begin_round(self.told) {
+        if !self.requests.begin_round(self.told) {
             return;
         }
-        let is_snapshot = node.saving == Saving::Running(SaveKind::Snapshot);
-        if !matches!(node.saving, Saving::Running(_)) {
-            node.saving = Saving::Running(SaveKind::Snapshot);
+        let is_snapshot = self.saving == Saving::Running(SaveKind::Snapshot);
+        if !matches!(self.saving, Saving::Running(_)) {
+            self.saving = Saving::Running(SaveKind::Snapshot);
         }
-        node.facts.persistence.save_started_at = Some(node.now);
-        node.facts.persistence.save_keys_total = keys.store().len() as u64;
-        node.facts.persistence.longest_slice_us = 0;
-        match begin(node, keys) {
+        self.facts.save_started_at = Some(env.now);
+        self.facts.save_keys_total = keys.store().len() as u64;
+        self.facts.longest_slice_us = 0;
+        match begin(env, front, keys) {
             Ok(mut running) => {
                 self.spacing.begin(awake_clock());
                 running.is_for_replicas = is_for_replicas;
                 let is_export_wanted = is_snapshot && !is_for_replicas;
                 self.is_save = is_export_wanted || running.export.is_none();
                 running.export = running.export.filter(|_| is_export_wanted);
-                node.round_op = Some(running.position.opid);
+                self.round_op = Some(running.position.opid);
                 self.running = Some(running);
                 self.pace = Pace::Walking;
             }
-            Err(why) => self.checkpoints.end_round(Err(why)),
+            Err(why) => self.requests.end_round(Err(why)),
         }
     }
 
     /// Whether `save` or the length of the log asks for a checkpoint. Looks once a second.
-    fn due(&mut self, node: &mut Node, keys: &Keyspace) -> Option<SaveKind> {
-        let (settings, facts) = (node.config.settings(), &mut node.facts.persistence);
-        let silent_ms = |since: UnixMs| node.now.0.saturating_sub(since.0);
-        if node.is_loading || silent_ms(self.looked_at) < LOOK_EVERY_MS {
+    fn due(&mut self, env: &Environment, front: &Frontend, keys: &Keyspace) -> Option<SaveKind> {
+        let (settings, facts) = (env.config.settings(), &mut self.facts);
+        let silent_ms = |since: UnixMs| env.now.0.saturating_sub(since.0);
+        if env.is_loading || silent_ms(self.looked_at) < LOOK_EVERY_MS {
             return None;
         }
-        self.looked_at = node.now;
+        self.looked_at = env.now;
         let log = keys.log().map(binlog::Appender::log)?;
         facts.log_bytes = log.bytes_on_disk();
         if facts.last_save_failed && silent_ms(facts.last_try_at) < RETRY_AFTER_MS {
             return None;
         }
         if log.room() > Room::Ample {
-            return pays_off(node, keys, &log).then_some(SaveKind::Rewrite);
+            return pays_off(env, front, keys, &log).then_some(SaveKind::Rewrite);
         }
         if self.rests_since.is_some_and(|at| silent_ms(at) < REST_MS) {
             return None;
@@ -459,9 +370,9 @@ impl Checkpointer {
     }
 
     /// Walks on until the time `until`, and looks whether the file is complete.
-    fn step(&mut self, node: &mut Node, keys: &mut Keyspace, until: Awake) {
+    fn step(&mut self, env: &Environment, keys: &mut Keyspace, until: Awake) {
         let Some(running) = &mut self.running else { return };
-        let delay_us = node.config.settings().process.key_save_delay_us;
+        let delay_us = env.config.settings().process.key_save_delay_us;
         let now = awake_clock();
         if delay_us > 0 && now < running.delayed_until {
             self.pace = Pace::Resting(running.delayed_until.since(now).min(DELAY_LOOK));
@@ -484,14 +395,14 @@ impl Checkpointer {
                 break step;
             }
         };
-        (self.pace, node.facts.persistence.save_keys_done) = match step {
+        (self.pace, self.facts.save_keys_done) = match step {
             SnapshotStep::Walking { keys } => (Pace::Walking, keys),
             SnapshotStep::Draining { keys } | SnapshotStep::Delivered { keys, .. } => {
                 (Pace::Waiting, keys)
             }
         };
-        let persistence = &node.facts.persistence;
-        self.checkpoints.walked(persistence.save_keys_done, persistence.save_keys_total);
+        let persistence = &self.facts;
+        self.requests.walked(persistence.save_keys_done, persistence.save_keys_total);
         match running.writer.outcome() {
             None => {}
             Some(Ok(_)) => {
@@ -505,14 +416,14 @@ impl Checkpointer {
                 failed.snapshot.abort(keys.store_mut());
                 self.is_draining = true;
                 self.pace = Pace::Walking;
-                self.checkpoints.end_round(Err(error.to_string()));
+                self.requests.end_round(Err(error.to_string()));
             }
         }
     }
 
     /// Lets a thread of its own name the file in the manifest, as that waits for the log.
     fn install(&self, log: Option<Log>, done: Running) {
-        let checkpoints = Arc::clone(&self.checkpoints);
+        let checkpoints = Arc::clone(&self.requests);
         checkpoints.lock().is_installing = true;
         let Some(log) = log else {
             return checkpoints.end_round(Err("the log was closed".to_owned()));
@@ -538,13 +449,13 @@ impl Checkpointer {
                 .end_round(installed.map(|_| done.position).map_err(|error| error.to_string()));
         });
         if let Err(error) = spawned {
-            self.checkpoints.end_round(Err(error.to_string()));
+            self.requests.end_round(Err(error.to_string()));
         }
     }
 
-    /// Tells the node of a round that has ended, and how much the log has grown since.
-    fn tell(&mut self, node: &mut Node, keys: &Keyspace) {
-        let mut state = self.checkpoints.lock();
+    /// Records a round that has ended, and how much the log has grown since.
+    fn note_outcome(&mut self, env: &Environment, front: &mut Frontend, keys: &Keyspace) {
+        let mut state = self.requests.lock();
         if state.rounds > self.told {
             self.told = state.rounds;
             let outcome = state.outcome.clone().expect("a round that ended has an outcome");
@@ -557,19 +468,21 @@ impl Checkpointer {
                     self.spacing.complete(awake_clock());
                     if let Some(why) = &unsaved {
                         tracing::error!(why, "the checkpoint is in the log's directory only");
-                        self.rests_since = Some(node.now);
+                        self.rests_since = Some(env.now);
                     } else if self.is_save {
                         self.saved = Some(position.opid);
-                        node.facts.persistence.last_save_at = node.now;
+                        self.facts.last_save_at = env.now;
                     }
                 }
-                Err(why) if why == USELESS || why == CANCELLED => return node.save_dropped(why),
+                Err(why) if why == USELESS || why == CANCELLED => {
+                    return self.drop_save(front, why);
+                }
                 // Replicas without data go on asking.
-                Err(why) if why == NO_ROOM && node.facts.persistence.last_save_failed => {}
+                Err(why) if why == NO_ROOM && self.facts.last_save_failed => {}
                 Err(why) => tracing::error!(why, "no checkpoint"),
             }
             let problem = outcome.as_ref().err().or(unsaved.as_ref());
-            node.saved(problem.map_or(Ok(()), |why| Err(why.as_str())));
+            self.end_save(front, env.now, problem.map_or(Ok(()), |why| Err(why.as_str())));
         }
         if self.newest.is_none()
             && let Some(log) = keys.log().map(binlog::Appender::log)
@@ -580,7 +493,71 @@ impl Checkpointer {
             self.saved = self.saved.or(self.newest);
         }
         let saved = self.saved.unwrap_or(0);
-        node.facts.persistence.changes_since_save = keys.newest_op().saturating_sub(saved);
+        self.facts.changes_since_save = keys.newest_op().saturating_sub(saved);
+    }
+
+    /// Records that a checkpoint is complete or has failed, and answers the clients that wait for the checkpoint.
+    fn end_save(&mut self, front: &mut Frontend, now: UnixMs, outcome: Result<(), &str>) {
+        let kind = match self.saving {
+            Saving::Wanted(kind) | Saving::Running(kind) => kind,
+            Saving::Unavailable | Saving::Idle => SaveKind::Snapshot,
+        };
+        self.saving = self.save_next.take().map_or(Saving::Idle, Saving::Wanted);
+        self.round_op = None;
+        let facts = &mut self.facts;
+        facts.last_try_at = now;
+        (facts.save_keys_done, facts.save_keys_total) = (0, 0);
+        let started_at = facts.save_started_at.take().unwrap_or(now);
+        facts.last_save_failed = outcome.is_err();
+        if outcome.is_ok() {
+            let seconds = now.0.saturating_sub(started_at.0) / 1000;
+            match kind {
+                SaveKind::Snapshot => {
+                    facts.last_save_seconds = Some(seconds);
+                    facts.saves += 1;
+                }
+                SaveKind::Rewrite => {
+                    facts.last_rewrite_seconds = Some(seconds);
+                    facts.rewrites += 1;
+                }
+            }
+        }
+        answer_savers(front, kind, outcome.err());
+    }
+
+    /// Records that a checkpoint was abandoned because nobody needs it: neither a success nor a failure.
+    fn drop_save(&mut self, front: &mut Frontend, why: &str) {
+        answer_savers(front, SaveKind::Snapshot, Some(why));
+        self.saving = self.save_next.take().map_or(Saving::Idle, Saving::Wanted);
+        self.round_op = None;
+        let facts = &mut self.facts;
+        facts.save_started_at = None;
+        (facts.save_keys_done, facts.save_keys_total) = (0, 0);
+    }
+
+    /// BGSAVE CANCEL: drops the snapshot that was to be made next.
+    pub(crate) fn cancel_next(&mut self, front: &mut Frontend) {
+        if self.save_next == Some(SaveKind::Snapshot) {
+            self.save_next = None;
+        } else {
+            self.saving = Saving::Idle;
+        }
+        answer_savers(front, SaveKind::Snapshot, Some(CANCELLED));
+    }
+}
+
+/// Answers SAVE, and reruns DEBUG commands that waited for the end of a checkpoint.
+fn answer_savers(front: &mut Frontend, kind: SaveKind, problem: Option<&str>) {
+    let error = problem.map(|reason| ErrorReply::from(format!("ERR {reason}")));
+    for session in front.clients.iter() {
+        let token = session.token;
+        match session.blocked.as_ref().map(|parked| parked.command.spec.name) {
+            Some("save") if kind == SaveKind::Snapshot => {
+                front.requests.push(Request::Unblock { token, error: error.clone() });
+            }
+            Some("debug") => front.requests.push(Request::Rerun(token)),
+            _ => {}
+        }
     }
 }
 
@@ -590,36 +567,37 @@ fn held_bytes_max(maxmemory: u64) -> u64 {
 }
 
 /// Whether an image fits on a disk that gets full, and leaves as much as it takes.
-fn has_room(node: &Node, keys: &Keyspace, log: &Log) -> bool {
-    node.data_bytes(keys) <= log.free_bytes() / 2
+fn has_room(env: &Environment, front: &Frontend, keys: &Keyspace, log: &Log) -> bool {
+    data_bytes(env, front, keys) <= log.free_bytes() / 2
 }
 
 /// Whether a checkpoint gives back more than it takes: the log in front of it goes, and so do older ones.
-fn pays_off(node: &Node, keys: &Keyspace, log: &Log) -> bool {
+fn pays_off(env: &Environment, front: &Frontend, keys: &Keyspace, log: &Log) -> bool {
     let images: u64 = log.manifest().checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
-    has_room(node, keys, log) && node.data_bytes(keys) < (images + log.bytes_on_disk()) / 2
+    has_room(env, front, keys, log)
+        && data_bytes(env, front, keys) < (images + log.bytes_on_disk()) / 2
 }
 
-fn begin(node: &Node, keys: &mut Keyspace) -> Result<Running, String> {
+fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
     let is_thrifty = log.room() > Room::Ample;
-    if is_thrifty && !has_room(node, keys, &log) {
+    if is_thrifty && !has_room(env, front, keys, &log) {
         return Err(NO_ROOM.to_owned());
     }
     // A name of its own: the thread of one that was given up may not have noticed yet.
     let number = NEXT_IMAGE.fetch_add(1, Ordering::Relaxed);
     let image = log.directory().join(format!("snapshot-{number}.tmp"));
-    let is_compressing = node.config.settings().rdb_compression;
+    let is_compressing = env.config.settings().rdb_compression;
     let graveyard = keys.store().graveyard();
     // Whoever ends the node waits for this one, and writes are held meanwhile.
-    let is_last = node.holds.is_departing;
+    let is_last = env.holds.is_departing;
     let on_start: fn() = if is_last { || {} } else { lower_priority };
     let writer = FileWriter::create(&image, log.disk(), is_compressing, graveyard, on_start);
     let writer = Arc::new(writer.map_err(|error| error.to_string())?);
     let stream_db = keys.stream().relayed_db();
     let memory_bytes = store::memory::used_bytes();
-    let Times { now, lead_ms } = node.clock.times();
+    let Times { now, lead_ms } = env.clock.times();
     let marked = keys.marked_slots().cloned();
     let slots = marked.as_ref();
     let info = SnapshotInfo { position, now, lead_ms, memory_bytes, stream_db, slots };
@@ -627,7 +605,7 @@ fn begin(node: &Node, keys: &mut Keyspace) -> Result<Running, String> {
     let begun = Snapshot::begin(keys.store_mut(), &info, is_compressing, drain);
     let snapshot = begun.map_err(|_| "another snapshot is being written")?;
     keys.stream_mut().mark(position.opid);
-    let export = Export::of(node.config.settings(), log.directory());
+    let export = Export::of(env.config.settings(), log.directory());
     Ok(Running {
         snapshot,
         writer,

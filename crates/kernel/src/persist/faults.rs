@@ -12,7 +12,6 @@ use testkit::faults::{Call, FaultyDisk, Illness, Plan};
 use testkit::wait::{DEADLINE, within};
 use wire::effect::{Effect, Expiry};
 
-use super::checkpoint::Checkpointer;
 use super::restore::Restore;
 use crate::clock::Times;
 use crate::keyspace::Keyspace;
@@ -48,13 +47,12 @@ fn live(path: &Path, disk: &Arc<FaultyDisk>) -> Vec<usize> {
     assert!(handle.wait_durable(u64::from(KEYS)));
     let calls = Call::ALL.iter().map(|call| disk.calls(*call)).collect();
     let mut node = Node::new(net::Driver::new().unwrap(), Limits::default());
-    let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-    let checkpoints = Arc::clone(&node.checkpoints);
+    let checkpoints = Arc::clone(&node.checkpointer.requests);
     for attempt in 0.. {
         assert!(attempt < 10, "there is never a checkpoint");
         let rounds = checkpoints.want();
         let made = within(DEADLINE, Duration::ZERO, "the end of a checkpoint", || {
-            checkpointer.poll(&mut node, &mut keys);
+            node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
             checkpoints.wait(rounds, Duration::ZERO)
         });
         if made.unwrap().is_ok() {

@@ -9,6 +9,7 @@
 
 pub mod checkpoint;
 pub(crate) mod export;
+pub mod requests;
 pub mod restore;
 mod unfold;
 

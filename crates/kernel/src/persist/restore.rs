@@ -24,7 +24,7 @@ use wire::effect::{Effect, EffectError};
 use wire::record::Record;
 
 use crate::clock::monotonic_clock;
-use crate::info::LoadFacts;
+use crate::facts::LoadFacts;
 use crate::keyspace::Keyspace;
 
 /// How long loading goes on between two turns.

@@ -83,7 +83,7 @@ impl Kept {
     }
 
     /// Keeps the messages of a slot that comes from another shard. `is_new`: this one has no other slots.
-    pub(super) fn begin(&mut self, slot: Slot, is_new: bool, now: Tick) {
+    pub(crate) fn begin(&mut self, slot: Slot, is_new: bool, now: Tick) {
         let next = self.first + self.messages.len() as u64;
         if self.starts.is_empty() {
             self.starts = vec![NEVER; Slot::COUNT];
@@ -103,7 +103,7 @@ impl Kept {
     }
 
     /// Whether the shard had no slots until lately, so that others may not know of it yet.
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.born.is_some()
     }
 
@@ -174,7 +174,7 @@ impl Kept {
 
     /// Forgets everything, a part in each turn, when all have had the time to come.
     #[inline]
-    pub(super) fn tend(&mut self, now: Tick) {
+    pub(crate) fn tend(&mut self, now: Tick) {
         let is_off = self.starts.is_empty() && self.messages.is_empty();
         if !is_off && now >= self.until {
             self.forget();

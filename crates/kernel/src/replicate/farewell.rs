@@ -24,11 +24,10 @@ use base::Tick;
 use wire::resp::reply::ErrorReply;
 
 use super::master::Bound;
-use super::{Replication, Role, Surroundings};
-use crate::client::Session;
-use crate::interop::ROLE_CHANGED;
-use crate::keyspace::Keyspace;
-use crate::node::{Node, Request};
+use super::{Replication, Role};
+use crate::blocking::ROLE_CHANGED;
+use crate::frontend::Frontend;
+use crate::surroundings::Surroundings;
 
 /// How long clients are answered that did not know yet, ms.
 const FAREWELL_MS: u64 = 100;
@@ -70,9 +69,11 @@ impl Replication {
         now: Tick,
     ) {
         let passed = self.pass(around.keys.passed_op(), around.keys.wants_fsync());
-        around.node.release_passed(around.keys, passed);
-        around.node.redirect_blocked(|_, _| true);
-        around.node.unblock_all(ROLE_CHANGED);
+        around.front.release_passed(around.keys, passed);
+        if let Some(sharding) = &around.sharding {
+            sharding.redirect_blocked(around.front, |_| true);
+        }
+        around.front.unblock_all(ROLE_CHANGED);
         let is_here = Some(successor.ip()) == self.own_ip;
         let keeps = |address| self.keeps(address);
         let stays = matches!(&self.role, Role::Master(it) if it.served_at().is_some_and(keeps));
@@ -83,7 +84,7 @@ impl Replication {
             && !stays
             && let Some(bound) = endpoint.take()
         {
-            bound.hand_over(&mut around.node.net, SUCCESSOR_PATIENCE);
+            bound.hand_over(&mut around.front.net, SUCCESSOR_PATIENCE);
         }
         self.farewell = Some(Farewell { until: now.plus_ms(ms), endpoint });
         // Commands that were held are looked at in the next turn.
@@ -91,48 +92,12 @@ impl Replication {
     }
 
     /// Closes the clients of the former master when they had their time, or at once.
-    pub(super) fn end_farewell(&mut self, node: &mut Node, now: Option<Tick>) {
+    pub(super) fn end_farewell(&mut self, front: &mut Frontend, now: Option<Tick>) {
         let is_over = |farewell: &mut Farewell| now.is_none_or(|now| now >= farewell.until);
         let Some(farewell) = self.farewell.take_if(is_over) else { return };
         if let Some(bound) = farewell.endpoint {
-            bound.close(&mut node.net);
+            bound.close(&mut front.net);
         }
-        node.dismiss_clients();
-    }
-}
-
-impl Node {
-    /// Lets all replies leave whose ops are at or before `passed`, and closes the clients that wait for others.
-    fn release_passed(&mut self, keys: &Keyspace, passed: u64) {
-        let net = &mut self.net;
-        self.barrier.pass(passed, |token, end| {
-            if let Some(output) = net.output(token) {
-                output.release_to(end);
-            }
-        });
-        // Output of this turn has not come to the barrier yet.
-        let is_unsafe = |token: &net::Token| {
-            self.clients.get(*token).is_some_and(|session| session.awaited_op(keys) > passed)
-        };
-        let late = self.touched.iter().copied().filter(is_unsafe);
-        let unheard: Vec<net::Token> = self.barrier.waiting().chain(late).collect();
-        self.barrier.clear();
-        let is_client = |token: &net::Token| {
-            self.clients.get(*token).is_some_and(|session| !session.is_internal)
-        };
-        self.requests.extend(unheard.into_iter().filter(is_client).map(Request::Close));
-    }
-
-    /// Closes all clients when they have what they are still to hear, except those that can stay.
-    pub(super) fn dismiss_clients(&mut self) {
-        let is_dismissed = |session: &&Session| !session.is_internal && !session.may_stay();
-        let clients = self.clients.iter().filter(is_dismissed);
-        let clients: Vec<net::Token> = clients.map(|session| session.token).collect();
-        for token in clients {
-            if let Some(session) = self.clients.get_mut(token) {
-                session.close_after_reply = true;
-            }
-            self.touch(token);
-        }
+        front.dismiss_clients();
     }
 }

@@ -23,9 +23,10 @@ use wire::record::Record;
 
 use super::freshness::{Extent, Freshness};
 use super::snapshot_load::SnapshotLoad;
-use super::{CLOCKS, Data, DataError, Leader, Replication, Role, Surroundings};
+use super::{CLOCKS, Data, DataError, Leader, Replication, Role};
+use crate::clock::{awake_clock, monotonic_clock};
 use crate::keyspace::Keyspace;
-use crate::turn::{awake_clock, monotonic_clock};
+use crate::surroundings::Surroundings;
 
 /// How long batches are applied before other work gets its turn.
 const APPLY_SLICE: Duration = Duration::from_millis(5);
@@ -176,8 +177,8 @@ impl Replication {
     ) -> Result<(), DataError> {
         let Role::Replica(upstream) = &mut self.role else { return Ok(()) };
         let looked = awake_clock();
-        around.node.disk.look(around.keys.log(), looked);
-        let mut trouble = around.node.disk.facts(looked).trouble().map(str::to_owned);
+        around.env.disk.look(around.keys.log(), looked);
+        let mut trouble = around.env.disk.facts(looked).trouble().map(str::to_owned);
         if trouble.is_none()
             && let Some(log) = around.keys.log_mut()
             && let Err(error) = log.note_epoch(self.epoch)
@@ -296,7 +297,7 @@ impl Replication {
             Event::Snapshot(received) => return self.take_snapshot(around, received),
             Event::Records(batch) => return self.take_records(around, batch),
             Event::Heartbeat { newest, time, heard_at } => {
-                around.node.clock.follow(time, heard_at);
+                around.env.clock.follow(time, heard_at);
                 upstream.newest = newest.opid;
                 upstream.is_told = true;
                 upstream.freshness.hear(newest.opid, time, heard_at, Extent::of(around.keys));
@@ -309,7 +310,7 @@ impl Replication {
     /// Tells the link what is to become of an image of `bytes`, and how long it may take.
     fn say_wanted(&self, around: &Surroundings<'_>, bytes: u64) {
         let uses_second_store = self.uses_second_store(around, bytes);
-        let stall_ms = around.node.config.settings().full_sync.stall_ms;
+        let stall_ms = around.env.config.settings().full_sync.stall_ms;
         if let Role::Replica(Upstream { link: Some(link), .. }) = &self.role {
             link.set_options(SnapshotOptions { uses_second_store, stall_ms });
         }
@@ -385,7 +386,7 @@ impl Replication {
             }
             return self.dial(around.keys, Some(FullReason::Damaged));
         }
-        around.node.counters.repl_bytes_in += bytes;
+        around.env.counters.repl_bytes_in += bytes;
         let log = around.keys.log_mut().expect("a running node has a log");
         log.wake_when(Barrier::Written, newest);
         log.wake_when(Barrier::Durable, newest);

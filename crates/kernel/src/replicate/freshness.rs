@@ -14,7 +14,6 @@ use wire::resp::reply::ErrorReply;
 use super::{Replication, Role};
 use crate::client::ReadTerms;
 use crate::keyspace::Keyspace;
-use crate::node::{Node, Request};
 use crate::sharding::Standing;
 
 /// How far the difference between two clocks may grow from one heartbeat to the next, ms: they come ten times a second.
@@ -113,14 +112,6 @@ impl Replication {
         }
         let Role::Replica(upstream) = &self.role else { return None };
         (upstream.freshness.age_ms(now, here) > terms.lag_ms_max).then_some(LAGGING)
-    }
-}
-
-impl Node {
-    /// The data may have become older. Closes the links of proxies that count on what was there.
-    pub(super) fn end_reads_on_terms(&mut self) {
-        let readers = self.clients.iter().filter(|session| session.read_terms.is_some());
-        self.requests.extend(readers.map(|session| Request::Close(session.token)));
     }
 }
 

@@ -16,13 +16,13 @@ use replication::snapshot_queue::{Limits, SnapshotQueue};
 use wire::resp::reply::ErrorReply;
 
 use super::throttle::{Business, limits};
-use super::{CLOCKS, Data, Replication, Role, Surroundings};
-use crate::admit::NO_REPLICAS;
+use super::{CLOCKS, Data, NO_REPLICAS, Replication, Role};
 use crate::boot;
+use crate::clock::awake_clock;
+use crate::config::Settings;
 use crate::listeners;
-use crate::node::Node;
-use crate::persist::checkpoint::CheckpointRequests;
-use crate::turn::awake_clock;
+use crate::persist::requests::CheckpointRequests;
+use crate::surroundings::Surroundings;
 
 /// Pause between attempts to bind an endpoint that somebody else holds, ms: the master before may be about to hand it
 /// over.
@@ -53,20 +53,24 @@ pub(super) struct Bound {
 
 impl Bound {
     /// Opens the endpoint; what `former` has at the same address goes on. Says why it cannot be opened.
-    fn open(node: &mut Node, endpoint: Endpoint, former: Option<Bound>) -> Result<Bound, String> {
+    fn open(
+        around: &mut Surroundings<'_>,
+        endpoint: Endpoint,
+        former: Option<Bound>,
+    ) -> Result<Bound, String> {
         let Endpoint { address, is_vip } = endpoint;
-        let options = listeners::options(node.config.settings());
+        let options = listeners::options(around.env.config.settings());
         let options = TcpOptions { without_address: is_vip, ..options };
-        let listener = listen(node, address, &options, None)
+        let listener = listen(&mut around.front.net, address, &options, None)
             .map_err(|error| format!("cannot bind the endpoint {address}: {error}"))?;
         let encrypted = former.and_then(|former| former.encrypted);
-        match listen_tls(node, address, &options, encrypted) {
+        match listen_tls(around, address, &options, encrypted) {
             Ok(encrypted) => {
                 tracing::info!(%address, "endpoint open");
                 Ok(Bound { endpoint, listener, encrypted })
             }
             Err(problem) => {
-                node.net.unlisten(listener);
+                around.front.net.unlisten(listener);
                 Err(format!("cannot take TLS connections at the endpoint {address}: {problem}"))
             }
         }
@@ -179,7 +183,7 @@ impl Mastership {
         let unsafe_behind = self.guard.hear(set);
         around.keys.waits_for_others = self.guard.waits();
         if let Some(op) = unsafe_behind {
-            around.node.close_writers(op);
+            around.front.close_writers(op);
         }
     }
 
@@ -271,11 +275,11 @@ impl Mastership {
     }
 
     /// Whether proxies are served from now on. When nobody may be served any more, their connections are closed like all others.
-    fn serve_proxies(&mut self, node: &mut Node, may_serve: bool) {
+    fn serve_proxies(&mut self, around: &mut Surroundings<'_>, may_serve: bool) {
         if self.serves_proxies && !may_serve {
-            node.close_clients();
+            around.front.close_clients();
         }
-        self.serves_proxies = may_serve && node.sharding.is_some();
+        self.serves_proxies = may_serve && around.sharding.is_some();
     }
 
     pub(super) fn refuse_write(&self) -> Option<ErrorReply> {
@@ -289,17 +293,17 @@ impl Mastership {
     }
 
     /// The mastership is over.
-    pub(super) fn end(&mut self, node: &mut Node) {
-        self.unbind(node);
+    pub(super) fn end(&mut self, around: &mut Surroundings<'_>) {
+        self.unbind(around);
         self.replicas.close_all();
-        node.counters.repl_bytes_out += self.replicas.take_sent();
+        around.env.counters.repl_bytes_out += self.replicas.take_sent();
     }
 
     /// No client is served any more.
-    fn unbind(&mut self, node: &mut Node) {
+    fn unbind(&mut self, around: &mut Surroundings<'_>) {
         if let Some(bound) = self.bound.take() {
-            bound.close(&mut node.net);
-            node.close_clients();
+            bound.close(&mut around.front.net);
+            around.front.close_clients();
         }
     }
 
@@ -319,7 +323,7 @@ impl Mastership {
     }
 
     /// Opens the endpoint, and closes the former one only then. Says why it cannot be opened, when it was tried.
-    fn bind(&mut self, node: &mut Node, now: Tick) -> Option<String> {
+    fn bind(&mut self, around: &mut Surroundings<'_>, now: Tick) -> Option<String> {
         let endpoint = self.endpoint?;
         let pause_ms = if self.is_bound() { MOVE_RETRY_MS } else { BIND_RETRY_MS };
         if self.bind_tried.is_some_and(|tried| now.ms_since(tried) < pause_ms) {
@@ -328,24 +332,24 @@ impl Mastership {
         self.bind_tried = Some(now);
         let closed = self.bound.take_if(|former| former.excludes(endpoint));
         if let Some(former) = closed {
-            former.close(&mut node.net);
+            former.close(&mut around.front.net);
         }
-        match Bound::open(node, endpoint, self.bound) {
+        match Bound::open(around, endpoint, self.bound) {
             Ok(bound) => {
                 let former = self.bound.replace(bound);
                 if let Some(former) = former {
                     let is_kept = former.encrypted == bound.encrypted;
                     let encrypted = former.encrypted.filter(|_| !is_kept);
-                    Bound { encrypted, ..former }.close(&mut node.net);
+                    Bound { encrypted, ..former }.close(&mut around.front.net);
                 }
                 if former.or(closed).is_some() {
-                    node.close_clients();
+                    around.front.close_clients();
                 }
                 None
             }
             Err(problem) => {
                 if let Some(former) = closed {
-                    self.bound = Bound::open(node, former.endpoint, None).ok();
+                    self.bound = Bound::open(around, former.endpoint, None).ok();
                 }
                 Some(match self.served_at() {
                     Some(former) => format!("{problem}; clients are still served at {former}"),
@@ -355,8 +359,7 @@ impl Mastership {
         }
     }
 
-    fn count_replicas(&mut self, node: &Node, now: Tick, newest: u64) {
-        let settings = node.config.settings();
+    fn count_replicas(&mut self, settings: &Settings, now: Tick, newest: u64) {
         let wanted = settings.min_replicas_to_write as usize;
         if wanted == 0 || settings.min_replicas_max_lag_seconds == 0 {
             self.lacks_replicas = false;
@@ -372,42 +375,42 @@ impl Mastership {
 
 /// Goes on with the socket of the master before, if that was on this host; else opens one.
 fn listen(
-    node: &mut Node,
+    net: &mut Driver,
     address: SocketAddr,
     options: &TcpOptions,
     acceptor: Option<TlsAcceptor>,
 ) -> io::Result<ListenerId> {
-    match node.net.take_over(address, options, acceptor.clone(), HANDOVER_PATIENCE) {
+    match net.take_over(address, options, acceptor.clone(), HANDOVER_PATIENCE) {
         Ok(Some(listener)) => return Ok(listener),
         Ok(None) => {}
         Err(error) => tracing::warn!(%address, %error, "the endpoint was not handed over"),
     }
     match acceptor {
-        Some(acceptor) => node.net.listen_tls(address, options, acceptor),
-        None => node.net.listen(address, options),
+        Some(acceptor) => net.listen_tls(address, options, acceptor),
+        None => net.listen(address, options),
     }
 }
 
 /// Listens for TLS beside the endpoint, if there is a `tls-port`; goes on with `open` if that is the same address. Where there are
 /// proxies, that port is theirs: nodes of one host share its address.
 fn listen_tls(
-    node: &mut Node,
+    around: &mut Surroundings<'_>,
     endpoint: SocketAddr,
     options: &TcpOptions,
     open: Option<ListenerId>,
 ) -> Result<Option<ListenerId>, String> {
-    if node.sharding.is_some() {
+    if around.sharding.is_some() {
         return Ok(None);
     }
-    let settings = node.config.settings();
+    let settings = around.env.config.settings();
     let Some(acceptor) = boot::acceptor(settings).map_err(|error| error.to_string())? else {
         return Ok(None);
     };
     let address = SocketAddr::new(endpoint.ip(), settings.tls_port);
-    if open.is_some_and(|open| node.net.local_address(open) == Some(address)) {
+    if open.is_some_and(|open| around.front.net.local_address(open) == Some(address)) {
         return Ok(open);
     }
-    let listener = listen(node, address, options, Some(acceptor));
+    let listener = listen(&mut around.front.net, address, options, Some(acceptor));
     listener.map(Some).map_err(|error| format!("{address}: {error}"))
 }
 
@@ -420,6 +423,26 @@ impl Replication {
         }
     }
 
+    /// Bytes that this master has sent to its replicas since the last call.
+    pub(crate) fn take_sent(&self) -> u64 {
+        match &self.role {
+            Role::Master(mastership) => mastership.replicas.take_sent(),
+            Role::None | Role::Replica(_) => 0,
+        }
+    }
+
+    /// Whether only another server may change the data.
+    pub(crate) fn follow_source(&mut self, is_following: bool) {
+        if let Role::Master(mastership) = &mut self.role {
+            mastership.follow(is_following);
+        }
+    }
+
+    /// Whether every node that may take over has `op`.
+    pub(crate) fn is_held_by_set(&self, op: u64) -> bool {
+        matches!(&self.role, Role::Master(mastership) if mastership.is_held_by_all(op))
+    }
+
     /// A master's share of the turn.
     pub(super) fn act_as_master(&mut self, around: &mut Surroundings<'_>, now: Tick) {
         let is_running = matches!(self.data, Data::Running);
@@ -427,8 +450,8 @@ impl Replication {
         let Role::Master(mastership) = &mut self.role else { return };
         mastership.take_heard(around);
         let newest = around.keys.newest_op();
-        let full_sync = &around.node.config.settings().full_sync;
-        let is_busy = mastership.business.judge(now, around.node.counters.waited_ns);
+        let full_sync = &around.env.config.settings().full_sync;
+        let is_busy = mastership.business.judge(now, around.env.counters.waited_ns);
         mastership.set_limits(limits(full_sync, is_busy));
         for _ in 0..mastership.replicas.close_stalled(awake_clock(), full_sync.stall_ms) {
             self.full_syncs.count_restart(SyncRestart::Stalled(SyncStage::Sending));
@@ -437,19 +460,18 @@ impl Replication {
             around.keys.discard(image, usize::MAX);
         }
         mastership.replicas.poll(now, newest);
-        mastership.count_replicas(around.node, now, newest);
+        mastership.count_replicas(around.env.config.settings(), now, newest);
         if mastership.is_bound() && (!may_serve || mastership.endpoint.is_none()) {
             if !may_serve {
                 tracing::warn!(epoch = %self.epoch, "the lease has run out");
             }
-            mastership.unbind(around.node);
+            mastership.unbind(around);
         }
-        mastership.serve_proxies(around.node, may_serve);
+        mastership.serve_proxies(around, may_serve);
         if !may_serve {
             return;
         }
-        let problem =
-            if mastership.is_in_place() { None } else { mastership.bind(around.node, now) };
+        let problem = if mastership.is_in_place() { None } else { mastership.bind(around, now) };
         if mastership.is_in_place() {
             self.error = None;
         } else if let Some(problem) = problem

@@ -38,8 +38,13 @@ use std::time::Duration;
 
 use base::{Epoch, NodeId, Tick};
 use binlog::{Directory, Discarded, Discards, OpenError};
+use farewell::Farewell;
+use follow::Upstream;
+use master::{BIND_RETRY_MS, Mastership};
 use mastership::Lease;
 use net::{Detached, ListenerId, Token, Wake};
+pub use orders::Order;
+use readers::Readers;
 use replication::clocks::Clocks;
 use replication::handshake::{Answer, FullReason, Identity, SyncRequest};
 use replication::link::{LinkSpawner, ThreadSpawner};
@@ -48,30 +53,29 @@ use replication::partial_image::{self, ImageDirectory};
 use replication::progress::FullSyncCounters;
 use replication::promises::KeptPromises;
 use replication::replicas::ReplicaConnection;
+use sharded::ClientAddress;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
+use crate::blocking::ROLE_CHANGED;
 use crate::boot;
-use crate::command::TimeoutReply;
-use crate::interop::{ROLE_CHANGED, refresh_replicas};
+use crate::clock::{awake_clock, monotonic_clock, wall_clock};
+use crate::environment::Environment;
+use crate::frontend::Ask;
 use crate::keyspace::Keyspace;
-use crate::node::{Node, NodeTurn};
-use crate::persist::checkpoint::{CheckpointRequests, Checkpointer};
 use crate::persist::restore::{LOAD_SLICE, REPORT_EVERY};
 use crate::persist::{Restore, RestoreError};
-use crate::turn::{Executor, awake_clock, monotonic_clock, wall_clock};
-use farewell::Farewell;
-use follow::Upstream;
-use master::{BIND_RETRY_MS, Mastership};
-pub use orders::Order;
-use readers::Readers;
-use sharded::ClientAddress;
+use crate::surroundings::Surroundings;
 
 /// What a client hears that wants to write when the lease has run out. `READONLY` makes client
 /// libraries connect anew and so find the master of the next epoch.
 pub const RUN_OUT: ErrorReply = ErrorReply::new(
     "READONLY The lease of this master has run out; another node may be the master by now",
 );
+
+/// The error for a write while `min-replicas-to-write` asks for more replicas than there are.
+pub(crate) const NO_REPLICAS: ErrorReply =
+    ErrorReply::new("NOREPLICAS Not enough good replicas to write.");
 
 /// The clocks for the threads of replication links.
 const CLOCKS: Clocks = Clocks { tick: monotonic_clock, awake: awake_clock };
@@ -157,13 +161,6 @@ pub struct Replication {
     spawner: Box<dyn LinkSpawner>,
 }
 
-/// What a change of role reaches.
-struct Surroundings<'a> {
-    node: &'a mut Node,
-    keys: &'a mut Keyspace,
-    checkpointer: &'a mut Checkpointer,
-}
-
 impl Replication {
     /// A node without a role over a recovered log. `listener` is the node address; at `readers` clients may read from a replica.
     pub fn new(
@@ -237,9 +234,14 @@ impl Replication {
         }
     }
 
-    /// Whether this master may write marks into the log at `now`, whatever clients may write.
-    pub(crate) fn may_mark(&self, now: Tick) -> bool {
-        matches!(&self.role, Role::Master(mastership) if !mastership.is_following())
+    /// Whether this master may write a mark into the log at `now`. No mark is written while the log must not grow. Marks are written
+    /// while clients are refused for lack of replicas, because a mark changes no data.
+    pub(crate) fn may_mark(&self, env: &Environment, keys: &Keyspace, now: Tick) -> bool {
+        let is_log_ready = keys.log().is_some() && keys.is_log_sound() && !keys.is_abandoned();
+        let is_held = env.is_loading || env.holds.hold_writes();
+        is_log_ready
+            && !is_held
+            && matches!(&self.role, Role::Master(mastership) if !mastership.is_following())
             && self.order.is_none()
             && self.may_act_as_master(now)
     }
@@ -298,10 +300,10 @@ impl Replication {
     }
 
     /// The work between two turns: orders, loading, what the link brought, the endpoint.
-    fn poll(&mut self, around: &mut Surroundings<'_>) {
+    pub(crate) fn poll(&mut self, around: &mut Surroundings<'_>) {
         let now = monotonic_clock();
         self.has_more = false;
-        self.end_farewell(around.node, Some(now));
+        self.end_farewell(around.front, Some(now));
         if let Some(order) = self.order.take() {
             let carried_out = self.carry_out(order, around);
             self.note(carried_out);
@@ -357,7 +359,7 @@ impl Replication {
     /// Stops the log, or gives up loading: the directory, with nothing in memory.
     fn unload(&mut self, around: &mut Surroundings<'_>) -> Result<Box<Directory>, DataError> {
         around.checkpointer.abandon(around.keys);
-        around.node.close_clients();
+        around.front.close_clients();
         let directory = match std::mem::replace(&mut self.data, Data::Lost) {
             Data::Waiting(directory) => return Ok(directory),
             Data::Loading(loading) => loading.directory,
@@ -409,9 +411,9 @@ impl Replication {
     /// A slice of loading; at its end the log runs.
     fn load(&mut self, around: &mut Surroundings<'_>) -> Result<(), DataError> {
         let Data::Loading(loading) = &mut self.data else { return Ok(()) };
-        around.node.is_loading = true;
+        around.env.is_loading = true;
         if let Err(error) = loading.restore.step(around.keys, LOAD_SLICE) {
-            around.node.is_loading = false;
+            around.env.is_loading = false;
             if !matches!(self.role, Role::Replica(_)) {
                 return Err(error.into());
             }
@@ -425,7 +427,7 @@ impl Replication {
             return self.dial(around.keys, Some(FullReason::Damaged));
         }
         let progress = loading.restore.progress();
-        around.node.facts.persistence.load = progress.facts(around.node.now);
+        around.env.facts.load = progress.facts(around.env.now);
         if !loading.restore.is_done() {
             let now = monotonic_clock();
             if now.since(loading.reported) >= REPORT_EVERY {
@@ -443,7 +445,7 @@ impl Replication {
         let Data::Loading(loading) = std::mem::replace(&mut self.data, Data::Lost) else {
             unreachable!("matched above");
         };
-        let settings = around.node.config.settings();
+        let settings = around.env.config.settings();
         let options = boot::log_options(settings, self.wake.clone());
         let mut log = loading.directory.start(options)?;
         if matches!(self.role, Role::Replica(_)) {
@@ -453,8 +455,8 @@ impl Replication {
         log.note_epoch(self.epoch)?;
         tracing::info!(position = %log.position(), keys = around.keys.store().len(), "loaded");
         around.keys.attach_log(log);
-        around.node.is_loading = false;
-        around.node.facts.persistence.keys_loaded = around.keys.store().len() as u64;
+        around.env.is_loading = false;
+        around.env.facts.keys_loaded = around.keys.store().len() as u64;
         self.data = Data::Running;
         if matches!(self.role, Role::Master(_)) { self.begin_mastership(around) } else { Ok(()) }
     }
@@ -466,7 +468,7 @@ impl Replication {
         match order {
             Order::Master { epoch, endpoint, set } => {
                 tracing::info!(%epoch, "ordered to be the master");
-                self.end_farewell(around.node, None);
+                self.end_farewell(around.front, None);
                 // Of an older epoch: its lease, its fence and its replicas are not those of this one.
                 self.step_down(around);
                 self.drain_link(around)?;
@@ -500,7 +502,7 @@ impl Replication {
                 around.keys.set_replica(true);
                 if matches!(self.data, Data::Loading(_)) {
                     let directory = self.unload(around)?;
-                    around.node.is_loading = false;
+                    around.env.is_loading = false;
                     self.data = Data::Waiting(directory);
                 }
                 if let Some(log) = around.keys.log_mut() {
@@ -513,22 +515,22 @@ impl Replication {
 
     /// Ends what only a master does. Clients hear no more of this node, unless it takes leave of them.
     fn step_down(&mut self, around: &mut Surroundings<'_>) {
-        self.readers.close(around.node);
+        self.readers.close(&mut around.front.net);
         // CLIENT PAUSE was meant for clients that are gone now. It must not hold those of a later mastership.
-        around.node.holds.pause = None;
+        around.env.holds.pause = None;
         match &self.role {
             _ if self.farewell.is_some() => {}
             Role::Replica(_) => {
-                around.node.unblock_all(ROLE_CHANGED);
-                around.node.dismiss_clients();
+                around.front.unblock_all(ROLE_CHANGED);
+                around.front.dismiss_clients();
             }
-            Role::None | Role::Master(_) => around.node.close_clients(),
+            Role::None | Role::Master(_) => around.front.close_clients(),
         }
         if let Role::Master(mastership) = &mut self.role {
             self.lease.revoke();
-            around.node.holds.fence_until = None;
+            around.env.holds.fence_until = None;
             around.keys.waits_for_others = false;
-            mastership.end(around.node);
+            mastership.end(around);
         }
     }
 
@@ -541,7 +543,7 @@ impl Replication {
         let log = log.log();
         let images = ImageDirectory { path: log.directory().to_owned(), disk: log.disk() };
         around.keys.set_replica(false);
-        around.node.clock.begin_in(&images.path, around.keys.newest_time());
+        around.env.clock.begin_in(&images.path, around.keys.newest_time());
         if let Err(error) = partial_image::remove_all(&images) {
             tracing::warn!(%error, "what is left of a snapshot stays");
         }
@@ -550,36 +552,37 @@ impl Replication {
         if let Role::Master(mastership) = &mut self.role {
             mastership.begin(newest);
         }
-        if around.node.sharding.is_some() {
-            around.node.holds.owes_slots = true;
+        if around.sharding.is_some() {
+            around.env.holds.owes_slots = true;
             // What the former master has promised for a cut holds for this one, too.
-            around.node.holds.cut_until = around.keys.newest_cut().held_until();
+            around.env.holds.cut_until = around.keys.newest_cut().held_until();
         }
         tracing::info!(epoch = %self.epoch, newest, "master");
         Ok(())
     }
 
     /// A replica asked for the log: its socket leaves the executor and gets threads of its own.
-    pub(crate) fn attach(&mut self, node: &mut Node, keys: &Keyspace, token: Token, ask: Ask) {
-        let (Role::Master(mastership), Some(log)) = (&mut self.role, keys.log()) else {
-            node.net.close(token);
+    pub(crate) fn attach(&mut self, around: &mut Surroundings<'_>, token: Token, ask: Ask) {
+        let (Role::Master(mastership), Some(log)) = (&mut self.role, around.keys.log()) else {
+            around.front.net.close(token);
             return;
         };
         let is_new = ask.request.part.is_none();
-        let attached = node.net.detach(token).and_then(|detached| {
+        let attached = around.front.net.detach(token).and_then(|detached| {
             let connection = ReplicaConnection {
                 node: ask.node,
                 request: ask.request,
                 stream: detached.stream,
                 unsent: detached.output,
-                clock: node.clock.shared(),
+                clock: around.env.clock.shared(),
             };
-            mastership.attach(connection, &log.log(), ask.checkpoints, self.wake.clone())
+            let checkpoints = Arc::clone(&around.checkpointer.requests);
+            mastership.attach(connection, &log.log(), checkpoints, self.wake.clone())
         });
         match attached {
-            Ok(Answer::Continue { .. }) => node.counters.sync_partial_ok += 1,
+            Ok(Answer::Continue { .. }) => around.env.counters.sync_partial_ok += 1,
             Ok(Answer::Full { reason, .. }) => {
-                node.counters.sync_full += 1;
+                around.env.counters.sync_full += 1;
                 if is_new {
                     self.full_syncs.count(reason);
                 }
@@ -589,80 +592,9 @@ impl Replication {
     }
 }
 
-/// Brings the facts that INFO and ROLE show up to now.
-pub(crate) fn refresh_facts(cx: &mut NodeTurn<'_>) {
-    let endpoint = cx.node.endpoint();
-    let facts = &mut cx.node.facts.replication;
-    facts.newest_op = cx.turn.keys.newest_op();
-    match &cx.node.replication {
-        Some(replication) => replication.tell(facts, endpoint, monotonic_clock()),
-        None => {
-            facts.replicas.clear();
-            facts.good_replicas = cx.node.source.good;
-            let master = cx.node.sink.as_ref().map(|sink| sink.facts(cx.node));
-            cx.node.facts.replication.master = master;
-        }
-    }
-    refresh_replicas(cx);
-}
-
-/// A replica's `POLLUX SYNC`, carried out when the command has ended.
-#[derive(Debug)]
-pub(crate) struct Ask {
-    pub(crate) node: NodeId,
-    pub(crate) request: SyncRequest,
-    pub(crate) checkpoints: Arc<CheckpointRequests>,
-}
-
 /// Whom a replica is to follow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Leader {
     node: NodeId,
     address: SocketAddr,
-}
-
-impl Executor {
-    /// The share of a turn that belongs to the node's role in its cluster.
-    pub(crate) fn replicate(&mut self) {
-        let Some(mut replication) = self.node.replication.take() else { return };
-        let mut around = Surroundings {
-            node: &mut self.node,
-            keys: &mut self.keys,
-            checkpointer: &mut self.checkpointer,
-        };
-        replication.poll(&mut around);
-        self.node.replication = Some(replication);
-        self.node.refresh_standing();
-        self.stage(|stage| stage.carry_out_requests());
-    }
-
-    /// Answers those whose WAIT is over: enough nodes have what they wrote.
-    pub(crate) fn answer_waiting(&mut self) {
-        if self.blocking.quorums().is_empty() {
-            return;
-        }
-        let node = &self.node;
-        let is_over = |token: &Token| {
-            let blocked = node.clients.get(*token).and_then(|session| session.blocked.as_ref());
-            let Some(TimeoutReply::Reached(quorum)) = blocked.map(|blocked| blocked.on.on_timeout)
-            else {
-                return false;
-            };
-            quorum.is_met(quorum.reached(node, &self.keys))
-        };
-        let over: Vec<Token> = self.blocking.quorums().iter().copied().filter(is_over).collect();
-        for token in over {
-            self.stage(|stage| stage.end_wait(token, None));
-        }
-    }
-
-    /// Closes every client, unheard, when the lease has run out meanwhile: what it would read may be
-    /// outdated, and what it wrote may be lost.
-    pub(crate) fn silence_if_run_out(&mut self) {
-        let Some(replication) = &self.node.replication else { return };
-        if replication.is_run_out(monotonic_clock()) {
-            self.node.close_clients();
-            self.stage(|stage| stage.carry_out_requests());
-        }
-    }
 }

@@ -6,8 +6,8 @@ use base::{Endpoint, Epoch, InSyncSet, NodeId, Tick};
 use wire::resp::reply::ErrorReply;
 
 use super::{Data, Replication, Role};
+use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
-use crate::turn::monotonic_clock;
 
 /// The order comes again, and is taken when that is over.
 const PROMISED: ErrorReply =

@@ -9,11 +9,11 @@
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
 use base::Tick;
-use net::ListenerId;
+use net::{Driver, ListenerId};
 
-use super::{Data, Replication, Role, Surroundings};
+use super::{Data, Replication, Role};
 use crate::listeners;
-use crate::node::Node;
+use crate::surroundings::Surroundings;
 
 /// Pause between attempts to listen, ms.
 const RETRY_MS: u64 = 1000;
@@ -78,22 +78,22 @@ impl Readers {
     }
 
     /// Takes no more clients; those that are there are the caller's to close.
-    pub(super) fn close(&mut self, node: &mut Node) {
+    pub(super) fn close(&mut self, net: &mut Driver) {
         if let Some((listener, _)) = self.listener.take() {
-            node.net.unlisten(listener);
+            net.unlisten(listener);
         }
     }
 
-    fn open(&mut self, node: &mut Node, now: Tick) {
+    fn open(&mut self, around: &mut Surroundings<'_>, now: Tick) {
         let pause_ms = if self.fixed.is_some() { FIXED_RETRY_MS } else { RETRY_MS };
         let is_time = self.tried.is_none_or(|tried| now.ms_since(tried) >= pause_ms);
         let Some(address) = self.address.filter(|_| self.listener.is_none() && is_time) else {
             return;
         };
-        let options = listeners::options(node.config.settings());
-        match node.net.listen(address, &options) {
+        let options = listeners::options(around.env.config.settings());
+        match around.front.net.listen(address, &options) {
             Ok(listener) => {
-                let address = node.net.local_address(listener).unwrap_or(address);
+                let address = around.front.net.local_address(listener).unwrap_or(address);
                 tracing::info!(%address, "clients may read here");
                 self.address = Some(address);
                 self.listener = Some((listener, address));
@@ -117,7 +117,7 @@ impl Replication {
     pub(super) fn serve_readers(&mut self, around: &mut Surroundings<'_>, now: Tick) {
         let is_complete = match (&self.role, &self.data) {
             (Role::Replica(upstream), Data::Running) => {
-                let is_stale_fine = around.node.config.settings().replica_serve_stale_data;
+                let is_stale_fine = around.env.config.settings().replica_serve_stale_data;
                 // Nothing is told before it was once level with its master in this epoch: what it holds may be set aside yet.
                 self.followed == self.epoch && (upstream.is_up || is_stale_fine)
             }
@@ -128,7 +128,7 @@ impl Replication {
         let served_at = self.readers.served_at();
         let is_elsewhere = served_at.is_some() && served_at != self.readers.address;
         if self.readers.is_ready && !is_elsewhere {
-            self.readers.open(around.node, now);
+            self.readers.open(around, now);
             let served_at = self.readers.served_at();
             if served_at.is_some() && served_at != self.readers.announced {
                 // Somebody took the port before it was opened: the master is told of the other one by a new link.
@@ -136,8 +136,8 @@ impl Replication {
                 self.note(dialled);
             }
         } else if self.readers.listener.is_some() {
-            self.readers.close(around.node);
-            around.node.close_clients();
+            self.readers.close(&mut around.front.net);
+            around.front.close_clients();
         }
     }
 }

@@ -12,19 +12,20 @@ use replication::replicas::ReplicaReport;
 
 use super::follow::Upstream;
 use super::{Data, Replication, Role};
+use crate::clock::awake_clock;
 use crate::disk::DiskFacts;
-use crate::info::{MasterFacts, ReplicaFacts, ReplicationFacts};
+use crate::eviction::data_bytes;
+use crate::facts::{MasterFacts, ReplicaFacts, ReplicationFacts};
 use crate::keyspace::Keyspace;
 use crate::node::Node;
-use crate::turn::awake_clock;
 
 /// Memory as `maxmemory` counts it. The config servers use it to check whether a change fits.
 fn usage(node: &Node, keys: &Keyspace) -> Usage {
     let store = keys.store();
     let with_expiry: usize = (0..store.databases()).map(|db| store.db(db).volatile_len()).sum();
     Usage {
-        base_bytes: node.facts.startup_bytes,
-        data_bytes: node.data_bytes(keys),
+        base_bytes: node.env.facts.startup_bytes,
+        data_bytes: data_bytes(&node.env, &node.front, keys),
         keys: store.len() as u64,
         keys_with_expiry: with_expiry as u64,
     }
@@ -90,7 +91,7 @@ impl Replication {
         };
         let (phase, phase_percent) = self.phase();
         let script = node.scripts.running.as_ref().filter(|script| script.is_busy);
-        let (clock, disk) = (node.clock.facts(), node.disk.facts(awake_clock()));
+        let (clock, disk) = (node.env.clock.facts(), node.env.disk.facts(awake_clock()));
         let (role, link, sync, replicas) = match &self.role {
             Role::None => (NodeRole::None, None, None, Vec::new()),
             Role::Master(mastership) => {
@@ -121,13 +122,13 @@ impl Replication {
             phase,
             phase_percent,
             phase_seconds_left: self.loading_seconds_left(),
-            checkpoint_percent: node.facts.persistence.save_percent(),
+            checkpoint_percent: node.checkpointer.facts.save_percent(),
             opid: position.opid,
             opid_epoch: position.epoch,
             followed: self.followed,
             written,
             durable,
-            fenced: node.holds.fence_until.is_some(),
+            fenced: node.env.holds.fence_until.is_some(),
             lease_ms_left: self.mastership_ms_left(now),
             endpoint_bound: endpoint.is_some(),
             endpoint,
@@ -136,7 +137,7 @@ impl Replication {
             set_version,
             set_held,
             promised_ms: self.promises.ms_left(now),
-            turns: node.counters.turns,
+            turns: node.env.counters.turns,
             discarded_ops: self.discards.total,
             last_discarded_ops: self.discards.latest,
             link,
@@ -155,14 +156,14 @@ impl Replication {
             sync_stalled_ms: disk.sync_stalled_ms,
             disk: disk_state(disk, keys.log_health()),
             credentials: self.identity.credentials.as_ref().map(|credentials| credentials.seal()),
-            source: node.adoption_report(keys, self),
+            source: node.follower.adoption_report(&node.env, &node.front, keys, self),
             usage: (phase == NodePhase::Ready).then(|| usage(node, keys)),
             // The agent measures the process.
             memory_bytes: 0,
             takes_settings: true,
             wish: node.wish(),
             routes: self.routes.unwrap_or(0),
-            access: Some(node.access.version()),
+            access: Some(node.front.access.version()),
             moves: node.moves.report(keys, self),
             removals: node.removals.list(keys.now()),
             error: self.error.clone(),
@@ -174,26 +175,6 @@ impl Replication {
         let Role::Replica(upstream) = &self.role else { return (0, 0) };
         let link = upstream.state(self.position(keys).opid, now);
         (link.lag_ops, link.lag_ms)
-    }
-
-    /// Bytes that this master has sent to its replicas since the last call.
-    pub(crate) fn take_sent(&self) -> u64 {
-        match &self.role {
-            Role::Master(mastership) => mastership.replicas.take_sent(),
-            Role::None | Role::Replica(_) => 0,
-        }
-    }
-
-    /// Whether only another server may change the data.
-    pub(crate) fn follow_source(&mut self, is_following: bool) {
-        if let Role::Master(mastership) = &mut self.role {
-            mastership.follow(is_following);
-        }
-    }
-
-    /// Whether every node that may take over has `op`.
-    pub(crate) fn is_held_by_set(&self, op: u64) -> bool {
-        matches!(&self.role, Role::Master(mastership) if mastership.is_held_by_all(op))
     }
 
     /// What is left of the lease, or of the promises that stand in for it.
@@ -247,7 +228,7 @@ impl Replication {
 
     /// Writes down what INFO and ROLE show; the newest op is there already. `endpoint`: where clients reach the master; its node
     /// address refuses them.
-    pub(super) fn tell(
+    pub(crate) fn tell(
         &self,
         facts: &mut ReplicationFacts,
         endpoint: Option<SocketAddr>,

@@ -24,13 +24,14 @@ use replication::partial_image::ReceivedImage;
 use replication::progress::{StallDetector, SyncProgress, SyncRestart, SyncStage};
 use store::Store;
 
-use super::{Data, DataError, Replication, Role, Surroundings};
+use super::{Data, DataError, Replication, Role};
 use crate::boot;
+use crate::clock::{awake_clock, monotonic_clock};
 use crate::config::Settings;
 use crate::keyspace::Keyspace;
 use crate::persist::lower_priority;
 use crate::persist::restore::LOAD_SLICE;
-use crate::turn::{awake_clock, monotonic_clock};
+use crate::surroundings::Surroundings;
 
 /// Why a snapshot was not loaded.
 #[derive(Debug, thiserror::Error)]
@@ -131,7 +132,7 @@ impl Drop for SnapshotLoad {
 impl Replication {
     /// Whether an image of `bytes` is to be loaded beside the data.
     pub(super) fn uses_second_store(&self, around: &Surroundings<'_>, bytes: u64) -> bool {
-        let settings = around.node.config.settings();
+        let settings = around.env.config.settings();
         let is_room = || {
             let maxmemory = settings.maxmemory;
             maxmemory == 0 || store::memory::used_bytes().saturating_add(bytes) <= maxmemory
@@ -171,7 +172,7 @@ impl Replication {
         let Role::Replica(upstream) = &mut self.role else { return Ok(()) };
         let Some(load) = &mut upstream.snapshot_load else { return Ok(()) };
         self.has_more = true;
-        let stepped = load.step(around.node.config.settings());
+        let stepped = load.step(around.env.config.settings());
         upstream.watch.note(load.progress(), awake_clock());
         match stepped {
             Ok(false) => Ok(()),
@@ -225,14 +226,15 @@ impl Replication {
         let store = load.store.take().expect("it is complete");
         around.keys.put_store(*store).abandon();
         around.keys.read_slots(load.loader.facts().slots.as_ref());
-        around.node.end_reads_on_terms();
-        let options = boot::log_options(around.node.config.settings(), self.wake.clone());
+        // The data may be older than before, and proxies that read on terms rely on the former data.
+        around.front.close_where(|session| session.read_terms.is_some());
+        let options = boot::log_options(around.env.config.settings(), self.wake.clone());
         let mut log = directory.start(options)?;
         log.follow();
         log.note_epoch(self.epoch)?;
         around.keys.attach_log(log);
         let keys = around.keys.store().len() as u64;
-        around.node.facts.persistence.keys_loaded = keys;
+        around.env.facts.keys_loaded = keys;
         self.data = Data::Running;
         tracing::info!(%position, keys, "the snapshot is in place of the data");
         if let Role::Replica(upstream) = &mut self.role {

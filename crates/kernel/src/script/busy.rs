@@ -21,7 +21,7 @@ use wire::resp::request::{Progress, RequestLimits};
 
 use crate::clock::wall_clock_micros;
 use crate::command::{Args, NodeTurn, table};
-use crate::execute::{self, After, Stage};
+use crate::execute::{After, Stage};
 
 impl NodeTurn<'_> {
     /// Serves whoever has something to say; does not wait.
@@ -31,14 +31,14 @@ impl NodeTurn<'_> {
         let mut heard = std::mem::take(&mut self.node.scripts.heard);
         for input in self.later.iter_mut().filter(|input| !input.bytes.is_empty()) {
             let (token, bytes) = (input.token, input.withdraw());
-            self.node.net.put_input(token, bytes, 0);
-            if let Some((parser, _)) = self.node.clients.parts(token) {
+            self.node.front.net.put_input(token, bytes, 0);
+            if let Some((parser, _)) = self.node.front.clients.parts(token) {
                 parser.reset();
             }
             heard.push(token);
         }
         let mut events = Vec::new();
-        if let Err(error) = self.node.net.wait(Some(Duration::ZERO), &mut events) {
+        if let Err(error) = self.node.front.net.wait(Some(Duration::ZERO), &mut events) {
             tracing::warn!(%error, "sockets cannot be looked at while a script runs");
         }
         for event in events {
@@ -47,14 +47,14 @@ impl NodeTurn<'_> {
                     self.node.welcome(token, peer, listener);
                 }
                 Event::Received { token, count } => {
-                    self.node.counters.bytes_in += count as u64;
-                    self.node.counters.reads_processed += 1;
+                    self.node.env.counters.bytes_in += count as u64;
+                    self.node.env.counters.reads_processed += 1;
                     self.note_heard(token);
                     heard.push(token);
                 }
                 Event::Ended { token } => {
                     let own = &mut *self.turn.session;
-                    let other = self.node.clients.get_mut(token);
+                    let other = self.node.front.clients.get_mut(token);
                     if let Some(session) = if own.token == token { Some(own) } else { other } {
                         session.has_ended = true;
                     }
@@ -62,8 +62,9 @@ impl NodeTurn<'_> {
                 }
                 Event::Closed { token, reason } => {
                     if let CloseReason::Failed(error) = &reason {
-                        let peer = self.node.clients.get(token).map(|client| client.peer.clone());
-                        self.node.note_failure(peer, error);
+                        let peer =
+                            self.node.front.clients.get(token).map(|client| client.peer.clone());
+                        self.node.front.note_failure(peer, error);
                     }
                     self.forget(token);
                 }
@@ -79,8 +80,9 @@ impl NodeTurn<'_> {
         heard.dedup();
         for token in &heard {
             self.serve(*token);
-            let may_go = self.node.clients.get(*token).is_some_and(|session| session.may_go());
-            let net = &mut self.node.net;
+            let may_go =
+                self.node.front.clients.get(*token).is_some_and(|session| session.may_go());
+            let net = &mut self.node.front.net;
             if may_go && net.input_length(*token) == 0 && net.is_flushed(*token) {
                 net.close(*token);
                 self.forget(*token);
@@ -93,42 +95,36 @@ impl NodeTurn<'_> {
     /// The turn's time stands still, but who speaks is not idle.
     fn note_heard(&mut self, token: Token) {
         let own = &mut *self.turn.session;
-        let session = if own.token == token { Some(own) } else { self.node.clients.get_mut(token) };
+        let session =
+            if own.token == token { Some(own) } else { self.node.front.clients.get_mut(token) };
         if let Some(session) = session {
-            session.active_at = self.node.clock.peek();
+            session.active_at = self.node.env.clock.peek();
         }
     }
 
     /// Drops a client whose connection is gone; that of the script itself, too.
     fn forget(&mut self, token: Token) {
-        let NodeTurn { turn, node, blocking, .. } = self;
-        if turn.session.token == token {
-            execute::retire(turn.session, node, blocking, turn.keys);
-        } else if let Some(mut session) = node.clients.take_session(token) {
-            execute::retire(&mut session, node, blocking, turn.keys);
-            node.clients.put_session(session);
+        if self.turn.session.token == token {
+            self.node.front.retire_session(self.turn.keys, self.turn.session);
         }
-        let gone = node.clients.remove(token);
-        if let Some(transaction) = gone.and_then(|session| session.transaction) {
-            turn.keys.forget_queue(transaction);
-        }
+        self.node.front.forget(self.turn.keys, token);
     }
 
     /// Answers the complete requests of a client: the few that are allowed run, others are refused.
     fn serve(&mut self, token: Token) {
-        if self.node.is_master_link(token)
-            || self.node.clients.client(token).is_none_or(|client| client.is_held)
+        if self.node.follower.is_master_link(token)
+            || self.node.front.clients.client(token).is_none_or(|client| client.is_held)
         {
             return;
         }
-        let mut bytes = self.node.net.take_input(token);
+        let mut bytes = self.node.front.net.take_input(token);
         if !bytes.is_empty() {
-            self.node.touch(token);
+            self.node.front.touch(token);
         }
         let mut done = 0;
         while self.may_speak(token) {
-            let bulk_bytes_max = self.node.limits.proto_max_bulk_len;
-            let Some((parser, session)) = self.node.clients.parts(token) else { break };
+            let bulk_bytes_max = self.node.env.limits.proto_max_bulk_len;
+            let Some((parser, session)) = self.node.front.clients.parts(token) else { break };
             let unauthenticated = !session.is_authenticated;
             let limits =
                 RequestLimits { bulk_bytes_max, unauthenticated, ..RequestLimits::default() };
@@ -150,17 +146,17 @@ impl NodeTurn<'_> {
                 Err(error) => {
                     let error = ErrorReply::from(error);
                     self.stage(|stage| stage.answer(token, |reply| reply.error(&error)));
-                    if let Some(session) = self.node.clients.get_mut(token) {
+                    if let Some(session) = self.node.front.clients.get_mut(token) {
                         session.close_after_reply = true;
                     }
                 }
             }
         }
-        self.node.net.put_input(token, bytes, done);
+        self.node.front.net.put_input(token, bytes, done);
     }
 
     fn may_speak(&self, token: Token) -> bool {
-        let session = self.node.clients.get(token);
+        let session = self.node.front.clients.get(token);
         session.is_some_and(|session| session.blocked.is_none() && !session.close_after_reply)
     }
 
@@ -169,9 +165,7 @@ impl NodeTurn<'_> {
         let result = act(&mut Stage {
             node: &mut *self.node,
             keys: &mut *self.turn.keys,
-            blocking: &mut *self.blocking,
             scratch: &mut Vec::new(),
-            resumed: &mut Vec::new(),
             later: &mut [],
         });
         self.turn.keys.serve(self.turn.session);
@@ -181,20 +175,20 @@ impl NodeTurn<'_> {
     /// Lets the replies leave that wait for nothing; the others wait for the end of the turn, as ever.
     fn send_replies(&mut self) {
         let passed = self.node.passed_op(self.turn.keys);
-        let touched = std::mem::take(&mut self.node.touched);
+        let touched = std::mem::take(&mut self.node.front.touched);
         for token in &touched {
-            let Some(session) = self.node.clients.get(*token) else { continue };
+            let Some(session) = self.node.front.clients.get(*token) else { continue };
             let is_leaving = session.is_leaving();
             if session.awaited_op(self.turn.keys) <= passed
-                && let Some(output) = self.node.net.output(*token)
+                && let Some(output) = self.node.front.net.output(*token)
             {
                 output.release();
                 if is_leaving {
-                    self.node.net.close_after_flush(*token);
+                    self.node.front.net.close_after_flush(*token);
                 }
             }
         }
-        self.node.touched = touched;
-        self.node.net.flush();
+        self.node.front.touched = touched;
+        self.node.front.net.flush();
     }
 }

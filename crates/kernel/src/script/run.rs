@@ -21,13 +21,13 @@ use wire::resp::request::Span;
 use super::flags::{ScriptFlag, ScriptFlags};
 use super::{Kind, Running, log};
 use crate::admit::{self, MASTER_DOWN, OUT_OF_MEMORY, READ_ONLY};
-use crate::blocking::Unserved;
 use crate::clock::{awake_clock, monotonic_clock, wall_clock_micros};
 use crate::command::table::{self, Resolved};
 use crate::command::{Args, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
 use crate::execute;
-use crate::handler::may_replicate;
+use crate::queued::may_replicate;
 use crate::stats::Ended;
+use crate::unserved::Unserved;
 
 /// Others are served after this, while a script with slow commands runs.
 const PATIENCE: Duration = Duration::from_millis(1);
@@ -65,7 +65,7 @@ pub(crate) fn run(
     }
     let has = |flag| call.flags.is_some_and(|flags| flags.has(flag));
     let began = awake_clock();
-    let began_counting = cx.node.tick;
+    let began_counting = cx.node.env.tick;
     let is_of_master = cx.turn.session.is_master;
     cx.node.scripts.running = Some(Running::new(call.kind, call.name, is_of_master, began, args));
     let (db, protocol) = (cx.turn.session.db, cx.turn.session.protocol);
@@ -98,7 +98,7 @@ pub(crate) fn run(
     cx.turn.keys.is_for_script = false;
     cx.node.scripts.running = None;
     // The time of a script is that of all that it did.
-    cx.node.tick = began_counting;
+    cx.node.env.tick = began_counting;
     match result {
         Ok(()) => answer(cx, &reply, &errors),
         Err(failure) => fail(cx, call, failure),
@@ -193,8 +193,8 @@ impl Run<'_, '_> {
             return Some(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
         if let Err(denial) = self.cx.turn.session.check(spec, args) {
-            let session = &*self.cx.turn.session;
-            self.cx.node.note_denial(session, Context::Lua, denial, spec, args);
+            let (session, node) = (&*self.cx.turn.session, &mut *self.cx.node);
+            node.front.note_denial(&node.env, session, Context::Lua, denial, spec, args);
             let text = denial.text(&session.user, spec);
             return Some(format!("ERR ACL failure in script: {text}").into());
         }
@@ -205,7 +205,7 @@ impl Run<'_, '_> {
         if !spec.has(Flag::Write) {
             return None;
         }
-        let migrations = &self.cx.node.migrations;
+        let migrations = &self.cx.node.front.migrations;
         if !migrations.is_empty() && migrations.concern_keys(spec, args) {
             // Keys that the script declares were waited for.
             let text =
@@ -264,20 +264,23 @@ impl Run<'_, '_> {
                 reply: ReplyWriter::new(reply, protocol),
                 session: &mut *cx.turn.session,
             };
-            let (node, blocking) = (&mut *cx.node, &mut *cx.blocking);
-            call_handler(NodeTurn { turn, node, blocking, later: &mut *cx.later }, handler, args)
+            call_handler(
+                NodeTurn { turn, node: &mut *cx.node, later: &mut *cx.later },
+                handler,
+                args,
+            )
         };
         cx.turn.keys.end_call(is_quoted, args);
         // What is told when the script has ended would be kept without a bound until then.
         cx.tell_news();
         cx.remember_read(spec, args);
-        cx.node.show_scripted(cx.turn.session.db, spec, args);
+        cx.node.front.show_scripted(&mut cx.node.env, cx.turn.session.db, spec, args);
         let is_error = matches!(result, Err(Stop::Error(_)));
         let ended = if is_error { Ended::Failed } else { Ended::Replied };
         let took = execute::count_call(cx.node, spec, ended);
         cx.node.top_keys.replied = reply.len();
         cx.node.top_keys.count(cx.turn.keys, spec, args);
-        if took >= cx.node.limits.noteworthy {
+        if took >= cx.node.env.limits.noteworthy {
             let caller = execute::Caller::of(cx.turn.session);
             execute::note_slow(cx.node, caller, spec, args, took);
         }
@@ -303,7 +306,8 @@ impl Run<'_, '_> {
 fn count_error(cx: &mut NodeTurn<'_>, error: &ErrorReply) {
     execute::count_error(cx.node, error);
     if cx.turn.session.is_upstream() {
-        cx.node.note_script_error(cx.turn.keys, error);
+        let (parts, mut around) = cx.node.split(cx.turn.keys);
+        parts.follower.note_script_error(&mut around, error);
     }
 }
 
@@ -316,7 +320,7 @@ fn call_handler(mut cx: NodeTurn<'_>, handler: Handler, args: &Args<'_>) -> CmdR
 
 impl Host for Run<'_, '_> {
     fn look(&mut self) -> Option<&'static str> {
-        let threshold = self.cx.node.limits.busy_reply_threshold?;
+        let threshold = self.cx.node.env.limits.busy_reply_threshold?;
         let running = self.running();
         let lasts = awake_clock().since(running.began);
         if lasts < threshold {
@@ -332,7 +336,7 @@ impl Host for Run<'_, '_> {
         }
         self.looked = monotonic_clock();
         self.cx.serve_others();
-        if self.cx.node.shutdown.is_some() {
+        if self.cx.node.departure.is_due {
             self.cx.turn.keys.abandon_command();
             return Some("Script killed by user with SHUTDOWN...");
         }
@@ -351,7 +355,7 @@ impl Host for Run<'_, '_> {
                         self.running().has_written |= spec.has(Flag::Write);
                         self.perform(spec, handler, &args, reply);
                         // Commands may take longer than all that the script does between them.
-                        if self.cx.node.tick.since(self.looked) >= PATIENCE
+                        if self.cx.node.env.tick.since(self.looked) >= PATIENCE
                             && let Some(why) = self.look()
                         {
                             return Err(Refused::Killed(why));
@@ -372,7 +376,7 @@ impl Host for Run<'_, '_> {
         self.spans = spans;
         outcome.map_err(|(spec, refusal)| {
             if let Some(spec) = spec {
-                self.cx.node.counters.reject(spec.id);
+                self.cx.node.env.counters.reject(spec.id);
             }
             count_error(self.cx, &refusal);
             Refused::Error(format!("-{}", refusal.0))

@@ -17,7 +17,7 @@ use catalog::{Args, CommandSpec, Flag};
 
 use super::{Sharding, Subject};
 use crate::client::Session;
-use crate::handler::Queued;
+use crate::queued::Queued;
 
 impl Sharding {
     /// Has commands on these slots wait from now on, as far as they are this shard's, and lets all others run.

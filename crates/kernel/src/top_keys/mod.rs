@@ -25,8 +25,8 @@ use hot::{HotKeys, Used};
 use protocol::message;
 use sampler::Sampler;
 
+use crate::environment::Environment;
 use crate::keyspace::Keyspace;
-use crate::node::Node;
 
 /// Least time between two looks at the lists, ms.
 const BEAT_MS: u64 = 20;
@@ -100,6 +100,16 @@ impl TopKeys {
         }
     }
 
+    /// Updates the lists if a beat is due. Called in every turn.
+    #[inline]
+    pub(crate) fn poll(&mut self, env: &Environment, keys: &Keyspace) {
+        // A clock that was set back counts as one that has moved on.
+        if env.now.0.abs_diff(self.beat_at.0) >= BEAT_MS && !env.is_cron_paused {
+            let counters = &env.counters;
+            self.beat(keys, env.now, (counters.commands, counters.bytes_in + counters.bytes_out));
+        }
+    }
+
     /// Time has passed: forgets, adapts to the load, and walks on. `work`: commands and bytes since the node began.
     fn beat(&mut self, keys: &Keyspace, now: UnixMs, work: (u64, u64)) {
         let passed_ms = now.0.abs_diff(self.beat_at.0);
@@ -117,19 +127,6 @@ impl TopKeys {
         message::TopKeys {
             hot: message::HotKeys { by_ops, by_bytes, silent: Vec::new() },
             big: message::BigKeys { by_memory, by_elements, silent: Vec::new() },
-        }
-    }
-}
-
-impl Node {
-    /// The turn's share of the lists of keys.
-    #[inline]
-    pub(crate) fn tend_top_keys(&mut self, keys: &Keyspace) {
-        // A clock that was set back counts as one that has moved on.
-        if self.now.0.abs_diff(self.top_keys.beat_at.0) >= BEAT_MS && !self.is_cron_paused {
-            let counters = &self.counters;
-            let work = (counters.commands, counters.bytes_in + counters.bytes_out);
-            self.top_keys.beat(keys, self.now, work);
         }
     }
 }

@@ -4,7 +4,7 @@ use store::{Graveyard, Rng, Store};
 use wire::effect::{Effect, End, Expiry};
 
 use super::*;
-use crate::handler::{Handler, Queued};
+use crate::queued::Queued;
 
 /// Keys of a load, and their Zipf exponent.
 const KEYS: usize = 100_000;
@@ -18,7 +18,7 @@ fn keyspace() -> Keyspace {
 fn run(top: &mut TopKeys, keys: &Keyspace, words: &[&str], replied: usize) {
     let spec = catalog::find(words[0].as_bytes()).expect("a command");
     let words: Vec<Vec<u8>> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
-    let command = Queued::of_words(spec, Handler::Data(|_, _| Ok(())), &words);
+    let command = Queued::of_words(spec, &words);
     top.replied = replied;
     top.count(keys, spec, &command.args());
 }

@@ -5,10 +5,10 @@
 //! ```
 //!
 //! A session holds the user it is logged in as. When the rules of a user change, a new [`acl::User`] takes the place
-//! of the old one in the node and in the sessions ([`crate::node::NodeTurn::replace_user`]), so that a check needs no look-up,
+//! of the old one in the node and in the sessions ([`crate::frontend::Frontend::replace_user`]), so that a check needs no look-up,
 //! and costs one flag for users without restrictions.
 //!
-//! Invariant: a client of the endpoint is one of the users in `Node::acl`, or about to be closed.
+//! Invariant: a client of the endpoint is one of the users in `Frontend::acl`, or about to be closed.
 
 pub mod aclfile;
 mod sessions;

@@ -11,7 +11,8 @@ use catalog::{Args, CommandSpec};
 
 use crate::client::{ReplyMode, Session, Subscriptions};
 use crate::client_list;
-use crate::node::{Node, NodeTurn};
+use crate::environment::Environment;
+use crate::frontend::Frontend;
 
 impl Session {
     /// Acts with the rights of `user` from now on.
@@ -67,11 +68,12 @@ impl Session {
     }
 }
 
-impl Node {
+impl Frontend {
     /// Counts and notes that `session` was denied a command.
     #[cold]
     pub(crate) fn note_denial(
         &mut self,
+        env: &Environment,
         session: &Session,
         context: Context,
         denial: Denial,
@@ -83,86 +85,89 @@ impl Node {
             context,
             object: denial.object(spec, args).to_vec(),
             username: session.user.name().to_vec(),
-            client: self.client_info(session, args),
-            at: self.now,
+            client: self.client_info(env, session, args),
+            at: env.now,
         };
         self.acl.log.add(incident);
     }
 
     /// Counts and notes a login that failed.
-    pub(crate) fn note_failed_login(&mut self, session: &Session, user: &[u8], args: &Args<'_>) {
+    pub(crate) fn note_failed_login(
+        &mut self,
+        env: &Environment,
+        session: &Session,
+        user: &[u8],
+        args: &Args<'_>,
+    ) {
         let incident = Incident {
             reason: Reason::Auth,
             context: session.context(),
             object: args.key(0).to_vec(),
             username: user.to_vec(),
-            client: self.client_info(session, args),
-            at: self.now,
+            client: self.client_info(env, session, args),
+            at: env.now,
         };
         self.acl.log.add(incident);
     }
 
-    fn client_info(&self, session: &Session, args: &Args<'_>) -> Vec<u8> {
-        let mut line = client_list::line(session, self, false, args.request_bytes());
+    fn client_info(&self, env: &Environment, session: &Session, args: &Args<'_>) -> Vec<u8> {
+        let mut line = client_list::line(session, self, env.now, false, args.request_bytes());
         line.truncate(line.len() - 1);
         line
     }
-}
 
-impl NodeTurn<'_> {
     /// Replaces the user with the same name, also in its sessions. Disconnects clients with a subscription that the new
-    /// rules forbid.
-    pub(crate) fn replace_user(&mut self, user: User) {
+    /// rules forbid. `own` is the session of the running command.
+    pub(crate) fn replace_user(&mut self, own: &mut Session, user: User) {
         let user = Arc::new(user);
-        let Some(old) = self.node.acl.insert(Arc::clone(&user)) else { return };
+        let Some(old) = self.acl.insert(Arc::clone(&user)) else { return };
         let narrows = user.narrows_channels(&old);
         let is_over = |session: &Session| {
             narrows && session.is_subscribed() && !may_listen(&user, &session.subscriptions)
         };
         let mut closed = Vec::new();
-        for session in self.node.clients.iter_mut().filter(|it| Arc::ptr_eq(&it.user, &old)) {
+        for session in self.clients.iter_mut().filter(|it| Arc::ptr_eq(&it.user, &old)) {
             session.assume(&user);
             if is_over(session) {
                 closed.push(session.token);
             }
         }
-        let session = &mut *self.turn.session;
-        if Arc::ptr_eq(&session.user, &old) {
-            session.assume(&user);
-            session.close_after_reply |= is_over(session);
+        if Arc::ptr_eq(&own.user, &old) {
+            own.assume(&user);
+            own.close_after_reply |= is_over(own);
         }
-        closed.into_iter().for_each(|token| self.node.close(token));
-        self.renew_logins();
+        closed.into_iter().for_each(|token| self.close(token));
+        self.renew_logins(own);
     }
 
     /// Removes a user and disconnects its clients; `false` when there is no such user.
-    pub(crate) fn remove_user(&mut self, name: &[u8]) -> bool {
-        let Some(old) = self.node.acl.remove(name) else { return false };
-        self.expel(&old);
+    pub(crate) fn remove_user(&mut self, own: &mut Session, name: &[u8]) -> bool {
+        let Some(old) = self.acl.remove(name) else { return false };
+        self.expel(own, &old);
         true
     }
 
     /// Replaces all users by `users`, one of which is the default user. Only clients of the default user stay connected.
-    pub(crate) fn replace_all_users(&mut self, users: Vec<User>) {
-        let names = self.node.acl.users().map(|user| user.name().to_vec());
+    pub(crate) fn replace_all_users(&mut self, own: &mut Session, users: Vec<User>) {
+        let names = self.acl.users().map(|user| user.name().to_vec());
         for name in names.collect::<Vec<_>>() {
-            self.remove_user(&name);
+            self.remove_user(own, &name);
         }
         for user in users {
-            self.replace_user(user);
+            self.replace_user(own, user);
         }
     }
 
     /// Disconnects the clients of a removed user.
-    fn expel(&mut self, old: &Arc<User>) {
-        let default_user = Arc::clone(self.node.acl.default_user());
+    fn expel(&mut self, own: &mut Session, old: &Arc<User>) {
+        let default_user = Arc::clone(self.acl.default_user());
         let leave = |session: &mut Session| {
             session.assume(&default_user);
             session.has_logged_in = false;
             session.is_authenticated = false;
         };
         let mut closed = Vec::new();
-        for session in self.node.clients.iter_mut().filter(|it| Arc::ptr_eq(&it.user, old)) {
+        for session in self.clients.iter_mut().filter(|it| Arc::ptr_eq(&it.user, old)) {
             leave(session);
             if session.is_at_work() {
                 // It first gets the reply to its command, which may be ACL DELUSER of its own user, as in Redis. Commands that it
@@ -172,19 +177,18 @@ impl NodeTurn<'_> {
                 closed.push(session.token);
             }
         }
-        if Arc::ptr_eq(&self.turn.session.user, old) {
-            leave(self.turn.session);
-            self.turn.session.close_after_reply = true;
+        if Arc::ptr_eq(&own.user, old) {
+            leave(own);
+            own.close_after_reply = true;
         }
-        closed.into_iter().for_each(|token| self.node.close(token));
+        closed.into_iter().for_each(|token| self.close(token));
     }
 
     /// Clients that have not logged in are let in while the default user needs no password.
-    fn renew_logins(&mut self) {
-        let is_open = self.node.acl.is_open();
-        let own = std::iter::once(&mut *self.turn.session);
-        let Node { clients, net, .. } = &mut *self.node;
-        for session in clients.iter_mut().chain(own).filter(|it| !it.is_internal) {
+    fn renew_logins(&mut self, own: &mut Session) {
+        let is_open = self.acl.is_open();
+        let Frontend { clients, net, .. } = self;
+        for session in clients.iter_mut().chain([own]).filter(|it| !it.is_internal) {
             session.is_authenticated = session.has_logged_in || is_open;
             if session.is_authenticated {
                 net.set_known(session.token);

@@ -72,8 +72,8 @@ impl Bench {
             ("list-max-listpack-size", "1"),
             ("stream-node-max-entries", "1"),
         ];
-        node.config.load(&settings.map(directive)).unwrap();
-        node.acl = Acl::new(node.config.settings().requirepass.as_bytes());
+        node.env.config.load(&settings.map(directive)).unwrap();
+        node.front.acl = Acl::new(node.env.config.settings().requirepass.as_bytes());
         node.configure(&mut keys);
         let executor = Executor::new(node, keys);
         let socket = connect(address);

@@ -49,8 +49,8 @@ impl Server {
             words: value.split(' ').map(str::to_owned).collect(),
         };
         let directives: Vec<Directive> = parameters.iter().map(directive).collect();
-        node.config.load(&directives).unwrap();
-        node.acl = Acl::new(node.config.settings().requirepass.as_bytes());
+        node.env.config.load(&directives).unwrap();
+        node.front.acl = Acl::new(node.env.config.settings().requirepass.as_bytes());
         node.configure(&mut keys);
         let mut executor = Executor::new(node, keys);
         let wake = executor.wake_handle();

@@ -7,8 +7,7 @@ use wire::resp::reply::ErrorReply;
 use wire::stream::StreamId;
 
 use super::ids;
-use crate::command::help::wrong_form;
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, Stop, Turn, wrong_form};
 use crate::keyspace::Class;
 
 /// Options of CREATE and SETID.

@@ -10,8 +10,7 @@ use wire::stream::node::Entry;
 use super::group::find_group;
 use super::{put_entries, put_entry, put_id};
 use crate::clock::Times;
-use crate::command::help::wrong_form;
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, Stop, Turn, wrong_form};
 
 /// Entries, and pending ones of each group and consumer, that FULL shows unless COUNT says otherwise.
 const COUNT_DEFAULT: usize = 10;

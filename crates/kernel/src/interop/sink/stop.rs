@@ -9,8 +9,9 @@ use wire::resp::reply::ErrorReply;
 
 use super::{Phase, Sink};
 use crate::clock::monotonic_clock;
-use crate::keyspace::{Keyspace, TOO_LARGE};
-use crate::node::Node;
+use crate::interop::follower::Follower;
+use crate::keyspace::TOO_LARGE;
+use crate::surroundings::Surroundings;
 
 /// Errors of commands in a file that the log tells one by one.
 const FILE_ERRORS_TOLD: u64 = 100;
@@ -40,13 +41,18 @@ impl Sink {
     }
 }
 
-impl Node {
-    pub(crate) fn stop_following(&mut self, keys: &mut Keyspace, reason: SourceStop, why: &str) {
+impl Follower {
+    pub(crate) fn stop_following(
+        &mut self,
+        around: &mut Surroundings<'_>,
+        reason: SourceStop,
+        why: &str,
+    ) {
         let Some(sink) = self.sink.as_ref().filter(|sink| sink.stopped.is_none()) else { return };
         if sink.is_replacing() {
-            self.is_loading = false;
+            around.env.is_loading = false;
         }
-        self.ask_for_image(keys);
+        self.ask_for_image(around);
         if let Some(sink) = &mut self.sink {
             sink.stop(reason, why);
         }
@@ -56,14 +62,14 @@ impl Node {
     #[cold]
     pub(crate) fn note_master_error(
         &mut self,
-        keys: &mut Keyspace,
+        around: &mut Surroundings<'_>,
         is_of_file: bool,
         name: &str,
         args: &Args<'_>,
         error: &ErrorReply,
     ) {
         let is_known = catalog::find_full(name.as_bytes()).is_some();
-        let count = &mut self.counters.unexpected_error_replies;
+        let count = &mut around.env.counters.unexpected_error_replies;
         *count += u64::from(is_known);
         // A file may hold as many as it likes; how many there were is said at its end.
         if is_of_file && *count > FILE_ERRORS_TOLD {
@@ -78,26 +84,26 @@ impl Node {
         if !is_of_file && !WITHOUT_DATA.contains(&name) {
             let word = |at| args.get(at).map(|word| word.escape_ascii().to_string());
             let [command, key] = [0, 1].map(|at| word(at).unwrap_or_default());
-            self.miss_write(keys, &format!("{:.40} {key:.100}", command.to_uppercase()), error);
+            self.miss_write(around, &format!("{:.40} {key:.100}", command.to_uppercase()), error);
         }
     }
 
     /// A command in a script of the master has failed. The script may expect that, unless the master would not have had this error.
-    pub(crate) fn note_script_error(&mut self, keys: &mut Keyspace, error: &ErrorReply) {
+    pub(crate) fn note_script_error(&mut self, around: &mut Surroundings<'_>, error: &ErrorReply) {
         if *error == TOO_LARGE || error.0.contains("Unknown Redis command") {
-            self.miss_write(keys, "of a script", error);
+            self.miss_write(around, "of a script", error);
         }
     }
 
-    fn miss_write(&mut self, keys: &mut Keyspace, write: &str, error: &ErrorReply) {
+    fn miss_write(&mut self, around: &mut Surroundings<'_>, write: &str, error: &ErrorReply) {
         if *error == TOO_LARGE {
             // It does not fit into one group of the log. An image has it in parts.
-            self.ask_for_image(keys);
-        } else if !self.config.settings().ignores_master_errors {
+            self.ask_for_image(around);
+        } else if !around.env.config.settings().ignores_master_errors {
             // The rest of the text repeats the arguments, which may be secret.
             let text = error.0.split(", with args").next().unwrap_or_default();
             let why = format!("its write {write} cannot be carried out here: {text:.200}");
-            self.stop_following(keys, SourceStop::WriteFailed, &why);
+            self.stop_following(around, SourceStop::WriteFailed, &why);
         }
     }
 }

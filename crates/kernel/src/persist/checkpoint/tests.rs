@@ -11,6 +11,7 @@ use wire::effect::{Effect, Expiry};
 use super::*;
 use crate::config::file::Directive;
 use crate::limits::Limits;
+use crate::node::Node;
 
 /// A node without settings and its keyspace, whose log lies at `path`.
 fn node_with_log(path: &Path) -> (Node, Keyspace) {
@@ -53,20 +54,19 @@ fn a_checkpoint_is_given_up_for_its_own_memory_only() {
     let directory = tempfile::tempdir().unwrap();
     let (mut node, mut keys) = node_with_log(directory.path());
     fill(&mut keys, 10);
-    node.limits.maxmemory = 1;
+    node.env.limits.maxmemory = 1;
     let too_much = usize::try_from(HELD_BYTES_MIN + 1).unwrap();
     let earlier = keys.store().snapshot_memory().hold(too_much);
-    node.saving = Saving::Wanted(SaveKind::Snapshot);
-    let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-    checkpointer.poll(&mut node, &mut keys);
-    assert_eq!(node.saving, Saving::Wanted(SaveKind::Snapshot));
-    assert_eq!(checkpointer.patience(), DISK_PATIENCE);
+    node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    assert_eq!(node.checkpointer.saving, Saving::Wanted(SaveKind::Snapshot));
+    assert_eq!(node.checkpointer.patience(), DISK_PATIENCE);
     drop(earlier);
-    checkpointer.poll(&mut node, &mut keys);
-    assert_eq!(node.saving, Saving::Running(SaveKind::Snapshot));
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    assert_eq!(node.checkpointer.saving, Saving::Running(SaveKind::Snapshot));
     let _own = keys.store().snapshot_memory().hold(too_much);
-    checkpointer.poll(&mut node, &mut keys);
-    assert!(node.facts.persistence.last_save_failed);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    assert!(node.checkpointer.facts.last_save_failed);
 }
 
 #[test]
@@ -75,26 +75,25 @@ fn one_walk_serves_all_who_wait() {
     let (mut node, mut keys) = node_with_log(directory.path());
     let handle = keys.log().unwrap().log();
     fill(&mut keys, 5000);
-    let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-    checkpointer.poll(&mut node, &mut keys);
-    assert_eq!(node.saving, Saving::Idle);
-    assert_eq!(node.facts.persistence.changes_since_save, 5000);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    assert_eq!(node.checkpointer.saving, Saving::Idle);
+    assert_eq!(node.checkpointer.facts.changes_since_save, 5000);
 
-    let checkpoints = Arc::clone(&node.checkpoints);
+    let checkpoints = Arc::clone(&node.checkpointer.requests);
     let rounds = checkpoints.want();
-    node.saving = Saving::Wanted(SaveKind::Snapshot);
-    checkpointer.poll(&mut node, &mut keys);
+    node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     checkpoints.want();
     until("a checkpoint", || {
-        checkpointer.poll(&mut node, &mut keys);
+        node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
         checkpoints.wait(rounds, Duration::ZERO).is_some()
     });
-    checkpointer.poll(&mut node, &mut keys);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     assert_eq!(handle.manifest().checkpoints.len(), 1);
     assert_eq!(handle.manifest().checkpoints[0].position.opid, 5000);
-    assert_eq!(node.facts.persistence.changes_since_save, 0);
-    assert_eq!(node.facts.persistence.saves, 1);
-    assert_eq!(node.facts.persistence.save_keys_total, 0);
+    assert_eq!(node.checkpointer.facts.changes_since_save, 0);
+    assert_eq!(node.checkpointer.facts.saves, 1);
+    assert_eq!(node.checkpointer.facts.save_keys_total, 0);
 }
 
 #[test]
@@ -103,11 +102,10 @@ fn only_the_last_image_has_the_usual_priority() {
         let directory = tempfile::tempdir().unwrap();
         let (mut node, mut keys) = node_with_log(directory.path());
         fill(&mut keys, 10);
-        node.holds.is_departing = is_departing;
-        node.saving = Saving::Wanted(SaveKind::Snapshot);
-        let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-        checkpointer.poll(&mut node, &mut keys);
-        let running = checkpointer.running.as_ref().expect("it has begun");
+        node.env.holds.is_departing = is_departing;
+        node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
+        node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+        let running = node.checkpointer.running.as_ref().expect("it has begun");
         assert_eq!(running.is_last, is_departing);
     }
 }
@@ -118,25 +116,24 @@ fn only_a_snapshot_renews_the_file_of_redis() {
     let directory = tempfile::tempdir().unwrap();
     let (mut node, mut keys) = node_with_log(&directory.path().join("binlog"));
     let dir = directory.path().to_str().unwrap().to_owned();
-    node.config.load(&[Directive { name: "dir".to_owned(), words: vec![dir] }]).unwrap();
+    node.env.config.load(&[Directive { name: "dir".to_owned(), words: vec![dir] }]).unwrap();
     fill(&mut keys, 10);
-    let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-    checkpointer.poll(&mut node, &mut keys);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     // `None`: a replica asks.
     for (kind, changes) in
         [(Some(SaveKind::Rewrite), 10), (None, 10), (Some(SaveKind::Snapshot), 0)]
     {
-        let rounds = node.checkpoints.rounds();
+        let rounds = node.checkpointer.requests.rounds();
         match kind {
-            Some(kind) => node.saving = Saving::Wanted(kind),
-            None => assert_eq!(node.checkpoints.want(), rounds),
+            Some(kind) => node.checkpointer.saving = Saving::Wanted(kind),
+            None => assert_eq!(node.checkpointer.requests.want(), rounds),
         }
         until("a checkpoint", || {
-            checkpointer.poll(&mut node, &mut keys);
-            node.checkpoints.rounds() != rounds
+            node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+            node.checkpointer.requests.rounds() != rounds
         });
-        checkpointer.poll(&mut node, &mut keys);
-        assert_eq!(node.facts.persistence.changes_since_save, changes, "{kind:?}");
+        node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+        assert_eq!(node.checkpointer.facts.changes_since_save, changes, "{kind:?}");
         assert_eq!(directory.path().join("dump.rdb").exists(), changes == 0, "{kind:?}");
     }
 }
@@ -151,45 +148,44 @@ fn a_save_point_orders_a_checkpoint_that_redis_tools_find() {
         words: words.iter().map(|word| (*word).to_owned()).collect(),
     };
     let directives = [set("dir", &[&dir]), set("save", &["60", "100"])];
-    node.config.load(&directives).unwrap();
-    node.now = UnixMs(1_000_000);
-    node.facts.persistence.last_save_at = node.now;
-    let mut checkpointer = Checkpointer::new(Arc::clone(&node.checkpoints));
-    checkpointer.poll(&mut node, &mut keys);
+    node.env.config.load(&directives).unwrap();
+    node.env.now = UnixMs(1_000_000);
+    node.checkpointer.facts.last_save_at = node.env.now;
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     fill(&mut keys, 99);
-    node.now = node.now.plus_ms(61_000);
-    checkpointer.poll(&mut node, &mut keys);
-    assert_eq!(node.saving, Saving::Idle, "99 changes are less than 100");
+    node.env.now = node.env.now.plus_ms(61_000);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    assert_eq!(node.checkpointer.saving, Saving::Idle, "99 changes are less than 100");
     fill(&mut keys, 1);
-    checkpointer.poll(&mut node, &mut keys);
-    node.now = node.now.plus_ms(1_000);
-    checkpointer.poll(&mut node, &mut keys);
-    let is_running = |node: &Node| node.saving == Saving::Running(SaveKind::Snapshot);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    node.env.now = node.env.now.plus_ms(1_000);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+    let is_running = |node: &Node| node.checkpointer.saving == Saving::Running(SaveKind::Snapshot);
     assert!(is_running(&node));
     until("a checkpoint", || {
-        checkpointer.poll(&mut node, &mut keys);
+        node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
         !is_running(&node)
     });
     let checkpoint = keys.log().unwrap().log().manifest().checkpoints.pop().unwrap();
     fill(&mut keys, 100);
-    node.now = node.now.plus_ms(61_000);
-    checkpointer.poll(&mut node, &mut keys);
+    node.env.now = node.env.now.plus_ms(61_000);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     assert!(is_running(&node));
-    node.save_cancelled = true;
+    node.checkpointer.save_cancelled = true;
     for rest_ms in [0, 1_000, 58_000] {
-        node.now = node.now.plus_ms(rest_ms);
-        while checkpointer.patience() < Duration::MAX {
-            checkpointer.poll(&mut node, &mut keys);
+        node.env.now = node.env.now.plus_ms(rest_ms);
+        while node.checkpointer.patience() < Duration::MAX {
+            node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
         }
-        checkpointer.poll(&mut node, &mut keys);
+        node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
         assert_eq!(
-            node.saving,
+            node.checkpointer.saving,
             Saving::Idle,
             "one that was cancelled does not begin again at once"
         );
     }
-    node.now = node.now.plus_ms(1_000);
-    checkpointer.poll(&mut node, &mut keys);
+    node.env.now = node.env.now.plus_ms(1_000);
+    node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
     assert!(is_running(&node));
     let image = std::fs::read(directory.path().join("binlog").join(checkpoint.file)).unwrap();
     assert_eq!(std::fs::read(directory.path().join("dump.rdb")).unwrap(), image);

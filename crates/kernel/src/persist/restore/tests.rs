@@ -12,8 +12,8 @@ use wire::effect::Expiry;
 use super::*;
 use crate::clock::wall_clock;
 use crate::limits::Limits;
-use crate::node::{Node, SaveKind, Saving};
-use crate::persist::checkpoint::Checkpointer;
+use crate::node::Node;
+use crate::persist::checkpoint::{SaveKind, Saving};
 
 const OWNER: Owner = Owner {
     cluster: ClusterId(1),
@@ -41,18 +41,17 @@ fn write(path: &Path, parts: &[&[&str]]) {
     let mut keys = keyspace();
     keys.attach_log(log);
     let mut node = Node::new(net::Driver::new().unwrap(), Limits::default());
-    let mut checkpointer = Checkpointer::new(std::sync::Arc::clone(&node.checkpoints));
     for (at, part) in parts.iter().enumerate() {
         for key in *part {
             set(&mut keys, key, &at.to_string());
         }
         keys.commit();
         if at + 1 < parts.len() {
-            checkpointer.poll(&mut node, &mut keys);
-            node.saving = Saving::Wanted(SaveKind::Snapshot);
+            node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+            node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
             until("a checkpoint", || {
-                checkpointer.poll(&mut node, &mut keys);
-                node.facts.persistence.saves > at as u64
+                node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+                node.checkpointer.facts.saves > at as u64
             });
         }
     }

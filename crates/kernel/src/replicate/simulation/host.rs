@@ -21,6 +21,8 @@ use crate::command::{Args, table};
 use crate::config::Config;
 use crate::config::file::Directive;
 use crate::limits::Limits;
+use crate::node::Node;
+use crate::turn::Executor;
 
 /// A disk on which nothing waits: what a crash leaves of it is up to the test.
 #[derive(Debug)]
@@ -121,13 +123,13 @@ impl Host {
         keys.set_replica(true);
         // There are thousands of hosts in a run, and no clients.
         let mut node = Node::new(Driver::with(Backend::Epoll).unwrap(), Limits::default());
-        node.config = config(dir);
+        node.env.config = config(dir);
         node.configure(&mut keys);
         let options = TcpOptions::default();
         // Nobody ever comes to the node address: the test is the network.
-        let listener = node.net.listen_unix(&dir.join("node"), 0, &options).unwrap();
-        node.net.listen_unix(&dir.join("clients"), 0, &options).unwrap();
-        let wake = node.net.wake_handle();
+        let listener = node.front.net.listen_unix(&dir.join("node"), 0, &options).unwrap();
+        node.front.net.listen_unix(&dir.join("clients"), 0, &options).unwrap();
+        let wake = node.front.net.wake_handle();
         let identity = Identity { owner, secret: b"secret".to_vec(), credentials: None };
         let mut replication =
             Replication::new(identity, directory, NodeListener::Plain(listener), None, wake);
@@ -171,7 +173,7 @@ impl Host {
 
     /// Writes a checkpoint, and returns when it is named, or why there is none.
     pub(super) fn make_checkpoint(&mut self) -> Result<Position, String> {
-        let checkpoints = Arc::clone(&self.executor.node.checkpoints);
+        let checkpoints = Arc::clone(&self.executor.node.checkpointer.requests);
         let rounds = checkpoints.want();
         let made = loop {
             self.turn();
@@ -256,15 +258,15 @@ impl Host {
 
     fn client(&mut self) -> Token {
         if let Some((_, token)) = &self.client
-            && self.executor.node.clients.get(*token).is_some()
+            && self.executor.node.front.clients.get(*token).is_some()
         {
             return *token;
         }
         let socket = UnixStream::connect(self.dir.join("clients")).unwrap();
-        while self.executor.node.clients.count() == 0 {
+        while self.executor.node.front.clients.count() == 0 {
             self.turn();
         }
-        let token = self.executor.node.clients.iter().next().expect("it was counted").token;
+        let token = self.executor.node.front.clients.iter().next().expect("it was counted").token;
         self.client = Some((socket, token));
         self.call(&["CLIENT", "REPLY", "OFF"]);
         token

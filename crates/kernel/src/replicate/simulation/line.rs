@@ -13,6 +13,7 @@ use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
 use super::super::*;
 use super::host::{Host, address};
 use crate::command::internal::greet;
+use crate::turn::Executor;
 
 /// A link and, while there is one, its connection.
 #[derive(Debug)]
@@ -210,7 +211,7 @@ impl Connection {
         replication.check_master(hello.epoch)?;
         replication.check_complete()?;
         let (clock, checkpoints) =
-            (surroundings.clock.shared(), Arc::clone(&surroundings.checkpoints));
+            (surroundings.env.clock.shared(), Arc::clone(&surroundings.checkpointer.requests));
         let log = keys.log().expect("its data is complete").log();
         let Role::Master(mastership) = &mut replication.role else { panic!("it is the master") };
         let way = (address(node.0), None);

@@ -62,18 +62,17 @@ fn lived(path: &Path, random: &mut Random, bytes_max: u64) -> Keyspace {
     let mut keys = keyspace();
     keys.attach_log(log);
     let mut node = Node::new(net::Driver::new().unwrap(), Limits::default());
-    let mut checkpointer = Checkpointer::new(std::sync::Arc::clone(&node.checkpoints));
     for part in 0..3 {
         for _ in 0..80 {
             change(&mut keys, random);
             keys.commit();
         }
         if part < 2 {
-            checkpointer.poll(&mut node, &mut keys);
-            node.saving = Saving::Wanted(SaveKind::Snapshot);
+            node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+            node.checkpointer.saving = Saving::Wanted(SaveKind::Snapshot);
             until("a checkpoint", || {
-                checkpointer.poll(&mut node, &mut keys);
-                node.facts.persistence.saves > part
+                node.checkpointer.poll(&node.env, &mut node.front, &mut keys);
+                node.checkpointer.facts.saves > part
             });
         }
     }

@@ -1,38 +1,39 @@
-//! The executor's part in defragmentation: a look at the allocator each second, and slices of the running pass.
+//! Runs defragmentation: a look at the allocator each second, and slices of the running pass.
 
+use store::Store;
 use store::defrag::Mover;
 use store::memory::{Slabs, Usage};
 use tracing::debug;
 
 use super::{Defrag, LOOK_EVERY, SLICE};
 use crate::clock::awake_clock;
+use crate::config::DefragSettings;
+use crate::environment::Environment;
 use crate::latency;
-use crate::turn::Executor;
 
 /// Steps of a pass between two looks at the clock.
 const STEPS: usize = 8;
 
-impl Executor {
-    /// A beat has come.
-    pub(crate) fn look_at_fragmentation(&mut self) {
-        let (settings, defrag) = (&self.node.config.settings().defrag, &mut self.node.defrag);
+impl Defrag {
+    /// Checks the allocator's waste, once a second. Called at every beat.
+    pub(crate) fn check(&mut self, settings: &DefragSettings) {
         let now = awake_clock();
         if !settings.is_on {
-            *defrag = Defrag::default();
-        } else if now >= defrag.next_look {
-            defrag.next_look = now.plus(LOOK_EVERY);
-            defrag.look(settings, Usage::now().unwrap_or_default(), now);
+            *self = Defrag::default();
+        } else if now >= self.next_look {
+            self.next_look = now.plus(LOOK_EVERY);
+            self.look(settings, Usage::now().unwrap_or_default(), now);
         }
     }
 
-    /// The turn's share of the running pass.
-    pub(crate) fn defragment(&mut self) {
-        let Some(running) = &mut self.node.defrag.running else { return };
+    /// Runs one slice of the pass, if a pass is running.
+    pub(crate) fn step(&mut self, env: &mut Environment, store: &mut Store) {
+        let Some(running) = &mut self.running else { return };
         let begin = awake_clock();
         if begin < running.rests_until {
             return;
         }
-        let (store, counters) = (self.keys.store_mut(), &mut self.node.counters);
+        let counters = &mut env.counters;
         let is_over = Slabs::open().is_none_or(|slabs| {
             let mut mover = Mover::new(&slabs, &mut counters.defrag);
             while running.pass.advance(store, &mut mover, STEPS) {
@@ -48,12 +49,9 @@ impl Executor {
             let (wasted, left) = (running.wasted, Usage::now().unwrap_or_default().wasted());
             let ms = end.ms_since(running.begun);
             debug!(ms, wasted, left, "defragmentation: a pass is over");
-            self.node.defrag.finish(left, end);
+            self.finish(left, end);
         }
         let spent = end.since(begin);
-        if self.node.limits.latency_threshold.is_some_and(|bound| spent >= bound) {
-            let at = self.node.clock.unix_seconds();
-            self.node.latency.note(latency::DEFRAG_CYCLE, at, spent);
-        }
+        env.note_latency(latency::DEFRAG_CYCLE, spent);
     }
 }

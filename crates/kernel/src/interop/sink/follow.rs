@@ -1,4 +1,4 @@
-//! The executor's part in following a master of Redis: dials, loads the image, and listens to the stream.
+//! Follows a master of Redis: dials, loads the image, and listens to the stream.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,102 +6,101 @@ use std::time::Duration;
 use base::{Position, Tick};
 use binlog::OpenError;
 use image::FileLoader;
-use net::{Address, Stream, TcpOptions, Token};
+use net::{Address, Driver, Stream, TcpOptions, Token};
 use protocol::message::SourceStop;
-use store::Store;
 use wire::effect::Effect;
 
 use super::{Loading, Phase, Replacing, Sink};
 use crate::boot;
 use crate::clock::monotonic_clock;
+use crate::interop::follower::Follower;
 use crate::interop::link::{Attached, Event, LOADING, Link, Request};
 use crate::interop::translate;
 use crate::interop::unpack::{Batch, Item, Unpacked, Unpacking};
 use crate::keyspace::Keyspace;
-use crate::node::Node;
-use crate::turn::Executor;
+use crate::surroundings::Surroundings;
 
 /// Between two acknowledgements.
 const ACK_MS: u64 = 1000;
 /// How long loading goes on between two turns.
 const LOAD_SLICE: Duration = Duration::from_millis(5);
 
-impl Executor {
-    /// The share of a turn that belongs to a master of Redis. An error means that the log is lost to this process.
-    pub(crate) fn follow_redis(&mut self) -> Result<(), OpenError> {
-        self.look_after_failover();
-        let Some(mut sink) = self.node.sink.take() else { return Ok(()) };
-        let followed = self.follow(&mut sink);
-        self.node.sink = Some(sink);
-        if std::mem::take(&mut self.node.is_refused) {
+impl Follower {
+    /// Advances a failover and the link to the master. Called after every turn. An error means that the log is lost to this process.
+    pub(crate) fn poll(&mut self, around: &mut Surroundings<'_>) -> Result<(), OpenError> {
+        self.poll_failover(around);
+        let Some(mut sink) = self.sink.take() else { return Ok(()) };
+        let followed = self.follow(around, &mut sink);
+        self.sink = Some(sink);
+        if std::mem::take(&mut self.is_refused) {
             let why = "Failover target rejected psync request";
-            self.node.abort_failover(&mut self.keys, why);
+            self.abort_failover(around, why);
         }
         followed
     }
 
-    fn follow(&mut self, sink: &mut Sink) -> Result<(), OpenError> {
+    fn follow(&mut self, around: &mut Surroundings<'_>, sink: &mut Sink) -> Result<(), OpenError> {
         let now = monotonic_clock();
         match &mut sink.phase {
             Phase::Idle { until } if now < *until || sink.stopped.is_some() => {}
-            Phase::Idle { .. } => self.dial(sink),
+            Phase::Idle { .. } => self.dial(around, sink),
             Phase::Talking { link, .. } => {
                 if let Some(event) = link.try_next() {
-                    self.take_event(sink, event);
+                    self.take_event(around, sink, event);
                 }
             }
-            Phase::Loading(_) => self.load(sink, now)?,
-            Phase::Replacing(_) => self.replace(sink, now),
+            Phase::Loading(_) => sink.load(around, now)?,
+            Phase::Replacing(_) => sink.replace(around, now),
             Phase::Connected(master) => {
                 let master = *master;
-                self.look_after_master(sink, master, now);
+                sink.look_after_master(around, master, now);
             }
         }
         Ok(())
     }
 
-    fn dial(&mut self, sink: &mut Sink) {
-        let Some(log) = self.keys.log() else { return };
+    fn dial(&self, around: &Surroundings<'_>, sink: &mut Sink) {
+        let Some(log) = around.keys.log() else { return };
         sink.images += 1;
         // The log removes such files when it is opened.
         let image = log.log().directory().join(format!("redis-{}.tmp", sink.images));
         let address = (sink.host.clone(), sink.port);
-        let request = match self.node.request(&self.keys, address, sink.login.clone()) {
+        let request = match self.request(around, address, sink.login.clone()) {
             Ok(request) => Request { image: image.clone(), ..request },
             Err(why) => return sink.retry(&why),
         };
         tracing::info!("Connecting to MASTER {}:{}", sink.host, sink.port);
-        match Link::start(request, self.wake_handle()) {
+        match Link::start(request, around.front.net.wake_handle()) {
             Ok(link) => sink.phase = Phase::Talking { link, image },
             Err(error) => sink.retry(&error.to_string()),
         }
     }
 
-    fn take_event(&mut self, sink: &mut Sink, event: Event) {
+    fn take_event(&mut self, around: &mut Surroundings<'_>, sink: &mut Sink, event: Event) {
         let phase = std::mem::replace(&mut sink.phase, Phase::Idle { until: monotonic_clock() });
         let Phase::Talking { image, .. } = phase else { unreachable!("only then events come") };
         match event {
             Event::Failed { why } => sink.retry(&why),
-            Event::Refused { why } if self.node.is_handing_over() => {
+            Event::Refused { why } if self.is_handing_over() => {
                 tracing::warn!("{why}");
-                self.node.is_refused = true;
+                self.is_refused = true;
             }
             Event::Refused { why } => sink.retry(&why),
             Event::Continue { attached, id } => {
                 tracing::info!(
-                    offset = self.keys.stream().offset(),
+                    offset = around.keys.stream().offset(),
                     "Successful partial resynchronization with master."
                 );
-                self.node.complete_failover();
-                if self.keys.stream_mut().continue_as(id.as_deref(), sink.db) {
-                    self.node.close_replicas();
+                self.complete_failover(&mut around.env.holds);
+                if around.keys.stream_mut().continue_as(id.as_deref(), sink.db) {
+                    around.front.close_replicas();
                 }
-                self.attach(sink, attached);
+                sink.attach(around, attached);
             }
             Event::Image { attached, id, offset } if sink.login.is_some() => {
                 let (databases, thresholds) =
-                    (self.keys.databases(), self.keys.store().thresholds());
-                let lead_ms = self.keys.times().lead_ms;
+                    (around.keys.databases(), around.keys.store().thresholds());
+                let lead_ms = around.keys.times().lead_ms;
                 let newline_at = monotonic_clock();
                 sink.phase = match Unpacking::start(&image, databases, thresholds, lead_ms) {
                     Ok(unpacking) => {
@@ -121,12 +120,12 @@ impl Executor {
             }
             Event::Image { attached, id, offset } => match FileLoader::open(&image) {
                 Ok(mut loader) => {
-                    self.node.complete_failover();
-                    if !self.node.config.settings().sync.loads_diskless {
+                    self.complete_failover(&mut around.env.holds);
+                    if !around.env.config.settings().sync.loads_diskless {
                         tracing::info!("{LOADING}");
                     }
-                    let store = Box::new(self.keys.fresh_store());
-                    loader.set_lead(self.keys.times().lead_ms);
+                    let store = Box::new(around.keys.fresh_store());
+                    loader.set_lead(around.keys.times().lead_ms);
                     let loader = Box::new(loader);
                     let newline_at = monotonic_clock();
                     sink.phase = Phase::Loading(Loading {
@@ -145,9 +144,27 @@ impl Executor {
         }
     }
 
+    /// `bytes` of the master were executed, or queued by its transaction.
+    pub(crate) fn relay(&mut self, around: &mut Surroundings<'_>, master: Token, bytes: &[u8]) {
+        let Some(session) = around.front.clients.get(master) else { return };
+        let Some(sink) = self.sink.as_mut() else { return };
+        around.env.counters.repl_bytes_in += bytes.len() as u64;
+        if session.transaction.is_some() {
+            sink.pending.extend_from_slice(bytes);
+            return;
+        }
+        sink.db = session.db;
+        let stream = around.keys.stream_mut();
+        stream.pass_on(&sink.pending, session.db);
+        stream.pass_on(bytes, session.db);
+        sink.pending.clear();
+    }
+}
+
+impl Sink {
     /// A slice of the image; the swap when it was the last.
-    fn load(&mut self, sink: &mut Sink, begun: Tick) -> Result<(), OpenError> {
-        let Phase::Loading(loading) = &mut sink.phase else { return Ok(()) };
+    fn load(&mut self, around: &mut Surroundings<'_>, begun: Tick) -> Result<(), OpenError> {
+        let Phase::Loading(loading) = &mut self.phase else { return Ok(()) };
         let databases = loading.store.databases();
         if begun.ms_since(loading.newline_at) >= 1000 {
             loading.newline_at = begun;
@@ -157,30 +174,30 @@ impl Executor {
             let keys_before = loading.store.len();
             match loading.loader.step(&mut loading.store) {
                 Ok(None) => {
-                    let delay_us = self.node.config.settings().process.key_load_delay_us;
+                    let delay_us = around.env.config.settings().process.key_load_delay_us;
                     let delay = Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
                     let keys = u32::try_from(loading.store.len() - keys_before);
                     loading.delayed_until = begun.plus(delay * keys.unwrap_or(u32::MAX));
                 }
                 Ok(Some(loaded)) if loaded.stream_db.is_some_and(|db| db >= databases) => {
                     let _ = std::fs::remove_file(&loading.image);
-                    sink.retry(
+                    self.retry(
                         "the master is in a database that the setting `databases` rules out",
                     );
                     return Ok(());
                 }
                 Ok(Some(loaded)) => {
                     let idle = Phase::Idle { until: begun };
-                    let Phase::Loading(loading) = std::mem::replace(&mut sink.phase, idle) else {
+                    let Phase::Loading(loading) = std::mem::replace(&mut self.phase, idle) else {
                         unreachable!("matched above")
                     };
-                    sink.db = loaded.stream_db.unwrap_or(0);
-                    return self.swap(sink, loading);
+                    self.db = loaded.stream_db.unwrap_or(0);
+                    return self.swap(around, loading);
                 }
                 Err(error) => {
                     // It is of no use, and the log removes it at the next start otherwise.
                     let _ = std::fs::remove_file(&loading.image);
-                    sink.retry(&format!("the image cannot be loaded: {error}"));
+                    self.retry(&format!("the image cannot be loaded: {error}"));
                     return Ok(());
                 }
             }
@@ -191,13 +208,13 @@ impl Executor {
     /// A slice of the image, key by key: what it replaces goes first, when the image is known to be sound. Clients hear -LOADING
     /// meanwhile. A source that has another history and has lost more than half of the keys replaces nothing: the instance may have the
     /// only copy.
-    fn replace(&mut self, sink: &mut Sink, begun: Tick) {
-        let Phase::Replacing(replacing) = &mut sink.phase else { return };
+    fn replace(&mut self, around: &mut Surroundings<'_>, begun: Tick) {
+        let Phase::Replacing(replacing) = &mut self.phase else { return };
         if begun.ms_since(replacing.newline_at) >= 1000 {
             replacing.newline_at = begun;
             say_newline(&mut replacing.attached.socket);
         }
-        let keys = &mut self.keys;
+        let keys = &mut *around.keys;
         while !keys.is_log_behind() && monotonic_clock().since(begun) < LOAD_SLICE {
             if let Some(unpacked) = replacing.batch.next() {
                 put(keys, &unpacked);
@@ -212,117 +229,99 @@ impl Executor {
                         let why = format!(
                             "it has begun again with {there} keys, and the instance keeps its {here}"
                         );
-                        return sink.stop(SourceStop::SourceEmptied, &why);
+                        return self.stop(SourceStop::SourceEmptied, &why);
                     }
-                    self.node.is_loading = true;
+                    around.env.is_loading = true;
                     for effect in [Effect::FlushAll, Effect::FunctionFlush] {
                         keys.apply(effect);
                     }
                 }
                 Some(Item::Effects(batch)) => replacing.batch = batch,
-                Some(Item::End { stream_db }) => return self.complete(sink, stream_db),
+                Some(Item::End { stream_db }) => return self.complete(around, stream_db),
                 Some(Item::Failed(why)) => {
                     let _ = std::fs::remove_file(&replacing.image);
-                    self.node.is_loading = false;
-                    return sink.retry(&format!("the image cannot be loaded: {why}"));
+                    around.env.is_loading = false;
+                    return self.retry(&format!("the image cannot be loaded: {why}"));
                 }
             }
         }
     }
 
     /// The image is in the log. The stream follows.
-    fn complete(&mut self, sink: &mut Sink, stream_db: u16) {
+    fn complete(&mut self, around: &mut Surroundings<'_>, stream_db: u16) {
         let idle = Phase::Idle { until: monotonic_clock() };
-        let Phase::Replacing(replacing) = std::mem::replace(&mut sink.phase, idle) else { return };
+        let Phase::Replacing(replacing) = std::mem::replace(&mut self.phase, idle) else { return };
         let Replacing { attached, id, offset, image, .. } = replacing;
         let _ = std::fs::remove_file(image);
-        self.node.is_loading = false;
-        let keys = self.keys.store().len();
+        around.env.is_loading = false;
+        let keys = around.keys.store().len();
         tracing::info!(keys, offset, "MASTER <-> REPLICA sync: Finished with success");
-        self.node.close_replicas();
-        sink.db = stream_db;
-        self.keys.stream_mut().begin_relay(&id, offset, stream_db);
-        self.attach(sink, attached);
+        around.front.close_replicas();
+        self.db = stream_db;
+        around.keys.stream_mut().begin_relay(&id, offset, stream_db);
+        self.attach(around, attached);
     }
 
     /// The image takes the place of the data, in memory and in the log.
-    fn swap(&mut self, sink: &mut Sink, loading: Loading) -> Result<(), OpenError> {
+    fn swap(&mut self, around: &mut Surroundings<'_>, loading: Loading) -> Result<(), OpenError> {
         let Loading { attached, id, offset, image, store, .. } = loading;
         tracing::info!(
             keys = store.len(),
             offset,
             "MASTER <-> REPLICA sync: Finished with success"
         );
-        self.node.close_replicas();
-        self.checkpointer.replaced(&mut self.keys);
-        self.keys.replace_store(*store);
-        start_over(&mut self.node, &mut self.keys, &image)?;
-        self.keys.stream_mut().begin_relay(&id, offset, sink.db);
-        self.attach(sink, attached);
+        around.front.close_replicas();
+        around.checkpointer.replaced(around.keys);
+        around.keys.put_store(*store).abandon();
+        start_over(around, &image)?;
+        around.keys.stream_mut().begin_relay(&id, offset, self.db);
+        self.attach(around, attached);
         Ok(())
     }
 
     /// The connection becomes a client whose commands are the master's.
-    fn attach(&mut self, sink: &mut Sink, attached: Attached) {
+    fn attach(&mut self, around: &mut Surroundings<'_>, attached: Attached) {
         let Attached { socket, rest } = attached;
-        let node = &mut self.node;
-        let keepalive_seconds = node.config.settings().tcp_keepalive_seconds;
+        let keepalive_seconds = around.env.config.settings().tcp_keepalive_seconds;
         let options = TcpOptions {
             keepalive: Duration::from_secs(u64::from(keepalive_seconds)),
             ..TcpOptions::default()
         };
         let peer = socket.socket().peer_addr();
-        let adopted = peer.and_then(|peer| Ok((node.net.adopt(socket, &options)?, peer)));
+        let adopted = peer.and_then(|peer| Ok((around.front.net.adopt(socket, &options)?, peer)));
         let (token, peer) = match adopted {
             Ok(adopted) => adopted,
-            Err(error) => return sink.retry(&error.to_string()),
+            Err(error) => return self.retry(&error.to_string()),
         };
         let peer = Address::from(peer);
-        let local = node.net.local(token).unwrap_or_else(|| peer.clone());
-        let session = node.clients.insert(token, peer, local, node.now);
+        let local = around.front.net.local(token).unwrap_or_else(|| peer.clone());
+        let session = around.front.clients.insert(token, peer, local, around.env.now);
         session.become_master();
-        session.db = sink.db;
-        node.net.put_input(token, rest, 0);
-        self.hear(token);
-        sink.phase = Phase::Connected(token);
-        sink.problem = None;
-        sink.pending.clear();
-        sink.owes_ack = true;
+        session.db = self.db;
+        around.front.net.put_input(token, rest, 0);
+        around.front.ready.push(token);
+        self.phase = Phase::Connected(token);
+        self.problem = None;
+        self.pending.clear();
+        self.owes_ack = true;
     }
 
     /// Acknowledges, and notices when the master is gone.
-    fn look_after_master(&mut self, sink: &mut Sink, master: Token, now: Tick) {
-        let Some(session) = self.node.clients.get(master) else {
-            return sink.retry("the connection was closed");
+    fn look_after_master(&mut self, around: &mut Surroundings<'_>, master: Token, now: Tick) {
+        let Some(session) = around.front.clients.get(master) else {
+            return self.retry("the connection was closed");
         };
-        let silent_ms = self.node.now.0.saturating_sub(session.active_at.0);
-        let timeout_ms = u64::from(self.node.config.settings().repl_timeout_seconds) * 1000;
+        let silent_ms = around.env.now.0.saturating_sub(session.active_at.0);
+        let timeout_ms = u64::from(around.env.config.settings().repl_timeout_seconds) * 1000;
         if silent_ms > timeout_ms {
-            self.node.net.close(master);
-            self.stage(|stage| stage.forget(master));
-            return sink.retry("MASTER timeout: no data nor PING received...");
+            around.front.disconnect(around.keys, master);
+            return self.retry("MASTER timeout: no data nor PING received...");
         }
-        if sink.owes_ack || now.ms_since(sink.acked_at) >= ACK_MS {
-            sink.owes_ack = false;
-            sink.acked_at = now;
-            acknowledge(&mut self.node, &self.keys, master);
+        if self.owes_ack || now.ms_since(self.acked_at) >= ACK_MS {
+            self.owes_ack = false;
+            self.acked_at = now;
+            acknowledge(&mut around.front.net, around.keys, master);
         }
-    }
-
-    /// `bytes` of the master were executed, or queued by its transaction.
-    pub(crate) fn relay(&mut self, master: Token, bytes: &[u8]) {
-        let Some(session) = self.node.clients.get(master) else { return };
-        let Some(sink) = self.node.sink.as_mut() else { return };
-        self.node.counters.repl_bytes_in += bytes.len() as u64;
-        if session.transaction.is_some() {
-            sink.pending.extend_from_slice(bytes);
-            return;
-        }
-        sink.db = session.db;
-        let stream = self.keys.stream_mut();
-        stream.pass_on(&sink.pending, session.db);
-        stream.pass_on(bytes, session.db);
-        sink.pending.clear();
     }
 }
 
@@ -342,32 +341,26 @@ fn say_newline(socket: &mut Stream) {
     let _ = socket.write(b"\n");
 }
 
-fn acknowledge(node: &mut Node, keys: &Keyspace, master: Token) {
-    if let Some(output) = node.net.output(master) {
+fn acknowledge(net: &mut Driver, keys: &Keyspace, master: Token) {
+    if let Some(output) = net.output(master) {
         let offset = keys.stream().offset();
         let offset = itoa::Buffer::new().format(offset).as_bytes().to_vec();
         translate::command(output.chunk(), &[b"REPLCONF", b"ACK", &offset]);
         output.release();
-        node.net.flush();
+        net.flush();
     }
 }
 
 /// The image becomes the only checkpoint of the log, which goes on behind it.
-fn start_over(node: &mut Node, keys: &mut Keyspace, image: &Path) -> Result<(), OpenError> {
-    let Some(log) = keys.detach_log() else { return Ok(()) };
+fn start_over(around: &mut Surroundings<'_>, image: &Path) -> Result<(), OpenError> {
+    let Some(log) = around.keys.detach_log() else { return Ok(()) };
     let epoch = log.epoch();
     let mut directory = log.stop()?;
     let (end, history) = (directory.position().opid, directory.history().clone());
     let position = Position { epoch, opid: end + 1 };
     directory.start_over(image, position, history, end)?;
-    let options = boot::lone_log_options(node.config.settings(), node.net.wake_handle());
-    keys.attach_log(directory.start(options)?);
+    let options =
+        boot::lone_log_options(around.env.config.settings(), around.front.net.wake_handle());
+    around.keys.attach_log(directory.start(options)?);
     Ok(())
-}
-
-impl Keyspace {
-    /// The data is replaced as a whole: everything that clients watch has changed, and what they wait for may be there.
-    fn replace_store(&mut self, fresh: Store) {
-        self.put_store(fresh).abandon();
-    }
 }

@@ -34,9 +34,11 @@ use net::Token;
 use replication::bus::{Answers, Audience, Bus, BusCounts, Message, Questions};
 use wire::resp::reply::ErrorReply;
 
-use super::Scope;
 use crate::client::{Counted, Session};
-use crate::node::{Node, NodeTurn, Request};
+use crate::frontend::Request;
+use crate::handler::NodeTurn;
+use crate::node::Node;
+use crate::pubsub::Scope;
 use crate::sharding::Sharding;
 use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 use crate::tracking::Current;
@@ -82,7 +84,7 @@ impl Node {
     fn outgoing(&mut self) -> Option<&mut Bus> {
         if self.bus.outgoing.is_none() {
             let (replication, sharding) = (self.replication.as_ref()?, self.sharding.as_ref()?);
-            match Bus::start(replication.identity().clone(), self.net.wake_handle()) {
+            match Bus::start(replication.identity().clone(), self.front.net.wake_handle()) {
                 Ok(bus) => {
                     bus.set_routes(sharding.routes());
                     self.bus.outgoing = Some(bus);
@@ -102,7 +104,7 @@ impl Node {
             return;
         }
         let former = mem::take(&mut self.bus);
-        self.requests.extend(former.waiting.into_iter().map(Request::Rerun));
+        self.front.requests.extend(former.waiting.into_iter().map(Request::Rerun));
     }
 
     /// Another node says whether direct clients listen there. What it publishes comes by the same link from now on.
@@ -112,9 +114,9 @@ impl Node {
             return;
         }
         // There may be as many as the instance has nodes: they leave the places of agents and replicas free.
-        self.clients.count_as(token, Counted::Client);
+        self.front.clients.count_as(token, Counted::Client);
         if let Some(former) = former {
-            self.close(former.token);
+            self.front.close(former.token);
         }
     }
 
@@ -160,7 +162,14 @@ impl Node {
             Audience::Everybody if is_elsewhere => Audience::Direct,
             other => other,
         };
-        self.publish(Current::running(session), Scope::Channel, channel, text, audience);
+        self.front.publish(
+            &mut self.env,
+            Current::running(session),
+            Scope::Channel,
+            channel,
+            text,
+            audience,
+        );
         Ok(())
     }
 
@@ -172,7 +181,7 @@ impl Node {
         let newest = sharding.routes().version;
         if newest < version {
             let is_new = sharding.has_no_slots();
-            self.pubsub.kept.begin(Slot::of(channel), is_new, self.tick);
+            self.front.pubsub.kept.begin(Slot::of(channel), is_new, self.env.tick);
             return false;
         }
         if let Some(bus) = self.outgoing() {
@@ -186,18 +195,18 @@ impl Node {
     fn listening_nodes(&self) -> impl Iterator<Item = NodeId> {
         let sources = &self.bus.sources;
         let listens = move |(_, source): &(&NodeId, &Source)| {
-            source.listens && self.net.is_open(source.token)
+            source.listens && self.front.net.is_open(source.token)
         };
         let known = sources.iter().filter(listens).map(|(node, _)| *node);
         // Nodes that have not heard of a new shard yet have not told it either whether clients listen there.
-        let sharding = self.sharding.as_deref().filter(|_| self.pubsub.kept.is_new());
+        let sharding = self.sharding.as_deref().filter(|_| self.front.pubsub.kept.is_new());
         let others = sharding.into_iter().flat_map(Sharding::other_nodes);
         known.chain(others.filter(move |node| !sources.contains_key(node)))
     }
 
     /// Tells the other nodes that direct clients listen here; returns whether all know by now.
     fn announce_listeners(&mut self) -> bool {
-        self.bus.listened_at = self.now;
+        self.bus.listened_at = self.env.now;
         if !self.bus.is_listening {
             let Some(bus) = self.outgoing() else { return true };
             bus.announce(true);
@@ -209,7 +218,7 @@ impl Node {
     /// Lets clients subscribe that have waited for other nodes, and tells those when nobody listens any more.
     #[inline]
     pub(crate) fn tend_bus(&mut self) {
-        self.pubsub.kept.tend(self.tick);
+        self.front.pubsub.kept.tend(self.env.tick);
         if self.bus.is_listening {
             self.tend_listeners();
         }
@@ -220,11 +229,11 @@ impl Node {
         if !self.bus.waiting.is_empty() {
             if bus.is_announced() {
                 let waiting = mem::take(&mut self.bus.waiting);
-                self.requests.extend(waiting.into_iter().map(Request::Rerun));
+                self.front.requests.extend(waiting.into_iter().map(Request::Rerun));
             }
-        } else if self.pubsub.has_direct_clients() {
-            self.bus.listened_at = self.now;
-        } else if self.now.0.saturating_sub(self.bus.listened_at.0) >= LINGER_MS {
+        } else if self.front.pubsub.has_direct_clients() {
+            self.bus.listened_at = self.env.now;
+        } else if self.env.now.0.saturating_sub(self.bus.listened_at.0) >= LINGER_MS {
             bus.announce(false);
             self.bus.is_listening = false;
         }
@@ -232,6 +241,18 @@ impl Node {
 }
 
 impl NodeTurn<'_> {
+    /// Sends `message` to everybody who listens, at other nodes too; returns the number of deliveries at this one.
+    pub(crate) fn publish(&mut self, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
+        self.tell_news();
+        let audience = match scope {
+            Scope::Channel | Scope::Pattern => self.pass_on(channel, message),
+            Scope::ShardChannel => Audience::Everybody,
+        };
+        let (current, Node { env, front, .. }) =
+            (Current::running(self.turn.session), &mut *self.node);
+        front.publish(env, current, scope, channel, message, audience)
+    }
+
     /// Has a direct client wait with its subscription until the other nodes know of it.
     pub(crate) fn await_nodes(&mut self) -> CmdResult {
         let session = &*self.turn.session;
@@ -253,7 +274,7 @@ impl NodeTurn<'_> {
     }
 
     /// Sends a message to the nodes that are to deliver it; returns who is to hear it from this one.
-    pub(super) fn pass_on(&mut self, channel: &[u8], text: &[u8]) -> Audience {
+    fn pass_on(&mut self, channel: &[u8], text: &[u8]) -> Audience {
         let Some(sharding) = &self.node.sharding else { return Audience::Everybody };
         let (home, version) = (sharding.home_elsewhere(channel), sharding.routes().version);
         let others = self.node.listening_nodes().filter(|node| Some(*node) != home);

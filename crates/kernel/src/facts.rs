@@ -12,7 +12,12 @@ pub struct Facts {
     pub started_at: UnixMs,
     /// Memory in use before there was any data (bytes).
     pub startup_bytes: u64,
-    pub persistence: PersistenceFacts,
+    /// The log could not be written or synced.
+    pub log_failed: bool,
+    pub keys_loaded: u64,
+    pub keys_expired_at_load: u64,
+    /// Progress of loading.
+    pub load: LoadFacts,
     pub replication: ReplicationFacts,
 }
 
@@ -22,7 +27,10 @@ impl Facts {
             run_id: random_id(),
             started_at,
             startup_bytes: store::memory::used_bytes(),
-            persistence: PersistenceFacts { last_save_at: started_at, ..Default::default() },
+            log_failed: false,
+            keys_loaded: 0,
+            keys_expired_at_load: 0,
+            load: LoadFacts::default(),
             replication: ReplicationFacts::default(),
         }
     }
@@ -30,7 +38,7 @@ impl Facts {
 
 /// Checkpoints and the log, in the words of Redis' INFO.
 #[derive(Clone, Debug, Default)]
-pub struct PersistenceFacts {
+pub struct CheckpointFacts {
     /// When `dump.rdb` was last renewed, or a checkpoint made where there is no such file; the start of the process before.
     pub last_save_at: UnixMs,
     /// When the latest attempt ended, well or not.
@@ -52,17 +60,11 @@ pub struct PersistenceFacts {
     pub longest_slice_us: u64,
     /// Ops since then.
     pub changes_since_save: u64,
-    /// The log could not be written or synced.
-    pub log_failed: bool,
     /// Bytes of the log on disk.
     pub log_bytes: u64,
-    pub keys_loaded: u64,
-    pub keys_expired_at_load: u64,
-    /// Progress of loading.
-    pub load: LoadFacts,
 }
 
-impl PersistenceFacts {
+impl CheckpointFacts {
     /// Share of the keys that are in the checkpoint being written, per cent; a large value counts as one.
     pub fn save_percent(&self) -> Option<u8> {
         self.save_started_at?;

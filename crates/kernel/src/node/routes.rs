@@ -4,10 +4,10 @@ use base::Slot;
 use base::routes::Routes;
 use tracing::info;
 
-use super::{Sharding, Standing};
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
-use crate::node::{Node, Request};
+use crate::node::Node;
+use crate::sharding::{Sharding, Standing};
 
 impl Node {
     /// Goes by `routes`, unless it has newer ones. Those without a shard end it: the instance has one shard again.
@@ -20,10 +20,9 @@ impl Node {
         let mut former = self.sharding.take();
         if routes.shards.is_empty() {
             keys.serve_slots(None);
-            self.holds.owes_slots = false;
+            self.env.holds.owes_slots = false;
             // There are no proxies any more either.
-            let proxied = self.clients.iter().filter(|session| session.is_proxied);
-            self.requests.extend(proxied.map(|session| Request::Close(session.token)));
+            self.front.close_where(|session| session.is_proxied);
             return self.reroute_messages();
         }
         let version = routes.version;
@@ -31,28 +30,28 @@ impl Node {
         if let Some(former) = &mut former {
             sharding.failures = std::mem::take(&mut former.failures);
         }
-        let former = former.as_deref().map(|former| &former.slots);
-        let has_changed = former != Some(&sharding.slots);
+        let former = former.as_deref().map(|former| former.slots());
+        let has_changed = former != Some(sharding.slots());
         if has_changed {
-            info!(version, slots = %sharding.slots, "slots of this shard");
-            self.pubsub.kept.follow_slots(&sharding.slots, former, self.tick);
+            info!(version, slots = %sharding.slots(), "slots of this shard");
+            self.front.pubsub.kept.follow_slots(sharding.slots(), former, self.env.tick);
         }
-        keys.serve_slots(Some(sharding.slots.clone()));
+        keys.serve_slots(Some(sharding.slots().clone()));
         self.sharding = Some(sharding);
         self.close_plain_clients();
         self.reroute_messages();
         self.refresh_standing();
-        self.hold_fenced();
+        self.moves.hold_fenced(self.sharding.as_deref_mut());
         if has_changed {
             self.let_slots_go(keys);
-            self.holds.owes_slots = is_master;
+            self.env.holds.owes_slots = is_master;
             self.record_slots(keys);
         }
     }
 
     /// Writes down which slots the shard has from now on, if that is due, and as soon as anything may be written.
     pub(crate) fn record_slots(&mut self, keys: &mut Keyspace) {
-        if !std::mem::take(&mut self.holds.owes_slots) {
+        if !std::mem::take(&mut self.env.holds.owes_slots) {
             return;
         }
         let Some(sharding) = &self.sharding else { return };
@@ -61,9 +60,9 @@ impl Node {
             return;
         }
         if self.may_mark(keys, monotonic_clock()) {
-            keys.mark_slots(sharding.routes.version, &sharding.slots);
+            keys.mark_slots(sharding.routes().version, sharding.slots());
         } else {
-            self.holds.owes_slots = true;
+            self.env.holds.owes_slots = true;
         }
     }
 
@@ -82,31 +81,18 @@ impl Node {
 
     /// Ends what clients have begun in slots that are not this shard's.
     fn let_slots_go(&mut self, keys: &mut Keyspace) {
-        self.redirect_blocked(|sharding, slot| !sharding.slots.contains(slot));
         let Some(sharding) = &self.sharding else { return };
-        let is_foreign = |name: &[u8]| !sharding.slots.contains(Slot::of(name));
+        sharding.redirect_blocked(&mut self.front, |slot| !sharding.slots().contains(slot));
+        let is_foreign = |name: &[u8]| !sharding.slots().contains(Slot::of(name));
         // Another shard may change them unseen.
-        for watched in self.clients.iter().flat_map(|session| &session.watched) {
+        for watched in self.front.clients.iter().flat_map(|session| &session.watched) {
             if is_foreign(&watched.key) {
                 keys.interest.touched(watched.db, &watched.key);
             }
         }
         // What clients hold copies of is not known by slot.
         keys.interest.flushed();
-        let channels = self.pubsub.shard_channels_where(is_foreign);
-        self.end_shard_channels(&channels);
-    }
-
-    /// Ends the waits for keys in slots that `is_gone` names: those clients hear where to ask instead.
-    pub(crate) fn redirect_blocked(&mut self, is_gone: impl Fn(&Sharding, Slot) -> bool) {
-        let Some(sharding) = &self.sharding else { return };
-        for session in self.clients.iter() {
-            let keys = session.blocked.iter().flat_map(|blocked| &blocked.on.keys);
-            let slot = keys.map(|key| Slot::of(key)).find(|slot| is_gone(sharding, *slot));
-            if let Some(slot) = slot {
-                let error = Some(sharding.redirect(slot));
-                self.requests.push(Request::Unblock { token: session.token, error });
-            }
-        }
+        let channels = self.front.pubsub.shard_channels_where(is_foreign);
+        self.front.end_shard_channels(&channels);
     }
 }

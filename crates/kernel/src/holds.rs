@@ -1,0 +1,84 @@
+//! Holds: reasons for which commands wait, without an error, until the hold ends.
+
+use base::{Tick, UnixMs};
+
+/// Why commands wait: they are held without error until released or timed out.
+#[derive(Clone, Debug, Default)]
+pub struct Holds {
+    /// The switchover fence; holds writes. A lease that was granted before it must run out within it, and leases
+    /// know no steps of the wall clock.
+    pub fence_until: Option<Tick>,
+    /// CLIENT PAUSE.
+    pub pause: Option<Pause>,
+    /// The node waits for its replicas before it ends; holds writes.
+    pub is_departing: bool,
+    /// FAILOVER; holds writes.
+    pub is_failing_over: bool,
+    /// Which slots the shard has from now on is not in the log yet; holds writes, which would be before it there.
+    pub(crate) owes_slots: bool,
+    /// A cut is being drawn through the logs of all shards; holds writes.
+    pub(crate) cut_until: Option<Tick>,
+}
+
+/// CLIENT PAUSE.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Pause {
+    pub until: UnixMs,
+    /// `ALL`; else only commands that may write.
+    pub is_all: bool,
+}
+
+impl Holds {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.fence_until.is_none()
+            && self.pause.is_none()
+            && !self.is_departing
+            && !self.is_failing_over
+            && !self.owes_slots
+            && self.cut_until.is_none()
+    }
+
+    /// Whether commands that may write wait. Nothing then changes the data: no expiry, no eviction.
+    pub fn hold_writes(&self) -> bool {
+        !self.is_empty()
+    }
+
+    pub(crate) fn hold_all(&self) -> bool {
+        self.pause.is_some_and(|pause| pause.is_all)
+    }
+
+    /// Whether somebody elsewhere counts on it that the log does not grow: what would be written for clients that wait for a key
+    /// (BLPOP) must wait as well.
+    pub(crate) fn hold_log(&self) -> bool {
+        self.fence_until.is_some() || self.cut_until.is_some()
+    }
+
+    /// When the first of those ends that must end in time.
+    pub(crate) fn earliest_end(&self) -> Option<Tick> {
+        self.fence_until.into_iter().chain(self.cut_until).min()
+    }
+
+    /// Drops what has timed out.
+    pub(crate) fn expire(&mut self, now: UnixMs, tick: Tick) {
+        self.fence_until = self.fence_until.filter(|until| *until > tick);
+        self.cut_until = self.cut_until.filter(|until| *until > tick);
+        self.pause = self.pause.filter(|pause| pause.until > now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_of_the_wall_clock_does_not_end_a_fence() {
+        let fence_until = Some(Tick(0).plus_ms(5_000));
+        let until = UnixMs(1_000_000);
+        let pause = Some(Pause { until, is_all: true });
+        let mut holds = Holds { fence_until, pause, ..Holds::default() };
+        holds.expire(UnixMs(2_000_000), Tick(0).plus_ms(4_999));
+        assert!(holds.hold_writes() && !holds.hold_all(), "the pause is over, the fence is not");
+        holds.expire(UnixMs(0), Tick(0).plus_ms(5_000));
+        assert!(holds.is_empty());
+    }
+}

@@ -1,0 +1,146 @@
+//! A master's part in cuts (`crate::cuts`): the master of the first shard draws one cut a second, and the other masters answer.
+
+use base::NodeId;
+use net::Token;
+use replication::bus::{Answers, Questions};
+use wire::resp::reply::ErrorReply;
+use wire::resp::response::Response;
+
+use crate::clock::monotonic_clock;
+use crate::cuts::{Act, Heard, Ready};
+use crate::keyspace::Keyspace;
+use crate::node::Node;
+use crate::sharding::Sharding;
+
+const NO_LINK: ErrorReply = ErrorReply::new("ERR this node has a newer link, or none");
+const OTHER_SLOTS: ErrorReply =
+    ErrorReply::new("STALE the shard of this node has other slots by its routes");
+const BUSY: ErrorReply = ErrorReply::new("BUSY this node cannot write a mark at the moment");
+const OVERTAKEN: ErrorReply = ErrorReply::new("STALE the log has a newer cut");
+
+impl Node {
+    /// What this master says of itself when a cut is to be drawn; `None`: it can take no part.
+    pub(crate) fn ready_for_cut(&self, keys: &Keyspace) -> Option<Ready> {
+        let is_settled = self.sharding.as_ref().is_some_and(|it| !it.is_handing_over());
+        let is_leading = self.replication.as_ref().is_some_and(|role| role.is_master());
+        // A script that runs is in the middle of its group.
+        let is_free = self.scripts.running.is_none() && self.may_mark(keys, monotonic_clock());
+        let cut = keys.newest_cut();
+        let has_written = keys.newest_op() != cut.op;
+        let ready = Ready { now: keys.now(), newest: cut.number, has_written };
+        (is_settled && is_leading && is_free).then_some(ready)
+    }
+
+    /// `POLLUX READY`, and the question before `POLLUX HOLD`: `slots` are those of this shard as the one who asks knows them.
+    pub(crate) fn check_cut(
+        &self,
+        keys: &Keyspace,
+        (node, token): (NodeId, Token),
+        slots: &[u8],
+    ) -> Result<Ready, ErrorReply> {
+        if !self.is_source(node, token) {
+            return Err(NO_LINK);
+        }
+        let is_same = |sharding: &Sharding| sharding.slots().to_string().as_bytes() == slots;
+        if !self.sharding.as_deref().is_some_and(is_same) {
+            return Err(OTHER_SLOTS);
+        }
+        self.ready_for_cut(keys).ok_or(BUSY)
+    }
+
+    /// `POLLUX HOLD`: marks the cut in the log, and has everything wait that would write behind the mark.
+    pub(crate) fn hold_for_cut(
+        &mut self,
+        keys: &mut Keyspace,
+        number: u64,
+    ) -> Result<(), ErrorReply> {
+        if !keys.mark_cut(number) {
+            return Err(OVERTAKEN);
+        }
+        self.env.holds.cut_until = keys.newest_cut().held_until();
+        Ok(())
+    }
+
+    /// `POLLUX RELEASE`: the cut is drawn, or given up.
+    pub(crate) fn release_cut(&mut self, keys: &Keyspace, number: u64) {
+        if keys.newest_cut().number == number {
+            self.env.holds.cut_until = None;
+        }
+    }
+
+    /// Advances the current cut, if this node is the master of the first shard. Called in every turn.
+    pub(crate) fn draw_cut(&mut self, keys: &mut Keyspace) {
+        let is_first = self.sharding.as_ref().is_some_and(|sharding| sharding.is_first());
+        let is_master = self.replication.as_ref().is_some_and(|role| role.is_master());
+        if !is_first || !is_master {
+            return;
+        }
+        let heard = if self.cuts.is_waiting() { hear(self) } else { Heard::Nothing };
+        // Read after the answers: see `Drawer::step`.
+        let now = monotonic_clock();
+        if self.cuts.is_idle(now) {
+            return;
+        }
+        let own = self.ready_for_cut(keys);
+        match self.cuts.step(now, heard, own) {
+            Act::Nothing => {}
+            Act::Ask => ask(self, |slots| vec![b"READY".to_vec(), slots]),
+            Act::Hold(number) => {
+                let number = number.to_string().into_bytes();
+                ask(self, |slots| vec![b"HOLD".to_vec(), number.clone(), slots]);
+            }
+            Act::Write(number) => {
+                keys.mark_cut(number);
+                release(self, number);
+            }
+            Act::Release(number) => {
+                tracing::debug!(number, "a cut was given up");
+                release(self, number);
+            }
+        }
+    }
+}
+
+/// Asks all other masters, each with the slots that it should have. Whom the routes do not know cannot answer.
+fn ask(node: &mut Node, words: impl Fn(Vec<u8>) -> Vec<Vec<u8>>) {
+    let partners = node.sharding.as_ref().and_then(|sharding| sharding.partners());
+    let questions: Questions = partners
+        .into_iter()
+        .flatten()
+        .map(|partner| (partner.node, words(partner.slots.into_bytes())))
+        .collect();
+    if !questions.is_empty() {
+        node.ask_nodes(questions);
+    }
+}
+
+fn release(node: &mut Node, number: u64) {
+    let number = number.to_string().into_bytes();
+    // Nobody waits for the answers.
+    ask(node, |_| vec![b"RELEASE".to_vec(), number.clone()]);
+}
+
+/// What the other masters have answered.
+fn hear(node: &Node) -> Heard {
+    let answers = match node.take_answers() {
+        None => return Heard::Nothing,
+        Some(Answers::Missing) => return Heard::Missing,
+        Some(Answers::All(answers)) => answers,
+    };
+    if answers.iter().all(|answer| matches!(answer, Response::Simple(_))) {
+        return Heard::Held;
+    }
+    answers.iter().map(ready).collect::<Option<Vec<Ready>>>().map_or(Heard::Missing, Heard::Ready)
+}
+
+/// `time`, `newest cut`, `1` if something was written since.
+fn ready(answer: &Response) -> Option<Ready> {
+    let Response::Array(parts) = answer else { return None };
+    let number = |part: &Response| match part {
+        Response::Integer(number) => u64::try_from(*number).ok(),
+        _ => None,
+    };
+    let numbers: Vec<u64> = parts.iter().map(number).collect::<Option<_>>()?;
+    let [now, newest, has_written] = numbers[..] else { return None };
+    Some(Ready { now: base::UnixMs(now), newest, has_written: has_written > 0 })
+}

@@ -1,0 +1,18 @@
+//! The parts of a node that replication, moves of slots and links to Redis act on.
+
+use crate::environment::Environment;
+use crate::frontend::Frontend;
+use crate::keyspace::Keyspace;
+use crate::persist::checkpoint::Checkpointer;
+use crate::sharding::Sharding;
+
+/// The lower parts of a node, borrowed for a part above them. `Node::split` makes one.
+#[derive(Debug)]
+pub(crate) struct Surroundings<'a> {
+    pub(crate) env: &'a mut Environment,
+    pub(crate) front: &'a mut Frontend,
+    pub(crate) keys: &'a mut Keyspace,
+    pub(crate) checkpointer: &'a mut Checkpointer,
+    /// `None`: the instance has one shard.
+    pub(crate) sharding: Option<&'a mut Sharding>,
+}

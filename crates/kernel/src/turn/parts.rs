@@ -1,0 +1,137 @@
+//! The executor gives each part of the node its share of a turn, and then resumes the clients that the part has released.
+
+use binlog::OpenError;
+use net::Token;
+
+use super::Executor;
+use crate::clock::monotonic_clock;
+use crate::execute::Stage;
+use crate::interop::source::serve;
+use crate::stop::TimeoutReply;
+use crate::tracking::Current;
+
+impl Executor {
+    /// Advances the node's role in its cluster.
+    pub(super) fn replicate(&mut self) {
+        if self.node.replication.is_none() {
+            return;
+        }
+        let (parts, mut around) = self.node.split(&mut self.keys);
+        parts.replication.expect("checked above").poll(&mut around);
+        self.node.refresh_standing();
+        self.stage(|stage| stage.carry_out_requests());
+    }
+
+    /// Answers the clients whose WAIT is over because enough nodes have their writes.
+    pub(super) fn answer_waiting(&mut self) {
+        if self.node.front.blocking.quorums().is_empty() {
+            return;
+        }
+        let node = &self.node;
+        let is_over = |token: &Token| {
+            let blocked =
+                node.front.clients.get(*token).and_then(|session| session.blocked.as_ref());
+            let Some(TimeoutReply::Reached(quorum)) = blocked.map(|blocked| blocked.on.on_timeout)
+            else {
+                return false;
+            };
+            quorum.is_met(quorum.reached(node, &self.keys))
+        };
+        let over: Vec<Token> =
+            self.node.front.blocking.quorums().iter().copied().filter(is_over).collect();
+        for token in over {
+            self.stage(|stage| stage.end_wait(token, None));
+        }
+    }
+
+    /// Closes every client without its pending replies if the lease has run out: reads may be outdated, and writes may be lost.
+    pub(super) fn silence_if_run_out(&mut self) {
+        let Some(replication) = &self.node.replication else { return };
+        if replication.is_run_out(monotonic_clock()) {
+            self.node.front.close_clients();
+            self.stage(|stage| stage.carry_out_requests());
+        }
+    }
+
+    /// Advances the moves of slots.
+    pub(super) fn move_slots(&mut self) {
+        if self.node.moves.is_idle() {
+            return;
+        }
+        let (parts, around) = self.node.split(&mut self.keys);
+        if parts.moves.poll(around, parts.replication.as_deref()) {
+            // The fence has also held the clients that wait for a key.
+            for db in 0..self.keys.databases() {
+                self.keys.interest.arrived_all(db);
+            }
+            self.release_held_for_keys();
+        }
+    }
+
+    /// Sends to the replicas of Redis. This is the last step of a turn.
+    pub(super) fn serve_replicas(&mut self) {
+        let node = &mut self.node;
+        if node.front.source.is_empty() && !self.keys.stream().is_open() {
+            return;
+        }
+        let is_leaving = node.follower.failover.is_some() || node.departure.is_waiting();
+        let (parts, mut around) = node.split(&mut self.keys);
+        serve::serve_replicas(&mut around, parts.replication.is_some(), is_leaving);
+        for token in self.node.front.source.tokens().collect::<Vec<Token>>() {
+            self.bound_output(token);
+        }
+        self.node.env.counters.repl_bytes_out += self.node.front.net.take_sent().bytes;
+    }
+
+    /// Follows the master of Redis of a standalone node. An error means that this process has lost its log.
+    pub(crate) fn follow_redis(&mut self) -> Result<(), OpenError> {
+        if self.node.follower.sink.is_none() && self.node.follower.failover.is_none() {
+            return Ok(());
+        }
+        let (parts, mut around) = self.node.split(&mut self.keys);
+        parts.follower.poll(&mut around)
+    }
+
+    /// Follows the server whose data the instance takes over. An error means that this process has lost its log.
+    pub(crate) fn adopt(&mut self) -> Result<(), OpenError> {
+        if self.node.follower.sink.is_none() && self.node.follower.adoption.is_none() {
+            return Ok(());
+        }
+        let (parts, mut around) = self.node.split(&mut self.keys);
+        parts.follower.adopt(&mut around, parts.replication)
+    }
+
+    /// Ends the MIGRATE commands whose threads are done, unless nothing may change now.
+    pub(super) fn end_migrations(&mut self) {
+        if !self.node.front.migrations.is_empty() && !self.node.is_still(monotonic_clock()) {
+            for token in self.node.front.migrations.poll() {
+                self.stage(|stage| stage.end_migration(token));
+            }
+        }
+        if std::mem::take(&mut self.node.front.migrations.has_ended) {
+            self.release_held_for_keys();
+            if std::mem::take(&mut self.node.front.migrations.has_postponed) {
+                // They are served at the end of the turn.
+                for db in 0..self.keys.databases() {
+                    self.keys.interest.arrived_all(db);
+                }
+            }
+        }
+    }
+}
+
+impl Stage<'_> {
+    fn end_migration(&mut self, token: Token) {
+        let session = self.node.front.clients.get(token);
+        if session.is_some_and(|session| session.blocked.is_some()) {
+            self.rerun(token);
+        }
+        // The client is gone, or may not run the command any more.
+        let Some((db, outcome)) = self.node.front.migrations.take_outcome(token) else { return };
+        self.keys.begin_command();
+        self.keys.select(db);
+        outcome.apply(self.keys);
+        self.keys.end_command();
+        self.tell_news(Current::nobody());
+    }
+}
