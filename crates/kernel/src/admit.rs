@@ -66,9 +66,9 @@ pub(crate) const NO_MODULES: ErrorReply = ErrorReply::new(
 pub(crate) const NOT_IN_TRANSACTION: ErrorReply =
     ErrorReply::new("ERR Command not allowed inside a transaction");
 
-/// What the node says to every command alike.
+/// The state of the node that decides whether a command may run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct House<'a> {
+pub(crate) struct AdmissionContext<'a> {
     pub(crate) holds: &'a Holds,
     /// What this node's own master says waits like the rest: CLIENT PAUSE stops a replica of Redis, too.
     pub(crate) holds_master: bool,
@@ -94,7 +94,7 @@ pub(crate) struct House<'a> {
     pub(crate) scripts: &'a Scripts,
 }
 
-impl House<'_> {
+impl AdmissionContext<'_> {
     #[inline]
     pub(crate) fn admit(
         &self,

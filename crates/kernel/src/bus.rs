@@ -36,7 +36,7 @@ use wire::resp::reply::ErrorReply;
 
 use crate::client::{Counted, Session};
 use crate::frontend::Request;
-use crate::handler::NodeTurn;
+use crate::handler::NodeContext;
 use crate::node::Node;
 use crate::pubsub::Scope;
 use crate::sharding::Sharding;
@@ -240,7 +240,7 @@ impl Node {
     }
 }
 
-impl NodeTurn<'_> {
+impl NodeContext<'_> {
     /// Sends `message` to everybody who listens, at other nodes too; returns the number of deliveries at this one.
     pub(crate) fn publish(&mut self, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
         self.tell_news();
@@ -249,13 +249,13 @@ impl NodeTurn<'_> {
             Scope::ShardChannel => Audience::Everybody,
         };
         let (current, Node { env, front, .. }) =
-            (Current::running(self.turn.session), &mut *self.node);
+            (Current::running(self.command.session), &mut *self.node);
         front.publish(env, current, scope, channel, message, audience)
     }
 
     /// Has a direct client wait with its subscription until the other nodes know of it.
     pub(crate) fn await_nodes(&mut self) -> CmdResult {
-        let session = &*self.turn.session;
+        let session = &*self.command.session;
         if self.node.sharding.is_none() || session.is_proxied {
             return Ok(());
         }

@@ -112,13 +112,13 @@ enum Stage {
 
 /// The master of the first shard, as the one who draws cuts.
 #[derive(Debug, Default)]
-pub(crate) struct Drawer {
+pub(crate) struct CutCoordinator {
     stage: Stage,
     /// The next cut is not begun before.
     next_at: Tick,
 }
 
-impl Drawer {
+impl CutCoordinator {
     /// Whether others have been asked, and it matters what they say.
     pub(crate) fn is_waiting(&self) -> bool {
         self.stage != Stage::Idle

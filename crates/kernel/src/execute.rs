@@ -12,11 +12,13 @@ use catalog::{CommandSpec, Flag};
 use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use crate::admit::{Admission, House};
+use crate::admit::{Admission, AdmissionContext};
 use crate::client::{Blocked, ReplyMode, Session};
 use crate::clock::monotonic_clock;
 use crate::command::table::{self, Resolved};
-use crate::command::{Args, CmdResult, Handler, NodeTurn, Queued, Stop, Turn, internal};
+use crate::command::{
+    Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop, internal,
+};
 use crate::eviction::Room;
 use crate::frontend::Request;
 use crate::input::Input;
@@ -56,7 +58,7 @@ pub(crate) enum After {
 
 /// What a command runs against: everything that the executor owns, but its queues.
 #[derive(Debug)]
-pub(crate) struct Stage<'a> {
+pub(crate) struct ExecutionContext<'a> {
     pub(crate) node: &'a mut Node,
     pub(crate) keys: &'a mut Keyspace,
     /// Where commands of the kind Node write, as they may reach all outputs.
@@ -65,7 +67,7 @@ pub(crate) struct Stage<'a> {
     pub(crate) later: &'a mut [Input],
 }
 
-impl Stage<'_> {
+impl ExecutionContext<'_> {
     /// Executes, queues, parks, refuses or holds one command of a client. `slot`: that of its first key, if it is known already.
     #[inline]
     pub(crate) fn perform(
@@ -95,7 +97,7 @@ impl Stage<'_> {
         // In the middle of a script's group no key may go.
         let is_full = !self.is_aside() && self.make_room() == Room::None;
         self.node.is_full = is_full;
-        let house = House {
+        let admission = AdmissionContext {
             scripts: &self.node.scripts,
             migrations: &self.node.front.migrations,
             holds: &self.node.env.holds,
@@ -116,7 +118,7 @@ impl Stage<'_> {
         if session.is_replica() && !matches!(spec.name, "replconf" | "psync" | "sync") {
             return self.dismiss_replica(token, spec);
         }
-        match house.admit(spec, args, session, self.keys) {
+        match admission.admit(spec, args, session, self.keys) {
             Admission::Run => self.run(token, spec, handler, args),
             Admission::Hold => After::Held,
             Admission::HoldForKey => After::HeldForKey,
@@ -368,7 +370,7 @@ impl Stage<'_> {
     fn call_data(
         &mut self,
         token: Token,
-        run: fn(&mut Turn<'_>, &Args<'_>) -> CmdResult,
+        run: fn(&mut CommandContext<'_>, &Args<'_>) -> CmdResult,
         args: &Args<'_>,
     ) -> CmdResult {
         let session = self.node.front.clients.get_mut(token).expect("looked up by the caller");
@@ -383,8 +385,8 @@ impl Stage<'_> {
         let before = buffer.len();
         self.keys.serve(session);
         let reply = ReplyWriter::new(buffer, session.protocol);
-        let mut turn = Turn { keys: self.keys, reply, session };
-        let result = run(&mut turn, args);
+        let mut command = CommandContext { keys: self.keys, reply, session };
+        let result = run(&mut command, args);
         self.node.top_keys.replied = buffer.len().saturating_sub(before);
         if result.is_err() || session.reply_mode != ReplyMode::On {
             buffer.truncate(before);
@@ -398,7 +400,7 @@ impl Stage<'_> {
     fn call_node(
         &mut self,
         token: Token,
-        run: fn(&mut NodeTurn<'_>, &Args<'_>) -> CmdResult,
+        run: fn(&mut NodeContext<'_>, &Args<'_>) -> CmdResult,
         args: &Args<'_>,
     ) -> CmdResult {
         let mut session =
@@ -407,8 +409,8 @@ impl Stage<'_> {
         self.scratch.clear();
         self.keys.serve(&session);
         let reply = ReplyWriter::new(self.scratch, session.protocol);
-        let turn = Turn { keys: self.keys, reply, session: &mut session };
-        let result = run(&mut NodeTurn { turn, node: self.node, later: self.later }, args);
+        let command = CommandContext { keys: self.keys, reply, session: &mut session };
+        let result = run(&mut NodeContext { command, node: self.node, later: self.later }, args);
         self.node.top_keys.replied = self.scratch.len();
         if result.is_ok() && session.reply_mode == ReplyMode::On {
             if let Some(output) = self.node.front.net.output(token) {

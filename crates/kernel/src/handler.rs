@@ -15,9 +15,9 @@ use crate::tracking::Current;
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
     /// Reads and changes keys, nothing else.
-    Data(fn(&mut Turn<'_>, &Args<'_>) -> CmdResult),
+    Data(fn(&mut CommandContext<'_>, &Args<'_>) -> CmdResult),
     /// Needs the node: clients, configuration, pub/sub, replication.
-    Node(fn(&mut NodeTurn<'_>, &Args<'_>) -> CmdResult),
+    Node(fn(&mut NodeContext<'_>, &Args<'_>) -> CmdResult),
 }
 
 /// What one command file binds: `("get", ...)`, `("client|list", ...)`.
@@ -26,7 +26,7 @@ pub(crate) type Binding = (&'static str, Handler);
 /// The context of a command. The fields are separate so that a value can be borrowed from
 /// `keys` while it is written to `reply`.
 #[derive(Debug)]
-pub struct Turn<'a> {
+pub struct CommandContext<'a> {
     pub keys: &'a mut Keyspace,
     pub reply: ReplyWriter<'a>,
     pub session: &'a mut Session,
@@ -34,31 +34,31 @@ pub struct Turn<'a> {
 
 /// The context of a command that needs the node.
 #[derive(Debug)]
-pub struct NodeTurn<'a> {
-    pub turn: Turn<'a>,
+pub struct NodeContext<'a> {
+    pub command: CommandContext<'a>,
     pub node: &'a mut Node,
     /// What other clients have sent, and is parsed already: for a command that lasts, as others are served meanwhile.
     pub(crate) later: &'a mut [Input],
 }
 
-impl NodeTurn<'_> {
+impl NodeContext<'_> {
     /// Every client, the running one included.
     pub fn sessions(&self) -> impl Iterator<Item = &Session> {
-        self.node.front.clients.iter().chain([&*self.turn.session])
+        self.node.front.clients.iter().chain([&*self.command.session])
     }
 
     /// Whether clients may not write because this node follows another one.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.turn.keys.is_replica() && self.node.env.config.settings().replica_read_only
+        self.command.keys.is_replica() && self.node.env.config.settings().replica_read_only
     }
 
     /// Notifies other clients of the changes that the running command has made so far.
     pub(crate) fn tell_news(&mut self) {
-        if self.turn.keys.has_news() {
+        if self.command.keys.has_news() {
             self.node.front.tell_news(
                 &mut self.node.env,
-                Current::running(self.turn.session),
-                self.turn.keys,
+                Current::running(self.command.session),
+                self.command.keys,
             );
         }
     }
@@ -66,13 +66,13 @@ impl NodeTurn<'_> {
     /// Shows a command inside a transaction to the clients that monitor.
     #[inline]
     pub(crate) fn show(&mut self, when: Shown, spec: &CommandSpec, args: &Args<'_>) {
-        self.node.front.show_command(&mut self.node.env, when, self.turn.session, spec, args);
+        self.node.front.show_command(&mut self.node.env, when, self.command.session, spec, args);
     }
 
     /// Remembers the keys that a command inside a transaction or script has just read.
     pub(crate) fn remember_read(&mut self, spec: &CommandSpec, args: &Args<'_>) {
         if self.node.front.tracking.is_on() && spec.has(Flag::Readonly) {
-            self.node.front.tracking.remember(self.turn.session, spec, args);
+            self.node.front.tracking.remember(self.command.session, spec, args);
         }
     }
 }

@@ -23,7 +23,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::client::Session;
 use crate::frontend::Request;
-use crate::handler::NodeTurn;
+use crate::handler::NodeContext;
 use crate::node::Node;
 use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 
@@ -155,21 +155,21 @@ fn is_waiting(session: Option<&Session>, number: u64) -> bool {
 ///
 /// Inside MULTI the caller has made the change on this node, and [`end_transaction`] asks for it.
 pub(crate) fn ask_for(
-    cx: &mut NodeTurn<'_>,
+    cx: &mut NodeContext<'_>,
     wish: ChangeRequest,
     reply: TimeoutReply,
 ) -> CmdResult {
-    if !cx.turn.session.runs_transaction {
+    if !cx.command.session.runs_transaction {
         return Err(Stop::Block(wait_for(cx, wish, Some(reply))));
     }
-    let begin = cx.turn.reply.buffer().len();
+    let begin = cx.command.reply.buffer().len();
     match reply {
-        TimeoutReply::Count(count) => cx.turn.reply.count(count),
-        _ => cx.turn.reply.ok(),
+        TimeoutReply::Count(count) => cx.command.reply.count(count),
+        _ => cx.command.reply.ok(),
     }
     let instance = cx.node.instance.as_mut().expect("only the node of an instance asks");
     let (all, changes) = instance.gathered.get_or_insert_default();
-    changes.push(begin..cx.turn.reply.buffer().len());
+    changes.push(begin..cx.command.reply.buffer().len());
     for (name, value) in wish.set {
         // The later value counts, however the parameter is spelled.
         all.set.retain(|earlier, _| known_name(earlier) != known_name(&name));
@@ -181,12 +181,12 @@ pub(crate) fn ask_for(
 }
 
 /// EXEC has run its commands, and its reply begins at `begin`. If they have changed settings, the reply waits for the config servers.
-pub(crate) fn end_transaction(cx: &mut NodeTurn<'_>, begin: usize) -> CmdResult {
+pub(crate) fn end_transaction(cx: &mut NodeContext<'_>, begin: usize) -> CmdResult {
     let gathered = cx.node.instance.as_mut().and_then(|instance| instance.gathered.take());
     let Some((wish, changes)) = gathered else { return Ok(()) };
     let held = HeldReply {
-        client: cx.turn.session.token,
-        bytes: cx.turn.reply.buffer().split_off(begin),
+        client: cx.command.session.token,
+        bytes: cx.command.reply.buffer().split_off(begin),
         changes: changes.iter().map(|change| change.start - begin..change.end - begin).collect(),
         outcome: None,
     };
@@ -196,8 +196,8 @@ pub(crate) fn end_transaction(cx: &mut NodeTurn<'_>, begin: usize) -> CmdResult 
     Err(Stop::Block(on))
 }
 
-fn wait_for(cx: &mut NodeTurn<'_>, wish: ChangeRequest, reply: Option<TimeoutReply>) -> BlockOn {
-    let client = cx.turn.session.token;
+fn wait_for(cx: &mut NodeContext<'_>, wish: ChangeRequest, reply: Option<TimeoutReply>) -> BlockOn {
+    let client = cx.command.session.token;
     let clients = &cx.node.front.clients;
     let instance = cx.node.instance.as_mut().expect("only the node of an instance asks");
     instance.wishes_made += 1;
@@ -218,8 +218,8 @@ fn wait_for(cx: &mut NodeTurn<'_>, wish: ChangeRequest, reply: Option<TimeoutRep
 }
 
 /// Who wants a change, for the history of the instance.
-pub(crate) fn asker(cx: &NodeTurn<'_>, command: &str) -> String {
-    let session = &cx.turn.session;
+pub(crate) fn asker(cx: &NodeContext<'_>, command: &str) -> String {
+    let session = &cx.command.session;
     let user = String::from_utf8_lossy(session.user.name());
     format!("{command} of {user} at {}", session.speaker())
 }

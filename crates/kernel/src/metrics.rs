@@ -14,7 +14,7 @@ use store::memory;
 
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::eviction;
-use crate::handler::NodeTurn;
+use crate::handler::NodeContext;
 use crate::node::Node;
 use crate::replicate::Replication;
 
@@ -49,7 +49,7 @@ impl Node {
 }
 
 /// All that the node knows now.
-pub(crate) fn figures(cx: &mut NodeTurn<'_>) -> Figures {
+pub(crate) fn figures(cx: &mut NodeContext<'_>) -> Figures {
     cx.node.count_sent();
     let mut figures = Figures::default();
     for ((name, value), taken) in resettable(cx).into_iter().zip(cx.node.metrics.taken) {
@@ -65,17 +65,17 @@ pub(crate) fn figures(cx: &mut NodeTurn<'_>) -> Figures {
 }
 
 /// CONFIG RESETSTAT: what INFO shows counts from 0 again, and what is told here goes on.
-pub(crate) fn reset_counters(cx: &mut NodeTurn<'_>) {
+pub(crate) fn reset_counters(cx: &mut NodeContext<'_>) {
     let before = resettable(cx);
     cx.node.env.counters.reset();
-    cx.turn.keys.reset_tally();
+    cx.command.keys.reset_tally();
     let after = resettable(cx);
     let taken = before.iter().zip(&after).map(|((_, before), (_, after))| before - after);
     cx.node.metrics.taken.iter_mut().zip(taken).for_each(|(sum, taken)| *sum += taken);
 }
 
-fn resettable(cx: &NodeTurn<'_>) -> [Figure; RESETTABLE] {
-    let (stats, tally) = (&cx.node.env.counters, cx.turn.keys.tally());
+fn resettable(cx: &NodeContext<'_>) -> [Figure; RESETTABLE] {
+    let (stats, tally) = (&cx.node.env.counters, cx.command.keys.tally());
     let [read, write, other] = stats.calls_by_class();
     [
         (Class::Read.commands(), read),
@@ -99,21 +99,21 @@ fn resettable(cx: &NodeTurn<'_>) -> [Figure; RESETTABLE] {
 }
 
 /// Counters that nothing sets back.
-fn lasting(cx: &NodeTurn<'_>) -> [Figure; 5] {
+fn lasting(cx: &NodeContext<'_>) -> [Figure; 5] {
     let node = &*cx.node;
     let lived = monotonic_clock().0.saturating_sub(node.metrics.began.0);
     [
         ("slow_commands", node.env.slowlog.total()),
         ("authentication_failures", node.front.acl.log.denials().auth),
-        ("ops", cx.turn.keys.logged_ops()),
+        ("ops", cx.command.keys.logged_ops()),
         ("executor_busy_us", lived.saturating_sub(node.env.counters.waited_ns) / 1000),
         ("executor_idle_us", node.env.counters.waited_ns / 1000),
     ]
 }
 
 /// What is so now.
-fn present(cx: &NodeTurn<'_>) -> [Figure; 13] {
-    let (node, keys) = (&*cx.node, &*cx.turn.keys);
+fn present(cx: &NodeContext<'_>) -> [Figure; 13] {
+    let (node, keys) = (&*cx.node, &*cx.command.keys);
     let (clients, store) = (&node.front.clients, keys.store());
     let volatile: usize = (0..store.databases()).map(|db| store.db(db).volatile_len()).sum();
     let replication = node.replication.as_deref();

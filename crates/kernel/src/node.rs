@@ -23,7 +23,7 @@ use tracing::warn;
 use crate::access::is_client;
 use crate::bus::MessageBus;
 use crate::clock::monotonic_clock;
-use crate::cuts::Drawer;
+use crate::cuts::CutCoordinator;
 use crate::defrag::Defrag;
 use crate::departure::Departure;
 use crate::environment::Environment;
@@ -66,7 +66,7 @@ pub struct Node {
     /// Messages from and for the other nodes of an instance with several shards.
     pub(crate) bus: MessageBus,
     /// Draws cuts while this node is the master of the first shard.
-    pub(crate) cuts: Drawer,
+    pub(crate) cuts: CutCoordinator,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
     pub scripts: Scripts,
@@ -102,7 +102,7 @@ impl Node {
             moves: Moves::default(),
             follower: Follower::default(),
             bus: MessageBus::default(),
-            cuts: Drawer::default(),
+            cuts: CutCoordinator::default(),
             instance: None,
             scripts: Scripts::default(),
             departure: Departure::default(),

@@ -31,7 +31,7 @@ use crate::clock::{awake_clock, monotonic_clock};
 use crate::command::table::Resolved;
 use crate::config::Config;
 use crate::eviction;
-use crate::execute::{After, Stage};
+use crate::execute::{After, ExecutionContext};
 use crate::expiry::ExpiryCycle;
 use crate::housekeep::Housekeeper;
 use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
@@ -345,7 +345,7 @@ impl Executor {
         let Some((parser, session)) = self.node.front.clients.parts(token) else { return };
         if session.blocked.is_some() || session.close_after_reply {
             if session.may_be_cut_short() && self.node.front.net.input_length(token) > 0 {
-                return self.stage(|stage| stage.end_wait(token, None));
+                return self.context().end_wait(token, None);
             }
             return self.let_go_if_ended(token);
         }
@@ -439,7 +439,7 @@ impl Executor {
         for index in requests.clone() {
             batch.prefetch(index, &self.keys);
             let Next { resolved, args, slot, end, later } = batch.request(index);
-            after = self.stage_before(later, |stage| stage.perform(token, resolved, &args, slot));
+            after = self.context_before(later).perform(token, resolved, &args, slot);
             if !matches!(after, After::Held | After::HeldForKey) {
                 batch.inputs[at].consumed = end;
                 if let Resolved::Known { spec, .. } = resolved {
@@ -512,7 +512,7 @@ impl Executor {
             }
             Rest::Broken(error) => {
                 let error = ErrorReply::from(error);
-                self.stage(|stage| stage.answer(token, |reply| reply.error(&error)));
+                self.context().answer(token, |reply| reply.error(&error));
                 if let Some(session) = self.node.front.clients.get_mut(token) {
                     session.close_after_reply = true;
                 }
@@ -636,7 +636,7 @@ impl Executor {
     fn housekeep(&mut self) {
         let now = self.node.env.now;
         for token in self.node.front.blocking.overdue(now) {
-            self.stage(|stage| stage.end_wait(token, None));
+            self.context().end_wait(token, None);
         }
         if !self.node.env.holds.is_empty() {
             self.node.env.holds.expire(now, monotonic_clock());
@@ -654,7 +654,7 @@ impl Executor {
         self.node.tend_bus();
         self.node.front.tend_access();
         if !self.node.front.requests.is_empty() {
-            self.stage(|stage| stage.carry_out_requests());
+            self.context().carry_out_requests();
         }
         self.replicate();
         self.move_slots();
@@ -682,26 +682,28 @@ impl Executor {
         }
         self.expire();
         self.node.defrag.step(&mut self.node.env, self.keys.store_mut());
-        self.stage(|stage| {
-            stage.make_room();
-            // The master's effects, or a key that went without a command, concern clients that wait.
-            stage.serve_ready();
-            stage.tell_news(Current::nobody());
-        });
+        let mut cx = self.context();
+        cx.make_room();
+        // The master's effects, or a key that went without a command, concern clients that wait.
+        cx.serve_ready();
+        cx.tell_news(Current::nobody());
     }
 
-    pub(crate) fn stage<R>(&mut self, act: impl FnOnce(&mut Stage<'_>) -> R) -> R {
-        self.stage_before(&mut [], act)
+    /// The context for work outside of a batch.
+    #[inline]
+    pub(crate) fn context(&mut self) -> ExecutionContext<'_> {
+        self.context_before(&mut [])
     }
 
-    /// What is done before the inputs `later` of the batch have had their turn.
-    fn stage_before<R>(&mut self, later: &mut [Input], act: impl FnOnce(&mut Stage<'_>) -> R) -> R {
-        act(&mut Stage {
+    /// The context for a command that runs before the inputs `later` of the batch.
+    #[inline]
+    fn context_before<'a>(&'a mut self, later: &'a mut [Input]) -> ExecutionContext<'a> {
+        ExecutionContext {
             later,
             node: &mut self.node,
             keys: &mut self.keys,
             scratch: &mut self.scratch,
-        })
+        }
     }
 }
 

@@ -588,7 +588,7 @@ fn perform(
         executor.node.front.clients.get(token).is_some(),
         "the connection of the file is held open"
     );
-    executor.stage(|stage| stage.perform(token, resolved, args, None));
+    executor.context().perform(token, resolved, args, None);
     let has_failed = executor.node.env.counters.unexpected_error_replies > failed_before;
     if has_failed && spec.name == "select" {
         let db = String::from_utf8_lossy(args.key(1)).into_owned();

@@ -9,7 +9,9 @@ use protocol::message::{ChangeRequest, ChangeUser};
 use tracing::warn;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn, wrong_form};
+use super::{
+    Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply, wrong_form,
+};
 use crate::clock::Times;
 use crate::instance::{ask_for, asker};
 use crate::users::aclfile;
@@ -45,25 +47,25 @@ fn error(text: String) -> Stop {
     Stop::Error(text.into())
 }
 
-fn whoami(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn whoami(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.bulk(cx.session.user.name());
     Ok(())
 }
 
-fn users(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn users(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let users = cx.node.front.acl.users();
-    cx.turn.reply.array(users.len());
-    users.for_each(|user| cx.turn.reply.bulk(user.name()));
+    cx.command.reply.array(users.len());
+    users.for_each(|user| cx.command.reply.bulk(user.name()));
     Ok(())
 }
 
-fn list(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.array(cx.node.front.acl.users().len());
-    cx.node.front.acl.lines().for_each(|line| cx.turn.reply.bulk(&line));
+fn list(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.command.reply.array(cx.node.front.acl.users().len());
+    cx.node.front.acl.lines().for_each(|line| cx.command.reply.bulk(&line));
     Ok(())
 }
 
-fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn setuser(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let name = args.key(2);
     if acl::has_spaces(name) {
         let text = "ERR Usernames can't contain spaces or null characters";
@@ -72,15 +74,15 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let user = cx.node.front.acl.changed_user(name, &args.from(3));
     let user = user.map_err(|refusal| error(format!("ERR {refusal}")))?;
     if !belongs_to_instance(cx) {
-        cx.node.front.replace_user(cx.turn.session, user);
+        cx.node.front.replace_user(cx.command.session, user);
     } else if cx.node.front.acl.user(name).is_none_or(|held| held.line() != user.line()) {
         let rules = args.iter_from(3).map(|rule| text(&acl::hash_password(rule)));
         let change =
             ChangeUser { name: text(name)?, rules: Some(rules.collect::<Result<_, _>>()?) };
         let by = asker(cx, "ACL SETUSER");
-        if cx.turn.session.runs_transaction {
+        if cx.command.session.runs_transaction {
             cx.node.check_wishes()?;
-            cx.node.front.replace_user(cx.turn.session, user);
+            cx.node.front.replace_user(cx.command.session, user);
         }
         return ask_for(
             cx,
@@ -88,12 +90,12 @@ fn setuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             TimeoutReply::Ok,
         );
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// Whether the config servers keep the users, for all nodes alike.
-fn belongs_to_instance(cx: &NodeTurn<'_>) -> bool {
+fn belongs_to_instance(cx: &NodeContext<'_>) -> bool {
     cx.node.instance.is_some() && cx.node.env.config.settings().aclfile.is_empty()
 }
 
@@ -103,7 +105,7 @@ fn text(bytes: &[u8]) -> Result<String, Stop> {
     })
 }
 
-fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn deluser(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.iter_from(2).any(|name| name == acl::DEFAULT_USER) {
         return Err(ErrorReply::new("ERR The 'default' user cannot be removed").into());
     }
@@ -114,10 +116,10 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         let users: Vec<ChangeUser> = known.map(change).collect::<Result<_, Stop>>()?;
         if !users.is_empty() {
             let (by, removed) = (asker(cx, "ACL DELUSER"), users.len());
-            if cx.turn.session.runs_transaction {
+            if cx.command.session.runs_transaction {
                 cx.node.check_wishes()?;
                 for user in &users {
-                    cx.node.front.remove_user(cx.turn.session, user.name.as_bytes());
+                    cx.node.front.remove_user(cx.command.session, user.name.as_bytes());
                 }
             }
             return ask_for(
@@ -127,14 +129,16 @@ fn deluser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             );
         }
     }
-    let removed =
-        args.iter_from(2).filter(|name| cx.node.front.remove_user(cx.turn.session, name)).count();
-    cx.turn.reply.count(removed);
+    let removed = args
+        .iter_from(2)
+        .filter(|name| cx.node.front.remove_user(cx.command.session, name))
+        .count();
+    cx.command.reply.count(removed);
     Ok(())
 }
 
-fn getuser(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let reply = &mut cx.turn.reply;
+fn getuser(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let reply = &mut cx.command.reply;
     let Some(user) = cx.node.front.acl.user(args.key(2)) else {
         reply.null();
         return Ok(());
@@ -173,7 +177,7 @@ fn write_selectors(reply: &mut ReplyWriter<'_>, user: &User) {
 }
 
 /// `ACL CAT [category]`
-fn cat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn cat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     match args.len() {
         2 => {
             cx.reply.array(Category::ALL.len());
@@ -194,7 +198,7 @@ fn cat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `ACL GENPASS [bits]`
-fn genpass(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn genpass(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let bits = match args.len() {
         2 => PASSWORD_BITS,
         3 => args.int(2)?,
@@ -214,7 +218,7 @@ fn genpass(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `ACL DRYRUN user command [arg ...]`
-fn dryrun(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn dryrun(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let name = |at: usize| String::from_utf8_lossy(args.key(at));
     let user = cx.node.front.acl.user(args.key(2));
     let user = user.ok_or_else(|| error(format!("ERR User '{}' not found", name(2))))?;
@@ -229,19 +233,19 @@ fn dryrun(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Err(ErrorReply::wrong_arity(spec.name).into());
     }
     match acl::check(user, spec, &inner) {
-        Ok(()) => cx.turn.reply.ok(),
-        Err(denial) => cx.turn.reply.bulk(&denial.detail(user, spec, &inner)),
+        Ok(()) => cx.command.reply.ok(),
+        Err(denial) => cx.command.reply.bulk(&denial.detail(user, spec, &inner)),
     }
     Ok(())
 }
 
 /// `ACL LOG [count | RESET]`
-fn log(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn log(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let count = match args.len() {
         2 => LOG_ENTRIES,
         3 if args.is(2, "RESET") => {
             cx.node.front.acl.log.clear();
-            cx.turn.reply.ok();
+            cx.command.reply.ok();
             return Ok(());
         }
         3 => args.int(2)?,
@@ -249,10 +253,10 @@ fn log(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     };
     let count = usize::try_from(count).unwrap_or(0);
     let entries = cx.node.front.acl.log.entries().take(count);
-    cx.turn.reply.array(entries.len());
+    cx.command.reply.array(entries.len());
     for entry in entries {
         let age_ms = cx.node.env.now.0.saturating_sub(entry.incident.at.0);
-        write_entry(&mut cx.turn.reply, entry, cx.node.env.clock.times(), age_ms);
+        write_entry(&mut cx.command.reply, entry, cx.node.env.clock.times(), age_ms);
     }
     Ok(())
 }
@@ -287,10 +291,10 @@ fn write_entry(reply: &mut ReplyWriter<'_>, entry: &LogEntry, times: Times, age_
     }
 }
 
-fn load(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn load(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     if belongs_to_instance(cx) {
         // They are those of the config servers already.
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     let settings = cx.node.env.config.settings();
@@ -299,15 +303,15 @@ fn load(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     }
     let users = aclfile::load(settings, settings.acl_pubsub_opens);
     let users = users.map_err(|problems| error(format!("ERR {problems}")))?;
-    cx.node.front.replace_all_users(cx.turn.session, users);
-    cx.turn.reply.ok();
+    cx.node.front.replace_all_users(cx.command.session, users);
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn save(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn save(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     if belongs_to_instance(cx) {
         // The config servers have them already.
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     let path = aclfile::path(cx.node.env.config.settings()).ok_or(NO_FILE)?;
@@ -318,6 +322,6 @@ fn save(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         )
         .into());
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }

@@ -20,7 +20,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use super::bounds;
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -40,7 +40,7 @@ const BAD_BIT: ErrorReply = ErrorReply::new("ERR bit is not an integer or out of
 const FIELD_BYTES_MAX: u64 = 9;
 
 /// Bytes that an offset may address.
-fn addressable_bytes(cx: &NodeTurn<'_>) -> u64 {
+fn addressable_bytes(cx: &NodeContext<'_>) -> u64 {
     let bulk_max = cx.node.env.config.settings().proto_max_bulk_len;
     bulk_max.min(store::apply::STRING_BYTES_MAX - FIELD_BYTES_MAX)
 }
@@ -72,7 +72,7 @@ fn with_bytes<R>(
     Ok(read(string.as_ref().map_or(b"".as_slice(), |string| string.text(&mut room))))
 }
 
-fn setbit(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn setbit(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let bit = offset(args.key(2), None, addressable_bytes(cx))?;
     let is_on = match parse_i64(args.key(3)) {
         Some(0) => false,
@@ -80,7 +80,7 @@ fn setbit(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         Some(_) | None => return Err(BAD_BIT.into()),
     };
     let (key, at, mask) = (args.key(1), byte_of(bit), 0x80 >> (bit & 7));
-    let keys = &mut *cx.turn.keys;
+    let keys = &mut *cx.command.keys;
     let old = with_bytes(keys, key, |bytes| bytes.get(at).copied())?;
     let was_on = old.is_some_and(|byte| byte & mask != 0);
     if old.is_none() || was_on != is_on {
@@ -91,17 +91,17 @@ fn setbit(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     } else {
         keys.make_editable(key);
     }
-    cx.turn.reply.integer(i64::from(was_on));
+    cx.command.reply.integer(i64::from(was_on));
     Ok(())
 }
 
-fn getbit(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn getbit(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let bit = offset(args.key(2), None, addressable_bytes(cx))?;
     let mut room = itoa::Buffer::new();
-    let string = cx.turn.keys.string(args.key(1))?;
+    let string = cx.command.keys.string(args.key(1))?;
     let byte = string.as_ref().and_then(|string| string.text(&mut room).get(byte_of(bit)));
     let is_on = byte.is_some_and(|byte| byte & (0x80 >> (bit & 7)) != 0);
-    cx.turn.reply.integer(i64::from(is_on));
+    cx.command.reply.integer(i64::from(is_on));
     Ok(())
 }
 
@@ -126,7 +126,7 @@ fn bit_range(start: i64, end: i64, counts_bits: bool, bytes: &[u8]) -> Range<usi
     span.start * unit..span.end * unit
 }
 
-fn bitcount(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn bitcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut room = itoa::Buffer::new();
     let count = match &cx.keys.string(args.key(1))? {
         // As in Redis, wrong arguments do not matter to a key that is missing.
@@ -152,7 +152,7 @@ fn count_in(bytes: &[u8], args: &Args<'_>) -> Result<u64, Stop> {
     Ok(bits::count(bytes, range))
 }
 
-fn bitpos(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn bitpos(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_on = match args.int(2)? {
         0 => false,
         1 => true,

@@ -7,7 +7,7 @@ use catalog::check_name;
 use net::{Address, Token};
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn, wrong_form};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, wrong_form};
 use crate::client::{ReplyMode, Session};
 use crate::client_list::{ClientType, line};
 use crate::holds::Pause;
@@ -32,12 +32,12 @@ fn error(text: &'static str) -> Stop {
     Stop::Error(ErrorReply::new(text))
 }
 
-fn id(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn id(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.integer(i64::try_from(cx.session.id.0).unwrap_or(i64::MAX));
     Ok(())
 }
 
-fn getname(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn getname(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     if cx.session.name.is_empty() {
         cx.reply.null();
     } else {
@@ -46,14 +46,14 @@ fn getname(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn setname(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn setname(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     check_name(args.key(2))?;
     cx.session.name = args.key(2).to_vec();
     cx.reply.ok();
     Ok(())
 }
 
-fn setinfo(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn setinfo(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (option, value) = (args.key(2), args.key(3));
     let field = if args.is(2, "LIB-NAME") {
         &mut cx.session.library_name
@@ -82,20 +82,20 @@ fn on_or_off(args: &Args<'_>) -> Result<bool, Stop> {
     }
 }
 
-fn no_evict(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn no_evict(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.session.no_evict = on_or_off(args)?;
     cx.reply.ok();
     Ok(())
 }
 
-fn no_touch(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn no_touch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.session.no_touch = on_or_off(args)?;
     cx.reply.ok();
     Ok(())
 }
 
 /// Only ON is answered.
-fn reply(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.is(2, "ON") {
         cx.session.reply_mode = ReplyMode::On;
         cx.reply.ok();
@@ -112,7 +112,7 @@ fn reply(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `CLIENT PAUSE ms [WRITE | ALL]`: a pause is only ever made longer and stricter.
-fn pause(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn pause(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_all = match args.len() {
         3 => true,
         4 if args.is(3, "ALL") => true,
@@ -131,17 +131,17 @@ fn pause(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         until: old.map_or(until, |old| old.until.max(until)),
         is_all: is_all || old.is_some_and(|old| old.is_all),
     });
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn unpause(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn unpause(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.node.env.holds.pause = None;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn unblock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn unblock(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let with_error = match args.len() {
         3 => false,
         4 if args.is(3, "TIMEOUT") => false,
@@ -161,20 +161,20 @@ fn unblock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let reason =
         with_error.then(|| ErrorReply::new("UNBLOCKED client unblocked via CLIENT UNBLOCK"));
     let is_done = token.is_some_and(|token| cx.node.front.unblock(token, reason));
-    cx.turn.reply.integer(i64::from(is_done));
+    cx.command.reply.integer(i64::from(is_done));
     Ok(())
 }
 
-fn info(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let is_broken = cx.turn.keys.interest.is_broken(cx.turn.session.token);
+fn info(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let is_broken = cx.command.keys.interest.is_broken(cx.command.session.token);
     let line =
-        line(cx.turn.session, &cx.node.front, cx.node.env.now, is_broken, args.request_bytes());
-    cx.turn.reply.verbatim("txt", &line);
+        line(cx.command.session, &cx.node.front, cx.node.env.now, is_broken, args.request_bytes());
+    cx.command.reply.verbatim("txt", &line);
     Ok(())
 }
 
 /// `CLIENT LIST [TYPE type | ID id ...]`
-fn list(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (mut kind, mut ids) = (None, None);
     match args.len() {
         2 => {}
@@ -201,12 +201,12 @@ fn list(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     sessions.sort_unstable_by_key(|session| session.id);
     let mut text = Vec::new();
     for session in sessions {
-        let is_caller = session.token == cx.turn.session.token;
+        let is_caller = session.token == cx.command.session.token;
         let request = if is_caller { args.request_bytes() } else { 0 };
-        let is_broken = cx.turn.keys.interest.is_broken(session.token);
+        let is_broken = cx.command.keys.interest.is_broken(session.token);
         text.extend_from_slice(&line(session, &cx.node.front, cx.node.env.now, is_broken, request));
     }
-    cx.turn.reply.verbatim("txt", &text);
+    cx.command.reply.verbatim("txt", &text);
     Ok(())
 }
 
@@ -278,7 +278,7 @@ fn is_address(address: &Address, text: &[u8]) -> bool {
 }
 
 /// `CLIENT KILL ip:port` or `CLIENT KILL option value ...`
-fn kill(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn kill(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_old_form = args.len() == 3;
     let victims = if is_old_form {
         Victims { address: Some(args.key(2)), ..Victims::default() }
@@ -293,7 +293,7 @@ fn kill(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         .filter(|session| victims.include(session))
         .map(|session| session.token)
         .collect();
-    let includes_me = !victims.spares_me && victims.include(cx.turn.session);
+    let includes_me = !victims.spares_me && victims.include(cx.command.session);
     let count = others.len() + usize::from(includes_me);
     if is_old_form && count == 0 {
         return Err(error("ERR No such client"));
@@ -302,12 +302,12 @@ fn kill(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         cx.node.front.close(token);
     }
     if includes_me {
-        cx.turn.session.close_after_reply = true;
+        cx.command.session.close_after_reply = true;
     }
     if is_old_form {
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
     } else {
-        cx.turn.reply.count(count);
+        cx.command.reply.count(count);
     }
     Ok(())
 }

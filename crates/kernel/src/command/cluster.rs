@@ -11,7 +11,7 @@ use binlog::Owner;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::help::help;
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
 use crate::clock::monotonic_clock;
 use crate::node::Node;
 use crate::sharding::Sharding;
@@ -78,61 +78,61 @@ fn is_down(sharding: &Sharding, node: &NodeRoute, now: Tick) -> bool {
 // --- the client
 
 /// A slot moves as a whole, so no client is ever asked to say it.
-fn asking(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn asking(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn read_replica(cx: &mut NodeTurn<'_>, reads_replica: bool) -> CmdResult {
+fn read_replica(cx: &mut NodeContext<'_>, reads_replica: bool) -> CmdResult {
     sharding(cx.node)?;
-    cx.turn.session.reads_replica = reads_replica;
-    cx.turn.reply.ok();
+    cx.command.session.reads_replica = reads_replica;
+    cx.command.reply.ok();
     Ok(())
 }
 
 // --- changes, which are the config servers' to make
 
 /// Where there are several shards, [`Sharding::refuse`] has said already what to use.
-fn refuse(_: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn refuse(_: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     Err(NO_CLUSTER.into())
 }
 
 /// The config servers have stored the map.
-fn save_config(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn save_config(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 // --- the map
 
-fn show_help(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn show_help(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    help(&mut cx.turn, args)
+    help(&mut cx.command, args)
 }
 
-fn my_id(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn my_id(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let owner = sharding(cx.node)?.owner();
-    cx.turn.reply.bulk(node_id(owner.cluster, owner.node).as_bytes());
+    cx.command.reply.bulk(node_id(owner.cluster, owner.node).as_bytes());
     Ok(())
 }
 
-fn my_shard_id(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn my_shard_id(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let owner = sharding(cx.node)?.owner();
-    cx.turn.reply.bulk(shard_id(owner.cluster, owner.shard).as_bytes());
+    cx.command.reply.bulk(shard_id(owner.cluster, owner.shard).as_bytes());
     Ok(())
 }
 
 /// Nodes have links for messages only, and only as long as there are some: they tell nothing of the state of the cluster.
-fn links(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn links(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    cx.turn.reply.array(0);
+    cx.command.reply.array(0);
     Ok(())
 }
 
 /// The state is `ok` if each slot has a shard: nodes answer whatever happens to other shards.
-fn info(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn info(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let (sharding, now) = (sharding(cx.node)?, monotonic_clock());
     let routes = sharding.routes();
     let count = |is_counted: &dyn Fn(&&ShardRoute) -> bool| {
@@ -162,7 +162,7 @@ fn info(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
          total_cluster_links_buffer_limit_exceeded:0\r\n",
         assigned - served
     );
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
@@ -216,7 +216,7 @@ fn lines<'a>(
     })
 }
 
-fn nodes(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn nodes(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let sharding = sharding(cx.node)?;
     let mut text = String::new();
     let mut has_myself = false;
@@ -226,7 +226,7 @@ fn nodes(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         has_myself |= line.is_myself;
     }
     if let (false, Some(route)) = (has_myself, sharding.own_route())
-        && let Some(client) = cx.turn.session.local.ip()
+        && let Some(client) = cx.command.session.local.ip()
     {
         // The routes leave out a replica that lags, but redis-cli wants to know to whom it speaks.
         let Owner { cluster, node, incarnation, .. } = sharding.owner();
@@ -236,7 +236,7 @@ fn nodes(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
             .write(&mut text);
         text.push('\n');
     }
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
@@ -253,13 +253,13 @@ fn find<'a>(sharding: &'a Sharding, id: &[u8]) -> Result<(&'a ShardRoute, &'a No
 }
 
 /// `CLUSTER REPLICAS node-id`
-fn replicas(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn replicas(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let sharding = sharding(cx.node)?;
     let (route, node) = find(sharding, args.key(2))?;
     if route.master.as_ref().is_none_or(|master| master.node != node.node) {
         return Err(ErrorReply::new("ERR The specified node is not a master").into());
     }
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.array(route.replicas.len());
     for line in lines(sharding, std::iter::once(route)).skip(1) {
         let mut text = String::new();
@@ -270,14 +270,14 @@ fn replicas(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// Nodes report no failures of others to each other.
-fn count_failure_reports(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn count_failure_reports(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     find(sharding(cx.node)?, args.key(2))?;
-    cx.turn.reply.integer(0);
+    cx.command.reply.integer(0);
     Ok(())
 }
 
 /// Ranges with their nodes, in order. Those of a shard without a master are left out: a client that asks for them is told so.
-fn slots(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn slots(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let sharding = sharding(cx.node)?;
     let (cluster, Routes { shards, .. }) = (sharding.owner().cluster, sharding.routes());
     let served = shards.iter().filter(|route| route.master.is_some());
@@ -285,7 +285,7 @@ fn slots(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         .flat_map(|route| route.slots.ranges().into_iter().map(move |range| (range, route)))
         .collect();
     ranges.sort_unstable_by_key(|(range, _)| *range);
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.array(ranges.len());
     for ((first, last), route) in ranges {
         reply.array(2 + nodes_of(route).count());
@@ -303,10 +303,10 @@ fn slots(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn shards(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn shards(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let sharding = sharding(cx.node)?;
-    let (owner, newest, now) = (sharding.owner(), cx.turn.keys.newest_op(), monotonic_clock());
-    let reply = &mut cx.turn.reply;
+    let (owner, newest, now) = (sharding.owner(), cx.command.keys.newest_op(), monotonic_clock());
+    let reply = &mut cx.command.reply;
     reply.array(sharding.routes().shards.len());
     for route in &sharding.routes().shards {
         reply.map(2);
@@ -353,9 +353,9 @@ fn describe(reply: &mut ReplyWriter<'_>, id: &str, node: &NodeRoute, is_master: 
 
 // --- keys
 
-fn key_slot(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn key_slot(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    cx.turn.reply.integer(Slot::of(args.key(2)).get().into());
+    cx.command.reply.integer(Slot::of(args.key(2)).get().into());
     Ok(())
 }
 
@@ -365,26 +365,26 @@ fn slot_at(args: &Args<'_>, wrong: ErrorReply) -> Result<Slot, Stop> {
 }
 
 /// `CLUSTER COUNTKEYSINSLOT slot`, in the selected database.
-fn count_keys(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn count_keys(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
     let slot = slot_at(args, ErrorReply::new("ERR Invalid slot"))?;
-    let keys = &*cx.turn.keys;
-    cx.turn.reply.count(keys.store().db(keys.db()).slot_len(slot));
+    let keys = &*cx.command.keys;
+    cx.command.reply.count(keys.store().db(keys.db()).slot_len(slot));
     Ok(())
 }
 
 /// `CLUSTER GETKEYSINSLOT slot count`, in the selected database.
-fn get_keys(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn get_keys(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
     let wrong = ErrorReply::new("ERR Invalid slot or number of keys");
     let slot = slot_at(args, wrong.clone())?;
     let wanted = usize::try_from(args.int(3)?).map_err(|_| wrong)?;
-    let keys = &*cx.turn.keys;
+    let keys = &*cx.command.keys;
     let db = keys.store().db(keys.db());
     let found = wanted.min(db.slot_len(slot));
-    cx.turn.reply.array(found);
+    cx.command.reply.array(found);
     for entry in db.slot_iter(slot).take(found) {
-        cx.turn.reply.bulk(entry.key());
+        cx.command.reply.bulk(entry.key());
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use protocol::parameters;
 use tracing::{info, warn};
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
 use crate::admit::LOADING;
 use crate::boot::{self, ListenError};
 use crate::config::Config;
@@ -24,31 +24,31 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("config|set", Handler::Node(set)),
 ];
 
-fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn get(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let found = cx.node.env.config.matching(&args.from(2));
     // The node of an instance has its port from the cluster, not from its parameters.
     let port = cx.node.client_port().map(|port| port.to_string());
     let has_shards = cx.node.sharding.is_some();
-    cx.turn.reply.map(found.len());
+    cx.command.reply.map(found.len());
     for (name, value) in found {
         let value: &str = match &port {
             Some(port) if name.eq_ignore_ascii_case("port") => port,
             _ if has_shards && name.eq_ignore_ascii_case("cluster-enabled") => "yes",
             _ => &value,
         };
-        cx.turn.reply.bulk(name.as_bytes());
-        cx.turn.reply.bulk(value.as_bytes());
+        cx.command.reply.bulk(name.as_bytes());
+        cx.command.reply.bulk(value.as_bytes());
     }
     Ok(())
 }
 
-fn set(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn set(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if !args.len().is_multiple_of(2) {
         return Err(ErrorReply::SYNTAX.into());
     }
     let pairs: Vec<(&[u8], &[u8])> =
         (2..args.len()).step_by(2).map(|at| (args.key(at), args.key(at + 1))).collect();
-    let is_local = cx.turn.session.peer.is_local();
+    let is_local = cx.command.session.peer.is_local();
     if let Some((name, _)) = pairs.iter().find(|(name, _)| is_for_loaded(name))
         && cx.node.is_loading_anything()
     {
@@ -63,12 +63,16 @@ fn set(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let changed = cx.node.env.config.set(&pairs, is_local)?;
     let said: Vec<&str> = pairs.iter().filter_map(|(name, _)| str::from_utf8(name).ok()).collect();
     enact(cx, before, &changed, &said)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// Asks the config servers for the change: it is to hold on all nodes, also on later ones.
-fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: bool) -> CmdResult {
+fn set_for_instance(
+    cx: &mut NodeContext<'_>,
+    pairs: &[(&[u8], &[u8])],
+    is_local: bool,
+) -> CmdResult {
     let mut next = cx.node.env.config.clone();
     let changed = next.set(pairs, is_local)?;
     for name in &changed {
@@ -91,11 +95,11 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
     let news = pairs.iter().filter(|(name, _)| is_news(name));
     let set: BTreeMap<_, _> = news.map(|(name, value)| (text(name), text(value))).collect();
     if set.is_empty() {
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     // The port of TLS is for the next master.
-    if cx.turn.session.runs_transaction && !changed.contains(&"tls-port") {
+    if cx.command.session.runs_transaction && !changed.contains(&"tls-port") {
         cx.node.check_wishes()?;
         let before = std::mem::replace(&mut cx.node.env.config, next);
         enact(cx, before, &changed, &changed)?;
@@ -107,7 +111,7 @@ fn set_for_instance(cx: &mut NodeTurn<'_>, pairs: &[(&[u8], &[u8])], is_local: b
 /// Makes the node go by parameters that have `changed`; after an error it goes by those of `before`. `said`: all that were named,
 /// as files may have changed where their names have not.
 pub(crate) fn enact(
-    cx: &mut NodeTurn<'_>,
+    cx: &mut NodeContext<'_>,
     before: Config,
     changed: &[&str],
     said: &[&str],
@@ -140,7 +144,7 @@ pub(crate) fn enact(
         return Err(error);
     }
     if changed.iter().any(|name| name.starts_with("oom-score-adj")) {
-        let is_replica = cx.turn.keys.is_replica();
+        let is_replica = cx.command.keys.is_replica();
         if let Err(problem) = cx.node.env.oom.apply(cx.node.env.config.settings(), is_replica) {
             warn!(%problem, "oom_score_adj cannot be set");
             cx.node.env.config = before;
@@ -155,12 +159,12 @@ pub(crate) fn enact(
         cx.node.front.net.set_tls(&acceptor);
     }
     if !changed.is_empty() {
-        cx.node.configure(cx.turn.keys);
+        cx.node.configure(cx.command.keys);
     }
     if changed.contains(&"requirepass") {
         let mut user = User::clone(cx.node.front.acl.default_user());
         user.set_password(cx.node.env.config.settings().requirepass.as_bytes());
-        cx.node.front.replace_user(cx.turn.session, user);
+        cx.node.front.replace_user(cx.command.session, user);
     }
     Ok(())
 }
@@ -222,24 +226,24 @@ fn tls_unchanged(name: &[u8], error: &TlsError) -> Stop {
     )))
 }
 
-fn resetstat(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn resetstat(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     metrics::reset_counters(cx);
-    cx.turn.keys.store().graveyard().reset_freed();
-    cx.turn.reply.ok();
+    cx.command.keys.store().graveyard().reset_freed();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn rewrite(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn rewrite(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     if cx.node.instance.is_some() {
         // The config servers have everything already.
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     rewrite_file(cx, false)
 }
 
 /// `is_all`: what has its default is written as well.
-pub(super) fn rewrite_file(cx: &mut NodeTurn<'_>, is_all: bool) -> CmdResult {
+pub(super) fn rewrite_file(cx: &mut NodeContext<'_>, is_all: bool) -> CmdResult {
     let Some(path) = cx.node.env.config.file() else {
         return Err(Stop::Error(ErrorReply::new(
             "ERR The server is running without a config file",
@@ -251,7 +255,7 @@ pub(super) fn rewrite_file(cx: &mut NodeTurn<'_>, is_all: bool) -> CmdResult {
         return Err(Stop::Error(format!("ERR Rewriting config file: {error}").into()));
     }
     info!(path = %path.display(), "configuration file rewritten");
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 

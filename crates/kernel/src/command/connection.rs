@@ -5,7 +5,7 @@ use base::access::Refusal;
 use catalog::Hello;
 use wire::resp::reply::{ErrorReply, Protocol};
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
 use crate::client::ReplyMode;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -18,7 +18,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("reset", Handler::Node(reset)),
 ];
 
-fn ping(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn ping(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() > 2 {
         return Err(ErrorReply::wrong_arity("ping").into());
     }
@@ -35,18 +35,18 @@ fn ping(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn echo(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn echo(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.reply.bulk(args.key(1));
     Ok(())
 }
 
-fn quit(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn quit(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.ok();
     cx.session.close_after_reply = true;
     Ok(())
 }
 
-fn auth(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn auth(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (user, password) = match args.len() {
         2 => (DEFAULT_USER, args.key(1)),
         3 => (args.key(1), args.key(2)),
@@ -56,46 +56,46 @@ fn auth(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Err(ErrorReply::NO_PASSWORD_SET.into());
     }
     log_in(cx, args, user, password)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn log_in(cx: &mut NodeTurn<'_>, args: &Args<'_>, user: &[u8], password: &[u8]) -> CmdResult {
-    if cx.node.front.access.is_refused(&cx.turn.session.peer) {
-        cx.turn.session.close_after_reply = true;
+fn log_in(cx: &mut NodeContext<'_>, args: &Args<'_>, user: &[u8], password: &[u8]) -> CmdResult {
+    if cx.node.front.access.is_refused(&cx.command.session.peer) {
+        cx.command.session.close_after_reply = true;
         return Err(ErrorReply::refused(Refusal::Failures).into());
     }
     let Some(found) = cx.node.front.acl.authenticate(user, password) else {
-        cx.node.front.note_failed_login(&cx.node.env, cx.turn.session, user, args);
-        let session = &mut *cx.turn.session;
+        cx.node.front.note_failed_login(&cx.node.env, cx.command.session, user, args);
+        let session = &mut *cx.command.session;
         session.close_after_reply |=
             cx.node.front.access.note_failure(&session.peer, (user, password));
         return Err(ErrorReply::WRONG_PASSWORD.into());
     };
-    cx.turn.session.log_in(found);
-    cx.node.front.net.set_known(cx.turn.session.token);
+    cx.command.session.log_in(found);
+    cx.node.front.net.set_known(cx.command.session.token);
     Ok(())
 }
 
-fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let hello = Hello::parse(args)?;
     if let Some((user, password)) = hello.login {
         log_in(cx, args, user, password)?;
     }
-    if !cx.turn.session.is_authenticated {
+    if !cx.command.session.is_authenticated {
         return Err(Hello::NOT_LOGGED_IN.into());
     }
     if let Some(name) = hello.name {
-        cx.turn.session.name = name.to_vec();
+        cx.command.session.name = name.to_vec();
     }
     if let Some(protocol) = hello.protocol {
-        cx.turn.session.protocol = protocol;
-        cx.turn.reply.set_protocol(protocol);
+        cx.command.session.protocol = protocol;
+        cx.command.reply.set_protocol(protocol);
     }
-    let is_replica = cx.turn.keys.is_replica();
+    let is_replica = cx.command.keys.is_replica();
     let mode = cx.node.mode();
-    let id = i64::try_from(cx.turn.session.id.0).unwrap_or(i64::MAX);
-    let reply = &mut cx.turn.reply;
+    let id = i64::try_from(cx.command.session.id.0).unwrap_or(i64::MAX);
+    let reply = &mut cx.command.reply;
     reply.map(7);
     for (key, value) in [("server", "redis"), ("version", crate::REDIS_VERSION)] {
         reply.bulk(key.as_bytes());
@@ -115,34 +115,34 @@ fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn select(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn select(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let db = u16::try_from(args.int32(1)?).ok().filter(|db| *db < cx.node.env.limits.databases);
     let db = db.ok_or(ErrorReply::new("ERR DB index is out of range"))?;
-    cx.turn.session.db = db;
-    cx.turn.keys.select(db);
-    cx.turn.reply.ok();
+    cx.command.session.db = db;
+    cx.command.keys.select(db);
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// Back to the state of a fresh connection.
-fn reset(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn reset(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     start_anew(cx);
-    cx.turn.session.start_as_default(&cx.node.front.acl);
-    cx.turn.reply.simple("RESET");
+    cx.command.session.start_as_default(&cx.node.front.acl);
+    cx.command.reply.simple("RESET");
     Ok(())
 }
 
 /// Ends all that the client has begun, and takes back what it has chosen; its user stays.
-pub(super) fn start_anew(cx: &mut NodeTurn<'_>) {
-    let session = &mut *cx.turn.session;
+pub(super) fn start_anew(cx: &mut NodeContext<'_>) {
+    let session = &mut *cx.command.session;
     if let Some(transaction) = session.transaction.take() {
-        cx.turn.keys.forget_queue(transaction);
+        cx.command.keys.forget_queue(transaction);
     }
-    cx.turn.keys.unwatch(session);
+    cx.command.keys.unwatch(session);
     cx.node.front.pubsub.unsubscribe_all(session);
     cx.node.front.tracking.disable(session);
     cx.node.front.end_monitor(session);
-    cx.node.front.follow_trackers(cx.turn.keys);
+    cx.node.front.follow_trackers(cx.command.keys);
     session.db = 0;
     session.name.clear();
     session.protocol = Protocol::Resp2;
@@ -153,6 +153,6 @@ pub(super) fn start_anew(cx: &mut NodeTurn<'_>) {
     session.reads_replica = false;
     session.read_terms = None;
     session.has_missed = false;
-    cx.turn.keys.select(0);
-    cx.turn.reply.set_protocol(Protocol::Resp2);
+    cx.command.keys.select(0);
+    cx.command.reply.set_protocol(Protocol::Resp2);
 }

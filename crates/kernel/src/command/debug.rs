@@ -11,7 +11,8 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::digest::{self, Digest, Scores};
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, wrong_form,
+    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply,
+    wrong_form,
 };
 use crate::clock::monotonic_clock;
 
@@ -26,7 +27,7 @@ struct Subcommand {
     name: &'static str,
     /// Number of arguments, `DEBUG` included; negative: at least so many.
     arity: i64,
-    run: fn(&mut NodeTurn<'_>, &Args<'_>) -> CmdResult,
+    run: fn(&mut NodeContext<'_>, &Args<'_>) -> CmdResult,
     syntax: &'static str,
     summary: &'static str,
 }
@@ -34,7 +35,7 @@ struct Subcommand {
 const fn row(
     name: &'static str,
     arity: i64,
-    run: fn(&mut NodeTurn<'_>, &Args<'_>) -> CmdResult,
+    run: fn(&mut NodeContext<'_>, &Args<'_>) -> CmdResult,
     syntax: &'static str,
     summary: &'static str,
 ) -> Subcommand {
@@ -69,8 +70,8 @@ const SUBCOMMANDS: &[Subcommand] = &[
     row("STRINGMATCH-LEN", 4, stringmatch_len, "<length> <pattern>", "Match a pattern against so many letters a."),
 ];
 
-fn debug(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let is_local = cx.turn.session.peer.is_local();
+fn debug(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let is_local = cx.command.session.peer.is_local();
     if !cx.node.env.config.settings().enable_debug_command.allows(is_local) {
         return Err(Stop::Error(ErrorReply::new(NOT_ALLOWED)));
     }
@@ -84,8 +85,8 @@ fn debug(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     (row.run)(cx, args)
 }
 
-fn help(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let reply = &mut cx.turn.reply;
+fn help(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    let reply = &mut cx.command.reply;
     reply.array(2 * SUBCOMMANDS.len() + 1);
     reply.simple("DEBUG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     for Subcommand { name, syntax, summary, .. } in SUBCOMMANDS {
@@ -96,146 +97,146 @@ fn help(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 /// A setting of Redis' lists that ours does not need.
-fn accept(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.ok();
+fn accept(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `DEBUG SLEEP seconds`: the executor stands still, as in Redis; text that is no number is 0. What follows in the turn,
 /// clients that are served included, sees the time at which it woke up.
-fn sleep(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn sleep(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let seconds = std::str::from_utf8(args.key(2)).ok().and_then(|text| text.parse().ok());
     let duration = Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default();
     std::thread::sleep(duration);
-    if !cx.turn.keys.is_for_script {
+    if !cx.command.keys.is_for_script {
         // For a script time stands still.
         let node = &mut *cx.node;
         node.env.now = node.env.clock.read();
-        cx.turn.keys.begin_turn(node.env.clock.times(), node.is_still(monotonic_clock()));
+        cx.command.keys.begin_turn(node.env.clock.times(), node.is_still(monotonic_clock()));
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn set_allow_all(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn set_allow_all(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.node.scripts.allows_all = args.key(2) != b"0";
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn set_skip_checksums(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.turn.keys.skips_checksums = args.key(2) != b"0";
-    cx.turn.reply.ok();
+fn set_skip_checksums(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    cx.command.keys.skips_checksums = args.key(2) != b"0";
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn set_active_expire(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn set_active_expire(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.node.env.is_active_expire_on = args.key(2) != b"0";
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn pause_cron(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn pause_cron(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.node.env.is_cron_paused = args.key(2) != b"0";
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn rewrite_all(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn rewrite_all(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     super::config::rewrite_file(cx, true)
 }
 
 /// `DEBUG REPLICATE argument ...`: what replicas are sent, whether or not it is a command.
-fn replicate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let db = cx.turn.session.db;
-    cx.turn.keys.stream_mut().insert(db, &args.from(2));
-    cx.turn.reply.ok();
+fn replicate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let db = cx.command.session.db;
+    cx.command.keys.stream_mut().insert(db, &args.from(2));
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn change_repl_id(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.keys.stream_mut().rename();
-    cx.turn.reply.ok();
+fn change_repl_id(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.command.keys.stream_mut().rename();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `DEBUG STRINGMATCH-LEN length pattern`: matches the pattern against that many `a`.
-fn stringmatch_len(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn stringmatch_len(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     const LENGTH_MAX: usize = 1 << 24;
     let length = usize::try_from(args.int(2)?).unwrap_or(0).min(LENGTH_MAX);
     let is_match = base::glob::matches(args.key(3), &vec![b'a'; length], false);
-    cx.turn.reply.integer(i64::from(is_match));
+    cx.command.reply.integer(i64::from(is_match));
     Ok(())
 }
 
-fn clock(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn clock(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     match args.is(2, "FREEZE") {
         true => cx.node.env.clock.freeze(),
         false => cx.node.env.clock.skew(args.int(2)?),
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn flip(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let db = cx.turn.session.db;
-    super::flip::flip_bit(cx.turn.keys, db, args.key(2))?;
-    cx.turn.reply.ok();
+fn flip(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let db = cx.command.session.db;
+    super::flip::flip_bit(cx.command.keys, db, args.key(2))?;
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn error(_: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn error(_: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let text = String::from_utf8_lossy(args.key(2)).replace(['\r', '\n'], " ");
     Err(Stop::Error(text.into()))
 }
 
-fn log(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn log(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     info!("DEBUG LOG: {}", String::from_utf8_lossy(args.key(2)));
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `DEBUG DIGEST [7.0 | 7.2]`: the digest of a server of that version, which differ in scores.
-fn digest_all(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn digest_all(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let scores = match args.len() {
         2 => Scores::default(),
         3 if args.is(2, "7.0") => Scores::Long,
         3 if args.is(2, "7.2") => Scores::Short,
         _ => return Err(wrong_form(args)),
     };
-    let digest = digest::of_store(cx.turn.keys.store(), scores);
-    cx.turn.reply.simple(&digest.hex());
+    let digest = digest::of_store(cx.command.keys.store(), scores);
+    cx.command.reply.simple(&digest.hex());
     Ok(())
 }
 
 /// The digests do not depend on the names of the keys; those that are not there have 0, those that are due are still there.
-fn digest_values(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.turn.reply.array(args.len() - 2);
+fn digest_values(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    cx.command.reply.array(args.len() - 2);
     for key in args.iter_from(2) {
-        let keys = &*cx.turn.keys;
+        let keys = &*cx.command.keys;
         let entry = keys.store().db(keys.db()).get(key);
         let of_value = |entry| digest::of_value(entry, Scores::default());
         let digest = entry.map_or(Digest::default(), of_value);
-        cx.turn.reply.simple(&digest.hex());
+        cx.command.reply.simple(&digest.hex());
     }
     Ok(())
 }
 
 /// The entry of a key, neither counted nor touched.
 /// Also of a key that is due and has not been removed yet.
-fn entry<'a>(cx: &'a mut NodeTurn<'_>, key: &[u8]) -> Result<&'a Entry, Stop> {
-    let keys = &*cx.turn.keys;
+fn entry<'a>(cx: &'a mut NodeContext<'_>, key: &[u8]) -> Result<&'a Entry, Stop> {
+    let keys = &*cx.command.keys;
     keys.store().db(keys.db()).get(key).ok_or(Stop::Error(ErrorReply::NO_SUCH_KEY))
 }
 
 /// `DEBUG OBJECT key`. The serialized length is that of the value in memory.
-fn object(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let access = *cx.turn.keys.store().access();
+fn object(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let access = *cx.command.keys.store().access();
     let entry = entry(cx, args.key(2))?;
     let (address, clock) = (std::ptr::from_ref::<Entry>(entry), entry.clock());
     let (encoding, bytes) = (entry.value().encoding(), entry.heap_bytes(0));
     let idle = access.idle_seconds(clock);
-    cx.turn.reply.simple(&format!(
+    cx.command.reply.simple(&format!(
         "Value at:{address:p} refcount:1 encoding:{encoding} serializedlength:{bytes} lru:{clock} \
          lru_seconds_idle:{idle}"
     ));
@@ -243,13 +244,13 @@ fn object(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `DEBUG LISTPACK key`: Redis prints the structure; here the reply says how large it is.
-fn listpack(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn listpack(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let entry = entry(cx, args.key(2))?;
     if !matches!(entry.value().encoding(), "listpack" | "listpackex") {
         return Err(Stop::Error(ErrorReply::new("ERR Not a listpack encoded object.")));
     }
     let bytes = entry.heap_bytes(0);
-    cx.turn.reply.simple(&format!("listpack of {bytes} bytes"));
+    cx.command.reply.simple(&format!("listpack of {bytes} bytes"));
     Ok(())
 }
 
@@ -259,15 +260,15 @@ const POPULATE_BYTES_MAX: usize = 512 << 20;
 
 /// `DEBUG POPULATE count [prefix] [size]`: `key:0` holds `value:0`, cut or padded with zero bytes to the
 /// size.
-fn populate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn populate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     const RANGE: ErrorReply = ErrorReply::new("ERR value is out of range, must be positive");
     let positive =
         |at: usize| -> Result<u64, Stop> { Ok(u64::try_from(args.int(at)?).map_err(|_| RANGE)?) };
     // DEBUG counts as no write, so nobody has asked this before.
-    let is_writable_replica = cx.turn.keys.is_replica()
+    let is_writable_replica = cx.command.keys.is_replica()
         && cx.node.follower.sink.is_some()
         && !cx.node.env.config.settings().replica_read_only;
-    if !cx.turn.keys.may_clean_up() && !is_writable_replica {
+    if !cx.command.keys.may_clean_up() && !is_writable_replica {
         return Err(ErrorReply::new("ERR this node takes no writes at the moment").into());
     }
     let count = positive(2)?.min(POPULATE_KEYS_MAX);
@@ -275,31 +276,31 @@ fn populate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let size = if args.len() > 4 { usize::try_from(positive(4)?).unwrap_or(usize::MAX) } else { 0 };
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if cx.turn.keys.peek_value(&key).is_none() {
+        if cx.command.keys.peek_value(&key).is_none() {
             let mut value = format!("value:{number}").into_bytes();
             if size > 0 {
                 value.resize(size.min(POPULATE_BYTES_MAX), 0);
             }
-            cx.turn.keys.check_room([key.len(), value.len(), RECORD_BYTES].into_iter())?;
+            cx.command.keys.check_room([key.len(), value.len(), RECORD_BYTES].into_iter())?;
             let effect = Effect::SetString { key: &key, value: &value, expiry: Expiry::Clear };
-            cx.turn.keys.apply(effect);
+            cx.command.keys.apply(effect);
         }
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `DEBUG RELOAD [NOSAVE] [NOFLUSH] [MERGE]`: the data as a snapshot holds it. Nothing of it is in the log, as
 /// nothing changes; so the snapshot is always one of now. NOFLUSH without MERGE is refused, as in Redis, where each
 /// key of the snapshot would be there already. Waits for the end of a checkpoint that runs.
-fn reload(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn reload(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let known = ["NOSAVE", "NOFLUSH", "MERGE"];
     if !(2..args.len()).all(|at| known.iter().any(|word| args.is(at, word))) {
         return Err(ErrorReply::SYNTAX.into());
     }
     let has = |word: &str| (2..args.len()).any(|at| args.is(at, word));
-    cx.turn.keys.end_scrub_walk("the data was reloaded");
-    let store = cx.turn.keys.store_mut();
+    cx.command.keys.end_scrub_walk("the data was reloaded");
+    let store = cx.command.keys.store_mut();
     let is_empty = store.is_empty() && store.libraries().is_empty();
     if has("NOFLUSH") && !has("MERGE") && !is_empty {
         let text = "ERR Error trying to load the RDB dump, check server logs.";
@@ -307,7 +308,7 @@ fn reload(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     }
     match image::reload(store, cx.node.env.now) {
         Ok(()) => {
-            cx.turn.reply.ok();
+            cx.command.reply.ok();
             Ok(())
         }
         Err(ReloadError::Busy) => Err(Stop::Block(BlockOn {
@@ -322,8 +323,8 @@ fn reload(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// One value of each type, for the tests of clients.
-fn protocol(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let reply = &mut cx.turn.reply;
+fn protocol(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let reply = &mut cx.command.reply;
     let is_resp3 = reply.protocol() == Protocol::Resp3;
     match args.key(2).to_ascii_lowercase().as_slice() {
         b"string" => reply.bulk(b"Hello World"),

@@ -6,7 +6,7 @@ use catalog::{
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::table;
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("command", Handler::Data(command)),
@@ -32,7 +32,7 @@ fn find_known(name: &[u8]) -> Option<&'static CommandSpec> {
     catalog::find_full(name).filter(|spec| table::is_known(spec))
 }
 
-fn command(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn command(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     let all: Vec<&CommandSpec> = known().collect();
     cx.reply.array(all.len());
     for spec in all {
@@ -41,12 +41,12 @@ fn command(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn count(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn count(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.count(known().count());
     Ok(())
 }
 
-fn info(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn info(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() == 2 {
         return command(cx, args);
     }
@@ -144,7 +144,7 @@ fn write_key_flags(reply: &mut ReplyWriter<'_>, flags: KeyFlags) {
     flags.iter().map(KeyFlag::name).for_each(|name| reply.simple(name));
 }
 
-fn docs(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn docs(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let wanted: Vec<&CommandSpec> = if args.len() == 2 {
         known().collect()
     } else {
@@ -262,7 +262,7 @@ fn write_text(reply: &mut ReplyWriter<'_>, name: &str, text: &str) {
 }
 
 /// `COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN glob]`, subcommands included.
-fn list(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn list(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_wanted: Box<dyn Fn(&CommandSpec) -> bool> = match args.len() {
         2 => Box::new(|_| true),
         5 if args.is(2, "FILTERBY") && args.is(3, "MODULE") => Box::new(|_| false),
@@ -314,7 +314,7 @@ fn inner_keys(args: &Args<'_>) -> Result<Vec<(usize, KeyFlags)>, Stop> {
     Ok(keys)
 }
 
-fn getkeys(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getkeys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let keys = inner_keys(args)?;
     cx.reply.array(keys.len());
     for (at, _) in keys {
@@ -323,7 +323,7 @@ fn getkeys(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn getkeysandflags(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getkeysandflags(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let keys = inner_keys(args)?;
     cx.reply.array(keys.len());
     for (at, flags) in keys {

@@ -9,7 +9,7 @@ use wire::rdb::dump::{self, OpenError};
 use wire::rdb::load::Value;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::interop::stream::Phrase;
 use crate::keyspace::{Class, Keyspace};
 use crate::persist::unfold;
@@ -76,7 +76,7 @@ fn bad_value(payload: &[u8]) -> ErrorReply {
     BAD_DATA
 }
 
-fn dump_command(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn dump_command(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let times = cx.keys.times();
     match cx.keys.value(args.key(1)) {
         Some(value) => {
@@ -137,7 +137,7 @@ impl Options {
 }
 
 /// `RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ count]`
-fn restore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, now) = (args.key(1), cx.keys.now());
     let options = Options::parse(args)?;
     // What is replaced is not looked at: it does not expire before.

@@ -8,7 +8,7 @@ use store::Entry;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::clock::Times;
 use crate::keyspace::{Class, Keyspace};
 
@@ -143,23 +143,28 @@ impl Conditions {
     }
 }
 
-fn expire(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_expiry(cx, args, Unit::Seconds, "expire")
 }
 
-fn pexpire(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pexpire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_expiry(cx, args, Unit::Milliseconds, "pexpire")
 }
 
-fn expireat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn expireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_expiry(cx, args, Unit::UnixSeconds, "expireat")
 }
 
-fn pexpireat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_expiry(cx, args, Unit::UnixMilliseconds, "pexpireat")
 }
 
-fn set_expiry(cx: &mut Turn<'_>, args: &Args<'_>, unit: Unit, command: &str) -> CmdResult {
+fn set_expiry(
+    cx: &mut CommandContext<'_>,
+    args: &Args<'_>,
+    unit: Unit,
+    command: &str,
+) -> CmdResult {
     let key = args.key(1);
     let conditions = Conditions::parse(args)?;
     let new = unit.shard_ms(args.int(2)?, cx.keys.times()).ok_or_else(|| invalid_time(command))?;
@@ -172,7 +177,7 @@ fn set_expiry(cx: &mut Turn<'_>, args: &Args<'_>, unit: Unit, command: &str) -> 
     Ok(())
 }
 
-fn persist_command(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn persist_command(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_changed = persist(cx.keys, args.key(1));
     cx.reply.integer(i64::from(is_changed));
     Ok(())
@@ -183,22 +188,22 @@ fn persist_command(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 const NO_KEY: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
-fn ttl(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn ttl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let now = cx.keys.now();
     reply_expiry(cx, args, |at| rounded_seconds(at.0.saturating_sub(now.0)))
 }
 
-fn pttl(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pttl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let now = cx.keys.now();
     reply_expiry(cx, args, |at| at.0.saturating_sub(now.0))
 }
 
-fn expiretime(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn expiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let times = cx.keys.times();
     reply_expiry(cx, args, |at| rounded_seconds(times.to_system(at).0))
 }
 
-fn pexpiretime(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pexpiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let times = cx.keys.times();
     reply_expiry(cx, args, |at| times.to_system(at).0)
 }
@@ -207,7 +212,11 @@ fn rounded_seconds(ms: u64) -> u64 {
     ms.saturating_add(500) / 1000
 }
 
-fn reply_expiry(cx: &mut Turn<'_>, args: &Args<'_>, convert: impl Fn(UnixMs) -> u64) -> CmdResult {
+fn reply_expiry(
+    cx: &mut CommandContext<'_>,
+    args: &Args<'_>,
+    convert: impl Fn(UnixMs) -> u64,
+) -> CmdResult {
     let number = match cx.keys.look(args.key(1)).map(Entry::expiry) {
         None => NO_KEY,
         Some(None) => NO_EXPIRY,

@@ -10,7 +10,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::shebang::LibraryHeader;
 
 use super::script::key_count;
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
 use crate::clock::awake_clock;
 use crate::script::library::{CLIENT_TIME, Function, Functions, Registered};
 use crate::script::run::{Call, run};
@@ -34,14 +34,14 @@ fn error(text: impl AsRef<str>) -> Stop {
 }
 
 /// The functions, as the data has them.
-fn functions<'a>(cx: &'a mut NodeTurn<'_>) -> (&'a mut Functions, &'a Libraries) {
-    let data = cx.turn.keys.store().libraries();
+fn functions<'a>(cx: &'a mut NodeContext<'_>) -> (&'a mut Functions, &'a Libraries) {
+    let data = cx.command.keys.store().libraries();
     let functions = &mut cx.node.scripts.functions;
-    functions.follow(data, cx.turn.keys.store().graveyard());
+    functions.follow(data, cx.command.keys.store().graveyard());
     (functions, data)
 }
 
-fn fcall(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
+fn fcall(cx: &mut NodeContext<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
     let (functions, _) = functions(cx);
     let Some(Function { name, flags, function, .. }) = functions.find(args.key(1)).cloned() else {
         return Err(error("Function not found"));
@@ -57,7 +57,7 @@ fn fcall(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResul
 }
 
 /// `FUNCTION LOAD [REPLACE] code`
-fn load(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn load(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let last = args.len() - 1;
     for at in 2..last {
         if !args.is(at, "REPLACE") {
@@ -66,52 +66,52 @@ fn load(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         }
     }
     let (code, is_replacing) = (args.key(last), last > 2);
-    cx.turn.keys.check_room([code.len()].into_iter())?;
+    cx.command.keys.check_room([code.len()].into_iter())?;
     let (functions, _) = functions(cx);
     let replaced = LibraryHeader::parse(code).ok().map(|header| header.name);
     let replaced = replaced.as_deref().filter(|_| is_replacing);
     let library = functions.prepare(code, replaced, CLIENT_TIME).map_err(error)?;
     let name = library.name.clone();
     functions.link(library);
-    cx.turn.keys.apply(Effect::FunctionLoad { name: &name, code });
-    cx.node.scripts.functions.follows(cx.turn.keys.store().libraries());
-    cx.turn.reply.bulk(&name);
+    cx.command.keys.apply(Effect::FunctionLoad { name: &name, code });
+    cx.node.scripts.functions.follows(cx.command.keys.store().libraries());
+    cx.command.reply.bulk(&name);
     Ok(())
 }
 
-fn delete(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn delete(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let name = args.key(2);
     let (functions, data) = functions(cx);
     if data.get(name).is_none() {
         return Err(error("Library not found"));
     }
     functions.unlink(name);
-    cx.turn.keys.apply(Effect::FunctionDelete { name });
-    cx.node.scripts.functions.follows(cx.turn.keys.store().libraries());
-    cx.turn.reply.ok();
+    cx.command.keys.apply(Effect::FunctionDelete { name });
+    cx.node.scripts.functions.follows(cx.command.keys.store().libraries());
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `FUNCTION FLUSH [ASYNC | SYNC]`
-fn flush(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn flush(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() > 3 {
         return Err(super::wrong_form(args));
     }
     if args.len() == 3 && !args.is(2, "ASYNC") && !args.is(2, "SYNC") {
         return Err(error("FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    cx.turn.keys.apply(Effect::FunctionFlush);
+    cx.command.keys.apply(Effect::FunctionFlush);
     functions(cx);
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn dump(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn dump(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let mut writer = Writer::for_dump();
-    for (_, code) in cx.turn.keys.store().libraries().iter() {
+    for (_, code) in cx.command.keys.store().libraries().iter() {
         writer.function(code);
     }
-    cx.turn.reply.bulk(&writer.finish());
+    cx.command.reply.bulk(&writer.finish());
     Ok(())
 }
 
@@ -124,7 +124,7 @@ enum Policy {
 }
 
 /// `FUNCTION RESTORE payload [APPEND | REPLACE | FLUSH]`
-fn restore(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn restore(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() > 4 {
         return Err(super::wrong_form(args));
     }
@@ -147,7 +147,7 @@ fn restore(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             FunctionsError::Malformed => "Failed loading library data",
         })
     })?;
-    cx.turn.keys.check_room(codes.iter().map(Vec::len))?;
+    cx.command.keys.check_room(codes.iter().map(Vec::len))?;
     let mut fresh = cx.node.scripts.functions.anew();
     for code in &codes {
         let library = fresh.prepare(code, None, CLIENT_TIME).map_err(error)?;
@@ -159,14 +159,14 @@ fn restore(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     }
     // From here on nothing fails; what is compiled is made anew from the data.
     if policy == Policy::Flush {
-        cx.turn.keys.apply(Effect::FunctionFlush);
+        cx.command.keys.apply(Effect::FunctionFlush);
     }
     for code in &codes {
         let header = LibraryHeader::parse(code).expect("it was prepared above");
-        cx.turn.keys.apply(Effect::FunctionLoad { name: &header.name, code });
+        cx.command.keys.apply(Effect::FunctionLoad { name: &header.name, code });
     }
     functions(cx);
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
@@ -189,14 +189,14 @@ fn check_joint(current: &Functions, fresh: &Functions, policy: Policy) -> Result
     Ok(())
 }
 
-fn kill(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn kill(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.node.scripts.kill(Kind::Function)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]`
-fn list(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (mut pattern, mut with_code, mut at) = (None, false, 2);
     while at < args.len() {
         if !with_code && args.is(at, "WITHCODE") {
@@ -214,12 +214,12 @@ fn list(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         at += 1;
     }
     functions(cx);
-    let data = cx.turn.keys.store().libraries();
+    let data = cx.command.keys.store().libraries();
     let is_listed =
         |name: &[u8]| pattern.is_none_or(|pattern| base::glob::matches(pattern, name, true));
     let listed: Vec<(&[u8], &Registered)> =
         cx.node.scripts.functions.libraries().filter(|(name, _)| is_listed(name)).collect();
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.array(listed.len());
     for (name, registered) in listed {
         reply.map(if with_code { 4 } else { 3 });
@@ -255,7 +255,7 @@ fn write_functions(reply: &mut ReplyWriter<'_>, registered: &Registered) {
 }
 
 /// What runs, and how many functions each engine has: there is one engine.
-fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn stats(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let is_running = |kind| {
         let running = cx.node.scripts.running.as_ref();
         running.is_some_and(|running| running.kind == kind)
@@ -267,7 +267,7 @@ fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
         functions(cx);
     }
     let scripts = &cx.node.scripts;
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.map(2);
     reply.bulk(b"running_script");
     match &scripts.running {

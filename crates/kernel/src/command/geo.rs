@@ -9,7 +9,7 @@ use store::Zset;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::zset;
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("geoadd", Handler::Data(geoadd)),
@@ -65,7 +65,7 @@ fn reply_point(reply: &mut ReplyWriter<'_>, point: Point) {
     }
 }
 
-fn geoadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn geoadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (mut nx, mut xx, mut counts_changed, mut at) = (false, false, false, 2);
     while at < args.len() {
         match args.key(at).to_ascii_lowercase().as_slice() {
@@ -95,7 +95,7 @@ fn point_of(zset: Option<&Zset>, member: &[u8]) -> Option<Point> {
     zset?.score(member).map(|score| Cell::of_score(score).point())
 }
 
-fn geodist(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn geodist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let unit = match args.len() {
         4 => 1.0,
         5 => parse_unit(args.key(4))?,
@@ -111,7 +111,7 @@ fn geodist(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn geohash(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn geohash(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let zset = cx.keys.zset(args.key(1))?;
     cx.reply.array(args.len() - 2);
     for member in args.iter_from(2) {
@@ -123,7 +123,7 @@ fn geohash(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn geopos(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn geopos(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let zset = cx.keys.zset(args.key(1))?;
     cx.reply.array(args.len() - 2);
     for member in args.iter_from(2) {

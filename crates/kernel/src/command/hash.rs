@@ -13,7 +13,7 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null, pair, pairs};
 use super::scan::{self, Scan};
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 /// Sets the pairs from argument 2 on; returns how many fields are new.
-fn set_pairs(cx: &mut Turn<'_>, args: &Args<'_>, name: &str) -> Result<i64, Stop> {
+fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>, name: &str) -> Result<i64, Stop> {
     if !args.len().is_multiple_of(2) {
         return Err(ErrorReply::wrong_arity(name).into());
     }
@@ -56,19 +56,19 @@ fn set_pairs(cx: &mut Turn<'_>, args: &Args<'_>, name: &str) -> Result<i64, Stop
     Ok(added)
 }
 
-fn hset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let added = set_pairs(cx, args, "hset")?;
     cx.reply.integer(added);
     Ok(())
 }
 
-fn hmset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hmset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_pairs(cx, args, "hmset")?;
     cx.reply.ok();
     Ok(())
 }
 
-fn hsetnx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hsetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, field) = (args.key(1), args.key(2));
     cx.keys.settle_fields(key, [field].into_iter());
     let is_there = cx.keys.peek_hash(key)?.is_some_and(|hash| hash.contains(field));
@@ -80,14 +80,14 @@ fn hsetnx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hget(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hget(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.settle_fields(args.key(1), args.iter_from(2));
     let found = cx.keys.hash(args.key(1))?.and_then(|hash| hash.get(args.key(2)));
     element_or_null(&mut cx.reply, found);
     Ok(())
 }
 
-fn hmget(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hmget(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.settle_fields(args.key(1), args.iter_from(2));
     let hash = cx.keys.hash(args.key(1))?;
     cx.reply.array(args.len() - 2);
@@ -97,7 +97,7 @@ fn hmget(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hgetall(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hgetall(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let hash = cx.keys.hash(args.key(1))?;
     cx.reply.map(hash.map_or(0, Visible::len));
     for (field, value) in hash.into_iter().flat_map(Visible::iter) {
@@ -107,17 +107,17 @@ fn hgetall(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hkeys(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hkeys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     column(cx, args, |entry| entry.0)
 }
 
-fn hvals(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hvals(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     column(cx, args, |entry| entry.1)
 }
 
 /// One side of all pairs.
 fn column(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     args: &Args<'_>,
     side: for<'e> fn(store::hash::Entry<'e>) -> Element<'e>,
 ) -> CmdResult {
@@ -129,28 +129,28 @@ fn column(
     Ok(())
 }
 
-fn hlen(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hlen(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     // As in Redis, with the fields that are due but not yet deleted.
     let length = cx.keys.hash(args.key(1))?.map_or(0, |hash| hash.whole().len());
     cx.reply.count(length);
     Ok(())
 }
 
-fn hstrlen(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hstrlen(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.settle_fields(args.key(1), args.iter_from(2));
     let found = cx.keys.hash(args.key(1))?.and_then(|hash| hash.get(args.key(2)));
     cx.reply.count(found.map_or(0, |value| value.text_len()));
     Ok(())
 }
 
-fn hexists(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hexists(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.settle_fields(args.key(1), args.iter_from(2));
     let is_there = cx.keys.hash(args.key(1))?.is_some_and(|hash| hash.contains(args.key(2)));
     cx.reply.integer(i64::from(is_there));
     Ok(())
 }
 
-fn hdel(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let hash = cx.keys.peek_hash(key)?;
     let mut fields = args.from(2);
@@ -165,7 +165,7 @@ fn hdel(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hincrby(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hincrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, field, increment) = (args.key(1), args.key(2), args.int(3)?);
     cx.keys.settle_fields(key, [field].into_iter());
     let old = match cx.keys.peek_hash(key)?.and_then(|hash| hash.get(field)) {
@@ -183,7 +183,7 @@ fn hincrby(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hincrbyfloat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, field) = (args.key(1), args.key(2));
     let increment = Extended::parse(args.key(3)).ok_or(ErrorReply::NOT_A_FLOAT)?;
     if increment.is_infinite() {
@@ -205,7 +205,7 @@ fn hincrbyfloat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// Gives a field another value; it expires when it did.
-fn replace(cx: &mut Turn<'_>, key: &[u8], field: &[u8], value: &[u8]) {
+fn replace(cx: &mut CommandContext<'_>, key: &[u8], field: &[u8], value: &[u8]) {
     let hash = cx.keys.view_value(key);
     let is_volatile = matches!(hash, Some(Value::Hash(hash)) if hash.deadline(field).is_some());
     let pairs = vec![field, value];
@@ -215,7 +215,7 @@ fn replace(cx: &mut Turn<'_>, key: &[u8], field: &[u8], value: &[u8]) {
     });
 }
 
-fn hrandfield(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hrandfield(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut rng = cx.keys.rng().fork();
     if args.len() == 2 {
         cx.keys.settle_all_fields(args.key(1));
@@ -247,7 +247,7 @@ fn hrandfield(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn hscan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn hscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     scan::cursor(args.key(2))?;
     let Some(hash) = cx.keys.hash(args.key(1))? else {
         scan::reply_nothing(&mut cx.reply);

@@ -3,7 +3,7 @@
 use catalog::{CommandSpec, Syntax};
 
 use super::table;
-use super::{Args, Binding, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("acl|help", Handler::Data(help)),
@@ -23,7 +23,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 /// HELP of the container that `args` name.
-pub(crate) fn help(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(crate) fn help(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let container = catalog::find(args.key(0)).expect("resolved by this name");
     let lines = lines(container);
     cx.reply.array(lines.len());

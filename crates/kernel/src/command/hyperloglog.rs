@@ -11,7 +11,7 @@ use wire::hyperloglog::{
 };
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -41,26 +41,26 @@ fn peek<'k>(keys: &'k mut Keyspace, key: &[u8]) -> Result<Option<(&'k [u8], Enco
     keys.peek_string(key)?.map(form).transpose()
 }
 
-fn sparse_bytes_max(cx: &NodeTurn<'_>) -> usize {
+fn sparse_bytes_max(cx: &NodeContext<'_>) -> usize {
     usize::try_from(cx.node.env.config.settings().hll_sparse_max_bytes).unwrap_or(usize::MAX)
 }
 
 // --- PFADD
 
-fn pfadd(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn pfadd(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, bytes_max) = (args.key(1), sparse_bytes_max(cx));
-    let keys = &mut *cx.turn.keys;
+    let keys = &mut *cx.command.keys;
     let encoding = peek(keys, key)?.map(|(_, encoding)| encoding);
     let is_changed = match encoding {
         Some(Encoding::Dense) => add_to_dense(keys, key, args)?,
         Some(Encoding::Sparse) | None => add_to_copy(keys, key, args, bytes_max)?,
     };
     if is_changed {
-        cx.turn.keys.notify(Class::String, "pfadd", key);
+        cx.command.keys.notify(Class::String, "pfadd", key);
     } else {
-        cx.turn.keys.make_editable(key);
+        cx.command.keys.make_editable(key);
     }
-    cx.turn.reply.integer(i64::from(is_changed));
+    cx.command.reply.integer(i64::from(is_changed));
     Ok(())
 }
 
@@ -137,14 +137,14 @@ fn write(keys: &mut Keyspace, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
 
 // --- PFCOUNT
 
-fn pfcount(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pfcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let count = if args.len() == 2 { count_one(cx, args.key(1))? } else { count_all(cx, args)? };
     cx.reply.integer(count.cast_signed());
     Ok(())
 }
 
 /// The count of one sketch, which remembers it.
-fn count_one(cx: &mut Turn<'_>, key: &[u8]) -> Result<u64, Stop> {
+fn count_one(cx: &mut CommandContext<'_>, key: &[u8]) -> Result<u64, Stop> {
     let Some((bytes, _)) = cx.keys.string(key)?.map(form).transpose()? else { return Ok(0) };
     if let Some(count) = sketch::cached_count(bytes) {
         return Ok(count);
@@ -158,7 +158,7 @@ fn count_one(cx: &mut Turn<'_>, key: &[u8]) -> Result<u64, Stop> {
     Ok(count)
 }
 
-fn count_all(cx: &mut Turn<'_>, args: &Args<'_>) -> Result<u64, Stop> {
+fn count_all(cx: &mut CommandContext<'_>, args: &Args<'_>) -> Result<u64, Stop> {
     let mut registers = Box::new([0; REGISTERS]);
     for key in args.iter_from(1) {
         if let Some((bytes, _)) = cx.keys.string(key)?.map(form).transpose()? {
@@ -170,9 +170,9 @@ fn count_all(cx: &mut Turn<'_>, args: &Args<'_>) -> Result<u64, Stop> {
 
 // --- PFMERGE
 
-fn pfmerge(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn pfmerge(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let bytes_max = sparse_bytes_max(cx);
-    let keys = &mut *cx.turn.keys;
+    let keys = &mut *cx.command.keys;
     let mut registers: Box<Registers> = Box::new([0; REGISTERS]);
     let mut has_dense = false;
     for key in args.iter_from(1) {
@@ -198,14 +198,14 @@ fn pfmerge(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     // Also when nothing changes: who watches the destination is told, as in Redis.
     write(keys, key, old.as_ref().map(|(bytes, _)| bytes.as_slice()), &new);
     // It is told as what happened to the registers.
-    cx.turn.keys.notify(Class::String, "pfadd", key);
-    cx.turn.reply.ok();
+    cx.command.keys.notify(Class::String, "pfadd", key);
+    cx.command.reply.ok();
     Ok(())
 }
 
 // --- looking inside
 
-fn pfdebug(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn pfdebug(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(2);
     let missing = ErrorReply::new("ERR The specified key does not exist");
     let (bytes, encoding) = peek(cx.keys, key)?.ok_or(Stop::Error(missing))?;
@@ -258,7 +258,7 @@ fn describe(run: sparse::Run) -> String {
 /// Elements that the self-test adds; few enough not to hold up the clients.
 const SELF_TEST_ELEMENTS: u64 = 20_000;
 
-fn pfselftest(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn pfselftest(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     let (mut sparse, mut dense) = (sketch::empty(), Vec::new());
     let failed = |what: &'static str| Stop::Error(ErrorReply::new(what));
     let seed = cx.keys.rng().next_u64();

@@ -8,10 +8,10 @@ use tracing::{info, warn};
 use wire::resp::reply::ErrorReply;
 
 use super::config::enact;
-use super::{NodeTurn, Stop};
+use super::{NodeContext, Stop};
 
 /// Makes parameters and users those of the instance.
-pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &NodeSettings) -> Result<(), ErrorReply> {
+pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(), ErrorReply> {
     let (next, mut problems) = cx.node.env.config.with_instance(&told.params);
     // No listener moves: the next master reads it when it opens the endpoint.
     cx.node.env.config.take_from(&next, &["tls-port"]);
@@ -50,7 +50,7 @@ pub(crate) fn adopt(cx: &mut NodeTurn<'_>, told: &NodeSettings) -> Result<(), Er
     )))
 }
 
-fn adopt_users(cx: &mut NodeTurn<'_>, told: &NodeSettings, problems: &mut Vec<String>) {
+fn adopt_users(cx: &mut NodeContext<'_>, told: &NodeSettings, problems: &mut Vec<String>) {
     let settings = cx.node.env.config.settings();
     let (requirepass, opens_channels) = (&settings.requirepass, settings.acl_pubsub_opens);
     let (users, wrong) = acl::users_of_instance(&told.users, requirepass, opens_channels);
@@ -64,12 +64,12 @@ fn adopt_users(cx: &mut NodeTurn<'_>, told: &NodeSettings, problems: &mut Vec<St
         .filter(|name| !users.iter().any(|user| user.name() == name))
         .collect();
     for name in gone {
-        cx.node.front.remove_user(cx.turn.session, &name);
+        cx.node.front.remove_user(cx.command.session, &name);
     }
     for user in users {
         let is_same = |held: &Arc<User>| held.line() == user.line();
         if !cx.node.front.acl.user(user.name()).is_some_and(is_same) {
-            cx.node.front.replace_user(cx.turn.session, user);
+            cx.node.front.replace_user(cx.command.session, user);
         }
     }
 }

@@ -66,7 +66,7 @@ use trust::Name;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::flip::flip_bit;
-use super::{Args, CmdResult, NodeTurn, connection, instance};
+use super::{Args, CmdResult, NodeContext, connection, instance};
 use crate::client::{Counted, ReadTerms};
 use crate::clock::monotonic_clock;
 use crate::cuts::Ready;
@@ -102,19 +102,19 @@ fn is_of_proxy(verb: &[u8]) -> bool {
 }
 
 /// One command on the node address.
-pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if !args.is(0, "POLLUX") || args.len() < 2 {
-        if let Some((Peer::Proxy(_), _)) = cx.turn.session.introduced {
+        if let Some((Peer::Proxy(_), _)) = cx.command.session.introduced {
             return Err(NOT_SERVED.into());
         }
-        cx.turn.session.close_after_reply = true;
+        cx.command.session.close_after_reply = true;
         return Err(FOREIGN.into());
     }
     if args.is(1, "HELLO") {
         return hello(cx, args);
     }
-    let Some((peer, epoch)) = cx.turn.session.introduced else {
-        cx.turn.session.close_after_reply = true;
+    let Some((peer, epoch)) = cx.command.session.introduced else {
+        cx.command.session.close_after_reply = true;
         return Err(NO_HELLO.into());
     };
     let words = args.from(2);
@@ -170,11 +170,11 @@ pub(crate) fn pollux(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             return Err(ErrorReply::from(format!("ERR unknown order '{name}'")).into());
         }
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn replication<'a>(cx: &'a mut NodeTurn<'_>) -> &'a mut Replication {
+fn replication<'a>(cx: &'a mut NodeContext<'_>) -> &'a mut Replication {
     cx.node.replication.as_mut().expect("only a node of a cluster has a node address")
 }
 
@@ -193,9 +193,9 @@ fn milliseconds(words: &[&[u8]], at: usize) -> Result<u64, ErrorReply> {
     if ms <= MS_MAX { Ok(ms) } else { Err(ErrorReply::new("ERR invalid time")) }
 }
 
-fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    let is_link = matches!(cx.turn.session.peer, Address::Unix(_));
-    let shown = cx.node.front.net.peer_certificate(cx.turn.session.token).map(Name::of);
+fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let is_link = matches!(cx.command.session.peer, Address::Unix(_));
+    let shown = cx.node.front.net.peer_certificate(cx.command.session.token).map(Name::of);
     let checked = Hello::parse(&args.from(2)).and_then(|hello| {
         replication(cx).identity().check(&hello)?;
         if is_link && !matches!(hello.from, Peer::Proxy(_)) {
@@ -211,15 +211,15 @@ fn hello(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let hello = match checked {
         Ok(hello) => hello,
         Err(refusal) => {
-            tracing::warn!(peer = %cx.turn.session.peer, why = %refusal.0, "a stranger was refused");
-            cx.turn.session.close_after_reply = true;
+            tracing::warn!(peer = %cx.command.session.peer, why = %refusal.0, "a stranger was refused");
+            cx.command.session.close_after_reply = true;
             return Err(refusal.into());
         }
     };
-    cx.turn.session.is_authenticated = true;
-    cx.turn.session.introduced = Some((hello.from, hello.epoch));
+    cx.command.session.is_authenticated = true;
+    cx.command.session.introduced = Some((hello.from, hello.epoch));
     let replication = cx.node.replication.as_ref().expect("a node of a cluster");
-    greet(replication, &mut cx.turn.reply);
+    greet(replication, &mut cx.command.reply);
     Ok(())
 }
 
@@ -240,52 +240,52 @@ pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
     }
 }
 
-fn state(cx: &mut NodeTurn<'_>) -> CmdResult {
+fn state(cx: &mut NodeContext<'_>) -> CmdResult {
     // Taken out so that it can look at the rest of the node.
     let mut replication = cx.node.replication.take().expect("a node of a cluster");
-    let state = replication.state(cx.node, cx.turn.keys, monotonic_clock());
+    let state = replication.state(cx.node, cx.command.keys, monotonic_clock());
     cx.node.replication = Some(replication);
     let json = serde_json::to_vec(&state).expect("a state is plain data");
-    cx.turn.reply.bulk(&json);
+    cx.command.reply.bulk(&json);
     Ok(())
 }
 
-fn top_keys(cx: &mut NodeTurn<'_>) -> CmdResult {
-    let report = cx.node.top_keys.report(cx.turn.keys);
+fn top_keys(cx: &mut NodeContext<'_>) -> CmdResult {
+    let report = cx.node.top_keys.report(cx.command.keys);
     let json = serde_json::to_vec(&report).expect("a list is plain data");
-    cx.turn.reply.bulk(&json);
+    cx.command.reply.bulk(&json);
     Ok(())
 }
 
-fn metrics(cx: &mut NodeTurn<'_>) -> CmdResult {
+fn metrics(cx: &mut NodeContext<'_>) -> CmdResult {
     let json = serde_json::to_vec(&metrics::figures(cx)).expect("figures are plain data");
-    cx.turn.reply.bulk(&json);
+    cx.command.reply.bulk(&json);
     Ok(())
 }
 
 /// Who brings keys back from a backup, or shows and changes them for a person who may do so, speaks as clients do, whatever users the
 /// instance has.
-fn client(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn client(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
     if !matches!(peer, Peer::Agent | Peer::Config(_)) {
         return Err(ErrorReply::new("ERR only an agent or a config server becomes a client"));
     }
     count(words, 0)?;
     connection::start_anew(cx);
-    let session = &mut *cx.turn.session;
+    let session = &mut *cx.command.session;
     session.log_in(&Arc::new(User::default_user(b"")));
     session.is_internal = false;
     cx.node.front.clients.count_as(session.token, Counted::Client);
     Ok(())
 }
 
-fn lease(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn lease(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 3)?;
     let (nonce, epoch) = (word(words, 0, "nonce")?, word(words, 1, "epoch").map(Epoch)?);
     let ttl_ms = milliseconds(words, 2)?;
     replication(cx).grant(nonce, epoch, ttl_ms)
 }
 
-fn role(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn role(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let kind = words.first().map(|word| word.to_ascii_uppercase()).unwrap_or_default();
     let order = match kind.as_slice() {
         b"MASTER" => {
@@ -310,32 +310,32 @@ fn role(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
         }
         _ => return Err(ErrorReply::SYNTAX),
     };
-    let keys = &*cx.turn.keys;
+    let keys = &*cx.command.keys;
     cx.node.replication.as_mut().expect("a node of a cluster").accept(order, keys)?;
     cx.node.refresh_standing();
     Ok(())
 }
 
-fn routes(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn routes(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let routes = serde_json::from_slice(words[0]);
     let routes =
         routes.map_err(|error| ErrorReply::from(format!("ERR invalid routes: {error}")))?;
-    cx.node.adopt_routes(cx.turn.keys, routes);
+    cx.node.adopt_routes(cx.command.keys, routes);
     Ok(())
 }
 
-fn moves(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn moves(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let version = if words.len() < 2 { 0 } else { word(words, 1, "version")? };
     count(words, words.len().clamp(1, 2))?;
     cx.node.moves.receive_orders(words[0], version, cx.node.sharding.as_deref_mut())
 }
 
 /// The proxy has checked the password of the user; what the user may do is checked here.
-fn serve(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn serve(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     // First: if this is refused, the commands that follow already must not run for the user before.
     connection::start_anew(cx);
-    let session = &mut *cx.turn.session;
+    let session = &mut *cx.command.session;
     (session.is_internal, session.is_proxied) = (true, false);
     cx.node.front.clients.count_as(session.token, Counted::Peer);
     let (words, options) = words.split_at(words.len().min(3));
@@ -360,36 +360,36 @@ fn serve(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
         b"3" => Protocol::Resp3,
         _ => return Err(ErrorReply::new("ERR invalid protocol")),
     };
-    let session = &mut *cx.turn.session;
+    let session = &mut *cx.command.session;
     session.log_in(&user);
     (session.db, session.protocol) = (db, protocol);
     (session.is_internal, session.is_proxied) = (false, true);
     cx.node.front.clients.count_as(session.token, Counted::Proxied);
     cx.node.front.clients.note_bytes(session.token, 0);
     if let Some(tracked) = tracked {
-        cx.node.front.tracking.enable(cx.turn.session, tracked);
-        cx.node.front.follow_trackers(cx.turn.keys);
+        cx.node.front.tracking.enable(cx.command.session, tracked);
+        cx.node.front.follow_trackers(cx.command.keys);
     }
-    cx.turn.keys.select(db);
-    cx.turn.reply.set_protocol(protocol);
+    cx.command.keys.select(db);
+    cx.command.reply.set_protocol(protocol);
     Ok(())
 }
 
-fn position(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+fn position(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     count(words, 0)?;
     let replication = cx.node.replication.as_ref().expect("a node of a cluster");
-    let keys = &*cx.turn.keys;
+    let keys = &*cx.command.keys;
     let position = replication.served_position(keys).ok_or(NO_ROLE)?;
-    cx.turn.reply.simple(&position.to_string());
+    cx.command.reply.simple(&position.to_string());
     Ok(())
 }
 
 /// As READONLY, on terms. Answered like POSITION: a proxy that hears an error asks the master instead.
-fn read(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+fn read(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     count(words, 2)?;
     let terms =
         ReadTerms { position: word(words, 0, "position")?, lag_ms_max: milliseconds(words, 1)? };
-    let session = &mut *cx.turn.session;
+    let session = &mut *cx.command.session;
     if !session.is_proxied {
         return Err(NOT_SERVED.into());
     }
@@ -398,14 +398,14 @@ fn read(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
 }
 
 /// The next subscription comes from another shard.
-fn missed(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn missed(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 0)?;
-    cx.turn.session.has_missed = true;
+    cx.command.session.has_missed = true;
     Ok(())
 }
 
 /// What nodes do not see is to be found where everything else is that was denied.
-fn denied(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn denied(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 5)?;
     let incident = Incident {
         reason: Reason::parse(words[0]).ok_or(ErrorReply::new("ERR invalid reason"))?,
@@ -425,7 +425,7 @@ fn in_sync_set(words: &[&[u8]]) -> Result<InSyncSet, ErrorReply> {
     set.filter(|set| set.version > 0).ok_or(ErrorReply::new("ERR invalid in-sync set"))
 }
 
-fn fence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn fence(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 2)?;
     let (epoch, ms) = (word(words, 0, "epoch").map(Epoch)?, milliseconds(words, 1)?);
     replication(cx).check_master(epoch)?;
@@ -436,7 +436,7 @@ fn fence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     Ok(())
 }
 
-fn unfence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn unfence(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let epoch: Epoch = word(words, 0, "epoch").map(Epoch)?;
     replication(cx).check_master(epoch)?;
@@ -446,19 +446,19 @@ fn unfence(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     Ok(())
 }
 
-fn source(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn source(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     cx.node.follower.order_adoption(words[0])
 }
 
-fn scrub(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn scrub(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 2)?;
     replication(cx).check_master(word(words, 0, "epoch").map(Epoch)?)?;
-    cx.turn.keys.scrub.want(word(words, 1, "order")?);
+    cx.command.keys.scrub.want(word(words, 1, "order")?);
     Ok(())
 }
 
-fn settings(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn settings(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let told = serde_json::from_slice(words[0]);
     let told = told.map_err(|error| ErrorReply::from(format!("ERR invalid settings: {error}")))?;
@@ -469,12 +469,12 @@ fn settings(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     adopted
 }
 
-fn access(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn access(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     cx.node.front.hear_access(words[0])
 }
 
-fn settled(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn settled(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let error = words.get(1).map(|text| String::from_utf8_lossy(text).into_owned());
     if cx.node.settle(word(words, 0, "number")?, error) {
         let told = cx.node.instance.as_ref().map(|instance| instance.told.clone());
@@ -484,26 +484,26 @@ fn settled(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     Ok(())
 }
 
-fn check_debug(cx: &NodeTurn<'_>) -> Result<(), ErrorReply> {
+fn check_debug(cx: &NodeContext<'_>) -> Result<(), ErrorReply> {
     let is_allowed = cx.node.env.config.settings().enable_debug_command.allows(true);
     is_allowed.then_some(()).ok_or(ErrorReply::new("ERR only with enable-debug-command"))
 }
 
-fn clock(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn clock(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     check_debug(cx)?;
     cx.node.env.clock.begin_anew(word(words, 0, "time")?);
     Ok(())
 }
 
-fn flip(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn flip(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 2)?;
     check_debug(cx)?;
     let db: u16 = word(words, 0, "database")?;
-    flip_bit(cx.turn.keys, db, words[1])
+    flip_bit(cx.command.keys, db, words[1])
 }
 
-fn sync(cx: &mut NodeTurn<'_>, peer: Peer, epoch: Epoch, words: &[&[u8]]) -> CmdResult {
+fn sync(cx: &mut NodeContext<'_>, peer: Peer, epoch: Epoch, words: &[&[u8]]) -> CmdResult {
     let Peer::Node(node) = peer else {
         return Err(ErrorReply::new("ERR only a node follows").into());
     };
@@ -511,75 +511,75 @@ fn sync(cx: &mut NodeTurn<'_>, peer: Peer, epoch: Epoch, words: &[&[u8]]) -> Cmd
     replication(cx).check_master(epoch)?;
     replication(cx).check_complete()?;
     let ask = Ask { node, request };
-    cx.node.front.requests.push(Request::Attach(cx.turn.session.token, Box::new(ask)));
+    cx.node.front.requests.push(Request::Attach(cx.command.session.token, Box::new(ask)));
     Ok(())
 }
 
-fn slots(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+fn slots(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     if !matches!(peer, Peer::Node(_)) {
         return Err(ErrorReply::new("ERR only a node copies slots").into());
     }
     let request = SlotsRequest::parse(words)?;
-    cx.node.moves.check_slots(&cx.node.env.clock, cx.turn.keys, &request)?;
-    cx.node.front.requests.push(Request::Give(cx.turn.session.token, Box::new(request)));
+    cx.node.moves.check_slots(&cx.node.env.clock, cx.command.keys, &request)?;
+    cx.node.front.requests.push(Request::Give(cx.command.session.token, Box::new(request)));
     Ok(())
 }
 
-fn serves(cx: &NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn serves(cx: &NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let slots: SlotSet = word(words, 0, "slots")?;
     let is_served = cx.node.sharding.as_ref().is_some_and(|sharding| sharding.serves_all(&slots));
     is_served.then_some(()).ok_or(ErrorReply::new("TRYAGAIN this node does not serve them yet"))
 }
 
-fn keep(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn keep(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let archived = if words[0] == b"-" { None } else { Some(word(words, 0, "op")?) };
-    let kept = cx.turn.keys.keep_behind(archived);
+    let kept = cx.command.keys.keep_behind(archived);
     kept.map_err(|error| ErrorReply::from(format!("ERR {error}")))
 }
 
-fn listens(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn listens(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let Peer::Node(node) = peer else { return Err(ONLY_NODES) };
     count(words, 1)?;
     let listens = word::<u8>(words, 0, "answer")? > 0;
-    cx.node.note_source(node, cx.turn.session.token, listens);
+    cx.node.note_source(node, cx.command.session.token, listens);
     Ok(())
 }
 
-fn publish(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+fn publish(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let Peer::Node(node) = peer else { return Err(ONLY_NODES.into()) };
     let [audience, _, channel, text] = words else { return Err(ErrorReply::SYNTAX.into()) };
     let audience = Audience::parse(audience).ok_or(ErrorReply::SYNTAX)?;
     let version: u64 = word(words, 1, "version")?;
-    cx.node.deliver(node, cx.turn.session, (audience, version), channel, text)?;
+    cx.node.deliver(node, cx.command.session, (audience, version), channel, text)?;
     Ok(())
 }
 
-fn ready(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+fn ready(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let Peer::Node(node) = peer else { return Err(ONLY_NODES.into()) };
     count(words, 1)?;
-    let link = (node, cx.turn.session.token);
-    let Ready { now, newest, has_written } = cx.node.check_cut(cx.turn.keys, link, words[0])?;
-    cx.turn.reply.array(3);
+    let link = (node, cx.command.session.token);
+    let Ready { now, newest, has_written } = cx.node.check_cut(cx.command.keys, link, words[0])?;
+    cx.command.reply.array(3);
     for number in [now.0, newest, u64::from(has_written)] {
-        cx.turn.reply.integer(number.cast_signed());
+        cx.command.reply.integer(number.cast_signed());
     }
     Ok(())
 }
 
-fn hold(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn hold(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
     let Peer::Node(node) = peer else { return Err(ONLY_NODES) };
     count(words, 2)?;
-    cx.node.check_cut(cx.turn.keys, (node, cx.turn.session.token), words[1])?;
-    cx.node.hold_for_cut(cx.turn.keys, word(words, 0, "number")?)
+    cx.node.check_cut(cx.command.keys, (node, cx.command.session.token), words[1])?;
+    cx.node.hold_for_cut(cx.command.keys, word(words, 0, "number")?)
 }
 
-fn release(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn release(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), ErrorReply> {
     if !matches!(peer, Peer::Node(_)) {
         return Err(ONLY_NODES);
     }
     count(words, 1)?;
-    cx.node.release_cut(cx.turn.keys, word(words, 0, "number")?);
+    cx.node.release_cut(cx.command.keys, word(words, 0, "number")?);
     Ok(())
 }

@@ -6,7 +6,7 @@ use base::number::parse_i64;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -29,7 +29,7 @@ const SAME_OBJECT: ErrorReply = ErrorReply::new("ERR source and destination obje
 const DB_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR DB index is out of range");
 
 /// DEL and UNLINK: the store frees what is large in the background for both.
-fn del(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn del(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut removed = 0;
     for key in args.iter_from(1) {
         if cx.keys.peek_entry(key).is_some() {
@@ -41,19 +41,19 @@ fn del(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn exists(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn exists(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let count = args.iter_from(1).filter(|key| cx.keys.look(key).is_some()).count();
     cx.reply.count(count);
     Ok(())
 }
 
-fn touch(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn touch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let count = args.iter_from(1).filter(|key| cx.keys.value(key).is_some()).count();
     cx.reply.count(count);
     Ok(())
 }
 
-fn type_of(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn type_of(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let kind = cx.keys.look(args.key(1)).map(|entry| entry.kind().name());
     cx.reply.simple(kind.unwrap_or("none"));
     Ok(())
@@ -61,7 +61,7 @@ fn type_of(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 
 // --- names
 
-fn rename(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn rename(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (from, to) = (args.key(1), args.key(2));
     if cx.keys.peek_entry(from).is_none() {
         return Err(ErrorReply::NO_SUCH_KEY.into());
@@ -74,7 +74,7 @@ fn rename(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn renamenx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn renamenx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (from, to) = (args.key(1), args.key(2));
     if cx.keys.peek_entry(from).is_none() {
         return Err(ErrorReply::NO_SUCH_KEY.into());
@@ -87,7 +87,7 @@ fn renamenx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn apply_rename(cx: &mut Turn<'_>, from: &[u8], to: &[u8]) -> Result<(), ErrorReply> {
+fn apply_rename(cx: &mut CommandContext<'_>, from: &[u8], to: &[u8]) -> Result<(), ErrorReply> {
     if apart::may_part(cx.keys, from, to) {
         let db = cx.keys.db();
         apart::copy(cx.keys, from, db, to)?;
@@ -100,7 +100,7 @@ fn apply_rename(cx: &mut Turn<'_>, from: &[u8], to: &[u8]) -> Result<(), ErrorRe
     Ok(())
 }
 
-fn copy(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn copy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (from, to) = (args.key(1), args.key(2));
     let (mut to_db, mut is_replacing) = (cx.keys.db(), false);
     let mut at = 3;
@@ -132,7 +132,7 @@ fn copy(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn move_key(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn move_key(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let to_db = existing(cx, args.int32(2)?)?;
     if to_db == cx.keys.db() {
@@ -156,28 +156,28 @@ fn database_number(text: &[u8], not_a_number: &ErrorReply) -> Result<i32, Stop> 
 }
 
 /// The database of that number, if there is one.
-fn existing(cx: &Turn<'_>, number: i32) -> Result<u16, Stop> {
+fn existing(cx: &CommandContext<'_>, number: i32) -> Result<u16, Stop> {
     u16::try_from(number)
         .ok()
         .filter(|&db| db < cx.keys.databases())
         .ok_or(Stop::Error(DB_OUT_OF_RANGE))
 }
 
-fn dbsize(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn dbsize(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.count(cx.keys.count_seen(cx.keys.db()));
     Ok(())
 }
 
-fn flushdb(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn flushdb(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     flush(cx, args, Effect::FlushDb)
 }
 
-fn flushall(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn flushall(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     flush(cx, args, Effect::FlushAll)
 }
 
 /// SYNC and ASYNC make no difference: the tables are always freed in the background.
-fn flush(cx: &mut Turn<'_>, args: &Args<'_>, effect: Effect<'_>) -> CmdResult {
+fn flush(cx: &mut CommandContext<'_>, args: &Args<'_>, effect: Effect<'_>) -> CmdResult {
     if args.len() > 2 || (args.len() == 2 && !args.is(1, "sync") && !args.is(1, "async")) {
         return Err(ErrorReply::SYNTAX.into());
     }
@@ -188,7 +188,7 @@ fn flush(cx: &mut Turn<'_>, args: &Args<'_>, effect: Effect<'_>) -> CmdResult {
 
 /// Removes the due ones among the keys that are watched in either database: to a transaction it is the same whether such
 /// a key is gone, or is replaced by one that is.
-fn settle_watched(cx: &mut Turn<'_>, a: u16, b: u16) {
+fn settle_watched(cx: &mut CommandContext<'_>, a: u16, b: u16) {
     if !cx.keys.interest.has_watched() {
         return;
     }
@@ -201,7 +201,7 @@ fn settle_watched(cx: &mut Turn<'_>, a: u16, b: u16) {
     cx.keys.select(cx.session.db);
 }
 
-fn swapdb(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn swapdb(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let a = database_number(args.key(1), &ErrorReply::new("ERR invalid first DB index"))?;
     let b = database_number(args.key(2), &ErrorReply::new("ERR invalid second DB index"))?;
     let (a, b) = (existing(cx, a)?, existing(cx, b)?);

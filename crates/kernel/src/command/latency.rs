@@ -6,7 +6,7 @@
 use catalog::CommandSpec;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
 use crate::latency::{Event, Sample};
 use crate::stats::Histogram;
 
@@ -20,7 +20,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 /// `LATENCY HISTOGRAM [command ...]`; a container stands for its subcommands.
-fn histogram(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn histogram(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let stats = &cx.node.env.counters;
     let mut wanted: Vec<&'static CommandSpec> = Vec::new();
     if args.len() == 2 {
@@ -34,7 +34,7 @@ fn histogram(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         .into_iter()
         .filter_map(|spec| Some((spec, stats.command(spec.id).latency.as_deref()?)))
         .collect();
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.map(found.len());
     for (spec, histogram) in found {
         reply.bulk(spec.name.as_bytes());
@@ -58,8 +58,8 @@ fn shown_us(bound_ns: u64) -> u64 {
     (bound_ns + bound_ns / 128 - 1) / 1000
 }
 
-fn latest(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let (events, reply) = (cx.node.env.latency.events(), &mut cx.turn.reply);
+fn latest(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    let (events, reply) = (cx.node.env.latency.events(), &mut cx.command.reply);
     reply.array(events.len());
     for (name, event) in events {
         reply.array(4);
@@ -70,9 +70,9 @@ fn latest(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn history(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn history(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let samples = cx.node.env.latency.get(args.key(2)).map(Event::samples);
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.array(samples.as_ref().map_or(0, ExactSizeIterator::len));
     for sample in samples.into_iter().flatten() {
         reply.array(2);
@@ -91,14 +91,14 @@ fn write_number(reply: &mut ReplyWriter<'_>, number: u64) {
 }
 
 /// `LATENCY RESET [event ...]`: how many were forgotten.
-fn reset(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn reset(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let monitor = &mut cx.node.env.latency;
     let forgotten = if args.len() == 2 {
         monitor.clear()
     } else {
         args.iter_from(2).filter(|name| monitor.forget(name)).count()
     };
-    cx.turn.reply.count(forgotten);
+    cx.command.reply.count(forgotten);
     Ok(())
 }
 
@@ -106,7 +106,7 @@ fn reset(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 const HEIGHTS: [char; 4] = ['_', 'o', 'O', '#'];
 
 /// One column a sample, oldest first, between the shortest and the longest of them.
-fn graph(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn graph(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let Some(event) = cx.node.env.latency.get(args.key(2)) else {
         let event = String::from_utf8_lossy(args.key(2));
         let text = format!("ERR No samples available for event '{event}'");
@@ -122,11 +122,11 @@ fn graph(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let longest = event.longest_ms();
     let text =
         format!("{name} - high {high} ms, low {low} ms (all time high {longest} ms)\n{columns}\n");
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
-fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn doctor(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let threshold_ms = cx.node.env.config.settings().latency_monitor_threshold_ms;
     let mut text = String::new();
     if threshold_ms == 0 {
@@ -144,7 +144,7 @@ fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
              {longest} ms at most.\n"
         );
     }
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 

@@ -11,7 +11,7 @@
 use store::Value;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
 
 pub(crate) const COMMANDS: &[Binding] = &[("lcs", Handler::Node(lcs))];
 
@@ -51,7 +51,7 @@ impl Options {
     }
 }
 
-fn lcs(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn lcs(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     // As in Redis, the keys are looked at before the options are.
     let a = text(cx, args.key(1))?;
     let b = text(cx, args.key(2))?;
@@ -63,7 +63,7 @@ fn lcs(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         )));
     }
     let table = Table::new(&a, &b);
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     if options.is_length {
         reply.count(table.length());
         return Ok(());
@@ -95,8 +95,8 @@ fn lcs(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// A copy of the string, as both are needed at once; a missing key is an empty one.
-fn text(cx: &mut NodeTurn<'_>, key: &[u8]) -> Result<Vec<u8>, Stop> {
-    match cx.turn.keys.value(key) {
+fn text(cx: &mut NodeContext<'_>, key: &[u8]) -> Result<Vec<u8>, Stop> {
+    match cx.command.keys.value(key) {
         None => Ok(Vec::new()),
         Some(Value::String(string)) => Ok(string.text(&mut itoa::Buffer::new()).to_vec()),
         Some(_) => {

@@ -10,7 +10,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::bounds::{self, POP_KEYS};
 use super::element::{element, element_or_null};
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -38,15 +38,15 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("blmpop", Handler::Data(block::blmpop)),
 ];
 
-fn lpush(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lpush(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     push(cx, args, End::Head)
 }
 
-fn rpush(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn rpush(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     push(cx, args, End::Tail)
 }
 
-fn push(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
+fn push(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let key = args.key(1);
     cx.keys.peek_list(key)?;
     let length = cx.keys.apply(Effect::ListPush { key, end, values: args.from(2) });
@@ -64,7 +64,7 @@ fn pushed(end: End) -> &'static str {
 }
 
 /// Takes elements that are there from an end.
-fn take(cx: &mut Turn<'_>, key: &[u8], end: End, count: usize) {
+fn take(cx: &mut CommandContext<'_>, key: &[u8], end: End, count: usize) {
     cx.keys.apply(Effect::ListPop { key, end, count: count as u64 });
     cx.keys.notify_removal(Class::List, popped(end), key);
 }
@@ -77,15 +77,15 @@ fn popped(end: End) -> &'static str {
     }
 }
 
-fn lpushx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lpushx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     push_existing(cx, args, End::Head)
 }
 
-fn rpushx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn rpushx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     push_existing(cx, args, End::Tail)
 }
 
-fn push_existing(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
+fn push_existing(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     if cx.keys.peek_list(args.key(1))?.is_none() {
         cx.reply.integer(0);
         return Ok(());
@@ -93,15 +93,15 @@ fn push_existing(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
     push(cx, args, end)
 }
 
-fn lpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Head, "lpop")
 }
 
-fn rpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn rpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Tail, "rpop")
 }
 
-fn pop(cx: &mut Turn<'_>, args: &Args<'_>, end: End, name: &str) -> CmdResult {
+fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End, name: &str) -> CmdResult {
     if args.len() > 3 {
         return Err(ErrorReply::wrong_arity(name).into());
     }
@@ -151,13 +151,13 @@ fn parse_end(args: &Args<'_>, at: usize) -> Result<End, Stop> {
     }
 }
 
-fn llen(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn llen(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let length = cx.keys.list(args.key(1))?.map_or(0, List::len);
     cx.reply.count(length);
     Ok(())
 }
 
-fn lindex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lindex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let Some(list) = cx.keys.list(args.key(1))? else {
         cx.reply.null();
         return Ok(());
@@ -167,7 +167,7 @@ fn lindex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn lset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let list = cx.keys.peek_list(key)?.ok_or(ErrorReply::NO_SUCH_KEY)?;
     let said = args.int(2)?;
@@ -185,7 +185,7 @@ fn lower_half(index: i64) -> i32 {
     index as i32
 }
 
-fn linsert(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn linsert(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(4));
     let offset = match () {
         () if args.is(2, "BEFORE") => 0,
@@ -208,7 +208,7 @@ fn linsert(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn lrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (start, stop) = (args.int(2)?, args.int(3)?);
     let Some(list) = cx.keys.list(args.key(1))? else {
         cx.reply.array(0);
@@ -221,7 +221,7 @@ fn lrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn ltrim(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn ltrim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, start, stop) = (args.key(1), args.int(2)?, args.int(3)?);
     if let Some(list) = cx.keys.peek_list(key)? {
         let span = bounds::span(start, stop, list.len());
@@ -233,7 +233,7 @@ fn ltrim(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn lrem(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lrem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, count, value) = (args.key(1), args.int(2)?, args.key(3));
     let needle = Needle::new(value);
     let is_there =
@@ -310,7 +310,7 @@ impl<'a> Lpos<'a> {
     }
 }
 
-fn lpos(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lpos(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let lpos = Lpos::parse(args)?;
     let found = cx.keys.list(args.key(1))?.map(|list| lpos.matches(list)).unwrap_or_default();
     match (lpos.count, found.first()) {
@@ -341,7 +341,7 @@ impl<'a> Lmpop<'a> {
     }
 
     /// Pops from the first list that is there; `false`, and no reply, when there is none.
-    fn serve(&self, cx: &mut Turn<'_>) -> Result<bool, Stop> {
+    fn serve(&self, cx: &mut CommandContext<'_>) -> Result<bool, Stop> {
         for &key in &self.keys {
             let Some(list) = cx.keys.peek_list(key)? else { continue };
             cx.reply.array(2);
@@ -358,7 +358,7 @@ impl<'a> Lmpop<'a> {
     }
 }
 
-fn lmpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if !Lmpop::parse(args, 1)?.serve(cx)? {
         cx.reply.null_array();
     }

@@ -4,7 +4,7 @@ use base::number::format_double;
 use store::memory::{GiveBack, Usage};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
 use crate::info::MemoryReport;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -19,7 +19,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 const SAMPLES_DEFAULT: usize = 5;
 
 /// `MEMORY USAGE key [SAMPLES count]`
-fn usage(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn usage(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut samples = SAMPLES_DEFAULT;
     for at in (3..args.len()).step_by(2) {
         if !args.is(at, "SAMPLES") || at + 1 == args.len() {
@@ -39,15 +39,15 @@ fn usage(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 
 /// Gives freed memory back to the system, in the background, after what waits to be freed. The allocator does so on its own,
 /// some seconds later.
-fn purge(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn purge(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.keys.store().graveyard().discard(GiveBack, usize::MAX);
     cx.reply.ok();
     Ok(())
 }
 
-fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn stats(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let report = MemoryReport::of(cx);
-    let store = cx.turn.keys.store();
+    let store = cx.command.keys.store();
     let used: Vec<u16> = (0..store.databases()).filter(|db| !store.db(*db).is_empty()).collect();
     let tables: Vec<u64> = used.iter().map(|db| store.db(*db).table_bytes() as u64).collect();
     let dataset = report.dataset();
@@ -66,7 +66,7 @@ fn stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
     ];
     let fragmented = report.resident.saturating_sub(report.used);
     let ratio = |part: u64, whole: u64| part as f64 / whole.max(1) as f64;
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.map(before.len() + used.len() + 16);
     before.iter().for_each(|(name, value)| write_count(reply, name, *value));
     for (db, bytes) in used.iter().zip(tables) {
@@ -110,7 +110,7 @@ fn write_ratio(reply: &mut ReplyWriter<'_>, name: &str, value: f64) {
 const DIAGNOSIS_BYTES_MIN: u64 = 5 << 20;
 
 /// What looks wrong, each with its number.
-fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn doctor(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let report = MemoryReport::of(cx);
     let clients = cx.node.front.clients.count().max(1) as u64;
     let mut found = Vec::new();
@@ -141,13 +141,13 @@ fn doctor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
             found.push("Nothing stands out in the use of memory.".to_owned());
         }
     }
-    cx.turn.reply.verbatim("txt", (found.join("\n") + "\n").as_bytes());
+    cx.command.reply.verbatim("txt", (found.join("\n") + "\n").as_bytes());
     Ok(())
 }
 
-fn malloc_stats(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn malloc_stats(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let MemoryReport { used, peak, resident, .. } = MemoryReport::of(cx);
     let text = format!("jemalloc\nallocated: {used}\npeak: {peak}\nresident: {resident}\n");
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }

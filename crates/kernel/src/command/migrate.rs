@@ -20,7 +20,8 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::response::{Response, encode_command};
 
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn,
+    Args, Awaited, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop,
+    TimeoutReply,
 };
 use crate::boot;
 use crate::keyspace::Keyspace;
@@ -98,18 +99,18 @@ impl<'a> Request<'a> {
     }
 }
 
-fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn migrate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     // The command runs again when its thread is done.
-    if let Some((_, outcome)) = cx.node.front.migrations.take_outcome(cx.turn.session.token) {
-        return finish(&mut cx.turn, outcome);
+    if let Some((_, outcome)) = cx.node.front.migrations.take_outcome(cx.command.session.token) {
+        return finish(&mut cx.command, outcome);
     }
     let request = Request::parse(args)?;
     let settings = cx.node.env.config.settings();
     let tls = settings.tls_links.cluster.then(|| boot::connector(settings)).transpose();
     let tls = tls.map_err(|_| NO_CONNECTION)?;
-    let (mut commands, keys) = restores(cx.turn.keys, &request);
+    let (mut commands, keys) = restores(cx.command.keys, &request);
     if keys.is_empty() {
-        cx.turn.reply.simple("NOKEY");
+        cx.command.reply.simple("NOKEY");
         return Ok(());
     }
     cx.node.front.migrations.has_room()?;
@@ -123,7 +124,7 @@ fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     bytes.append(&mut commands);
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     // In the middle of a group that cannot be left; others must not notice it much.
-    let is_in_group = cx.turn.session.runs_transaction || cx.turn.keys.is_for_script;
+    let is_in_group = cx.command.session.runs_transaction || cx.command.keys.is_for_script;
     let patience = if is_in_group { GROUP_PATIENCE } else { Duration::MAX };
     let timeout = request.timeout.min(patience);
     let transfer = Transfer {
@@ -139,9 +140,9 @@ fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     let thread = migrations::start(cx.node.front.net.wake_handle(), || transfer.run())?;
     if is_in_group {
         let outcome = thread.recv_timeout(timeout).unwrap_or_else(|_| Outcome::failed(NOT_READ));
-        return finish(&mut cx.turn, outcome);
+        return finish(&mut cx.command, outcome);
     }
-    cx.node.front.migrations.add(cx.turn.session, keys, thread);
+    cx.node.front.migrations.add(cx.command.session, keys, thread);
     Err(Stop::Block(BlockOn {
         keys: Vec::new(),
         awaited: Awaited::List,
@@ -152,7 +153,7 @@ fn migrate(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// What arrived is gone from here, whatever became of the others.
-fn finish(cx: &mut Turn<'_>, outcome: Outcome) -> CmdResult {
+fn finish(cx: &mut CommandContext<'_>, outcome: Outcome) -> CmdResult {
     outcome.apply(cx.keys);
     match outcome.failure {
         Some(error) => Err(error.into()),

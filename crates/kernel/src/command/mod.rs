@@ -3,7 +3,7 @@
 //! ```rust,ignore
 //! pub(crate) const COMMANDS: &[(&str, Handler)] = &[("get", Handler::Data(get)), ...];
 //!
-//! fn get(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult { ... }
+//! fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult { ... }
 //! ```
 //!
 //! A container's subcommand is bound under `"container|subcommand"`, and sees the full argument
@@ -63,7 +63,7 @@ mod zset;
 pub use catalog::Args;
 
 pub(crate) use crate::handler::Binding;
-pub use crate::handler::{Handler, NodeTurn, Turn};
+pub use crate::handler::{CommandContext, Handler, NodeContext};
 pub use crate::queued::Queued;
 pub use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 

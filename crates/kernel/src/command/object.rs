@@ -3,7 +3,7 @@
 use store::{Entry, StringRef, Value};
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("object|encoding", Handler::Data(encoding)),
@@ -21,7 +21,7 @@ const NO_IDLE_TIME: ErrorReply = ErrorReply::new(
      switching between policies at runtime LRU and LFU data will take some time to adjust.",
 );
 
-fn encoding(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn encoding(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     match cx.keys.peek_value(args.key(2)) {
         Some(value) => cx.reply.bulk(value.encoding().as_bytes()),
         None => cx.reply.null(),
@@ -29,7 +29,7 @@ fn encoding(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn freq(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn freq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let Some(clock) = cx.keys.peek_entry(args.key(2)).map(Entry::clock) else {
         cx.reply.null();
         return Ok(());
@@ -42,7 +42,7 @@ fn freq(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn idletime(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn idletime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let Some(clock) = cx.keys.peek_entry(args.key(2)).map(Entry::clock) else {
         cx.reply.null();
         return Ok(());
@@ -62,11 +62,11 @@ const SHARED: i64 = i32::MAX as i64;
 
 /// Values are never shared between keys; small integers need no memory of their own, and are told to be shared, but where
 /// Redis needs a clock for each: under a policy that goes by use.
-fn refcount(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn refcount(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let settings = cx.node.env.config.settings();
     let may_share = settings.maxmemory == 0
         || !(settings.maxmemory_policy.is_lru() || settings.maxmemory_policy.is_lfu());
-    let cx = &mut cx.turn;
+    let cx = &mut cx.command;
     let Some(entry) = cx.keys.peek_entry(args.key(2)) else {
         cx.reply.null();
         return Ok(());

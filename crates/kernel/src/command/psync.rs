@@ -2,7 +2,7 @@
 
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
 use crate::interop::downstream::{Downstream, Filter, Phase};
 use crate::interop::source::serve::full_from;
 
@@ -18,12 +18,12 @@ const FAILING_OVER: ErrorReply = ErrorReply::new("NOMASTERLINK Can't SYNC while 
 /// Longest address that a replica may announce (bytes).
 const ANNOUNCED_BYTES_MAX: usize = 255;
 
-fn downstream<'t>(cx: &'t mut NodeTurn<'_>) -> &'t mut Downstream {
-    cx.turn.session.downstream.get_or_insert_default()
+fn downstream<'t>(cx: &'t mut NodeContext<'_>) -> &'t mut Downstream {
+    cx.command.session.downstream.get_or_insert_default()
 }
 
 /// `REPLCONF option value ...`
-fn replconf(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn replconf(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len().is_multiple_of(2) {
         return Err(ErrorReply::SYNTAX.into());
     }
@@ -50,7 +50,8 @@ fn replconf(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             return Ok(());
         } else if args.is(at, "getack") {
             // Only the master may ask; it is told at the end of the turn.
-            if let Some(sink) = cx.node.follower.sink.as_mut().filter(|_| cx.turn.session.is_master)
+            if let Some(sink) =
+                cx.node.follower.sink.as_mut().filter(|_| cx.command.session.is_master)
             {
                 sink.owes_ack = true;
             }
@@ -62,7 +63,7 @@ fn replconf(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             );
         }
     }
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
@@ -81,9 +82,9 @@ fn filter(names: &[u8]) -> Result<Filter, Stop> {
 }
 
 /// `REPLCONF ACK offset` is never answered, and means nothing from a client that is no replica.
-fn acknowledge(cx: &mut NodeTurn<'_>, args: &Args<'_>, at: usize) {
+fn acknowledge(cx: &mut NodeContext<'_>, args: &Args<'_>, at: usize) {
     let now = cx.node.env.now;
-    let Some(replica) = cx.turn.session.downstream.as_deref_mut() else { return };
+    let Some(replica) = cx.command.session.downstream.as_deref_mut() else { return };
     let offset = args.int(at + 1).ok().and_then(|offset| u64::try_from(offset).ok());
     if let Some(offset) = offset.filter(|_| replica.is_replica()) {
         replica.acked = replica.acked.max(offset);
@@ -93,22 +94,22 @@ fn acknowledge(cx: &mut NodeTurn<'_>, args: &Args<'_>, at: usize) {
 
 /// `PSYNC id offset [FAILOVER]`: everything behind the bytes before `offset`, or everything. With the third word our
 /// master asks that we take its place.
-fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    if args.len() > 3 && args.is(3, "failover") && !cx.turn.session.is_replica() {
-        if args.key(1) != cx.turn.keys.stream().id().as_bytes() {
+fn psync(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    if args.len() > 3 && args.is(3, "failover") && !cx.command.session.is_replica() {
+        if args.key(1) != cx.command.keys.stream().id().as_bytes() {
             let text = "ERR PSYNC FAILOVER replid must match my replid.";
             return Err(ErrorReply::new(text).into());
         }
         if cx.node.follower.sink.is_some() {
-            let (parts, mut around) = cx.node.split(cx.turn.keys);
+            let (parts, mut around) = cx.node.split(cx.command.keys);
             parts.follower.lead_alone(&mut around);
             cx.node.env.config.note_master("");
-            let peer = &cx.turn.session.peer;
+            let peer = &cx.command.session.peer;
             tracing::info!("MASTER MODE enabled (failover request from '{peer}')");
         }
     }
     let Ok(wanted) = args.int(2) else {
-        let peer = &cx.turn.session.peer;
+        let peer = &cx.command.session.peer;
         tracing::warn!("Replica {peer} asks for synchronization but with a wrong offset");
         return Err(ErrorReply::NOT_AN_INTEGER.into());
     };
@@ -116,7 +117,7 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     }
     let has = wanted.checked_sub(1).and_then(|has| u64::try_from(has).ok());
-    let stream = cx.turn.keys.stream();
+    let stream = cx.command.keys.stream();
     let has = has.filter(|has| stream.can_continue(args.key(1), *has));
     let Some(has) = has else {
         cx.node.env.counters.sync_partial_refused += u64::from(!args.is(1, "?"));
@@ -124,11 +125,11 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     };
     let answer = if downstream(cx).knows_second_id {
-        format!("CONTINUE {}", cx.turn.keys.stream().id())
+        format!("CONTINUE {}", cx.command.keys.stream().id())
     } else {
         "CONTINUE".to_owned()
     };
-    cx.turn.reply.simple(&answer);
+    cx.command.reply.simple(&answer);
     cx.node.env.counters.sync_partial_ok += 1;
     let now = cx.node.env.now;
     let replica = downstream(cx);
@@ -140,7 +141,7 @@ fn psync(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// SYNC, as Redis before 2.8 asks: the image without an announcement, and no acknowledgements.
-fn sync(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn sync(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     if !is_settled(cx)? {
         ask_for_all(cx, true);
     }
@@ -148,21 +149,21 @@ fn sync(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 /// Whether the client is a replica already, so that there is nothing to do. Who is not connected to a master cannot be one.
-fn is_settled(cx: &NodeTurn<'_>) -> Result<bool, Stop> {
+fn is_settled(cx: &NodeContext<'_>) -> Result<bool, Stop> {
     if cx.node.follower.failover.is_some() {
         return Err(FAILING_OVER.into());
     }
     if cx.node.follower.sink.as_ref().is_some_and(|sink| !sink.is_up()) {
         return Err(NO_MASTER_LINK.into());
     }
-    Ok(cx.turn.session.is_replica())
+    Ok(cx.command.session.is_replica())
 }
 
 /// The replica gets the next checkpoint; the executor does the rest.
-fn ask_for_all(cx: &mut NodeTurn<'_>, is_old: bool) {
+fn ask_for_all(cx: &mut NodeContext<'_>, is_old: bool) {
     cx.node.env.counters.sync_full += 1;
-    cx.turn.keys.stream_mut().open();
-    let sent = full_from(&cx.node.checkpointer, cx.turn.keys);
+    cx.command.keys.stream_mut().open();
+    let sent = full_from(&cx.node.checkpointer, cx.command.keys);
     let (now, tick) = (cx.node.env.now, cx.node.env.tick);
     let replica = downstream(cx);
     (replica.sent, replica.acked_at, replica.is_old) = (sent, now, is_old);
@@ -171,8 +172,8 @@ fn ask_for_all(cx: &mut NodeTurn<'_>, is_old: bool) {
 }
 
 /// The client is a replica from now on: what it gets does not count as that of clients.
-fn add_replica(cx: &mut NodeTurn<'_>) {
-    let token = cx.turn.session.token;
+fn add_replica(cx: &mut NodeContext<'_>) {
+    let token = cx.command.session.token;
     cx.node.front.net.set_paced(token, false);
     cx.node.front.source.add(token);
 }

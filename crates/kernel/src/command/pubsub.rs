@@ -1,6 +1,6 @@
 //! SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE, their opposites, PUBLISH, SPUBLISH, PUBSUB.
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, wrong_form};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, wrong_form};
 use crate::client::ReplyMode;
 use crate::pubsub::Scope;
 
@@ -20,31 +20,31 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("pubsub|numpat", Handler::Node(numpat)),
 ];
 
-fn subscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+fn subscribe(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
     if scope != Scope::ShardChannel {
         cx.await_nodes()?;
     }
-    let has_missed = std::mem::take(&mut cx.turn.session.has_missed);
-    let before = cx.turn.reply.buffer().len();
+    let has_missed = std::mem::take(&mut cx.command.session.has_missed);
+    let before = cx.command.reply.buffer().len();
     let kind: &[u8] = match scope {
         Scope::Channel => b"subscribe",
         Scope::Pattern => b"psubscribe",
         Scope::ShardChannel => b"ssubscribe",
     };
     for name in args.iter_from(1) {
-        let is_new = cx.node.front.pubsub.subscribe(scope, name, cx.turn.session);
+        let is_new = cx.node.front.pubsub.subscribe(scope, name, cx.command.session);
         confirm(cx, kind, Some(name), scope);
         if has_missed && is_new {
-            let protocol = cx.turn.session.protocol;
-            cx.node.front.pubsub.catch_up(scope, name, protocol, cx.turn.reply.buffer());
+            let protocol = cx.command.session.protocol;
+            cx.node.front.pubsub.catch_up(scope, name, protocol, cx.command.reply.buffer());
         }
     }
     push_to_silent(cx, before);
     Ok(())
 }
 
-fn unsubscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
-    let before = cx.turn.reply.buffer().len();
+fn unsubscribe(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+    let before = cx.command.reply.buffer().len();
     let kind: &[u8] = match scope {
         Scope::Channel => b"unsubscribe",
         Scope::Pattern => b"punsubscribe",
@@ -52,15 +52,15 @@ fn unsubscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResul
     };
     if args.len() > 1 {
         for name in args.iter_from(1) {
-            cx.node.front.pubsub.unsubscribe(scope, name, cx.turn.session);
+            cx.node.front.pubsub.unsubscribe(scope, name, cx.command.session);
             confirm(cx, kind, Some(name), scope);
         }
         push_to_silent(cx, before);
         return Ok(());
     }
-    let all = scope.of(&mut cx.turn.session.subscriptions).in_order();
+    let all = scope.of(&mut cx.command.session.subscriptions).in_order();
     for name in &all {
-        cx.node.front.pubsub.unsubscribe(scope, name, cx.turn.session);
+        cx.node.front.pubsub.unsubscribe(scope, name, cx.command.session);
         confirm(cx, kind, Some(name), scope);
     }
     if all.is_empty() {
@@ -71,23 +71,23 @@ fn unsubscribe(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResul
 }
 
 /// Confirmations are pushes: a client that has switched off replies gets what was written behind `before` all the same.
-fn push_to_silent(cx: &mut NodeTurn<'_>, before: usize) {
-    let session = &*cx.turn.session;
+fn push_to_silent(cx: &mut NodeContext<'_>, before: usize) {
+    let session = &*cx.command.session;
     if session.reply_mode == ReplyMode::On {
         return;
     }
     let Some(output) = cx.node.front.net.output(session.token) else { return };
-    output.buffer().extend_from_slice(&cx.turn.reply.buffer()[before..]);
+    output.buffer().extend_from_slice(&cx.command.reply.buffer()[before..]);
     cx.node.front.touch(session.token);
 }
 
-fn confirm(cx: &mut NodeTurn<'_>, kind: &[u8], name: Option<&[u8]>, scope: Scope) {
-    let subscriptions = &cx.turn.session.subscriptions;
+fn confirm(cx: &mut NodeContext<'_>, kind: &[u8], name: Option<&[u8]>, scope: Scope) {
+    let subscriptions = &cx.command.session.subscriptions;
     let count = match scope {
         Scope::Channel | Scope::Pattern => subscriptions.count(),
         Scope::ShardChannel => subscriptions.shard_channels.len(),
     };
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.push(3);
     reply.bulk(kind);
     match name {
@@ -97,36 +97,36 @@ fn confirm(cx: &mut NodeTurn<'_>, kind: &[u8], name: Option<&[u8]>, scope: Scope
     reply.count(count);
 }
 
-fn publish(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+fn publish(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
     let deliveries = cx.publish(scope, args.key(1), args.key(2));
-    let db = cx.turn.session.db;
-    cx.turn.keys.stream_mut().publish(db, args.key(0), args.key(1), args.key(2));
-    cx.turn.reply.count(deliveries);
+    let db = cx.command.session.db;
+    cx.command.keys.stream_mut().publish(db, args.key(0), args.key(1), args.key(2));
+    cx.command.reply.count(deliveries);
     Ok(())
 }
 
-fn names(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+fn names(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
     if args.len() > 3 {
         return Err(wrong_form(args));
     }
     let names: Vec<&[u8]> = cx.node.front.pubsub.names(scope, args.get(2)).collect();
-    cx.turn.reply.array(names.len());
+    cx.command.reply.array(names.len());
     for name in names {
-        cx.turn.reply.bulk(name);
+        cx.command.reply.bulk(name);
     }
     Ok(())
 }
 
-fn counts(cx: &mut NodeTurn<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
-    cx.turn.reply.array(2 * (args.len() - 2));
+fn counts(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+    cx.command.reply.array(2 * (args.len() - 2));
     for name in args.iter_from(2) {
-        cx.turn.reply.bulk(name);
-        cx.turn.reply.count(cx.node.front.pubsub.listeners(scope, name));
+        cx.command.reply.bulk(name);
+        cx.command.reply.count(cx.node.front.pubsub.listeners(scope, name));
     }
     Ok(())
 }
 
-fn numpat(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.count(cx.node.front.pubsub.patterns());
+fn numpat(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.command.reply.count(cx.node.front.pubsub.patterns());
     Ok(())
 }

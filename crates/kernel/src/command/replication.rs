@@ -6,7 +6,7 @@
 use base::UnixMs;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply};
+use super::{Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
 use crate::interop::failover::{Order, Target};
 use crate::stop::Quorum;
 
@@ -27,10 +27,10 @@ const NOT_WITHOUT_LOG: ErrorReply =
     ErrorReply::new("ERR REPLICAOF is not available: this node keeps no log");
 
 /// Answers at once when it is met, else parks the client.
-fn wait_for(cx: &mut NodeTurn<'_>, quorum: Quorum, timeout_ms: u64) -> CmdResult {
-    let reached = quorum.reached(cx.node, cx.turn.keys);
+fn wait_for(cx: &mut NodeContext<'_>, quorum: Quorum, timeout_ms: u64) -> CmdResult {
+    let reached = quorum.reached(cx.node, cx.command.keys);
     if quorum.is_met(reached) {
-        quorum.reply(&mut cx.turn.reply, reached);
+        quorum.reply(&mut cx.command.reply, reached);
         return Ok(());
     }
     cx.node.front.source.wants_acks = !cx.node.front.source.is_empty();
@@ -56,15 +56,15 @@ pub(super) fn timeout_ms(args: &Args<'_>, at: usize, now: UnixMs) -> Result<u64,
 }
 
 /// The newest op that the client may have written. Those of a proxy write by other connections than the one that waits.
-fn written_op(cx: &NodeTurn<'_>) -> u64 {
-    match cx.turn.session.is_proxied {
-        true => cx.turn.keys.newest_op(),
-        false => cx.turn.session.waits_for_op,
+fn written_op(cx: &NodeContext<'_>) -> u64 {
+    match cx.command.session.is_proxied {
+        true => cx.command.keys.newest_op(),
+        false => cx.command.session.waits_for_op,
     }
 }
 
-fn refuse_replica(cx: &NodeTurn<'_>, name: &str) -> Result<(), Stop> {
-    if !cx.turn.keys.is_replica() {
+fn refuse_replica(cx: &NodeContext<'_>, name: &str) -> Result<(), Stop> {
+    if !cx.command.keys.is_replica() {
         return Ok(());
     }
     let text = format!(
@@ -76,16 +76,16 @@ fn refuse_replica(cx: &NodeTurn<'_>, name: &str) -> Result<(), Stop> {
 }
 
 /// `WAIT numreplicas timeout`
-fn wait(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn wait(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     refuse_replica(cx, "WAIT")?;
     let replicas = usize::try_from(args.int(1)?).unwrap_or(0);
-    let timeout_ms = timeout_ms(args, 2, cx.turn.keys.now())?;
+    let timeout_ms = timeout_ms(args, 2, cx.command.keys.now())?;
     let op = written_op(cx);
     wait_for(cx, Quorum { op, local: false, replicas, is_durable: false }, timeout_ms)
 }
 
 /// `WAITAOF numlocal numreplicas timeout`
-fn waitaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn waitaof(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let local = match args.int(1)? {
         local @ (0 | 1) => local == 1,
         _ => {
@@ -97,7 +97,7 @@ fn waitaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         base::number::parse_i64(args.key(2)).and_then(|count| usize::try_from(count).ok());
     let replicas =
         replicas.ok_or(ErrorReply::new("ERR value is out of range, must be positive"))?;
-    let timeout_ms = timeout_ms(args, 3, cx.turn.keys.now())?;
+    let timeout_ms = timeout_ms(args, 3, cx.command.keys.now())?;
     refuse_replica(cx, "WAITAOF")?;
     let op = written_op(cx);
     wait_for(cx, Quorum { op, local, replicas, is_durable: true }, timeout_ms)
@@ -105,60 +105,60 @@ fn waitaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
 
 /// `REPLICAOF host port`, `REPLICAOF NO ONE`. In an instance that is for the config server to decide: a node that changed its
 /// role by itself could be a second master.
-fn replicaof(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn replicaof(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if cx.node.follower.failover.is_some() {
         let text = "ERR REPLICAOF not allowed while failing over.";
         return Err(ErrorReply::new(text).into());
     }
     if args.is(1, "NO") && args.is(2, "ONE") {
-        if cx.node.replication.is_some() && cx.turn.keys.is_replica() {
+        if cx.node.replication.is_some() && cx.command.keys.is_replica() {
             return Err(NOT_BY_CLIENTS.into());
         }
-        let (parts, mut around) = cx.node.split(cx.turn.keys);
+        let (parts, mut around) = cx.node.split(cx.command.keys);
         parts.follower.lead_alone(&mut around);
         cx.node.env.config.note_master("");
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     let port = base::number::parse_i64(args.key(2)).and_then(|port| u16::try_from(port).ok());
     let port = port.ok_or(ErrorReply::new("ERR Invalid master port"))?;
     let host = String::from_utf8_lossy(args.key(1)).into_owned();
-    if cx.turn.session.is_replica() {
+    if cx.command.session.is_replica() {
         let text = "ERR Command is not valid when client is a replica.";
         return Err(ErrorReply::new(text).into());
     }
     if cx.node.replication.is_some() {
         return Err(NOT_BY_CLIENTS.into());
     }
-    if cx.turn.keys.log().is_none() {
+    if cx.command.keys.log().is_none() {
         return Err(NOT_WITHOUT_LOG.into());
     }
     if cx.node.follower.sink.as_ref().is_some_and(|sink| sink.is_of(&host, port)) {
-        cx.turn.reply.simple("OK Already connected to specified master");
+        cx.command.reply.simple("OK Already connected to specified master");
         return Ok(());
     }
     cx.node.env.config.note_master(&format!("{host} {port}"));
-    let (parts, mut around) = cx.node.split(cx.turn.keys);
+    let (parts, mut around) = cx.node.split(cx.command.keys);
     parts.follower.follow_redis(&mut around, host, port, 0);
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
 /// `FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT ms]`. In an instance nobody but the config server moves a mastership.
-fn failover(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn failover(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() == 2 && args.is(1, "abort") {
-        let (parts, mut around) = cx.node.split(cx.turn.keys);
+        let (parts, mut around) = cx.node.split(cx.command.keys);
         if !parts.follower.abort_failover(&mut around, "Failover manually aborted") {
             return Err(ErrorReply::new("ERR No failover in progress.").into());
         }
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     let order = failover_order(args)?;
     if cx.node.follower.failover.is_some() {
         return Err(ErrorReply::new("ERR FAILOVER already in progress.").into());
     }
-    if cx.turn.keys.is_replica() {
+    if cx.command.keys.is_replica() {
         let text = "ERR FAILOVER is not valid when server is a replica.";
         return Err(ErrorReply::new(text).into());
     }
@@ -167,9 +167,9 @@ fn failover(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
             "ERR FAILOVER is not available: `pollux instance failover NAME` moves the master";
         return Err(ErrorReply::new(text).into());
     }
-    let (parts, mut around) = cx.node.split(cx.turn.keys);
+    let (parts, mut around) = cx.node.split(cx.command.keys);
     parts.follower.begin_failover(&mut around, order)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
@@ -199,11 +199,11 @@ fn failover_order(args: &Args<'_>) -> Result<Order, Stop> {
     Ok(order)
 }
 
-fn role(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.node.refresh_facts(cx.turn.keys);
+fn role(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.node.refresh_facts(cx.command.keys);
     let facts = &cx.node.env.facts.replication;
-    let offset = i64::try_from(cx.node.replication_offset(cx.turn.keys)).unwrap_or(i64::MAX);
-    let reply = &mut cx.turn.reply;
+    let offset = i64::try_from(cx.node.replication_offset(cx.command.keys)).unwrap_or(i64::MAX);
+    let reply = &mut cx.command.reply;
     if let Some(master) = &facts.master {
         reply.array(5);
         reply.bulk(b"slave");

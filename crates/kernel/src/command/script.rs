@@ -3,7 +3,7 @@
 use catalog::NOT_DEBUGGED;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
 use crate::script::Kind;
 use crate::script::run::{Call, run};
 
@@ -33,8 +33,8 @@ pub(super) fn key_count(args: &Args<'_>, not_a_number: ErrorReply) -> Result<usi
     Ok(usize::try_from(count).map_err(|_| negative())?)
 }
 
-fn eval(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
-    if cx.turn.session.wants_debugger {
+fn eval(cx: &mut NodeContext<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
+    if cx.command.session.wants_debugger {
         return Err(NOT_DEBUGGED.into());
     }
     let keys = key_count(args, ErrorReply::NOT_AN_INTEGER)?;
@@ -50,8 +50,8 @@ fn eval(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult
     result
 }
 
-fn evalsha(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
-    if cx.turn.session.wants_debugger {
+fn evalsha(cx: &mut NodeContext<'_>, args: &Args<'_>, is_read_only: bool) -> CmdResult {
+    if cx.command.session.wants_debugger {
         return Err(NOT_DEBUGGED.into());
     }
     if args.key(1).len() != 40 {
@@ -70,42 +70,42 @@ fn evalsha(cx: &mut NodeTurn<'_>, args: &Args<'_>, is_read_only: bool) -> CmdRes
     result
 }
 
-fn load(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn load(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut sandbox = cx.node.scripts.take_sandbox();
     let added = cx.node.scripts.cache.add(&mut sandbox, args.key(2), true);
     cx.node.scripts.sandbox = Some(sandbox);
     let (sha, _) = added?;
-    cx.turn.reply.bulk(&sha);
+    cx.command.reply.bulk(&sha);
     Ok(())
 }
 
-fn exists(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.turn.reply.array(args.len() - 2);
+fn exists(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    cx.command.reply.array(args.len() - 2);
     for sha in args.iter_from(2) {
-        cx.turn.reply.integer(i64::from(cx.node.scripts.cache.contains(sha)));
+        cx.command.reply.integer(i64::from(cx.node.scripts.cache.contains(sha)));
     }
     Ok(())
 }
 
 /// `SCRIPT FLUSH [ASYNC | SYNC]`
-fn flush(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn flush(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_known = |at: usize| args.is(at, "ASYNC") || args.is(at, "SYNC");
     if args.len() > 3 || (args.len() == 3 && !is_known(2)) {
         let text = "ERR SCRIPT FLUSH only support SYNC|ASYNC option";
         return Err(ErrorReply::new(text).into());
     }
-    cx.node.scripts.flush(cx.turn.keys.store().graveyard());
-    cx.turn.reply.ok();
+    cx.node.scripts.flush(cx.command.keys.store().graveyard());
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn kill(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn kill(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.node.scripts.kill(Kind::Script)?;
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn debug(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn debug(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if cx.session.runs_transaction {
         let text = "ERR SCRIPT DEBUG must be called outside a pipeline";
         return Err(ErrorReply::new(text).into());

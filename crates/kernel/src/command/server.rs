@@ -3,7 +3,8 @@
 use wire::resp::reply::ErrorReply;
 
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn,
+    Args, Awaited, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop,
+    TimeoutReply,
 };
 use crate::clock::wall_clock_micros;
 use crate::config::ShutdownWords;
@@ -29,16 +30,16 @@ fn error(text: &'static str) -> Stop {
     Stop::Error(ErrorReply::new(text))
 }
 
-fn info(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
-    cx.node.refresh_facts(cx.turn.keys);
+fn info(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    cx.node.refresh_facts(cx.command.keys);
     let text = info::text(cx, &args.from(1));
-    cx.turn.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 /// The clock of now, not of the turn: clients measure with it. In scripts and transactions it stands still, as in Redis
 /// 7.2, but moves on when a script becomes slow and others are served.
-fn time(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn time(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     let is_still = cx.keys.is_for_script || cx.session.runs_transaction;
     let us = if is_still { cx.keys.shown_us } else { wall_clock_micros() };
     let (seconds, microseconds) = (us / 1_000_000, us % 1_000_000);
@@ -48,10 +49,10 @@ fn time(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn lastsave(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn lastsave(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let at = cx.node.checkpointer.facts.last_save_at;
     let at = cx.node.env.clock.times().to_system(at).seconds();
-    cx.turn.reply.integer(i64::try_from(at).unwrap_or(i64::MAX));
+    cx.command.reply.integer(i64::try_from(at).unwrap_or(i64::MAX));
     Ok(())
 }
 
@@ -69,7 +70,7 @@ enum Order {
 }
 
 /// Asks for a checkpoint; refused when one of its kind is on its way.
-fn want_save(cx: &mut NodeTurn<'_>, kind: SaveKind) -> Result<Order, Stop> {
+fn want_save(cx: &mut NodeContext<'_>, kind: SaveKind) -> Result<Order, Stop> {
     match cx.node.checkpointer.saving {
         Saving::Unavailable => Err(error("ERR This node keeps its data in memory only")),
         Saving::Wanted(running) | Saving::Running(running) if running == kind => {
@@ -89,7 +90,7 @@ fn want_save(cx: &mut NodeTurn<'_>, kind: SaveKind) -> Result<Order, Stop> {
 
 /// Gives up the checkpoint that is to be made next, else the one that is being made. As Valkey 8.1 does it; but what replicas
 /// have ordered is theirs, and one that makes the log short is given up as well: nobody sees a difference.
-fn cancel_save(cx: &mut NodeTurn<'_>) -> CmdResult {
+fn cancel_save(cx: &mut NodeContext<'_>) -> CmdResult {
     let node = &mut *cx.node;
     let is_snapshot_next = node.checkpointer.save_next == Some(SaveKind::Snapshot);
     let is_running = match node.checkpointer.saving {
@@ -115,12 +116,12 @@ fn cancel_save(cx: &mut NodeTurn<'_>) -> CmdResult {
     } else {
         return Err(error("ERR Background saving is currently not in progress or scheduled"));
     };
-    cx.turn.reply.simple(text);
+    cx.command.reply.simple(text);
     Ok(())
 }
 
 /// `BGSAVE [SCHEDULE | CANCEL]`
-fn bgsave(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn bgsave(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() == 2 && args.is(1, "CANCEL") {
         return cancel_save(cx);
     }
@@ -138,22 +139,22 @@ fn bgsave(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         Order::Begins => "Background saving started",
         Order::Follows => "Background saving scheduled",
     };
-    cx.turn.reply.simple(text);
+    cx.command.reply.simple(text);
     Ok(())
 }
 
 /// A checkpoint is what makes the log short here.
-fn bgrewriteaof(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn bgrewriteaof(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let text = match want_save(cx, SaveKind::Rewrite)? {
         Order::Begins => "Background append only file rewriting started",
         Order::Follows => "Background append only file rewriting scheduled",
     };
-    cx.turn.reply.simple(text);
+    cx.command.reply.simple(text);
     Ok(())
 }
 
 /// Answers when the checkpoint is complete; others are served meanwhile.
-fn save(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn save(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     want_save(cx, SaveKind::Snapshot)?;
     Err(Stop::Block(BlockOn {
         keys: Vec::new(),
@@ -167,7 +168,7 @@ fn save(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
 /// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`. The log holds everything that was acknowledged, so NOSAVE
 /// loses nothing where there is a log: it only leaves `dump.rdb` as it is. No reply: the connection ends with the
 /// process, after a wait for replicas of Redis unless NOW is said.
-fn shutdown(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn shutdown(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let has = |word: &str| (1..args.len()).any(|at| args.is(at, word));
     let known = ["NOSAVE", "SAVE", "NOW", "FORCE", "ABORT"];
     let is_known = |at: usize| known.iter().any(|word| args.is(at, word));
@@ -181,7 +182,7 @@ fn shutdown(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         if !cx.node.departure.abort(&mut cx.node.env, &mut cx.node.front) {
             return Err(error("ERR No shutdown in progress."));
         }
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
         return Ok(());
     }
     if let Some(running) = &cx.node.scripts.running
@@ -198,7 +199,7 @@ fn shutdown(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     // While a script runs nobody else would be served, and nobody would end the wait.
     let is_alone = cx.node.scripts.running.is_some();
     let Node { departure, env, front, .. } = &mut *cx.node;
-    departure.begin(env, front, cx.turn.keys, ending.is_now || is_alone);
+    departure.begin(env, front, cx.command.keys, ending.is_now || is_alone);
     if is_alone {
         return Ok(());
     }
@@ -226,7 +227,7 @@ const GEMINI: &str = "
 ";
 
 /// `LOLWUT [VERSION version [argument ...]]`: there is one picture for all versions.
-fn lolwut(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn lolwut(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() >= 3 && args.is(1, "VERSION") {
         (2..args.len()).try_for_each(|at| args.int(at).map(|_| ()))?;
     }
@@ -236,12 +237,12 @@ fn lolwut(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn monitor(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    let session = &mut *cx.turn.session;
+fn monitor(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    let session = &mut *cx.command.session;
     if !session.is_monitor {
         session.is_monitor = true;
         cx.node.front.monitors.push(session.token);
-        cx.turn.reply.ok();
+        cx.command.reply.ok();
     }
     Ok(())
 }

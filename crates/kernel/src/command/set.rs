@@ -9,7 +9,7 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null};
 use super::scan::{self, Scan};
-use super::{Args, Binding, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler};
 use crate::keyspace::{Class, in_parts};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -32,7 +32,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("sdiffstore", Handler::Data(combine::sdiffstore)),
 ];
 
-fn sadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn sadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let set = cx.keys.peek_set(key)?;
     let is_new = |member| set.is_none_or(|set| !set.contains(member));
@@ -45,7 +45,7 @@ fn sadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn srem(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn srem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let set = cx.keys.peek_set(key)?;
     let mut members = args.from(2);
@@ -59,13 +59,13 @@ fn srem(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn sismember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn sismember(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_there = cx.keys.set(args.key(1))?.is_some_and(|set| set.contains(args.key(2)));
     cx.reply.integer(i64::from(is_there));
     Ok(())
 }
 
-fn smismember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn smismember(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let set = cx.keys.set(args.key(1))?;
     cx.reply.array(args.len() - 2);
     for member in args.iter_from(2) {
@@ -74,13 +74,13 @@ fn smismember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn scard(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn scard(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let length = cx.keys.set(args.key(1))?.map_or(0, Set::len);
     cx.reply.count(length);
     Ok(())
 }
 
-fn smembers(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn smembers(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let set = cx.keys.set(args.key(1))?;
     cx.reply.set(set.map_or(0, Set::len));
     for member in set.into_iter().flat_map(Set::iter) {
@@ -89,7 +89,7 @@ fn smembers(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn smove(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn smove(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (source, target, member) = (args.key(1), args.key(2), args.key(3));
     let Some(set) = cx.keys.peek_set(source)? else {
         cx.reply.integer(0);
@@ -109,7 +109,7 @@ fn smove(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn spop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn spop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, mut rng) = (args.key(1), cx.keys.rng().fork());
     if args.len() > 3 {
         return Err(ErrorReply::SYNTAX.into());
@@ -158,7 +158,7 @@ fn spop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn srandmember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn srandmember(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, mut rng) = (args.key(1), cx.keys.rng().fork());
     if args.len() == 2 {
         let found = cx.keys.set(key)?.and_then(|set| set.random(&mut rng));
@@ -182,7 +182,7 @@ fn srandmember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn sscan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn sscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     scan::cursor(args.key(2))?;
     let Some(set) = cx.keys.set(args.key(1))? else {
         scan::reply_nothing(&mut cx.reply);

@@ -3,7 +3,7 @@
 use base::number::parse_i64;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, wrong_form};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop, wrong_form};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("slowlog|get", Handler::Node(get)),
@@ -14,7 +14,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 /// Entries that GET shows when it is not told how many.
 const SHOWN_DEFAULT: usize = 10;
 
-fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn get(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     const ERROR: &str = "ERR count should be greater than or equal to -1";
     let count = match args.len() {
         2 => Some(SHOWN_DEFAULT),
@@ -26,7 +26,7 @@ fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
         _ => return Err(wrong_form(args)),
     };
     let entries = cx.node.env.slowlog.newest(count);
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     reply.array(entries.len());
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     for entry in entries {
@@ -44,13 +44,13 @@ fn get(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn len(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
-    cx.turn.reply.count(cx.node.env.slowlog.len());
+fn len(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
+    cx.command.reply.count(cx.node.env.slowlog.len());
     Ok(())
 }
 
-fn reset(cx: &mut NodeTurn<'_>, _: &Args<'_>) -> CmdResult {
+fn reset(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.node.env.slowlog.clear();
-    cx.turn.reply.ok();
+    cx.command.reply.ok();
     Ok(())
 }

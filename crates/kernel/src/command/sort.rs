@@ -18,7 +18,7 @@ use wire::effect::{Effect, End};
 use wire::listpack::{Element, TextBuffer};
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::client::Session;
 use crate::keyspace::{Class, Keyspace, Stored, in_parts};
 
@@ -104,15 +104,15 @@ impl<'a> Options<'a> {
     }
 }
 
-fn sort(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn sort(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, true)
 }
 
-fn sort_ro(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn sort_ro(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, false)
 }
 
-fn run(cx: &mut Turn<'_>, args: &Args<'_>, may_store: bool) -> CmdResult {
+fn run(cx: &mut CommandContext<'_>, args: &Args<'_>, may_store: bool) -> CmdResult {
     let mut options = Options::parse(args, may_store, cx.session)?;
     let (elements, is_set) = elements(cx.keys, args.key(1))?;
     let mut elements = cx.keys.temporary(elements);

@@ -15,7 +15,7 @@ use wire::stream::node::Entry;
 use wire::stream::{IdText, StreamId};
 
 use super::element::element;
-use super::{Args, Binding, CmdResult, Handler, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -87,14 +87,14 @@ fn put_entries<'a>(
     });
 }
 
-fn xlen(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn xlen(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let length = cx.keys.read_stream(args.key(1))?.map_or(0, Stream::len);
     cx.reply.count(length);
     Ok(())
 }
 
 /// `XRANGE key start end [COUNT count]`
-fn xrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn xrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (start, end) = (ids::interval_start(args, 2)?, ids::interval_end(args, 3)?);
     let count = range_count(args)?;
     let Some(stream) = cx.keys.read_stream(args.key(1))? else {
@@ -109,7 +109,7 @@ fn xrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XREVRANGE key end start [COUNT count]`
-fn xrevrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn xrevrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (start, end) = (ids::interval_start(args, 3)?, ids::interval_end(args, 2)?);
     let count = range_count(args)?;
     let Some(stream) = cx.keys.read_stream(args.key(1))? else {
@@ -136,7 +136,7 @@ fn range_count(args: &Args<'_>) -> Result<Option<usize>, Stop> {
 }
 
 /// `XDEL key id ...`
-fn xdel(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn xdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let Some(stream) = cx.keys.peek_stream(key)? else {
         cx.reply.integer(0);
@@ -155,7 +155,7 @@ fn xdel(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]`
-fn xsetid(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn xsetid(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let error = |text| Err(Stop::Error(ErrorReply::new(text)));
     let (key, last_id) = (args.key(1), ids::strict(args, 2, 0)?);
     let (mut entries_added, mut max_deleted) = (None, StreamId::MIN);

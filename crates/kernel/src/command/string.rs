@@ -6,7 +6,7 @@ use wire::effect::{Effect, Expiry};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::expiry::{self, Unit};
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Stop, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
 use crate::clock::Times;
 use crate::keyspace::{Class, Keyspace};
 
@@ -47,7 +47,7 @@ fn reply_string(reply: &mut ReplyWriter<'_>, string: Option<StringRef<'_>>) {
     }
 }
 
-fn get(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let string = cx.keys.string(args.key(1))?;
     reply_string(&mut cx.reply, string);
     Ok(())
@@ -115,7 +115,7 @@ fn put(keys: &mut Keyspace, key: &[u8], value: &[u8], expiry: Expiry) {
     }
 }
 
-fn set(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn set(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     if args.len() == 3 {
         put(cx.keys, key, value, Expiry::Clear);
@@ -146,7 +146,7 @@ fn set(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn setnx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn setnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     let is_missing = cx.keys.peek_entry(key).is_none();
     if is_missing {
@@ -156,15 +156,20 @@ fn setnx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn setex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn setex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_with_expiry(cx, args, Unit::Seconds, "setex")
 }
 
-fn psetex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn psetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     set_with_expiry(cx, args, Unit::Milliseconds, "psetex")
 }
 
-fn set_with_expiry(cx: &mut Turn<'_>, args: &Args<'_>, unit: Unit, command: &str) -> CmdResult {
+fn set_with_expiry(
+    cx: &mut CommandContext<'_>,
+    args: &Args<'_>,
+    unit: Unit,
+    command: &str,
+) -> CmdResult {
     let at = unit.deadline(args.int(2)?, cx.keys.times(), command)?;
     put(cx.keys, args.key(1), args.key(3), Expiry::At(at));
     cx.reply.ok();
@@ -173,7 +178,7 @@ fn set_with_expiry(cx: &mut Turn<'_>, args: &Args<'_>, unit: Unit, command: &str
 
 // --- reading and changing in one
 
-fn getset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
     let old = cx.keys.string(key)?;
     reply_string(&mut cx.reply, old);
@@ -181,7 +186,7 @@ fn getset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn getdel(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let old = cx.keys.string(key)?;
     reply_string(&mut cx.reply, old);
@@ -224,7 +229,7 @@ impl GetexOption {
     }
 }
 
-fn getex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let option = GetexOption::parse(args)?;
     let (key, times) = (args.key(1), cx.keys.times());
     let string = cx.keys.string(key)?;
@@ -247,7 +252,7 @@ fn getex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 
 // --- several keys
 
-fn mget(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn mget(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.reply.array(args.len() - 1);
     for key in args.iter_from(1) {
         // A key of another type reads as missing.
@@ -257,14 +262,14 @@ fn mget(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn mset(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn mset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     check_pairs(args, "mset")?;
     set_pairs(cx, args);
     cx.reply.ok();
     Ok(())
 }
 
-fn msetnx(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn msetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     check_pairs(args, "msetnx")?;
     let is_free = args.iter_from(1).step_by(2).all(|key| cx.keys.peek_entry(key).is_none());
     if is_free {
@@ -281,7 +286,7 @@ fn check_pairs(args: &Args<'_>, command: &str) -> CmdResult {
     Ok(())
 }
 
-fn set_pairs(cx: &mut Turn<'_>, args: &Args<'_>) {
+fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>) {
     for at in (1..args.len()).step_by(2) {
         let (key, value) = (args.key(at), args.key(at + 1));
         put(cx.keys, key, value, Expiry::Clear);
@@ -290,31 +295,31 @@ fn set_pairs(cx: &mut Turn<'_>, args: &Args<'_>) {
 
 // --- ranges
 
-fn append(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn append(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(2));
-    let keys = &mut *cx.turn.keys;
+    let keys = &mut *cx.command.keys;
     let old = keys.peek_string(key)?.map_or(0, StringRef::len);
     check_length(cx.node.env.config.settings().proto_max_bulk_len, old as u64, value)?;
     let length = keys.apply(Effect::Append { key, value });
     keys.notify(Class::String, "append", key);
-    cx.turn.reply.integer(length.0);
+    cx.command.reply.integer(length.0);
     Ok(())
 }
 
-fn setrange(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn setrange(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, value) = (args.key(1), args.key(3));
     let offset =
         u64::try_from(args.int(2)?).map_err(|_| ErrorReply::new("ERR offset is out of range"))?;
-    let keys = &mut *cx.turn.keys;
+    let keys = &mut *cx.command.keys;
     let old = keys.peek_string(key)?.map_or(0, StringRef::len);
     if value.is_empty() {
-        cx.turn.reply.count(old);
+        cx.command.reply.count(old);
         return Ok(());
     }
     check_length(cx.node.env.config.settings().proto_max_bulk_len, offset, value)?;
     let length = keys.apply(Effect::SetRange { key, offset, value });
     keys.notify(Class::String, "setrange", key);
-    cx.turn.reply.integer(length.0);
+    cx.command.reply.integer(length.0);
     Ok(())
 }
 
@@ -328,13 +333,13 @@ fn check_length(bytes_max: u64, start: u64, value: &[u8]) -> CmdResult {
     }
 }
 
-fn strlen(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn strlen(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let length = cx.keys.string(args.key(1))?.map_or(0, StringRef::len);
     cx.reply.count(length);
     Ok(())
 }
 
-fn getrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn getrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (start, end) = (args.int(2)?, args.int(3)?);
     let mut room = itoa::Buffer::new();
     let string = cx.keys.string(args.key(1))?;
@@ -360,24 +365,24 @@ fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
 
 // --- counters
 
-fn incr(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn incr(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     add(cx, args.key(1), 1)
 }
 
-fn decr(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn decr(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     add(cx, args.key(1), -1)
 }
 
-fn incrby(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn incrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     add(cx, args.key(1), args.int(2)?)
 }
 
-fn decrby(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn decrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let delta = args.int(2)?.checked_neg();
     add(cx, args.key(1), delta.ok_or(ErrorReply::new("ERR decrement would overflow"))?)
 }
 
-fn add(cx: &mut Turn<'_>, key: &[u8], delta: i64) -> CmdResult {
+fn add(cx: &mut CommandContext<'_>, key: &[u8], delta: i64) -> CmdResult {
     let old = match cx.keys.peek_string(key)? {
         None => 0,
         Some(string) => string.integer().ok_or(ErrorReply::NOT_AN_INTEGER)?,
@@ -392,7 +397,7 @@ fn add(cx: &mut Turn<'_>, key: &[u8], delta: i64) -> CmdResult {
 }
 
 /// The sum is stored as text: what the addition of floats yields is then decided once, here.
-fn incrbyfloat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let parse = |text: &[u8]| Extended::parse(text).ok_or(ErrorReply::NOT_A_FLOAT);
     let mut room = itoa::Buffer::new();

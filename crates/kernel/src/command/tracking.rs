@@ -2,7 +2,7 @@
 
 use catalog::tracking::Tracked;
 
-use super::{Args, Binding, CmdResult, Handler, NodeTurn, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
 use crate::client::ClientId;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -13,31 +13,31 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 /// `CLIENT TRACKING ON | OFF [option ...]`
-fn tracking(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+fn tracking(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let clients = &cx.node.front.clients;
     let is_client = |id: u64| clients.by_id(ClientId(id)).is_some();
-    let tracked = Tracked::parse(&args.from(2), cx.turn.session.tracking.as_deref(), is_client)?;
+    let tracked = Tracked::parse(&args.from(2), cx.command.session.tracking.as_deref(), is_client)?;
     match tracked {
-        Some(tracked) => cx.node.front.tracking.enable(cx.turn.session, tracked),
-        None => cx.node.front.tracking.disable(cx.turn.session),
+        Some(tracked) => cx.node.front.tracking.enable(cx.command.session, tracked),
+        None => cx.node.front.tracking.disable(cx.command.session),
     }
-    cx.node.front.follow_trackers(cx.turn.keys);
-    cx.turn.reply.ok();
+    cx.node.front.follow_trackers(cx.command.keys);
+    cx.command.reply.ok();
     Ok(())
 }
 
-fn caching(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn caching(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Tracked::say_caching(cx.session.tracking.as_deref_mut(), args.key(2))?;
     cx.reply.ok();
     Ok(())
 }
 
-fn getredir(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn getredir(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     cx.reply.integer(Tracked::redirect_number(cx.session.tracking.as_deref()));
     Ok(())
 }
 
-fn trackinginfo(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn trackinginfo(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     Tracked::describe(cx.session.tracking.as_deref(), &mut cx.reply);
     Ok(())
 }

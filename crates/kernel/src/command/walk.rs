@@ -13,7 +13,7 @@ use store::Entry;
 use wire::listpack::Element;
 
 use super::scan::{Body, Scan};
-use super::{Args, Binding, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("scan", Handler::Data(scan)),
@@ -28,7 +28,7 @@ fn is_alive(entry: &Entry, now: UnixMs) -> bool {
     entry.expiry().is_none_or(|at| at > now)
 }
 
-fn scan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn scan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (mut kind, mut is_across) = (None, false);
     let may_cross = cx.session.scans_all_shards();
     let mut scan = Scan::parse_with(args, 1, |at| {
@@ -74,7 +74,7 @@ fn scan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn keys(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (pattern, now) = (args.key(1), cx.keys.now());
     let is_wanted = |entry: &&Entry| {
         is_alive(entry, now) && (pattern == b"*" || glob::matches(pattern, entry.key(), false))
@@ -88,7 +88,7 @@ fn keys(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// Due keys that are drawn are removed. A database that seems full of them is answered like an empty one.
-fn randomkey(cx: &mut Turn<'_>, _: &Args<'_>) -> CmdResult {
+fn randomkey(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     let (number, now) = (cx.keys.db(), cx.keys.now());
     for _ in 0..DRAWS_MAX {
         let Some(entry) = cx.keys.draw_seen(number) else { break };

@@ -19,7 +19,7 @@ use wire::resp::reply::ErrorReply;
 use super::bounds::{self, Sample};
 use super::element::{element, element_or_null, pair, pairs, score};
 use super::scan::{self, Scan};
-use super::{Args, Binding, CmdResult, Handler, Turn};
+use super::{Args, Binding, CmdResult, CommandContext, Handler};
 use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -65,7 +65,7 @@ pub(super) fn ranks_of_scores(zset: &Zset, first: f64, behind: f64) -> Range<usi
     Interval::between(first, behind).ranks(zset)
 }
 
-fn zrem(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zrem(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let zset = cx.keys.peek_zset(key)?;
     let mut members = args.from(2);
@@ -79,13 +79,13 @@ fn zrem(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn zcard(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zcard(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let length = cx.keys.zset(args.key(1))?.map_or(0, Zset::len);
     cx.reply.count(length);
     Ok(())
 }
 
-fn zscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zscore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     match cx.keys.zset(args.key(1))?.and_then(|zset| zset.score(args.key(2))) {
         Some(found) => score(&mut cx.reply, found),
         None => cx.reply.null(),
@@ -93,7 +93,7 @@ fn zscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn zmscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zmscore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let zset = cx.keys.zset(args.key(1))?;
     cx.reply.array(args.len() - 2);
     for member in args.iter_from(2) {
@@ -105,17 +105,17 @@ fn zmscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn zrank(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zrank(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     rank(cx, args, "zrank", |rank, _| rank)
 }
 
-fn zrevrank(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zrevrank(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     rank(cx, args, "zrevrank", |rank, length| length - 1 - rank)
 }
 
 /// `key member [WITHSCORE]`
 fn rank(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     args: &Args<'_>,
     name: &str,
     counted: fn(usize, usize) -> usize,
@@ -145,23 +145,23 @@ fn rank(
     Ok(())
 }
 
-fn zcount(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let interval = Interval::scores(args.key(2), args.key(3))?;
     count(cx, args, &interval)
 }
 
-fn zlexcount(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zlexcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let interval = Interval::members(args.key(2), args.key(3))?;
     count(cx, args, &interval)
 }
 
-fn count(cx: &mut Turn<'_>, args: &Args<'_>, interval: &Interval<'_>) -> CmdResult {
+fn count(cx: &mut CommandContext<'_>, args: &Args<'_>, interval: &Interval<'_>) -> CmdResult {
     let count = cx.keys.zset(args.key(1))?.map_or(0, |zset| interval.ranks(zset).len());
     cx.reply.count(count);
     Ok(())
 }
 
-fn zrandmember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zrandmember(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let mut rng = cx.keys.rng().fork();
     if args.len() == 2 {
         let found = cx.keys.zset(args.key(1))?.and_then(|zset| zset.random(&mut rng));
@@ -191,7 +191,7 @@ fn zrandmember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn zscan(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+fn zscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     scan::cursor(args.key(2))?;
     let Some(zset) = cx.keys.zset(args.key(1))? else {
         scan::reply_nothing(&mut cx.reply);

@@ -111,7 +111,7 @@ enum Event {
         is_held: bool,
     },
     /// The first shard looks what has come.
-    Turn,
+    CommandContext,
     /// A process stalls, or is replaced.
     Trouble,
     /// A master is replaced that has just written a mark.
@@ -125,7 +125,7 @@ impl Event {
     fn shard(self) -> Option<usize> {
         match self {
             Event::Command { shard, .. } | Event::Question { shard, .. } => Some(shard),
-            Event::Answer { .. } | Event::Turn => Some(0),
+            Event::Answer { .. } | Event::CommandContext => Some(0),
             Event::Reply { .. } | Event::Trouble | Event::Successor { .. } => None,
         }
     }
@@ -139,7 +139,7 @@ struct World {
     writes: u64,
     masters: Vec<Master>,
     clients: [Known; CLIENTS],
-    drawer: Drawer,
+    drawer: CutCoordinator,
     /// Number of the newest question, and what was answered: ready, held, refused.
     question: u64,
     answers: (Vec<Ready>, usize, bool),
@@ -159,7 +159,7 @@ impl World {
             writes: 0,
             masters: Vec::new(),
             clients: [Known::default(); CLIENTS],
-            drawer: Drawer::default(),
+            drawer: CutCoordinator::default(),
             question: 0,
             answers: (Vec::new(), 0, false),
             links_us: [0; SHARDS],
@@ -170,7 +170,7 @@ impl World {
             world.masters.push(master);
         }
         (0..CLIENTS).for_each(|client| world.think(client));
-        world.add(0, Event::Turn);
+        world.add(0, Event::CommandContext);
         world.add(0, Event::Trouble);
         world
     }
@@ -252,10 +252,10 @@ impl World {
                     self.answers.2 |= answer.is_none() && !is_held;
                 }
             }
-            Event::Turn => {
+            Event::CommandContext => {
                 self.draw();
                 let next_us = self.now_us + self.between(100, 900);
-                self.add(next_us, Event::Turn);
+                self.add(next_us, Event::CommandContext);
             }
             Event::Trouble => {
                 self.trouble();
@@ -376,7 +376,7 @@ impl World {
         let epoch = self.masters[shard].epoch + 1;
         self.masters[shard] = self.new_master(log, epoch);
         if shard == 0 {
-            self.drawer = Drawer::default();
+            self.drawer = CutCoordinator::default();
         }
     }
 
@@ -452,7 +452,7 @@ fn ready(now_ms: u64, newest: u64, has_written: bool) -> Ready {
 
 #[test]
 fn a_cut_is_drawn_once_a_second_if_anything_was_written() {
-    let (mut drawer, at) = (Drawer::default(), |ms| Tick(0).plus_ms(ms));
+    let (mut drawer, at) = (CutCoordinator::default(), |ms| Tick(0).plus_ms(ms));
     let own = Some(ready(5_000, 0, false));
     let quiet = Heard::Ready(vec![ready(5_000, 0, false); 2]);
     assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
@@ -468,7 +468,7 @@ fn a_cut_is_drawn_once_a_second_if_anything_was_written() {
 
 #[test]
 fn a_cut_that_was_given_up_is_drawn_again_without_new_writes() {
-    let (mut drawer, at) = (Drawer::default(), |ms| Tick(0).plus_ms(ms));
+    let (mut drawer, at) = (CutCoordinator::default(), |ms| Tick(0).plus_ms(ms));
     let own = Some(ready(5_000, 3_000, false));
     assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
     let marked = Heard::Ready(vec![ready(5_000, 4_000, false)]);
@@ -479,7 +479,7 @@ fn a_cut_that_was_given_up_is_drawn_again_without_new_writes() {
 fn a_cut_that_takes_too_long_is_given_up() {
     let at = |ms| Tick(0).plus_ms(ms);
     let own = Some(ready(5_000, 7_000, true));
-    let hold = |drawer: &mut Drawer| {
+    let hold = |drawer: &mut CutCoordinator| {
         assert_eq!(drawer.step(at(0), Heard::Nothing, own), Act::Ask);
         let others = Heard::Ready(vec![ready(5_000, 8_000, false)]);
         assert_eq!(drawer.step(at(1), others, own), Act::Hold(8_001), "numbers grow");
@@ -490,7 +490,7 @@ fn a_cut_that_takes_too_long_is_given_up() {
         (2, Heard::Held, None),
         (17, Heard::Nothing, own),
     ] {
-        let mut drawer = Drawer::default();
+        let mut drawer = CutCoordinator::default();
         hold(&mut drawer);
         assert_eq!(drawer.step(at(ms), heard, own), Act::Release(8_001));
         assert!(!drawer.is_waiting());

@@ -27,7 +27,7 @@ use crate::clock::awake_clock;
 use crate::disk::room_name;
 use crate::eviction;
 use crate::facts::ReplicaFacts;
-use crate::handler::NodeTurn;
+use crate::handler::NodeContext;
 use crate::interop::failover::Failover;
 use crate::keyspace::Keyspace;
 use crate::persist::checkpoint::{SaveKind, Saving};
@@ -115,7 +115,7 @@ fn wanted(names: &[&[u8]]) -> Vec<Section> {
 }
 
 /// The reply to `INFO name ...`.
-pub(crate) fn text(cx: &NodeTurn<'_>, names: &[&[u8]]) -> String {
+pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> String {
     let mut out = Fields::default();
     for section in wanted(names) {
         out.section(section.title());
@@ -137,13 +137,13 @@ pub(crate) fn text(cx: &NodeTurn<'_>, names: &[&[u8]]) -> String {
             Section::Cluster => {
                 out.field("cluster_enabled", u8::from(cx.node.sharding.is_some()));
             }
-            Section::Keyspace => keyspace(&mut out, cx.turn.keys, cx.node.env.now.0),
+            Section::Keyspace => keyspace(&mut out, cx.command.keys, cx.node.env.now.0),
             Section::Pollux => pollux(&mut out, cx),
         }
     }
     // The proxy waits for such a node, whichever sections were asked for.
     let is_master = cx.node.replication.as_ref().is_none_or(|it| it.is_master());
-    if cx.turn.session.is_proxied && (cx.node.env.is_loading || !is_master) {
+    if cx.command.session.is_proxied && (cx.node.env.is_loading || !is_master) {
         out.section(Section::Persistence.title());
         out.field("loading", 1);
     }
@@ -187,7 +187,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-fn server(out: &mut Fields, cx: &NodeTurn<'_>) {
+fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     let (node, settings) = (&*cx.node, cx.node.env.config.settings());
     let system_now = node.env.clock.times().system_now().0;
     let uptime_seconds = system_now.saturating_sub(node.env.facts.started_at.0) / 1000;
@@ -225,7 +225,7 @@ fn server(out: &mut Fields, cx: &NodeTurn<'_>) {
     }
 }
 
-fn clients(out: &mut Fields, cx: &NodeTurn<'_>) {
+fn clients(out: &mut Fields, cx: &NodeContext<'_>) {
     let (mut input_max, mut output_max, mut blocked) = (0, 0, 0);
     for session in cx.sessions() {
         input_max = input_max.max(cx.node.front.net.input_length(session.token));
@@ -279,8 +279,8 @@ pub(crate) struct MemoryReport {
 }
 
 impl MemoryReport {
-    pub(crate) fn of(cx: &NodeTurn<'_>) -> MemoryReport {
-        let store = cx.turn.keys.store();
+    pub(crate) fn of(cx: &NodeContext<'_>) -> MemoryReport {
+        let store = cx.command.keys.store();
         let resident = process::resident_bytes();
         // A program without the counting allocator knows only what the system says.
         let used = Some(store::memory::used_bytes()).filter(|used| *used > 0).unwrap_or(resident);
@@ -288,9 +288,9 @@ impl MemoryReport {
             |session: &Session| client_list::memory_bytes(session, &cx.node.front.net) as u64;
         let clients = cx.sessions().filter(|session| !session.is_replica()).map(bytes).sum();
         let outputs = cx.sessions().filter(|session| session.is_replica()).map(bytes).sum::<u64>();
-        let backlog = eviction::backlog_beyond_bound(&cx.node.env, cx.turn.keys);
+        let backlog = eviction::backlog_beyond_bound(&cx.node.env, cx.command.keys);
         let replicas = if outputs > 0 { outputs + backlog } else { 0 };
-        let log = cx.turn.keys.log();
+        let log = cx.command.keys.log();
         let log_tail = log.map_or(0, |log| log.log().tail_bytes() as u64);
         let tables: u64 = (0..store.databases()).map(|db| store.db(db).table_bytes() as u64).sum();
         MemoryReport {
@@ -301,7 +301,7 @@ impl MemoryReport {
             startup: cx.node.env.facts.startup_bytes.min(used),
             clients,
             replicas,
-            not_counted: eviction::not_counted(&cx.node.env, &cx.node.front, cx.turn.keys),
+            not_counted: eviction::not_counted(&cx.node.env, &cx.node.front, cx.command.keys),
             log_tail,
             overhead: cx.node.env.facts.startup_bytes.min(used)
                 + clients
@@ -337,7 +337,7 @@ fn scripts(out: &mut Fields, scripts: &Scripts, libraries: &Libraries) {
     out.bytes("used_memory_scripts", eval + functions);
 }
 
-fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
+fn memory(out: &mut Fields, cx: &NodeContext<'_>) {
     let report = MemoryReport::of(cx);
     let settings = cx.node.env.config.settings();
     let dataset = report.dataset();
@@ -354,7 +354,7 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("allocator_active", report.allocator.active);
     out.field("allocator_resident", report.resident);
     out.bytes("total_system_memory", process::system_bytes());
-    scripts(out, &cx.node.scripts, cx.turn.keys.store().libraries());
+    scripts(out, &cx.node.scripts, cx.command.keys.store().libraries());
     out.bytes("maxmemory", settings.maxmemory);
     out.field("maxmemory_policy", settings.maxmemory_policy.name());
     let fragmentation = format!("{:.2}", ratio(report.resident, report.used));
@@ -370,7 +370,7 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("mem_fragmentation_bytes", fragmented);
     out.field("mem_not_counted_for_evict", report.not_counted);
     // The log's tail is what the replicas of an instance are served from.
-    let backlog = match cx.turn.keys.stream().backlog() {
+    let backlog = match cx.command.keys.stream().backlog() {
         Some(backlog) => backlog.allocated,
         None => report.log_tail,
     };
@@ -381,11 +381,11 @@ fn memory(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.zeros(&["mem_cluster_links", "mem_aof_buffer"]);
     out.field("mem_allocator", "jemalloc");
     out.field("active_defrag_running", cx.node.defrag.percent());
-    out.field("lazyfree_pending_objects", cx.turn.keys.store().graveyard().pending());
-    out.field("lazyfreed_objects", cx.turn.keys.store().graveyard().freed());
+    out.field("lazyfree_pending_objects", cx.command.keys.store().graveyard().pending());
+    out.field("lazyfreed_objects", cx.command.keys.store().graveyard().freed());
 }
 
-fn persistence(out: &mut Fields, cx: &NodeTurn<'_>) {
+fn persistence(out: &mut Fields, cx: &NodeContext<'_>) {
     let (node, facts) = (&*cx.node, &cx.node.checkpointer.facts);
     let status = |failed: bool| if failed { "err" } else { "ok" };
     let seconds = |value: Option<u64>| value.map_or("-1".to_owned(), |value| value.to_string());
@@ -442,8 +442,8 @@ fn persistence(out: &mut Fields, cx: &NodeTurn<'_>) {
     }
 }
 
-fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (node, stats, tally) = (&*cx.node, &cx.node.env.counters, cx.turn.keys.tally());
+fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
+    let (node, stats, tally) = (&*cx.node, &cx.node.env.counters, cx.command.keys.tally());
     let kib = |bytes: u64| format!("{:.2}", bytes as f64 / 1024.0);
     out.field("total_connections_received", node.front.clients.total());
     out.field("total_commands_processed", stats.commands);
@@ -477,7 +477,7 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("pubsub_patterns", node.front.pubsub.patterns());
     out.field("pubsubshard_channels", node.front.pubsub.shard_channels());
     out.zeros(&["latest_fork_usec", "total_forks", "migrate_cached_sockets"]);
-    out.field("slave_expires_tracked_keys", cx.turn.keys.own_deadlines());
+    out.field("slave_expires_tracked_keys", cx.command.keys.own_deadlines());
     out.field("active_defrag_hits", stats.defrag.hits);
     out.field("active_defrag_misses", stats.defrag.misses);
     out.field("active_defrag_key_hits", stats.defrag.key_hits);
@@ -506,11 +506,11 @@ fn stats(out: &mut Fields, cx: &NodeTurn<'_>) {
     out.field("acl_access_denied_channel", denials.channel);
 }
 
-fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
+fn replication(out: &mut Fields, cx: &NodeContext<'_>) {
     let facts = &cx.node.env.facts.replication;
-    let offset = cx.node.replication_offset(cx.turn.keys);
-    let stream = cx.turn.keys.stream();
-    out.field("role", if cx.turn.keys.is_replica() { "slave" } else { "master" });
+    let offset = cx.node.replication_offset(cx.command.keys);
+    let stream = cx.command.keys.stream();
+    out.field("role", if cx.command.keys.is_replica() { "slave" } else { "master" });
     if let Some(master) = &facts.master {
         let is_syncing = master.state == "sync";
         let silent_seconds = master.silent_seconds.and_then(|seconds| i64::try_from(seconds).ok());
@@ -573,22 +573,22 @@ fn replication(out: &mut Fields, cx: &NodeTurn<'_>) {
 
 /// The first offset from which a replica can go on, and how many there are; 0: there is no backlog. Nodes of an instance go on
 /// from the log, whose offsets are OpIDs.
-fn backlog(cx: &NodeTurn<'_>) -> (u64, u64) {
-    if let Some(backlog) = cx.turn.keys.stream().backlog() {
+fn backlog(cx: &NodeContext<'_>) -> (u64, u64) {
+    if let Some(backlog) = cx.command.keys.stream().backlog() {
         return (backlog.first, backlog.bytes);
     }
     let facts = &cx.node.env.facts.replication;
     let has_peers = facts.master.is_some() || !facts.replicas.is_empty();
-    let log = cx.turn.keys.log().filter(|_| cx.node.replication.is_some() && has_peers);
+    let log = cx.command.keys.log().filter(|_| cx.node.replication.is_some() && has_peers);
     let Some(log) = log else { return (0, 0) };
-    let next = cx.turn.keys.newest_op() + 1;
+    let next = cx.command.keys.newest_op() + 1;
     let first = log.log().oldest().map_or(next, base::OpId::get);
     (first, next.saturating_sub(first))
 }
 
 /// What Redis has no words for. OpIDs count ops, not bytes; without a log they are 0.
-fn pollux(out: &mut Fields, cx: &NodeTurn<'_>) {
-    let (keys, facts) = (&*cx.turn.keys, &cx.node.env.facts.replication);
+fn pollux(out: &mut Fields, cx: &NodeContext<'_>) {
+    let (keys, facts) = (&*cx.command.keys, &cx.node.env.facts.replication);
     let log = keys.log();
     let position = log.map(binlog::Appender::position);
     out.field("pollux_version", env!("CARGO_PKG_VERSION"));

@@ -76,7 +76,7 @@ impl Node {
             return;
         }
         let heard = if self.cuts.is_waiting() { hear(self) } else { Heard::Nothing };
-        // Read after the answers: see `Drawer::step`.
+        // Read after the answers: see `CutCoordinator::step`.
         let now = monotonic_clock();
         if self.cuts.is_idle(now) {
             return;

@@ -20,14 +20,14 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::request::{Progress, RequestLimits};
 
 use crate::clock::wall_clock_micros;
-use crate::command::{Args, NodeTurn, table};
-use crate::execute::{After, Stage};
+use crate::command::{Args, NodeContext, table};
+use crate::execute::{After, ExecutionContext};
 
-impl NodeTurn<'_> {
+impl NodeContext<'_> {
     /// Serves whoever has something to say; does not wait.
     pub(crate) fn serve_others(&mut self) {
         // A script that waits for time to pass must end.
-        self.turn.keys.shown_us = wall_clock_micros();
+        self.command.keys.shown_us = wall_clock_micros();
         let mut heard = std::mem::take(&mut self.node.scripts.heard);
         for input in self.later.iter_mut().filter(|input| !input.bytes.is_empty()) {
             let (token, bytes) = (input.token, input.withdraw());
@@ -53,7 +53,7 @@ impl NodeTurn<'_> {
                     heard.push(token);
                 }
                 Event::Ended { token } => {
-                    let own = &mut *self.turn.session;
+                    let own = &mut *self.command.session;
                     let other = self.node.front.clients.get_mut(token);
                     if let Some(session) = if own.token == token { Some(own) } else { other } {
                         session.has_ended = true;
@@ -94,7 +94,7 @@ impl NodeTurn<'_> {
 
     /// The turn's time stands still, but who speaks is not idle.
     fn note_heard(&mut self, token: Token) {
-        let own = &mut *self.turn.session;
+        let own = &mut *self.command.session;
         let session =
             if own.token == token { Some(own) } else { self.node.front.clients.get_mut(token) };
         if let Some(session) = session {
@@ -104,10 +104,10 @@ impl NodeTurn<'_> {
 
     /// Drops a client whose connection is gone; that of the script itself, too.
     fn forget(&mut self, token: Token) {
-        if self.turn.session.token == token {
-            self.node.front.retire_session(self.turn.keys, self.turn.session);
+        if self.command.session.token == token {
+            self.node.front.retire_session(self.command.keys, self.command.session);
         }
-        self.node.front.forget(self.turn.keys, token);
+        self.node.front.forget(self.command.keys, token);
     }
 
     /// Answers the complete requests of a client: the few that are allowed run, others are refused.
@@ -135,7 +135,7 @@ impl NodeTurn<'_> {
                     if !spans.is_empty() {
                         let args = Args::new(&bytes[done..done + consumed], &spans);
                         let resolved = table::resolve(&args);
-                        let after = self.stage(|stage| stage.perform(token, resolved, &args, None));
+                        let after = self.for_other(|cx| cx.perform(token, resolved, &args, None));
                         if matches!(after, After::Held | After::HeldForKey) {
                             // It is parsed again when the script has ended.
                             break;
@@ -145,7 +145,7 @@ impl NodeTurn<'_> {
                 }
                 Err(error) => {
                     let error = ErrorReply::from(error);
-                    self.stage(|stage| stage.answer(token, |reply| reply.error(&error)));
+                    self.for_other(|cx| cx.answer(token, |reply| reply.error(&error)));
                     if let Some(session) = self.node.front.clients.get_mut(token) {
                         session.close_after_reply = true;
                     }
@@ -161,25 +161,25 @@ impl NodeTurn<'_> {
     }
 
     /// Does something for another client than that of the script, in the same way as at any other time.
-    fn stage<R>(&mut self, act: impl FnOnce(&mut Stage<'_>) -> R) -> R {
-        let result = act(&mut Stage {
+    fn for_other<R>(&mut self, act: impl FnOnce(&mut ExecutionContext<'_>) -> R) -> R {
+        let result = act(&mut ExecutionContext {
             node: &mut *self.node,
-            keys: &mut *self.turn.keys,
+            keys: &mut *self.command.keys,
             scratch: &mut Vec::new(),
             later: &mut [],
         });
-        self.turn.keys.serve(self.turn.session);
+        self.command.keys.serve(self.command.session);
         result
     }
 
     /// Lets the replies leave that wait for nothing; the others wait for the end of the turn, as ever.
     fn send_replies(&mut self) {
-        let passed = self.node.passed_op(self.turn.keys);
+        let passed = self.node.passed_op(self.command.keys);
         let touched = std::mem::take(&mut self.node.front.touched);
         for token in &touched {
             let Some(session) = self.node.front.clients.get(*token) else { continue };
             let is_leaving = session.is_leaving();
-            if session.awaited_op(self.turn.keys) <= passed
+            if session.awaited_op(self.command.keys) <= passed
                 && let Some(output) = self.node.front.net.output(*token)
             {
                 output.release();

@@ -23,7 +23,9 @@ use super::{Kind, Running, log};
 use crate::admit::{self, MASTER_DOWN, OUT_OF_MEMORY, READ_ONLY};
 use crate::clock::{awake_clock, monotonic_clock, wall_clock_micros};
 use crate::command::table::{self, Resolved};
-use crate::command::{Args, BlockOn, CmdResult, Handler, NodeTurn, Stop, TimeoutReply, Turn};
+use crate::command::{
+    Args, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply,
+};
 use crate::execute;
 use crate::queued::may_replicate;
 use crate::stats::Ended;
@@ -55,7 +57,7 @@ pub(crate) struct Call<'a> {
 
 /// Runs a script in a sandbox that was taken out of the node.
 pub(crate) fn run(
-    cx: &mut NodeTurn<'_>,
+    cx: &mut NodeContext<'_>,
     sandbox: &mut Sandbox,
     call: &Call<'_>,
     args: &Args<'_>,
@@ -66,12 +68,12 @@ pub(crate) fn run(
     let has = |flag| call.flags.is_some_and(|flags| flags.has(flag));
     let began = awake_clock();
     let began_counting = cx.node.env.tick;
-    let is_of_master = cx.turn.session.is_master;
+    let is_of_master = cx.command.session.is_master;
     cx.node.scripts.running = Some(Running::new(call.kind, call.name, is_of_master, began, args));
-    let (db, protocol) = (cx.turn.session.db, cx.turn.session.protocol);
-    cx.turn.keys.is_for_script = true;
-    if !cx.turn.session.runs_transaction {
-        cx.turn.keys.shown_us = wall_clock_micros();
+    let (db, protocol) = (cx.command.session.db, cx.command.session.protocol);
+    cx.command.keys.is_for_script = true;
+    if !cx.command.session.runs_transaction {
+        cx.command.keys.shown_us = wall_clock_micros();
     }
     let has_home = cx.node.sharding.is_some() && call.keys > 0;
     let mut run = Run {
@@ -92,10 +94,10 @@ pub(crate) fn run(
     let keys = args.iter_from(3).take(call.keys);
     let others = args.iter_from(3 + call.keys);
     let result = sandbox.run(call.function, keys, others, &mut run, finish);
-    let session = &mut *cx.turn.session;
+    let session = &mut *cx.command.session;
     (session.db, session.protocol) = (db, protocol);
-    cx.turn.keys.select(db);
-    cx.turn.keys.is_for_script = false;
+    cx.command.keys.select(db);
+    cx.command.keys.is_for_script = false;
     cx.node.scripts.running = None;
     // The time of a script is that of all that it did.
     cx.node.env.tick = began_counting;
@@ -106,7 +108,7 @@ pub(crate) fn run(
 }
 
 /// Hands over what the script has returned.
-fn answer(cx: &mut NodeTurn<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdResult {
+fn answer(cx: &mut NodeContext<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdResult {
     if let Some(text) = reply.strip_prefix(b"-") {
         cx.node.is_error_counted = errors.is_empty();
         let text = String::from_utf8_lossy(text);
@@ -115,12 +117,12 @@ fn answer(cx: &mut NodeTurn<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdResu
     for error in errors {
         execute::count_error(cx.node, error);
     }
-    cx.turn.reply.buffer().extend_from_slice(reply);
+    cx.command.reply.buffer().extend_from_slice(reply);
     Ok(())
 }
 
 /// Tells what ended the script.
-fn fail(cx: &mut NodeTurn<'_>, call: &Call<'_>, failure: Failure) -> CmdResult {
+fn fail(cx: &mut NodeContext<'_>, call: &Call<'_>, failure: Failure) -> CmdResult {
     let message = failure.message.map(|text| String::from_utf8_lossy(&text).into_owned());
     let name = call.name;
     if failure.is_bare {
@@ -138,7 +140,7 @@ fn fail(cx: &mut NodeTurn<'_>, call: &Call<'_>, failure: Failure) -> CmdResult {
 
 /// Why the script may not run in this way. Whether it may run now was asked before, with what it declares; those that
 /// declare nothing are asked command by command, but none of them runs on stale data.
-fn refuse(cx: &NodeTurn<'_>, call: &Call<'_>) -> Option<ErrorReply> {
+fn refuse(cx: &NodeContext<'_>, call: &Call<'_>) -> Option<ErrorReply> {
     let Some(flags) = call.flags else {
         return cx.node.is_stale().then_some(MASTER_DOWN);
     };
@@ -151,7 +153,7 @@ fn refuse(cx: &NodeTurn<'_>, call: &Call<'_>) -> Option<ErrorReply> {
 
 /// The host of a running script.
 struct Run<'r, 'n> {
-    cx: &'r mut NodeTurn<'n>,
+    cx: &'r mut NodeContext<'n>,
     /// Slot of its keys: of those that it was called with, else of the first one that it asks for.
     home: Option<Slot>,
     /// It may ask for keys of other slots than `home`, as long as this node has them.
@@ -192,8 +194,8 @@ impl Run<'_, '_> {
         if !spec.has(Flag::Stale) && self.cx.node.is_stale() {
             return Some(ErrorReply::new("ERR Can not execute the command on a stale replica"));
         }
-        if let Err(denial) = self.cx.turn.session.check(spec, args) {
-            let (session, node) = (&*self.cx.turn.session, &mut *self.cx.node);
+        if let Err(denial) = self.cx.command.session.check(spec, args) {
+            let (session, node) = (&*self.cx.command.session, &mut *self.cx.node);
             node.front.note_denial(&node.env, session, Context::Lua, denial, spec, args);
             let text = denial.text(&session.user, spec);
             return Some(format!("ERR ACL failure in script: {text}").into());
@@ -212,11 +214,11 @@ impl Run<'_, '_> {
                 "TRYAGAIN A key that the script did not declare is on its way to another server";
             return Some(ErrorReply::new(text));
         }
-        if !self.running().has_written && !self.cx.turn.session.is_master {
-            if !self.cx.turn.keys.is_log_sound() {
-                return Some(admit::log_trouble(self.cx.turn.keys));
+        if !self.running().has_written && !self.cx.command.session.is_master {
+            if !self.cx.command.keys.is_log_sound() {
+                return Some(admit::log_trouble(self.cx.command.keys));
             }
-            if spec.has(Flag::Denyoom) && self.cx.turn.keys.is_disk_scarce() {
+            if spec.has(Flag::Denyoom) && self.cx.command.keys.is_disk_scarce() {
                 return Some(admit::DISK_SCARCE);
             }
             if self.cx.is_read_only() {
@@ -231,14 +233,14 @@ impl Run<'_, '_> {
         }
         // What a script hands over is bounded by its memory only.
         let lengths = (0..args.len()).map(|at| args.key(at).len());
-        self.cx.turn.keys.check_room(lengths).err()
+        self.cx.command.keys.check_room(lengths).err()
     }
 
     /// Why a key of a known command is not the script's to ask for here.
     #[inline]
     fn refuse_slot(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Option<ErrorReply> {
         let sharding = self.cx.node.sharding.as_deref()?;
-        let session = &*self.cx.turn.session;
+        let session = &*self.cx.command.session;
         if session.is_master {
             return None;
         }
@@ -256,32 +258,32 @@ impl Run<'_, '_> {
     ) {
         let protocol = self.protocol();
         let cx = &mut *self.cx;
-        cx.turn.keys.select(cx.turn.session.db);
-        let is_quoted = cx.turn.keys.begin_call(spec);
+        cx.command.keys.select(cx.command.session.db);
+        let is_quoted = cx.command.keys.begin_call(spec);
         let result = {
-            let turn = Turn {
-                keys: &mut *cx.turn.keys,
+            let command = CommandContext {
+                keys: &mut *cx.command.keys,
                 reply: ReplyWriter::new(reply, protocol),
-                session: &mut *cx.turn.session,
+                session: &mut *cx.command.session,
             };
             call_handler(
-                NodeTurn { turn, node: &mut *cx.node, later: &mut *cx.later },
+                NodeContext { command, node: &mut *cx.node, later: &mut *cx.later },
                 handler,
                 args,
             )
         };
-        cx.turn.keys.end_call(is_quoted, args);
+        cx.command.keys.end_call(is_quoted, args);
         // What is told when the script has ended would be kept without a bound until then.
         cx.tell_news();
         cx.remember_read(spec, args);
-        cx.node.front.show_scripted(&mut cx.node.env, cx.turn.session.db, spec, args);
+        cx.node.front.show_scripted(&mut cx.node.env, cx.command.session.db, spec, args);
         let is_error = matches!(result, Err(Stop::Error(_)));
         let ended = if is_error { Ended::Failed } else { Ended::Replied };
         let took = execute::count_call(cx.node, spec, ended);
         cx.node.top_keys.replied = reply.len();
-        cx.node.top_keys.count(cx.turn.keys, spec, args);
+        cx.node.top_keys.count(cx.command.keys, spec, args);
         if took >= cx.node.env.limits.noteworthy {
-            let caller = execute::Caller::of(cx.turn.session);
+            let caller = execute::Caller::of(cx.command.session);
             execute::note_slow(cx.node, caller, spec, args, took);
         }
         let Err(stop) = result else { return };
@@ -296,24 +298,24 @@ impl Run<'_, '_> {
                 writer.null();
             }
             Stop::Block(on) => {
-                Unserved::timeout(&on, cx.node, cx.turn.keys).write(&mut writer);
+                Unserved::timeout(&on, cx.node, cx.command.keys).write(&mut writer);
             }
         }
     }
 }
 
 /// Counts the error of a command. The script may pass over it, or wrap it; what is missing of a master's data stays missing.
-fn count_error(cx: &mut NodeTurn<'_>, error: &ErrorReply) {
+fn count_error(cx: &mut NodeContext<'_>, error: &ErrorReply) {
     execute::count_error(cx.node, error);
-    if cx.turn.session.is_upstream() {
-        let (parts, mut around) = cx.node.split(cx.turn.keys);
+    if cx.command.session.is_upstream() {
+        let (parts, mut around) = cx.node.split(cx.command.keys);
         parts.follower.note_script_error(&mut around, error);
     }
 }
 
-fn call_handler(mut cx: NodeTurn<'_>, handler: Handler, args: &Args<'_>) -> CmdResult {
+fn call_handler(mut cx: NodeContext<'_>, handler: Handler, args: &Args<'_>) -> CmdResult {
     match handler {
-        Handler::Data(run) => run(&mut cx.turn, args),
+        Handler::Data(run) => run(&mut cx.command, args),
         Handler::Node(run) => run(&mut cx, args),
     }
 }
@@ -337,7 +339,7 @@ impl Host for Run<'_, '_> {
         self.looked = monotonic_clock();
         self.cx.serve_others();
         if self.cx.node.departure.is_due {
-            self.cx.turn.keys.abandon_command();
+            self.cx.command.keys.abandon_command();
             return Some("Script killed by user with SHUTDOWN...");
         }
         self.running().is_killed.then_some("Script killed by user with SCRIPT KILL...")
@@ -389,7 +391,7 @@ impl Host for Run<'_, '_> {
         let args = Args::new(words.bytes(), &spans);
         match table::resolve(&args) {
             Resolved::Known { spec, .. } | Resolved::WrongArity { spec } => {
-                Some(self.cx.turn.session.check(spec, &args).is_ok())
+                Some(self.cx.command.session.check(spec, &args).is_ok())
             }
             Resolved::UnknownCommand | Resolved::UnknownSubcommand { .. } => None,
         }

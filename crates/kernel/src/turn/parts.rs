@@ -5,7 +5,7 @@ use net::Token;
 
 use super::Executor;
 use crate::clock::monotonic_clock;
-use crate::execute::Stage;
+use crate::execute::ExecutionContext;
 use crate::interop::source::serve;
 use crate::stop::TimeoutReply;
 use crate::tracking::Current;
@@ -19,7 +19,7 @@ impl Executor {
         let (parts, mut around) = self.node.split(&mut self.keys);
         parts.replication.expect("checked above").poll(&mut around);
         self.node.refresh_standing();
-        self.stage(|stage| stage.carry_out_requests());
+        self.context().carry_out_requests();
     }
 
     /// Answers the clients whose WAIT is over because enough nodes have their writes.
@@ -40,7 +40,7 @@ impl Executor {
         let over: Vec<Token> =
             self.node.front.blocking.quorums().iter().copied().filter(is_over).collect();
         for token in over {
-            self.stage(|stage| stage.end_wait(token, None));
+            self.context().end_wait(token, None);
         }
     }
 
@@ -49,7 +49,7 @@ impl Executor {
         let Some(replication) = &self.node.replication else { return };
         if replication.is_run_out(monotonic_clock()) {
             self.node.front.close_clients();
-            self.stage(|stage| stage.carry_out_requests());
+            self.context().carry_out_requests();
         }
     }
 
@@ -105,7 +105,7 @@ impl Executor {
     pub(super) fn end_migrations(&mut self) {
         if !self.node.front.migrations.is_empty() && !self.node.is_still(monotonic_clock()) {
             for token in self.node.front.migrations.poll() {
-                self.stage(|stage| stage.end_migration(token));
+                self.context().end_migration(token);
             }
         }
         if std::mem::take(&mut self.node.front.migrations.has_ended) {
@@ -120,7 +120,7 @@ impl Executor {
     }
 }
 
-impl Stage<'_> {
+impl ExecutionContext<'_> {
     fn end_migration(&mut self, token: Token) {
         let session = self.node.front.clients.get(token);
         if session.is_some_and(|session| session.blocked.is_some()) {

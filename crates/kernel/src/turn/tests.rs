@@ -77,7 +77,7 @@ fn a_held_reply_of_a_leaving_client_ends_with_the_other_clients() {
     }
     assert_eq!(executor.node.front.net.output_pending(token), b"+OK\r\n".len(), "it is held");
     executor.node.front.close_clients();
-    executor.stage(|stage| stage.carry_out_requests());
+    executor.context().carry_out_requests();
     assert!(!executor.node.front.net.is_open(token));
     assert_eq!(executor.node.front.barrier.oldest_op(), None);
     assert_eq!(heard(socket), b"");
@@ -221,7 +221,7 @@ fn much_that_is_written_does_not_wait_for_the_end_of_the_turn() {
         let buffer = [b"SETk".as_slice(), &vec![b'v'; length]].concat();
         let spans = [(0, 3), (3, 1), (4, length)].map(|(start, length)| Span { start, length });
         let args = Args::new(&buffer, &spans);
-        executor.stage(|stage| stage.perform(token, table::resolve(&args), &args, None));
+        executor.context().perform(token, table::resolve(&args), &args, None);
         executor.keys.open_bytes()
     };
     assert!(set(1) > 0, "it waits for more");

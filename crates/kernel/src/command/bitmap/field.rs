@@ -5,7 +5,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use super::bits::{Field, Overflow};
-use crate::command::{Args, CmdResult, NodeTurn, Stop};
+use crate::command::{Args, CmdResult, NodeContext, Stop};
 use crate::keyspace::{Class, Keyspace};
 
 const BAD_TYPE: ErrorReply = ErrorReply::new(
@@ -26,12 +26,12 @@ enum Action {
     Increment(i64),
 }
 
-pub(super) fn bitfield(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bitfield(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let steps = parse(args, super::addressable_bytes(cx))?;
     run(cx, args.key(1), &steps)
 }
 
-pub(super) fn bitfield_ro(cx: &mut NodeTurn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bitfield_ro(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let steps = parse(args, super::addressable_bytes(cx))?;
     if steps.iter().any(Step::is_write) {
         return Err(ErrorReply::new("ERR BITFIELD_RO only supports the GET subcommand").into());
@@ -123,39 +123,39 @@ impl Step {
     }
 }
 
-fn run(cx: &mut NodeTurn<'_>, key: &[u8], steps: &[Step]) -> CmdResult {
+fn run(cx: &mut NodeContext<'_>, key: &[u8], steps: &[Step]) -> CmdResult {
     let ends = steps.iter().filter(|step| step.is_write()).map(|step| &step.field);
     let end = ends.map(|field| field.first_byte() + field.bytes()).max();
     // The type is checked before anything is replied; what only reads counts as a read.
     match end {
-        None => cx.turn.keys.string(key)?,
-        Some(_) => cx.turn.keys.peek_string(key)?,
+        None => cx.command.keys.string(key)?,
+        Some(_) => cx.command.keys.peek_string(key)?,
     };
-    let length_before = super::length(cx.turn.keys, key)?;
-    let changes_before = cx.turn.keys.tally().changes;
-    cx.turn.reply.array(steps.len());
+    let length_before = super::length(cx.command.keys, key)?;
+    let changes_before = cx.command.keys.tally().changes;
+    cx.command.reply.array(steps.len());
     let mut is_any_stored = false;
     for step in steps {
-        let outcome = step.run(cx.turn.keys, key)?;
+        let outcome = step.run(cx.command.keys, key)?;
         match outcome {
-            Some(value) => cx.turn.reply.integer(value),
-            None => cx.turn.reply.null(),
+            Some(value) => cx.command.reply.integer(value),
+            None => cx.command.reply.null(),
         }
         is_any_stored |= step.is_write() && outcome.is_some();
     }
-    let is_any_changed = cx.turn.keys.tally().changes != changes_before;
+    let is_any_changed = cx.command.keys.tally().changes != changes_before;
     // As in Redis, there is room even for what was not stored.
     if let Some(end) = end
-        && super::length(cx.turn.keys, key)? < end
+        && super::length(cx.command.keys, key)? < end
     {
-        cx.turn.keys.apply(Effect::SetRange { key, offset: end as u64 - 1, value: &[0] });
+        cx.command.keys.apply(Effect::SetRange { key, offset: end as u64 - 1, value: &[0] });
     }
     // Room alone is no change that Redis tells of.
     let has_grown = end.is_some_and(|end| length_before < end);
     if is_any_changed || is_any_stored && has_grown {
-        cx.turn.keys.notify(Class::String, "setbit", key);
+        cx.command.keys.notify(Class::String, "setbit", key);
     } else if end.is_some() {
-        cx.turn.keys.make_editable(key);
+        cx.command.keys.make_editable(key);
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::{Class, Stored};
 
 /// An effect holds so many bytes of the result.
@@ -53,7 +53,7 @@ impl Operation {
     }
 }
 
-pub(super) fn bitop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bitop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let operation = Operation::parse(args)?;
     let mut result = Vec::new();
     for (at, key) in args.iter_from(3).enumerate() {

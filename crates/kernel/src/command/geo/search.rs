@@ -12,7 +12,7 @@ use super::hash::{Cell, Point};
 use super::shape::{Form, Shape};
 use super::{distance_text, parse_unit, point_at, reply_point};
 use crate::command::zset::{Members, ranks_of_scores, replace};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 
 /// Which of the six commands it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,31 +56,36 @@ struct Found {
     point: Point,
 }
 
-pub(super) fn georadius(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn georadius(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::Radius, true)
 }
 
-pub(super) fn georadius_ro(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn georadius_ro(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::Radius, false)
 }
 
-pub(super) fn georadiusbymember(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn georadiusbymember(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::RadiusByMember, true)
 }
 
-pub(super) fn georadiusbymember_ro(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn georadiusbymember_ro(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::RadiusByMember, false)
 }
 
-pub(super) fn geosearch(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn geosearch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::Search, false)
 }
 
-pub(super) fn geosearchstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn geosearchstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     run(cx, args, Variant::SearchStore, true)
 }
 
-fn run(cx: &mut Turn<'_>, args: &Args<'_>, variant: Variant, may_store: bool) -> CmdResult {
+fn run(
+    cx: &mut CommandContext<'_>,
+    args: &Args<'_>,
+    variant: Variant,
+    may_store: bool,
+) -> CmdResult {
     let source = args.key(if variant == Variant::SearchStore { 2 } else { 1 });
     let zset = cx.keys.zset(source)?;
     let search = Parser::new(args, variant, may_store, zset).parse()?;
@@ -133,7 +138,7 @@ impl Search<'_> {
         found
     }
 
-    fn reply(&self, cx: &mut Turn<'_>, found: &[Found]) {
+    fn reply(&self, cx: &mut CommandContext<'_>, found: &[Found]) {
         let extras = [self.with_distance, self.with_hash, self.with_point];
         let width = 1 + extras.into_iter().filter(|is_wanted| *is_wanted).count();
         cx.reply.array(found.len());
@@ -156,7 +161,7 @@ impl Search<'_> {
 
     fn store(
         &self,
-        cx: &mut Turn<'_>,
+        cx: &mut CommandContext<'_>,
         target: &[u8],
         found: &mut [Found],
         event: &'static str,

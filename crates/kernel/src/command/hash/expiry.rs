@@ -13,7 +13,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::clock::Times;
-use crate::command::{Args, CmdResult, Stop, Turn, bounds};
+use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
 use crate::keyspace::Class;
 
 /// Latest deadline (unix ms), as in Redis.
@@ -97,19 +97,19 @@ const FIELDS_NOT_POSITIVE: &str = "ERR Number of fields must be a positive integ
 
 // --- setting
 
-pub(super) fn hexpire(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hexpire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     expire(cx, args, Clock { name: "hexpire", is_seconds: true, is_relative: true })
 }
 
-pub(super) fn hpexpire(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hpexpire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     expire(cx, args, Clock { name: "hpexpire", is_seconds: false, is_relative: true })
 }
 
-pub(super) fn hexpireat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     expire(cx, args, Clock { name: "hexpireat", is_seconds: true, is_relative: false })
 }
 
-pub(super) fn hpexpireat(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hpexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     expire(cx, args, Clock { name: "hpexpireat", is_seconds: false, is_relative: false })
 }
 
@@ -143,7 +143,7 @@ impl Clock {
     }
 }
 
-fn expire(cx: &mut Turn<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
+fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
     let (key, now) = (args.key(1), cx.keys.now());
     cx.keys.peek_hash(key)?;
     let deadline = clock.deadline(args, 2, cx.keys.times())?;
@@ -183,30 +183,30 @@ fn expire(cx: &mut Turn<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
     Ok(())
 }
 
-fn reply_all(cx: &mut Turn<'_>, replies: &[i64]) {
+fn reply_all(cx: &mut CommandContext<'_>, replies: &[i64]) {
     cx.reply.array(replies.len());
     replies.iter().for_each(|reply| cx.reply.integer(*reply));
 }
 
 // --- asking
 
-pub(super) fn httl(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn httl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     time(cx, args, Clock { name: "httl", is_seconds: true, is_relative: true })
 }
 
-pub(super) fn hpttl(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hpttl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     time(cx, args, Clock { name: "hpttl", is_seconds: false, is_relative: true })
 }
 
-pub(super) fn hexpiretime(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hexpiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     time(cx, args, Clock { name: "hexpiretime", is_seconds: true, is_relative: false })
 }
 
-pub(super) fn hpexpiretime(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hpexpiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     time(cx, args, Clock { name: "hpexpiretime", is_seconds: false, is_relative: false })
 }
 
-fn time(cx: &mut Turn<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
+fn time(cx: &mut CommandContext<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
     let times = cx.keys.times();
     let hash = cx.keys.hash(args.key(1))?;
     let replies = fields(args, 2, FIELDS_NOT_POSITIVE)?.into_iter().map(|field| {
@@ -223,7 +223,7 @@ fn time(cx: &mut Turn<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
 
 // --- HPERSIST
 
-pub(super) fn hpersist(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let hash = cx.keys.peek_hash(key)?;
     let mut planned = BTreeSet::new();

@@ -8,14 +8,14 @@ use wire::resp::reply::ErrorReply;
 
 use super::{NOT_FOR_PROXIES, count, word};
 use crate::clock::{awake_clock, monotonic_clock};
-use crate::command::{CmdResult, NodeTurn};
+use crate::command::{CmdResult, NodeContext};
 
 /// `MAP <version>`: null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
 /// node and incarnation of its master, or -1 twice.
-pub(super) fn map(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+pub(super) fn map(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     let known: u64 = word(words, 0, "version")?;
     let routes = cx.node.sharding.as_deref().map(|sharding| sharding.routes());
-    let reply = &mut cx.turn.reply;
+    let reply = &mut cx.command.reply;
     let Some(routes) = routes.filter(|routes| routes.version > known) else {
         reply.null();
         return Ok(());
@@ -31,7 +31,7 @@ pub(super) fn map(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
 }
 
 /// `PROBE <version> [<node> ...]`
-pub(super) fn probe(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+pub(super) fn probe(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     let Peer::Proxy(proxy) = peer else { return Err(NOT_FOR_PROXIES.into()) };
     let down: Result<Vec<NodeId>, _> = (1..words.len()).map(|at| word(words, at, "node")).collect();
     if let Some(sharding) = &mut cx.node.sharding {
@@ -41,22 +41,22 @@ pub(super) fn probe(cx: &mut NodeTurn<'_>, peer: Peer, words: &[&[u8]]) -> CmdRe
 }
 
 /// `SCRIPT <sha>`: the text, and 1 if the script came by SCRIPT LOAD; or null.
-pub(super) fn script(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> CmdResult {
+pub(super) fn script(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
     count(words, 1)?;
     match cx.node.scripts.cache.text(words[0]) {
         Some((text, stays)) => {
-            cx.turn.reply.array(2);
-            cx.turn.reply.bulk(text);
-            cx.turn.reply.integer(stays.into());
+            cx.command.reply.array(2);
+            cx.command.reply.bulk(text);
+            cx.command.reply.integer(stays.into());
         }
-        None => cx.turn.reply.null(),
+        None => cx.command.reply.null(),
     }
     Ok(())
 }
 
 /// `LEARN <text> <0 | 1> <age us>`. The proxy has had the script for this long. A later SCRIPT FLUSH, which may have come through
 /// another proxy, still holds.
-pub(super) fn learn(cx: &mut NodeTurn<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+pub(super) fn learn(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     count(words, 3)?;
     let stays = word::<u8>(words, 1, "flag")? > 0;
     let age = Duration::from_micros(word(words, 2, "time")?);

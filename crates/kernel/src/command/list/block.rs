@@ -6,7 +6,7 @@ use wire::effect::End;
 use super::transfer::Move;
 use super::{Lmpop, outermost, take};
 use crate::command::element::element_or_null;
-use crate::command::{Args, Awaited, BlockOn, CmdResult, Stop, TimeoutReply, Turn};
+use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
 
 /// Parks the client until a list appears at one of the keys.
 fn wait<'a>(
@@ -23,16 +23,16 @@ fn wait<'a>(
     }))
 }
 
-pub(super) fn blpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn blpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Head)
 }
 
-pub(super) fn brpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn brpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Tail)
 }
 
 /// `key ... timeout`
-fn pop(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
+fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let last = args.len() - 1;
     let deadline = args.deadline(last, cx.keys.now())?;
     let keys = || args.iter_from(1).take(last - 1);
@@ -47,18 +47,22 @@ fn pop(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
     wait(keys(), deadline, TimeoutReply::NullArray)
 }
 
-pub(super) fn blmove(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn blmove(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let element = Move::parse(args)?;
     let deadline = args.deadline(5, cx.keys.now())?;
     move_or_wait(cx, &element, deadline)
 }
 
-pub(super) fn brpoplpush(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn brpoplpush(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let deadline = args.deadline(3, cx.keys.now())?;
     move_or_wait(cx, &Move::tail_to_head(args), deadline)
 }
 
-fn move_or_wait(cx: &mut Turn<'_>, element: &Move<'_>, deadline: Option<UnixMs>) -> CmdResult {
+fn move_or_wait(
+    cx: &mut CommandContext<'_>,
+    element: &Move<'_>,
+    deadline: Option<UnixMs>,
+) -> CmdResult {
     if element.serve(cx)? {
         return Ok(());
     }
@@ -66,7 +70,7 @@ fn move_or_wait(cx: &mut Turn<'_>, element: &Move<'_>, deadline: Option<UnixMs>)
 }
 
 /// `timeout numkeys key ... LEFT|RIGHT [COUNT count]`
-pub(super) fn blmpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn blmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let lmpop = Lmpop::parse(args, 2)?;
     let deadline = args.deadline(1, cx.keys.now())?;
     if lmpop.serve(cx)? {

@@ -3,7 +3,7 @@
 use wire::effect::{Effect, End};
 
 use super::{outermost, parse_end, popped, pushed};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::interop::stream::Phrase;
 use crate::keyspace::Class;
 
@@ -31,7 +31,7 @@ impl<'a> Move<'a> {
     }
 
     /// Moves and replies; `false`, and no reply, when the source is not there.
-    pub(super) fn serve(&self, cx: &mut Turn<'_>) -> Result<bool, Stop> {
+    pub(super) fn serve(&self, cx: &mut CommandContext<'_>) -> Result<bool, Stop> {
         if cx.keys.peek_list(self.source)?.is_none() {
             return Ok(false);
         }
@@ -59,7 +59,7 @@ impl<'a> Move<'a> {
     }
 
     /// Replicas of Redis hear of it as it was said.
-    fn tell(&self, cx: &mut Turn<'_>, phrase: Phrase) {
+    fn tell(&self, cx: &mut CommandContext<'_>, phrase: Phrase) {
         let name = |end: End| -> &[u8] { if end == End::Head { b"left" } else { b"right" } };
         let (from, to) = (name(self.from), name(self.to));
         let long: &[&[u8]] = &[b"LMOVE", self.source, self.target, from, to];
@@ -70,15 +70,15 @@ impl<'a> Move<'a> {
     }
 }
 
-pub(super) fn lmove(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn lmove(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_or_null(cx, &Move::parse(args)?)
 }
 
-pub(super) fn rpoplpush(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn rpoplpush(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_or_null(cx, &Move::tail_to_head(args))
 }
 
-fn reply_or_null(cx: &mut Turn<'_>, element: &Move<'_>) -> CmdResult {
+fn reply_or_null(cx: &mut CommandContext<'_>, element: &Move<'_>) -> CmdResult {
     if !element.serve(cx)? {
         cx.reply.null();
     }

@@ -7,7 +7,7 @@ use wire::listpack::{Element, TextBuffer};
 
 use crate::command::bounds::{self, CountedKeysErrors};
 use crate::command::element::element;
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::{Class, Keyspace, Stored, in_parts};
 
 /// How sets become one.
@@ -18,27 +18,27 @@ enum Combine {
     Difference,
 }
 
-pub(super) fn sinter(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sinter(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Intersection)
 }
 
-pub(super) fn sunion(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sunion(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Union)
 }
 
-pub(super) fn sdiff(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sdiff(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Difference)
 }
 
-pub(super) fn sinterstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sinterstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Intersection)
 }
 
-pub(super) fn sunionstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sunionstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Union)
 }
 
-pub(super) fn sdiffstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sdiffstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Difference)
 }
 
@@ -51,7 +51,7 @@ fn look_up<'k>(keys: &'k mut Keyspace, names: &[&[u8]]) -> Result<Vec<Option<&'k
     names.iter().map(|name| keys.view_set(name)).collect()
 }
 
-fn reply(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
+fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
     let sets = look_up(cx.keys, &args.from(1))?;
     if let Combine::Union = combine {
         let union = union(&sets);
@@ -68,7 +68,7 @@ fn reply(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
 }
 
 /// `target key ...`
-fn store(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
+fn store(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
     let target = args.key(1);
     let sets = look_up(cx.keys, &args.from(2))?;
     let members: Vec<Vec<u8>> = match combine {
@@ -141,7 +141,7 @@ fn members<'s>(sets: &[Option<&'s Set>], combine: Combine, limit: usize) -> Vec<
 }
 
 /// `numkeys key ... [LIMIT limit]`
-pub(super) fn sintercard(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn sintercard(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let errors = CountedKeysErrors {
         not_positive: "ERR numkeys should be greater than 0",
         too_many: "ERR Number of keys can't be greater than number of args",

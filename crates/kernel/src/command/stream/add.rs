@@ -7,7 +7,7 @@ use wire::resp::reply::ErrorReply;
 use wire::stream::{IdText, Sequence, StreamId, node};
 
 use super::{ids, put_id};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::interop::stream::Phrase;
 use crate::keyspace::{Class, Keyspace};
 
@@ -179,7 +179,7 @@ impl Parser {
 }
 
 impl Options {
-    fn parse(cx: &Turn<'_>, args: &Args<'_>, is_xadd: bool) -> Result<Options, Stop> {
+    fn parse(cx: &CommandContext<'_>, args: &Args<'_>, is_xadd: bool) -> Result<Options, Stop> {
         let mut parser = Parser::default();
         let mut next = Some(2);
         while let Some(at) = next.filter(|at| *at < args.len()) {
@@ -194,7 +194,7 @@ impl Options {
 }
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
-pub(super) fn xadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let error = |text| Err(Stop::Error(ErrorReply::new(text)));
     let key = args.key(1);
     let options = Options::parse(cx, args, true)?;
@@ -238,7 +238,7 @@ pub(super) fn xadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
-pub(super) fn xtrim(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xtrim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let options = Options::parse(cx, args, false)?;
     cx.keys.settle(key);

@@ -13,7 +13,7 @@ use wire::stream::StreamId;
 use super::pending::{idle_ms, no_group};
 use super::{ids, put_counted, put_entry, put_header, put_id};
 use crate::clock::Times;
-use crate::command::{Args, CmdResult, Stop, Turn, bounds};
+use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
 use crate::keyspace::{Class, Keyspace, in_parts};
 
 /// Entries that XAUTOCLAIM claims at most, unless COUNT says otherwise.
@@ -145,7 +145,7 @@ impl<'a> Claimer<'a> {
 }
 
 /// `XCLAIM key group consumer min-idle id ... [IDLE ms] [TIME unix-ms] [RETRYCOUNT n] [FORCE] [JUSTID] [LASTID id]`
-pub(super) fn xclaim(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let now = cx.keys.now();
     let stream = cx.keys.read_stream(args.key(1))?;
     if stream.and_then(|stream| stream.group(args.key(2))).is_none() {
@@ -216,7 +216,7 @@ fn past(ms: i64, now: UnixMs) -> UnixMs {
 }
 
 /// `XAUTOCLAIM key group consumer min-idle start [COUNT count] [JUSTID]`
-pub(super) fn xautoclaim(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let now = cx.keys.now();
     let mut claimer = Claimer::new(args, now, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
     let start = ids::interval_start(args, 5)?;

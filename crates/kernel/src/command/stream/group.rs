@@ -7,7 +7,7 @@ use wire::resp::reply::ErrorReply;
 use wire::stream::StreamId;
 
 use super::ids;
-use crate::command::{Args, CmdResult, Stop, Turn, wrong_form};
+use crate::command::{Args, CmdResult, CommandContext, Stop, wrong_form};
 use crate::keyspace::Class;
 
 /// Options of CREATE and SETID.
@@ -42,7 +42,7 @@ impl Options {
 }
 
 /// The stream of a subcommand, which must be there.
-fn find<'t>(cx: &'t mut Turn<'_>, key: &[u8]) -> Result<&'t Stream, Stop> {
+fn find<'t>(cx: &'t mut CommandContext<'_>, key: &[u8]) -> Result<&'t Stream, Stop> {
     let stream = cx.keys.peek_stream(key)?;
     stream.ok_or(Stop::Error(ErrorReply::new(
         "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to \
@@ -64,7 +64,7 @@ pub(super) fn find_group<'s>(
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]`
-pub(super) fn create(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn create(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(2), args.key(3));
     let options = Options::parse(args, true)?;
     let stream = match options.creates_stream {
@@ -94,7 +94,7 @@ pub(super) fn create(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XGROUP SETID key group id|$ [ENTRIESREAD count]`
-pub(super) fn set_id(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(2), args.key(3));
     let options = Options::parse(args, false)?;
     let stream = find(cx, key)?;
@@ -114,7 +114,7 @@ pub(super) fn set_id(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XGROUP DESTROY key group`
-pub(super) fn destroy(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn destroy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(2), args.key(3));
     let is_there = find(cx, key)?.group(group).is_some();
     if is_there {
@@ -126,7 +126,7 @@ pub(super) fn destroy(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XGROUP CREATECONSUMER key group consumer`
-pub(super) fn create_consumer(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn create_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group, consumer) = (args.key(2), args.key(3), args.key(4));
     let is_there = find_group(find(cx, key)?, key, group)?.consumer(consumer).is_some();
     if !is_there {
@@ -139,7 +139,7 @@ pub(super) fn create_consumer(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XGROUP DELCONSUMER key group consumer`
-pub(super) fn delete_consumer(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group, consumer) = (args.key(2), args.key(3), args.key(4));
     let is_there = find_group(find(cx, key)?, key, group)?.consumer(consumer).is_some();
     if !is_there {

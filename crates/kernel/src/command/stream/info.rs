@@ -10,18 +10,18 @@ use wire::stream::node::Entry;
 use super::group::find_group;
 use super::{put_entries, put_entry, put_id};
 use crate::clock::Times;
-use crate::command::{Args, CmdResult, Stop, Turn, wrong_form};
+use crate::command::{Args, CmdResult, CommandContext, Stop, wrong_form};
 
 /// Entries, and pending ones of each group and consumer, that FULL shows unless COUNT says otherwise.
 const COUNT_DEFAULT: usize = 10;
 
 /// The stream, which must be there.
-fn find<'t>(cx: &'t mut Turn<'_>, key: &[u8]) -> Result<&'t Stream, Stop> {
+fn find<'t>(cx: &'t mut CommandContext<'_>, key: &[u8]) -> Result<&'t Stream, Stop> {
     cx.keys.read_stream(key)?.ok_or(Stop::Error(ErrorReply::NO_SUCH_KEY))
 }
 
 /// `XINFO STREAM key [FULL [COUNT count]]`
-pub(super) fn stream(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn stream(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(2);
     cx.keys.read_stream(key)?.ok_or(ErrorReply::NO_SUCH_KEY)?;
     let full = parse_full(args)?;
@@ -171,7 +171,7 @@ fn put_full_consumer(
 }
 
 /// `XINFO GROUPS key`
-pub(super) fn groups(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn groups(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     find(cx, args.key(2))?;
     let Some(stream) = cx.keys.view_stream(args.key(2))? else { return Ok(()) };
     let reply = &mut cx.reply;
@@ -188,7 +188,7 @@ pub(super) fn groups(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 /// `XINFO CONSUMERS key group`
-pub(super) fn consumers(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let now = cx.keys.now().0.cast_signed();
     find(cx, args.key(2))?;
     let Some(stream) = cx.keys.view_stream(args.key(2))? else { return Ok(()) };

@@ -7,10 +7,10 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::stream::StreamId;
 
 use super::{ids, put_counted, put_id};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 
 /// `XACK key group id ...`
-pub(super) fn xack(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(1), args.key(2));
     let stream = cx.keys.read_stream(key)?;
     let Some(found) = stream.and_then(|stream| stream.group(group)) else {
@@ -135,7 +135,7 @@ fn put_summary(reply: &mut ReplyWriter<'_>, group: &Group) {
 }
 
 /// `XPENDING key group [[IDLE ms] start end count [consumer]]`
-pub(super) fn xpending(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(1), args.key(2));
     let listed = Listed::parse(args)?;
     let now = cx.keys.now();

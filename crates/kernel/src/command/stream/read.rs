@@ -15,7 +15,7 @@ use wire::stream::{IdText, StreamId};
 
 use super::{ids, put_counted, put_entries, put_entry, put_header, put_id};
 use crate::command::replication::timeout_ms;
-use crate::command::{Args, Awaited, BlockOn, CmdResult, Stop, TimeoutReply, Turn};
+use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
 use crate::keyspace::{Class, Keyspace, in_parts};
 
 /// How `>` is written among IDs, as in Redis: nothing is ever behind the largest ID.
@@ -95,7 +95,7 @@ impl<'a> Read<'a> {
     }
 
     /// Nothing to read: waits if the client wants to.
-    fn wait(&self, cx: &mut Turn<'_>, again: Option<Vec<Vec<u8>>>) -> CmdResult {
+    fn wait(&self, cx: &mut CommandContext<'_>, again: Option<Vec<Vec<u8>>>) -> CmdResult {
         let Some(deadline) = self.blocks else {
             cx.reply.null_array();
             return Ok(());
@@ -155,7 +155,7 @@ impl Served {
 }
 
 /// `XREAD [COUNT count] [BLOCK ms] STREAMS key ... id ...`
-pub(super) fn xread(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xread(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let read = Read::parse(args, false, cx.keys.now())?;
     let mut from = Vec::with_capacity(read.keys.len());
     let mut again = None;
@@ -201,7 +201,7 @@ fn has_behind(stream: &Stream, id: StreamId) -> bool {
 }
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key ... id ...`
-pub(super) fn xreadgroup(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let read = Read::parse(args, true, cx.keys.now())?;
     let (group, consumer) = read.group.expect("parsed for this command");
     let mut from = Vec::with_capacity(read.keys.len());
@@ -273,7 +273,7 @@ impl Reader<'_> {
     }
 
     /// Entries that nobody in the group has got.
-    fn read_new(&self, cx: &mut Turn<'_>, served: &mut Served) -> Result<(), Stop> {
+    fn read_new(&self, cx: &mut CommandContext<'_>, served: &mut Served) -> Result<(), Stop> {
         let Reader { key, group, consumer, .. } = *self;
         let at = cx.keys.now();
         let found = self.look(cx.keys)?.filter(|(stream, found)| has_behind(stream, found.last_id));
@@ -326,7 +326,7 @@ impl Reader<'_> {
     /// meanwhile only the ID is left.
     fn read_pending(
         &self,
-        cx: &mut Turn<'_>,
+        cx: &mut CommandContext<'_>,
         served: &mut Served,
         after: StreamId,
     ) -> Result<(), Stop> {

@@ -7,7 +7,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::command::element::score;
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::Class;
 
 /// Which members may be touched.
@@ -165,7 +165,7 @@ impl<'a> Zadd<'a> {
         Ok(is_wanted.then_some(new))
     }
 
-    fn run(mut self, cx: &mut Turn<'_>, key: &[u8]) -> CmdResult {
+    fn run(mut self, cx: &mut CommandContext<'_>, key: &[u8]) -> CmdResult {
         let plan = self.plan(cx.keys.peek_zset(key)?)?;
         if !self.members.is_empty() {
             cx.keys.apply(Effect::ZsetAdd { key, members: self.members });
@@ -195,7 +195,7 @@ pub(in crate::command) fn only(nx: bool, xx: bool) -> Only {
 
 /// Adds members with their scores and replies how many are new; `counts_changed`: or have another score now.
 pub(in crate::command) fn add(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     key: &[u8],
     only: Only,
     counts_changed: bool,
@@ -205,10 +205,10 @@ pub(in crate::command) fn add(
     Zadd { only, direction, counts_changed, is_increment: false, members }.run(cx, key)
 }
 
-pub(super) fn zadd(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Zadd::parse(args)?.run(cx, args.key(1))
 }
 
-pub(super) fn zincrby(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zincrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Zadd::increment(args)?.run(cx, args.key(1))
 }

@@ -11,7 +11,7 @@ use wire::resp::reply::ErrorReply;
 use super::range::{Members, replace};
 use crate::command::bounds::{self, CountedKeysErrors};
 use crate::command::element::{pair, pairs, score};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::Keyspace;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -188,19 +188,19 @@ fn difference(weighted: &[(Source<'_>, f64)]) -> Members {
     members
 }
 
-pub(super) fn zunion(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zunion(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Union, "zunion")
 }
 
-pub(super) fn zinter(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zinter(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Intersection, "zinter")
 }
 
-pub(super) fn zdiff(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zdiff(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Combine::Difference, "zdiff")
 }
 
-fn reply(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine, name: &str) -> CmdResult {
+fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine, name: &str) -> CmdResult {
     let request = Request::parse(cx.keys, args, 1, combine, name, false)?;
     let members = request.run(cx.keys)?;
     let members = cx.keys.temporary(members);
@@ -218,20 +218,25 @@ fn reply(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine, name: &str) -> Cm
     Ok(())
 }
 
-pub(super) fn zunionstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zunionstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Union, "zunionstore")
 }
 
-pub(super) fn zinterstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zinterstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Intersection, "zinterstore")
 }
 
-pub(super) fn zdiffstore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zdiffstore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     store(cx, args, Combine::Difference, "zdiffstore")
 }
 
 /// `target numkeys key ...`; the event has the name of the command.
-fn store(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine, event: &'static str) -> CmdResult {
+fn store(
+    cx: &mut CommandContext<'_>,
+    args: &Args<'_>,
+    combine: Combine,
+    event: &'static str,
+) -> CmdResult {
     let request = Request::parse(cx.keys, args, 2, combine, event, true)?;
     let members = request.run(cx.keys)?;
     let members = cx.keys.temporary(members);
@@ -241,7 +246,7 @@ fn store(cx: &mut Turn<'_>, args: &Args<'_>, combine: Combine, event: &'static s
 }
 
 /// `numkeys key ... [LIMIT limit]`
-pub(super) fn zintercard(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zintercard(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let counted = counted_keys(args, 1, "zintercard")?;
     sources(cx.keys, &counted.keys)?;
     let limit = intersection_limit(args, counted.next)?;

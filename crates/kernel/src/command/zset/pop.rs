@@ -10,7 +10,7 @@ use wire::resp::reply::ErrorReply;
 use super::range::{Members, remove_ranks};
 use crate::command::bounds::{self, POP_KEYS};
 use crate::command::element::{pair, pairs, score};
-use crate::command::{Args, Awaited, BlockOn, CmdResult, Stop, TimeoutReply, Turn};
+use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
 
 /// End of a sorted set.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,12 @@ impl End {
 type Taken = Temporary<(f64, Vec<u8>)>;
 
 /// Takes up to `count` members from an end; `None` when the key is not there.
-fn take(cx: &mut Turn<'_>, key: &[u8], end: End, count: usize) -> Result<Option<Taken>, Stop> {
+fn take(
+    cx: &mut CommandContext<'_>,
+    key: &[u8],
+    end: End,
+    count: usize,
+) -> Result<Option<Taken>, Stop> {
     let Some(zset) = cx.keys.peek_zset(key)? else { return Ok(None) };
     let ranks = end.ranks(zset, count);
     let taken = end.entries(zset, &ranks);
@@ -65,16 +70,16 @@ fn take(cx: &mut Turn<'_>, key: &[u8], end: End, count: usize) -> Result<Option<
     Ok(Some(taken))
 }
 
-pub(super) fn zpopmin(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zpopmin(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Min)
 }
 
-pub(super) fn zpopmax(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zpopmax(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop(cx, args, End::Max)
 }
 
 /// `key [count]`
-fn pop(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
+fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     if args.len() > 3 {
         return Err(ErrorReply::SYNTAX.into());
     }
@@ -119,7 +124,7 @@ impl<'a> Zmpop<'a> {
     }
 
     /// Pops from the first sorted set that is there; `false`, and no reply, when there is none.
-    fn serve(&self, cx: &mut Turn<'_>) -> Result<bool, Stop> {
+    fn serve(&self, cx: &mut CommandContext<'_>) -> Result<bool, Stop> {
         for &key in &self.keys {
             let phrase = cx.keys.stream().phrase();
             let Some(taken) = take(cx, key, self.end, self.count)? else { continue };
@@ -140,7 +145,7 @@ impl<'a> Zmpop<'a> {
     }
 }
 
-pub(super) fn zmpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if !Zmpop::parse(args, 1)?.serve(cx)? {
         cx.reply.null_array();
     }
@@ -158,16 +163,16 @@ fn wait<'a>(keys: impl Iterator<Item = &'a [u8]>, deadline: Option<UnixMs>) -> C
     }))
 }
 
-pub(super) fn bzpopmin(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bzpopmin(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop_or_wait(cx, args, End::Min)
 }
 
-pub(super) fn bzpopmax(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bzpopmax(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     pop_or_wait(cx, args, End::Max)
 }
 
 /// `key ... timeout`
-fn pop_or_wait(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
+fn pop_or_wait(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let last = args.len() - 1;
     let deadline = args.deadline(last, cx.keys.now())?;
     let keys = || args.iter_from(1).take(last - 1);
@@ -188,7 +193,7 @@ fn pop_or_wait(cx: &mut Turn<'_>, args: &Args<'_>, end: End) -> CmdResult {
 }
 
 /// `timeout numkeys key ... MIN|MAX [COUNT count]`
-pub(super) fn bzmpop(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn bzmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let zmpop = Zmpop::parse(args, 2)?;
     let deadline = args.deadline(1, cx.keys.now())?;
     if zmpop.serve(cx)? {

@@ -10,7 +10,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use super::interval::Interval;
 use crate::command::bounds;
 use crate::command::element::{element, pair, pairs, score};
-use crate::command::{Args, CmdResult, Stop, Turn};
+use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::{Class, Stored, in_parts};
 
 /// What the edges of a range are.
@@ -120,37 +120,37 @@ fn mirrored(span: &Range<usize>, length: usize) -> Range<usize> {
     length - span.end..length - span.start
 }
 
-pub(super) fn zrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply(cx, args, Fixed { by: None, is_reverse: None, may_have_scores: true })
 }
 
-pub(super) fn zrevrange(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrevrange(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_by(cx, args, By::Rank, true)
 }
 
-pub(super) fn zrangebyscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrangebyscore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_by(cx, args, By::Score, false)
 }
 
-pub(super) fn zrevrangebyscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrevrangebyscore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_by(cx, args, By::Score, true)
 }
 
-pub(super) fn zrangebylex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrangebylex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_by(cx, args, By::Member, false)
 }
 
-pub(super) fn zrevrangebylex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrevrangebylex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     reply_by(cx, args, By::Member, true)
 }
 
-fn reply_by(cx: &mut Turn<'_>, args: &Args<'_>, by: By, is_reverse: bool) -> CmdResult {
+fn reply_by(cx: &mut CommandContext<'_>, args: &Args<'_>, by: By, is_reverse: bool) -> CmdResult {
     let fixed = Fixed { by: Some(by), is_reverse: Some(is_reverse), may_have_scores: true };
     reply(cx, args, fixed)
 }
 
 /// `key start stop ...`
-fn reply(cx: &mut Turn<'_>, args: &Args<'_>, fixed: Fixed) -> CmdResult {
+fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, fixed: Fixed) -> CmdResult {
     let range = Zrange::parse(args, 2, fixed)?;
     let Some(zset) = cx.keys.zset(args.key(1))? else {
         cx.reply.array(0);
@@ -184,7 +184,7 @@ fn write_entries<'z>(
 }
 
 /// `target source start stop ...`
-pub(super) fn zrangestore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zrangestore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (target, source) = (args.key(1), args.key(2));
     let fixed = Fixed { by: None, is_reverse: None, may_have_scores: false };
     let range = Zrange::parse(args, 3, fixed)?;
@@ -205,7 +205,7 @@ pub(in crate::command) type Members = Vec<(f64, Vec<u8>)>;
 /// Makes `target` a sorted set of these members, or nothing if there are none, whatever it was; subscribers are told
 /// of `event`.
 pub(in crate::command) fn replace(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     target: &[u8],
     members: &[(f64, Vec<u8>)],
     event: &'static str,
@@ -224,23 +224,23 @@ pub(in crate::command) fn replace(
     Ok(())
 }
 
-pub(super) fn zremrangebyrank(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zremrangebyrank(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (start, stop) = (args.int(2)?, args.int(3)?);
     remove(cx, args, "zremrangebyrank", |zset| bounds::span(start, stop, zset.len()))
 }
 
-pub(super) fn zremrangebyscore(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zremrangebyscore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let interval = Interval::scores(args.key(2), args.key(3))?;
     remove(cx, args, "zremrangebyscore", |zset| interval.ranks(zset))
 }
 
-pub(super) fn zremrangebylex(cx: &mut Turn<'_>, args: &Args<'_>) -> CmdResult {
+pub(super) fn zremrangebylex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let interval = Interval::members(args.key(2), args.key(3))?;
     remove(cx, args, "zremrangebylex", |zset| interval.ranks(zset))
 }
 
 fn remove(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     args: &Args<'_>,
     event: &'static str,
     select: impl FnOnce(&Zset) -> Range<usize>,
@@ -258,7 +258,7 @@ fn remove(
 
 /// Removes the members with these ranks, which exist, and tells subscribers of `event`.
 pub(super) fn remove_ranks(
-    cx: &mut Turn<'_>,
+    cx: &mut CommandContext<'_>,
     key: &[u8],
     ranks: Range<usize>,
     event: &'static str,

@@ -253,7 +253,7 @@ impl Host {
             buffer.extend_from_slice(word);
         }
         let args = Args::new(&buffer, &spans);
-        self.executor.stage(|stage| stage.perform(token, table::resolve(&args), &args, None));
+        self.executor.context().perform(token, table::resolve(&args), &args, None);
     }
 
     fn client(&mut self) -> Token {
