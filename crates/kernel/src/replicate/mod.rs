@@ -122,7 +122,7 @@ enum DataError {
     Lost,
 }
 
-/// The node's part in its cluster. `None` in a [`Node`] that belongs to none.
+/// The node's part in its cluster. `None` in a standalone node.
 #[derive(Debug)]
 pub struct Replication {
     identity: Identity,
