@@ -76,7 +76,7 @@ impl Shared {
         let (buffer, spans) = joined(words);
         let args = Args::new(&buffer, &spans);
         let begun = begin(subcommand.unwrap_or(spec), &args, &*self, self.protocol);
-        let (mut split, mut parts) = match begun {
+        let (mut pending, mut parts) = match begun {
             Ok(begun) => begun,
             Err(error) => return format!("-{error}\r\n").into_bytes(),
         };
@@ -93,7 +93,7 @@ impl Shared {
                 }
                 replies.push(bytes);
             }
-            match split.next(replies) {
+            match pending.next(replies) {
                 Next::Ask(more) => parts = more,
                 Next::Reply(reply) => return reply,
             }
@@ -323,10 +323,10 @@ fn reports_of_all_shards() {
         let (buffer, spans) = joined(&words);
         let spec = catalog::find(words[0]).unwrap();
         let spec = catalog::find_subcommand(spec, words[1]).unwrap_or(spec);
-        let (mut split, parts) =
+        let (mut pending, parts) =
             begin(spec, &Args::new(&buffer, &spans), &shared, Protocol::Resp2).unwrap();
         let replies = replies.iter().take(parts.len()).map(|reply| reply.replace(' ', "\r\n"));
-        let found = split.next(replies.map(String::into_bytes).collect());
+        let found = pending.next(replies.map(String::into_bytes).collect());
         assert_eq!(found, Next::Reply(expect.replace(' ', "\r\n").into_bytes()), "{line}");
     };
     check(

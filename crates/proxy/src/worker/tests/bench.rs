@@ -285,7 +285,7 @@ impl Bench {
     }
 
     /// The address that the worker reports to the agent.
-    pub(super) fn listens(&self) -> Option<std::net::SocketAddr> {
+    pub(super) fn listens(&self) -> Option<SocketAddr> {
         self.worker.endpoint.address(&self.worker.relay.net, &self.worker.relay.env)
     }
 

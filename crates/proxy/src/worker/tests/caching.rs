@@ -120,7 +120,7 @@ fn another_client_can_be_told() {
     let told = "*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\na\r\n";
     bench.expect(&mut listener, told);
     drop(listener);
-    bench.until("it is gone", |bench| bench.others[0].ends.clients().count() == 0);
+    bench.until("it is gone", |bench| bench.others[0].relay.clients.iter().count() == 0);
     bench.shards[2].say(&changed("a"));
     bench.until("the reader knows", |bench| {
         let mut clients = bench.worker.relay.clients.iter();
