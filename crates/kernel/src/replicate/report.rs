@@ -100,12 +100,8 @@ impl Replication {
             }
             Role::Replica(upstream) => {
                 let sync = upstream.sync(position.opid, self.own_loading());
-                (
-                    NodeRole::Replica,
-                    Some(upstream.state(position.opid, now)),
-                    Some(sync),
-                    Vec::new(),
-                )
+                let link = upstream.state(position.opid, now);
+                (NodeRole::Replica, Some(link), Some(sync), Vec::new())
             }
         };
         let (endpoint, (set_version, set_held)) = match &self.role {

@@ -17,7 +17,7 @@ use crate::command::table;
 use crate::config::file::Directive;
 use crate::holds::Pause;
 use crate::instance::InstanceSettings;
-use crate::interop::{Downstream, Phase};
+use crate::interop::downstream::{Downstream, Phase};
 
 /// Larger than what two sockets hold.
 const BIG_BYTES: usize = 32 << 20;
