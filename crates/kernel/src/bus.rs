@@ -40,7 +40,7 @@ use crate::handler::NodeContext;
 use crate::node::Node;
 use crate::pubsub::Scope;
 use crate::sharding::Sharding;
-use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
+use crate::stop::{BlockOn, CmdResult, Stop, TimeoutReply};
 use crate::tracking::Current;
 
 /// Other nodes send messages here for so long (ms) after the last direct client has unsubscribed: another one may come soon.
@@ -264,13 +264,7 @@ impl NodeContext<'_> {
             return Ok(());
         }
         self.node.bus.waiting.push(session.token);
-        Err(Stop::Block(BlockOn {
-            keys: Vec::new(),
-            awaited: Awaited::List,
-            deadline: None,
-            on_timeout: TimeoutReply::Ok,
-            again: None,
-        }))
+        Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Ok)))
     }
 
     /// Sends a message to the nodes that are to deliver it; returns who is to hear it from this one.

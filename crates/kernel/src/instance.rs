@@ -25,7 +25,7 @@ use crate::client::Session;
 use crate::frontend::Request;
 use crate::handler::NodeContext;
 use crate::node::Node;
-use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
+use crate::stop::{BlockOn, CmdResult, Stop, TimeoutReply};
 
 /// How long a client waits for the config servers, ms: an election takes a second, and a proposal may take three.
 const WISH_MS: u64 = 10_000;
@@ -208,13 +208,10 @@ fn wait_for(cx: &mut NodeContext<'_>, wish: ChangeRequest, reply: Option<Timeout
     });
     instance.held.retain(|number, held| is_waiting(clients.get(held.client), *number));
     instance.wishes.push_back(Waiting { wish: ChangeRequest { number, ..wish }, client, reply });
-    BlockOn {
-        keys: Vec::new(),
-        awaited: Awaited::List,
-        deadline: Some(cx.node.env.now.plus_ms(WISH_MS)),
-        on_timeout: TimeoutReply::Unsettled { number },
-        again: None,
-    }
+    BlockOn::without_keys(
+        Some(cx.node.env.now.plus_ms(WISH_MS)),
+        TimeoutReply::Unsettled { number },
+    )
 }
 
 /// Who wants a change, for the history of the instance.

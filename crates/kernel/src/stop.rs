@@ -35,6 +35,13 @@ pub struct BlockOn {
     pub again: Option<Vec<Vec<u8>>>,
 }
 
+impl BlockOn {
+    /// A wait for an event other than the arrival of a key, such as a checkpoint or an acknowledgement.
+    pub(crate) fn without_keys(deadline: Option<UnixMs>, on_timeout: TimeoutReply) -> BlockOn {
+        BlockOn { keys: Vec::new(), awaited: Awaited::List, deadline, on_timeout, again: None }
+    }
+}
+
 /// The kinds of value that clients block for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Awaited {

@@ -11,8 +11,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::digest::{self, Digest, Scores};
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply,
-    wrong_form,
+    Args, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply, wrong_form,
 };
 use crate::clock::monotonic_clock;
 
@@ -311,13 +310,7 @@ fn reload(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
             cx.command.reply.ok();
             Ok(())
         }
-        Err(ReloadError::Busy) => Err(Stop::Block(BlockOn {
-            keys: Vec::new(),
-            awaited: Awaited::List,
-            deadline: None,
-            on_timeout: TimeoutReply::Busy,
-            again: None,
-        })),
+        Err(ReloadError::Busy) => Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Busy))),
         Err(problem) => Err(Stop::Error(format!("ERR {problem}").into())),
     }
 }

@@ -20,8 +20,7 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::response::{Response, encode_command};
 
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop,
-    TimeoutReply,
+    Args, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply,
 };
 use crate::boot;
 use crate::keyspace::Keyspace;
@@ -143,13 +142,7 @@ fn migrate(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return finish(&mut cx.command, outcome);
     }
     cx.node.front.migrations.add(cx.command.session, keys, thread);
-    Err(Stop::Block(BlockOn {
-        keys: Vec::new(),
-        awaited: Awaited::List,
-        deadline: None,
-        on_timeout: TimeoutReply::Ok,
-        again: None,
-    }))
+    Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Ok)))
 }
 
 /// What arrived is gone from here, whatever became of the others.

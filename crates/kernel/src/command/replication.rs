@@ -6,7 +6,7 @@
 use base::UnixMs;
 use wire::resp::reply::ErrorReply;
 
-use super::{Args, Awaited, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
+use super::{Args, Binding, BlockOn, CmdResult, Handler, NodeContext, Stop, TimeoutReply};
 use crate::interop::failover::{Order, Target};
 use crate::stop::Quorum;
 
@@ -34,13 +34,10 @@ fn wait_for(cx: &mut NodeContext<'_>, quorum: Quorum, timeout_ms: u64) -> CmdRes
         return Ok(());
     }
     cx.node.front.source.wants_acks = !cx.node.front.source.is_empty();
-    Err(Stop::Block(BlockOn {
-        keys: Vec::new(),
-        awaited: Awaited::List,
-        deadline: (timeout_ms > 0).then(|| cx.node.env.now.plus_ms(timeout_ms)),
-        on_timeout: TimeoutReply::Reached(quorum),
-        again: None,
-    }))
+    Err(Stop::Block(BlockOn::without_keys(
+        (timeout_ms > 0).then(|| cx.node.env.now.plus_ms(timeout_ms)),
+        TimeoutReply::Reached(quorum),
+    )))
 }
 
 /// Milliseconds to wait; the end of the wait must be a time that Redis can tell.

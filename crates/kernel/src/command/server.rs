@@ -3,8 +3,7 @@
 use wire::resp::reply::ErrorReply;
 
 use super::{
-    Args, Awaited, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop,
-    TimeoutReply,
+    Args, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply,
 };
 use crate::clock::wall_clock_micros;
 use crate::config::ShutdownWords;
@@ -156,13 +155,7 @@ fn bgrewriteaof(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
 /// Answers when the checkpoint is complete; others are served meanwhile.
 fn save(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     want_save(cx, SaveKind::Snapshot)?;
-    Err(Stop::Block(BlockOn {
-        keys: Vec::new(),
-        awaited: Awaited::List,
-        deadline: None,
-        on_timeout: TimeoutReply::Ok,
-        again: None,
-    }))
+    Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Ok)))
 }
 
 /// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [ABORT]`. The log holds everything that was acknowledged, so NOSAVE
@@ -204,13 +197,7 @@ fn shutdown(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     }
     // The client hears an error if the node cannot end.
-    Err(Stop::Block(BlockOn {
-        keys: Vec::new(),
-        awaited: Awaited::List,
-        deadline: None,
-        on_timeout: TimeoutReply::Ok,
-        again: None,
-    }))
+    Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Ok)))
 }
 
 /// The twins, by their brightest stars.
