@@ -1,15 +1,16 @@
-//! The config server: keeps the desired state by Raft, decides who is master, and answers people and agents.
+//! The config server: keeps the desired state by Raft, decides who is master, and answers users and agents.
 //!
 //! ```text
-//!             people, agents        clients (sentinel)        other config servers
-//!                  |  REST (rest)          ^                         |  /v1/raft
-//!                  v                                                 v
+//!                 users, agents                              other config servers
+//!                      |  REST (rest)                                 |  /v1/raft
+//!                      v                                              v
 //!   reports -> controller --decide (cluster, pure)--> commands -> consensus (Raft, redb) -> State
 //!                  ^------------------------------------------------------------------------/
 //! ```
 //!
 //! The decisions are pure functions of the crate `cluster`; this crate gives them a clock, a memory, a log on disk and
-//! a network.
+//! a network. The crates `alarms`, `auth`, `browser` and `discovery` run in the same process, and reach the config
+//! server only through the traits that `adapters.rs` implements.
 
 mod absence;
 mod adapters;

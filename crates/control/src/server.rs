@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Auth;
+use axum::Router;
 use browser::Browser;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -22,8 +23,7 @@ use crate::operations::supervisor;
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
-use crate::rest::{self, App, Routes};
-use crate::signer::Signer;
+use crate::rest::{self, Services};
 use crate::{alarm_watch, rediscovery, servers, superseded};
 
 /// How long requests that are being answered may take after the order to stop.
@@ -34,15 +34,9 @@ const DRAIN: Duration = Duration::from_millis(500);
 pub struct Server {
     address: SocketAddr,
     consensus: Consensus,
-    controller: JoinHandle<()>,
-    signing: Option<JoinHandle<()>>,
+    /// The controller and all other background tasks.
+    tasks: Vec<JoinHandle<()>>,
     serving: JoinHandle<io::Result<()>>,
-    sentinel: JoinHandle<()>,
-    tending: JoinHandle<()>,
-    rediscovery: JoinHandle<()>,
-    calling: JoinHandle<()>,
-    /// Operations, metrics, records, alarms.
-    operating: [JoinHandle<()>; 4],
     metrics: Arc<Metrics>,
     records: Arc<Records>,
     stop: watch::Sender<bool>,
@@ -51,41 +45,42 @@ pub struct Server {
     _directory: Directory,
 }
 
-impl Options {
-    /// Builds the state of the handlers, and opens the store of metrics.
-    fn app(
-        &self,
-        controller: &Arc<Controller>,
-        (signer, peers): (Option<Arc<Signer>>, Peers),
-        successors: watch::Sender<Vec<String>>,
-        routes: Routes,
-    ) -> io::Result<App> {
-        let credentials = signer.as_ref().map(|signer| signer.credentials());
-        let records = Records::new(&self.dir);
-        let for_auth =
-            ForAuth { controller: Arc::clone(controller), records: Arc::clone(&records) };
-        Ok(App {
-            auth: Auth::new(Box::new(for_auth), self.cluster, &self.secret, signer.is_some()),
-            controller: Arc::clone(controller),
-            cluster: self.cluster,
-            secret: self.secret.as_str().into(),
-            sentinel_password: self.sentinel.password.as_deref().map(Into::into),
-            browser: Browser::new(
-                controller.clone(),
-                self.cluster,
-                self.server_id,
-                &self.secret,
-                credentials.cloned(),
-            ),
-            signer,
-            peers,
-            successors,
-            routes,
-            metrics: Metrics::open(&self.dir)?,
-            records,
-            admissions: Arc::default(),
-        })
+/// Starts the controller and all other background tasks. Each task runs until it is aborted.
+fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
+    let controller = || Arc::clone(&services.controller);
+    let (peers, metrics) = (|| services.peers.clone(), || Arc::clone(&services.metrics));
+    let (cluster, consensus) = (options.cluster, &services.controller.consensus);
+    let for_discovery = Arc::new(ForDiscovery { controller: controller(), peers: peers() });
+    let mut tasks = vec![
+        tokio::spawn(controller().run()),
+        tokio::spawn(supervisor::run(controller())),
+        tokio::spawn(metrics().run(controller(), peers())),
+        tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
+        tokio::spawn(alarm_watch::run(controller(), metrics(), options.probes)),
+        tokio::spawn(discovery::serve(for_discovery, cluster, options.sentinel.clone())),
+        tokio::spawn(servers::tend(controller(), options.sentinel.addresses.clone())),
+        tokio::spawn(rediscovery::run(controller(), cluster, options.secret.clone(), peers())),
+        tokio::spawn(Arc::clone(consensus.roster()).call(consensus.clone())),
+    ];
+    if let Some(signer) = &services.signer {
+        let looking = Arc::clone(signer).look_around(controller(), peers());
+        let signing = Arc::clone(signer).run(controller());
+        tasks.push(tokio::spawn(async move {
+            tokio::join!(looking, signing);
+        }));
     }
+    tasks
+}
+
+/// The router of the REST API, with the sign-in and the data browser that it uses.
+fn router(options: &Options, services: Services) -> Router {
+    let Options { cluster, server_id, secret, .. } = options;
+    let credentials = services.signer.as_ref().map(|signer| Arc::clone(signer.credentials()));
+    let (controller, records) = (Arc::clone(&services.controller), Arc::clone(&services.records));
+    let for_auth = ForAuth { controller: Arc::clone(&controller), records };
+    let auth = Auth::new(Box::new(for_auth), *cluster, secret, credentials.is_some());
+    let browser = Browser::new(controller, *cluster, *server_id, secret, credentials);
+    rest::router(options, services, auth, browser)
 }
 
 impl Server {
@@ -117,59 +112,33 @@ impl Server {
         .await?;
         directory.note_log()?;
         let controller = Controller::new(consensus.clone(), options.cluster);
-        let signing = signer.clone().map(|signer| {
-            let looking = Arc::clone(&signer).look_around(Arc::clone(&controller), peers.clone());
-            let signing = signer.run(Arc::clone(&controller));
-            tokio::spawn(async move {
-                tokio::join!(looking, signing);
-            })
-        });
         let (successors, told) = watch::channel(Vec::new());
-        let (handlers, routes) = rest::table();
-        let known = (signer.clone(), peers.clone());
-        let app = options.app(&controller, known, successors, routes).map_err(group)?;
-        let (metrics, records) = (Arc::clone(&app.metrics), Arc::clone(&app.records));
-        let operating = [
-            tokio::spawn(supervisor::run(controller.clone())),
-            tokio::spawn(Arc::clone(&metrics).run(controller.clone(), peers.clone())),
-            tokio::spawn(Arc::clone(&records).run(controller.clone(), peers.clone())),
-            tokio::spawn(alarm_watch::run(
-                controller.clone(),
-                Arc::clone(&metrics),
-                options.probes,
-            )),
-        ];
-        let calling = Arc::clone(consensus.roster()).call(consensus.clone());
-        let tending = servers::tend(controller.clone(), options.sentinel.addresses.clone());
-        let secret = options.secret.clone();
-        let rediscovery =
-            rediscovery::run(controller.clone(), options.cluster, secret, peers.clone());
-        let sentinel = discovery::serve(
-            Arc::new(ForDiscovery { controller: controller.clone(), peers }),
-            options.cluster,
-            options.sentinel,
-        );
+        let (metrics, records) =
+            (Metrics::open(&options.dir).map_err(group)?, Records::new(&options.dir));
+        let services = Services {
+            controller,
+            signer: signer.clone(),
+            peers,
+            successors,
+            metrics: Arc::clone(&metrics),
+            records: Arc::clone(&records),
+        };
+        let tasks = spawn_tasks(&options, &services);
         let (stop, mut stopped) = watch::channel(false);
         let until = async move {
             // A dropped sender means the same.
             drop(stopped.wait_for(|stop| *stop).await);
         };
         let listener = rest::Listener::new(listener, credentials);
-        let counted = Arc::clone(&app.metrics).counting(rest::router(app, handlers));
+        let counted = Arc::clone(&metrics).counting(router(&options, services));
         let service = counted.into_make_service_with_connect_info::<rest::Caller>();
         let serve = axum::serve(listener, service).with_graceful_shutdown(until);
         tracing::info!(%address, server = options.server_id, "config server listens");
         Ok(Server {
             address,
             consensus,
-            controller: tokio::spawn(controller.run()),
-            signing,
+            tasks,
             serving: tokio::spawn(serve.into_future()),
-            sentinel: tokio::spawn(sentinel),
-            tending: tokio::spawn(tending),
-            rediscovery: tokio::spawn(rediscovery),
-            calling: tokio::spawn(calling),
-            operating,
             metrics,
             records,
             stop,
@@ -198,13 +167,7 @@ impl Server {
 
     /// Stops: no new requests, no decisions, no part in Raft.
     pub async fn stop(mut self) {
-        self.controller.abort();
-        self.signing.iter().for_each(JoinHandle::abort);
-        self.sentinel.abort();
-        self.tending.abort();
-        self.rediscovery.abort();
-        self.calling.abort();
-        self.operating.iter().for_each(JoinHandle::abort);
+        self.tasks.iter().for_each(JoinHandle::abort);
         self.stop.send_replace(true);
         if tokio::time::timeout(DRAIN, &mut self.serving).await.is_err() {
             self.serving.abort();

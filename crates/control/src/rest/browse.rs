@@ -8,7 +8,7 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::{Extension, Json};
-use browser::{InstanceClient as Asker, Part, RequestKind as Kind, Search, TypedCommand as Typed};
+use browser::{InstanceClient, Part, RequestKind, Search, TypedCommand};
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -54,8 +54,8 @@ async fn keys(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
-    Ok(Json(browser::find(&asker, &search).await?))
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
+    Ok(Json(browser::find(&client, &search).await?))
 }
 
 async fn value(
@@ -73,8 +73,8 @@ async fn value(
         cursor: query.text("cursor")?.to_owned(),
         limit: query.value("limit", LIMIT_DEFAULT)?,
     };
-    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
-    Ok(Json(browser::page(&asker, &part).await?))
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
+    Ok(Json(browser::page(&client, &part).await?))
 }
 
 /// What is more than a look goes into the audit log, also if it was refused.
@@ -85,10 +85,10 @@ async fn command(
     body: Bytes,
 ) -> Result<Json<CommandAnswer>, Failure> {
     let request: CommandRequest = parse(&body)?;
-    let typed = Typed::new(&request)?;
+    let typed = TypedCommand::new(&request)?;
     // In a task of its own: what was sent is carried out, also when nobody waits for the answer any more, and the log must say so.
     let work = async move {
-        let outcome = carry_out(&app, &actor, &name, &request, &typed).await;
+        let outcome = execute(&app, &actor, &name, &request, &typed).await;
         if let Some(entry) = browser::audit_entry(entry(&actor, &name), &typed, &outcome) {
             app.records.audit(entry);
         }
@@ -100,16 +100,16 @@ async fn command(
     }
 }
 
-async fn carry_out(
+async fn execute(
     app: &App,
     actor: &Actor,
     name: &str,
     request: &CommandRequest,
-    typed: &Typed,
+    typed: &TypedCommand,
 ) -> Result<CommandAnswer, ApiError> {
     typed.check(actor.role, name, &request.confirm)?;
-    let asker = Asker::begin(&app.browser, name, Kind::Command).await?;
-    browser::execute(&asker, typed, actor.role).await
+    let client = InstanceClient::begin(&app.browser, name, RequestKind::Command).await?;
+    browser::execute(&client, typed, actor.role).await
 }
 
 async fn commands(Extension(actor): Extension<Actor>) -> Json<Vec<CommandHelp>> {
@@ -124,7 +124,7 @@ async fn delete(
 ) -> JobAnswer {
     let request: DeleteKeys = parse(&body)?;
     browser::check_removal(&name, &request)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Job).await?;
     let about = match request.dry_run {
         true => (OperationKind::SearchKeys, Some(name.as_str()), format!("count keys of {name}")),
         false => (OperationKind::RemoveKeys, Some(name.as_str()), format!("remove keys of {name}")),
@@ -132,8 +132,8 @@ async fn delete(
     operations::spawn(&app, &actor, about, |runner| {
         let (app, actor, name) = (app.clone(), actor.clone(), name.clone());
         async move {
-            let tell = |percent: u8, text: &str| runner.report(percent, text);
-            let removed = browser::remove(&asker, &request, tell).await;
+            let report = |percent: u8, text: &str| runner.report(percent, text);
+            let removed = browser::remove(&client, &request, report).await;
             if !request.dry_run {
                 let result = match &removed {
                     Ok(done) => format!("ok: {} keys", done.keys),
@@ -175,11 +175,11 @@ async fn prefixes(
     body: Bytes,
 ) -> JobAnswer {
     let request: FindPrefixes = parse(&body)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Job).await?;
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Job).await?;
     let about = (OperationKind::SearchKeys, Some(name.as_str()), format!("sample keys of {name}"));
     operations::spawn(&app, &actor, about, |runner| async move {
-        let tell = |percent: u8, text: &str| runner.report(percent, text);
-        browser::find_prefixes(&asker, &request, tell).await
+        let report = |percent: u8, text: &str| runner.report(percent, text);
+        browser::find_prefixes(&client, &request, report).await
     })
 }
 
@@ -194,8 +194,8 @@ async fn slow_log(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<SlowCommand>>, Failure> {
     let limit = limit(query.as_deref(), LIMIT_DEFAULT)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
-    Ok(Json(browser::slow_commands(&asker, limit).await?))
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
+    Ok(Json(browser::slow_commands(&client, limit).await?))
 }
 
 async fn clients(
@@ -204,8 +204,8 @@ async fn clients(
     RawQuery(query): RawQuery,
 ) -> Result<Json<Vec<ClientInfo>>, Failure> {
     let limit = limit(query.as_deref(), CLIENTS_DEFAULT)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
-    Ok(Json(browser::clients(&asker, limit).await?))
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
+    Ok(Json(browser::clients(&client, limit).await?))
 }
 
 async fn close(
@@ -214,7 +214,7 @@ async fn close(
     body: Bytes,
 ) -> Result<Json<()>, Failure> {
     let request: CloseClient = parse(&body)?;
-    let asker = Asker::begin(&app.browser, &name, Kind::Read).await?;
-    browser::close_client(&asker, &request).await?;
+    let client = InstanceClient::begin(&app.browser, &name, RequestKind::Read).await?;
+    browser::close_client(&client, &request).await?;
     Ok(Json(()))
 }

@@ -34,7 +34,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// A request body that must be JSON of a known shape.
+/// Parses a request body as JSON.
 pub(super) fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(|error| {
         let encoding = base::text_file::utf8(body).err();

@@ -31,7 +31,7 @@ use crate::consensus::BODY_BYTES_MAX;
 
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// Within this the whole body of an unknown caller must have arrived. Other callers may pause for so long between its parts.
+/// The time for the whole body of an unknown caller. A known caller may pause this long between two parts.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest text of axum's own refusals.
 const REFUSAL_BYTES_MAX: usize = 4096;
@@ -236,8 +236,7 @@ async fn read_body(body: Body, bytes_max: usize, is_known: bool) -> Result<Bytes
     }
 }
 
-/// Refusals of the framework itself (a path that is not UTF-8, a query that does not parse) are plain text: gives
-/// them the form of all others.
+/// Converts axum's plain-text refusals (a path that is not UTF-8, a query that does not parse) to an [`ApiError`].
 async fn in_our_form(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     let is_ours = kind.is_some_and(|kind| {
@@ -251,7 +250,8 @@ async fn in_our_form(response: Response) -> Response {
     Failure::from(ApiError::new(ErrorCode::Invalid, text)).into_response()
 }
 
-/// What is for processes of one role is answered to them only. An agent that has no certificate yet may ask for one.
+/// Checks that the certificate fits an internal route: an agent's for its own host, a config server's for Raft. An
+/// agent without a certificate may only ask for one.
 fn check_name(name: Option<&Name>, path: &str) -> Result<(), ApiError> {
     let host = path.strip_prefix("/v1/hosts/").and_then(|rest| rest.split_once('/'));
     let is_allowed = match (host, name) {

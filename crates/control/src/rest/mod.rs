@@ -3,7 +3,7 @@
 //! Reading is open to whoever reaches the address unless the cluster is set otherwise; the rest takes a role.
 //!
 //! ```text
-//!   request -> guard: route (table) -> who is it (actor) -> may they? -> body -> handler -> audit log
+//!   request -> guard: route (table) -> who is it (auth)  -> may they? -> body -> handler -> audit log
 //!                                                            `- not the leader: forwarded, or 421 with its address
 //! ```
 //!
@@ -52,18 +52,25 @@ mod trail;
 mod trust;
 mod users;
 
+use std::sync::Arc;
+
 use api::routes::Rule;
 use api::{ApiError, ErrorCode};
-pub(crate) use app::App;
+use app::App;
+pub(crate) use app::Services;
+use auth::Auth;
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::Method;
 use axum::{Router, middleware};
+use browser::Browser;
 pub(crate) use failure::Failure;
 pub(crate) use listener::{Caller, Listener};
-pub(crate) use table::Routes;
+use table::Routes;
+
+use crate::options::Options;
 
 /// All requests that are answered, with their handlers.
-pub(crate) fn table() -> (Router<App>, Routes) {
+fn table() -> (Router<App>, Routes) {
     routes::all().finish()
 }
 
@@ -73,8 +80,31 @@ pub fn rights() -> Vec<(Method, &'static str, Rule)> {
     routes.all().iter().map(|route| (route.method.clone(), route.path, route.rule)).collect()
 }
 
-pub(crate) fn router(app: App, routes: Router<App>) -> Router {
-    routes
+/// All routes, each protected by the guard.
+pub(crate) fn router(
+    options: &Options,
+    services: Services,
+    auth: Arc<Auth>,
+    browser: Arc<Browser>,
+) -> Router {
+    let Services { controller, signer, peers, successors, metrics, records } = services;
+    let (handlers, routes) = table();
+    let app = App {
+        controller,
+        cluster: options.cluster,
+        secret: options.secret.as_str().into(),
+        sentinel_password: options.sentinel.password.as_deref().map(Into::into),
+        signer,
+        peers,
+        successors,
+        routes,
+        metrics,
+        records,
+        auth,
+        admissions: Arc::default(),
+        browser,
+    };
+    handlers
         // The guard has read the body by then, within its own bounds.
         .layer(DefaultBodyLimit::disable())
         .fallback(unknown_path)
