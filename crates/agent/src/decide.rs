@@ -15,6 +15,7 @@
 //! - Time that passed while the agent itself did not run counts for nothing: neither sleep of the machine ([`Awake`]) nor a
 //!   pause of the agent ([`Silence`]).
 
+use api::Backoff;
 use base::Awake;
 
 use crate::effort::Effort;
@@ -32,11 +33,9 @@ pub struct Patience {
     pub start_ms: u64,
     /// A node that was asked to end may flush for this long, milliseconds.
     pub end_ms: u64,
-    /// Pause before the second start in a row; doubles with each failure, milliseconds.
-    pub backoff_ms: u64,
-    /// Longest pause between starts, milliseconds: a node that is killed again and again is back within seconds, with the
-    /// loading that follows the pause.
-    pub backoff_ms_max: u64,
+    /// The pause between starts that fail in a row. Its maximum is short, so that a node that is killed again and again is back
+    /// within seconds, including the time to load its data.
+    pub backoff: Backoff,
     /// A process that lived this long was not a failed start, milliseconds: starting it again at once costs no more
     /// than it did to live. Longer, and a master that is killed now and then would be kept waiting for it.
     pub settled_ms: u64,
@@ -50,8 +49,7 @@ impl Default for Patience {
             stuck_ms: 30_000,
             start_ms: 600_000,
             end_ms: 30_000,
-            backoff_ms: 200,
-            backoff_ms_max: 2_000,
+            backoff: Backoff { first_ms: 200, max_ms: 2_000 },
             settled_ms: 2_000,
         }
     }
@@ -178,7 +176,7 @@ pub fn decide(wanted: Wanted, seen: Seen, now: Awake, patience: &Patience) -> Ac
             Action::Kill(KillReason::Ordered)
         }
         (Wanted::Running, Seen::Gone { since, failures }) => {
-            if now.ms_since(since) >= backoff_ms(failures, patience) {
+            if now.ms_since(since) >= patience.backoff.pause_ms(failures) {
                 Action::Start
             } else {
                 Action::Nothing
@@ -208,17 +206,6 @@ pub fn decide(wanted: Wanted, seen: Seen, now: Awake, patience: &Patience) -> Ac
                 Action::Nothing
             }
         }
-    }
-}
-
-/// Pause before the next start.
-fn backoff_ms(failures: u32, patience: &Patience) -> u64 {
-    match failures {
-        0 => 0,
-        n => patience
-            .backoff_ms
-            .saturating_mul(1_u64.checked_shl(n - 1).unwrap_or(u64::MAX))
-            .min(patience.backoff_ms_max),
     }
 }
 

@@ -464,8 +464,7 @@ mod tests {
         let dir = parent.path().join("node-1");
         let long = 600_000;
         let patience = Patience {
-            backoff_ms: long,
-            backoff_ms_max: long,
+            backoff: api::Backoff { first_ms: long, max_ms: long },
             settled_ms: long,
             ..Patience::default()
         };

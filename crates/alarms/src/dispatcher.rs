@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use api::Alarm;
+use api::{Alarm, Backoff};
 use base::{Tick, UnixMs, clock};
 use cluster::alarms::model::{AlarmChange, Recipient};
 use cluster::alarms::{News, news};
@@ -24,9 +24,8 @@ use crate::server::ConfigServer;
 const GATHER_MS: u64 = 2_000;
 /// Between two messages to one recipient, ms.
 const PAUSE_MS: u64 = 10_000;
-/// The pause after the first failed delivery, in ms. It doubles with each further failure.
-const RETRY_MS: u64 = 2_000;
-const RETRY_MS_MAX: u64 = 300_000;
+/// The pause after a failed delivery.
+const RETRY: Backoff = Backoff { first_ms: 2_000, max_ms: 300_000 };
 
 /// When the next message to one recipient is due.
 #[derive(Debug, Default)]
@@ -132,7 +131,7 @@ impl Dispatcher {
             self.unrecorded.push((to, AlarmChange::Tell { id: to, raised, over }));
             return;
         };
-        let pause_ms = RETRY_MS.saturating_mul(1 << schedule.failures.min(20)).min(RETRY_MS_MAX);
+        let pause_ms = RETRY.pause_ms(schedule.failures + 1);
         schedule.not_before = now.plus_ms(pause_ms);
         schedule.failures += 1;
         schedule.is_sending = false;

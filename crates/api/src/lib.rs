@@ -14,6 +14,7 @@
 mod access;
 mod alarm;
 mod audit;
+mod backoff;
 mod backup;
 mod browse;
 #[cfg(feature = "client")]
@@ -54,6 +55,7 @@ pub use alarm::{
     Silence, WebhookFormat,
 };
 pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
+pub use backoff::Backoff;
 pub use backup::{
     ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy, ChangeBackupPolicy,
     Check, CheckOutcome, DeletedInstance, Description, Destination, Examples, ExportBackup,

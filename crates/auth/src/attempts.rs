@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use api::{ApiError, ErrorCode, is_person_name};
+use api::{ApiError, Backoff, ErrorCode, is_person_name};
 use base::Tick;
 
 use crate::actor::Actor;
 
 /// Failures without a pause after them.
 const QUICK_COUNT: u32 = 5;
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff { first_ms: 1_000, max_ms: 300_000 };
 /// Failures are forgotten when no further one follows within this.
 const FORGET: Duration = Duration::from_secs(900);
 /// The most sources whose failures are remembered. At the limit, the source with the oldest failure is dropped.
@@ -64,7 +64,7 @@ impl Failures {
     fn pause(&self) -> Duration {
         match self.count.checked_sub(QUICK_COUNT) {
             None => Duration::ZERO,
-            Some(more) => Duration::from_secs(1 << more.min(20)).min(PAUSE_MAX),
+            Some(more) => BACKOFF.pause(more.saturating_add(1)),
         }
     }
 

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use agent::process::{Exit, LOG_BYTES_MAX, Process, Spec, rotate_log};
+use api::Backoff;
 use rustix::process::Signal;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, sleep};
 
-/// Pause after the second end in a row, the first is answered at once; doubles up to `BACKOFF_MAX`.
-const BACKOFF: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The pause before a restart, from the second exit in a row on. The first restart has no pause.
+const BACKOFF: Backoff = Backoff { first_ms: 200, max_ms: 5_000 };
 /// A child that lived this long was not a failed start.
 const SETTLED: Duration = Duration::from_secs(10);
 
@@ -172,10 +172,11 @@ impl Keeper {
     }
 
     async fn back_off(&mut self, failures: u32) {
-        let Some(doublings) = failures.checked_sub(2) else { return };
-        let pause = BACKOFF.saturating_mul(1 << doublings.min(10)).min(BACKOFF_MAX);
+        if failures < 2 {
+            return;
+        }
         tokio::select! {
-            () = sleep(pause) => {}
+            () = sleep(BACKOFF.pause(failures - 1)) => {}
             // A wish to end is looked at by the caller; without owner the loop ends there too.
             _ = self.wishes.changed() => {}
         }
