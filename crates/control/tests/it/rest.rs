@@ -275,7 +275,12 @@ async fn settings_of_an_instance_reach_all_its_nodes_and_are_shown_without_secre
     host.exchange(client).await.expect("join");
     let mut unknown = instance("cache", 1, 7000);
     unknown.params = [("maxmemmory".to_owned(), "1gb".to_owned())].into();
-    assert_eq!(code(client.create_instance(&unknown).await), ErrorCode::Invalid);
+    let refusal = client.create_instance(&unknown).await;
+    assert!(format!("{refusal:?}").contains("did you mean maxmemory?"), "{refusal:?}");
+    assert_eq!(code(refusal), ErrorCode::Invalid);
+    let parameters = client.call(api::routes::PARAMETERS, &[], &()).await.expect("parameters");
+    let fsync = parameters.iter().find(|it| it.name == "appendfsync").expect("listed");
+    assert_eq!((&*fsync.kind, &*fsync.default, fsync.choices.len()), ("choice", "everysec", 3));
     client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     host.until(client, "the shard has a master", |shard| shard.master.is_some()).await;
     let pairs = [("MAXMEMORY", "1gb"), ("requirepass", "s3cret")];
