@@ -163,7 +163,8 @@ impl ExecutionContext<'_> {
     /// Whether a proxy that speaks for its clients says something for itself.
     #[cold]
     fn is_order_of_proxy(&self, token: Token, args: &Args<'_>) -> bool {
-        args.is(0, "POLLUX") && self.node.front.clients.get(token).is_some_and(|it| it.is_proxied)
+        args.is(0, protocol::Verb::COMMAND)
+            && self.node.front.clients.get(token).is_some_and(|it| it.is_proxied)
     }
 
     /// Whether the command comes while a script runs: the script is in the middle of its group, which is to stay as it is.

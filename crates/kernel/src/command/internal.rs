@@ -58,6 +58,7 @@ use acl::{Context, Incident, Reason, User};
 use base::{Epoch, InSyncSet, SlotSet};
 use catalog::tracking::Tracked;
 use net::Address;
+use protocol::Verb;
 use protocol::handshake::{Hello, Peer, VERSION};
 use replication::bus::Audience;
 use replication::handshake::{SyncRequest, check_name};
@@ -96,21 +97,29 @@ const NO_HELLO: ErrorReply = ErrorReply::new("NOAUTH POLLUX HELLO comes first");
 const MS_MAX: u64 = 600_000;
 
 /// Whether a verb is for proxies. They may use no other verb, and no other peer may use these.
-fn is_of_proxy(verb: &[u8]) -> bool {
-    matches!(verb, b"SERVE" | b"POSITION" | b"READ" | b"UNBLOCK" | b"MISSED" | b"DENIED")
-        || matches!(verb, b"MAP" | b"PROBE" | b"SCRIPT" | b"LEARN")
+fn is_of_proxy(verb: Verb) -> bool {
+    use Verb::{Denied, Learn, Map, Missed, Position, Probe, Read, Script, Serve, Unblock};
+    matches!(
+        verb,
+        Serve | Position | Read | Unblock | Missed | Denied | Map | Probe | Script | Learn
+    )
+}
+
+fn unknown_order(word: &[u8]) -> ErrorReply {
+    format!("ERR unknown order '{}'", String::from_utf8_lossy(word).to_ascii_uppercase()).into()
 }
 
 /// One command on the node address.
 pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
-    if !args.is(0, "POLLUX") || args.len() < 2 {
+    if !args.is(0, Verb::COMMAND) || args.len() < 2 {
         if let Some((Peer::Proxy(_), _)) = cx.command.session.introduced {
             return Err(NOT_SERVED.into());
         }
         cx.command.session.close_after_reply = true;
         return Err(FOREIGN.into());
     }
-    if args.is(1, "HELLO") {
+    let verb = Verb::parse(args.key(1));
+    if verb == Some(Verb::Hello) {
         return hello(cx, args);
     }
     let Some((peer, epoch)) = cx.command.session.introduced else {
@@ -118,57 +127,53 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Err(NO_HELLO.into());
     };
     let words = args.from(2);
-    let name = args.key(1).to_ascii_uppercase();
-    if matches!(peer, Peer::Proxy(_)) != is_of_proxy(&name) {
+    if matches!(peer, Peer::Proxy(_)) != verb.is_some_and(is_of_proxy) {
         return Err(NOT_FOR_PROXIES.into());
     }
-    if matches!(peer, Peer::Config(_)) && name != b"CLIENT" {
+    if matches!(peer, Peer::Config(_)) && verb != Some(Verb::Client) {
         return Err(NOT_FOR_CONFIG_SERVERS.into());
     }
-    match name.as_slice() {
-        b"SERVE" => serve(cx, &words)?,
-        b"POSITION" => return position(cx, &words),
-        b"READ" => return read(cx, &words),
+    match verb.ok_or_else(|| unknown_order(args.key(1)))? {
+        Verb::Serve => serve(cx, &words)?,
+        Verb::Position => return position(cx, &words),
+        Verb::Read => return read(cx, &words),
         // That it has come was enough.
-        b"UNBLOCK" => count(&words, 0)?,
-        b"MISSED" => missed(cx, &words)?,
-        b"DENIED" => denied(cx, &words)?,
-        b"MAP" => return proxies::map(cx, &words),
-        b"PROBE" => return proxies::probe(cx, peer, &words),
-        b"SCRIPT" => return proxies::script(cx, &words),
-        b"LEARN" => proxies::learn(cx, &words)?,
-        b"ROUTES" => routes(cx, &words)?,
-        b"STATE" => return state(cx),
-        b"TOPKEYS" => return top_keys(cx),
-        b"METRICS" => return metrics(cx),
-        b"CLIENT" => client(cx, peer, &words)?,
-        b"SYNC" => return sync(cx, peer, epoch, &words),
-        b"SLOTS" => return slots(cx, peer, &words),
-        b"SERVES" => serves(cx, &words)?,
-        b"PUBLISH" => return publish(cx, peer, &words),
-        b"READY" => return ready(cx, peer, &words),
-        b"HOLD" => hold(cx, peer, &words)?,
-        b"RELEASE" => release(cx, peer, &words)?,
-        b"LISTENS" => listens(cx, peer, &words)?,
-        b"MOVES" => moves(cx, &words)?,
-        b"LEASE" => lease(cx, &words)?,
-        b"ROLE" => role(cx, &words)?,
-        b"FENCE" => fence(cx, &words)?,
-        b"UNFENCE" => unfence(cx, &words)?,
-        b"SOURCE" => source(cx, &words)?,
-        b"RESYNC" => replication(cx).resync()?,
-        b"SCRUB" => scrub(cx, &words)?,
-        b"KEEP" => keep(cx, &words)?,
-        b"SETTINGS" => settings(cx, &words)?,
-        b"ACCESS" => access(cx, &words)?,
-        b"SETTLED" => settled(cx, &words)?,
-        b"FLIP" => flip(cx, &words)?,
-        b"CLOCK" => clock(cx, &words)?,
-        b"SHUTDOWN" => cx.node.departure.is_due = true,
-        other => {
-            let name = String::from_utf8_lossy(other).into_owned();
-            return Err(ErrorReply::from(format!("ERR unknown order '{name}'")).into());
-        }
+        Verb::Unblock => count(&words, 0)?,
+        Verb::Missed => missed(cx, &words)?,
+        Verb::Denied => denied(cx, &words)?,
+        Verb::Map => return proxies::map(cx, &words),
+        Verb::Probe => return proxies::probe(cx, peer, &words),
+        Verb::Script => return proxies::script(cx, &words),
+        Verb::Learn => proxies::learn(cx, &words)?,
+        Verb::Routes => routes(cx, &words)?,
+        Verb::State => return state(cx),
+        Verb::TopKeys => return top_keys(cx),
+        Verb::Metrics => return metrics(cx),
+        Verb::Client => client(cx, peer, &words)?,
+        Verb::Sync => return sync(cx, peer, epoch, &words),
+        Verb::Slots => return slots(cx, peer, &words),
+        Verb::Serves => serves(cx, &words)?,
+        Verb::Publish => return publish(cx, peer, &words),
+        Verb::Ready => return ready(cx, peer, &words),
+        Verb::Hold => hold(cx, peer, &words)?,
+        Verb::Release => release(cx, peer, &words)?,
+        Verb::Listens => listens(cx, peer, &words)?,
+        Verb::Moves => moves(cx, &words)?,
+        Verb::Lease => lease(cx, &words)?,
+        Verb::Role => role(cx, &words)?,
+        Verb::Fence => fence(cx, &words)?,
+        Verb::Unfence => unfence(cx, &words)?,
+        Verb::Source => source(cx, &words)?,
+        Verb::Resync => replication(cx).resync()?,
+        Verb::Scrub => scrub(cx, &words)?,
+        Verb::Keep => keep(cx, &words)?,
+        Verb::Settings => settings(cx, &words)?,
+        Verb::Access => access(cx, &words)?,
+        Verb::Settled => settled(cx, &words)?,
+        Verb::Flip => flip(cx, &words)?,
+        Verb::Clock => clock(cx, &words)?,
+        Verb::Shutdown => cx.node.departure.is_due = true,
+        Verb::Hello | Verb::Drain => return Err(unknown_order(args.key(1)).into()),
     }
     cx.command.reply.ok();
     Ok(())

@@ -2,6 +2,7 @@
 
 use base::NodeId;
 use net::Token;
+use protocol::Verb;
 use replication::bus::{Answers, Questions};
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;
@@ -84,10 +85,10 @@ impl Node {
         let own = self.ready_for_cut(keys);
         match self.cuts.step(now, heard, own) {
             Act::Nothing => {}
-            Act::Ask => ask(self, |slots| vec![b"READY".to_vec(), slots]),
+            Act::Ask => ask(self, |slots| vec![Verb::Ready.name().into(), slots]),
             Act::Hold(number) => {
                 let number = number.to_string().into_bytes();
-                ask(self, |slots| vec![b"HOLD".to_vec(), number.clone(), slots]);
+                ask(self, |slots| vec![Verb::Hold.name().into(), number.clone(), slots]);
             }
             Act::Write(number) => {
                 keys.mark_cut(number);
@@ -117,7 +118,7 @@ fn ask(node: &mut Node, words: impl Fn(Vec<u8>) -> Vec<Vec<u8>>) {
 fn release(node: &mut Node, number: u64) {
     let number = number.to_string().into_bytes();
     // Nobody waits for the answers.
-    ask(node, |_| vec![b"RELEASE".to_vec(), number.clone()]);
+    ask(node, |_| vec![Verb::Release.name().into(), number.clone()]);
 }
 
 /// What the other masters have answered.
