@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use api::client::{Client, ClientError};
 use api::{
-    Agent, ErrorCode, HostOrders, HostReport, LeaseGrant, NodeOrder, NodeReport, Place,
-    ProcessState, Role,
+    Agent, Capabilities, ErrorCode, HostOrders, HostReport, LeaseGrant, NodeOrder, NodeReport,
+    Place, ProcessState, Role,
 };
 use base::clock::{tick, unix_ms};
 use base::routes::Routes;
@@ -527,6 +527,7 @@ impl Keepers {
             pid: std::process::id(),
             seq: self.seq,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            capabilities: Capabilities::ALL,
         };
         let reports = self.keepers.values().filter_map(|handle| handle.report.borrow().clone());
         let nodes: Vec<NodeReport> = reports.filter(|report| self.has_something(report)).collect();

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use base::routes::Routes;
 use base::{ClusterId, Epoch, InSyncSet, Incarnation, NodeId, ShardId, UnixMs};
+use protocol::Capabilities;
 use protocol::message::{MoveOrder, NodeState, ProxyOrder, Source};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use super::vip::Vips;
 use super::worker::SeedProgress;
 
 /// Who reports. Of two agents on one host the one that started later speaks; the other is refused.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Agent {
     /// Grows with each start of the agent on this host (unix ms at start).
     pub start: u64,
@@ -33,6 +34,9 @@ pub struct Agent {
     /// Version of its program; empty: 0.1.0 does not say it.
     #[serde(default)]
     pub version: String,
+    /// The features that the program understands. Version 0.2.0 reports none.
+    #[serde(default)]
+    pub capabilities: Capabilities,
 }
 
 impl Agent {
@@ -290,6 +294,9 @@ pub struct HostOrders {
     /// stay as they were ordered last.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unsure: BTreeSet<String>,
+    /// The committed capabilities that all processes have. A node or proxy may use a new effect or verb only if it is named here.
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    pub capabilities: Capabilities,
 }
 
 /// Whom the processes of a host are to believe, and whose certificates they are to have.

@@ -100,6 +100,7 @@ pub use people::{
 };
 // The REST API passes on what nodes and proxies report.
 pub use protocol::message::*;
+pub use protocol::{Capabilities, Capability, ProcessKind};
 pub use proxy::{ProxyReport, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest};
 pub use recovery::{
     BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
@@ -108,8 +109,8 @@ pub use scaling::{MoveStatus, ScalingStatus};
 pub use settings::{InstanceSettings, ParameterInfo, SettingsChange};
 pub use spec::{ChangeSpec, Spec};
 pub use status::{
-    ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus, NodeStatus, ShardStatus,
-    StateWord, Status,
+    CapabilityStatus, ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus,
+    MissingCapabilities, NodeStatus, ShardStatus, StateWord, Status,
 };
 pub use store_name::StoreName;
 pub use summons::Summons;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base::{ClusterId, Durability, Epoch, NodeId, ProxyId, ShardId, SlotSet};
+use protocol::Capabilities;
 use protocol::message::{ScrubState, SourceState, SyncState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,28 @@ pub struct Status {
     /// Revision of the desired state that this page shows.
     #[serde(default)]
     pub revision: u64,
+    #[serde(default)]
+    pub capabilities: CapabilityStatus,
+}
+
+/// The features that the cluster can use, and the processes that hold the other features back.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CapabilityStatus {
+    /// The capabilities that no process lacks.
+    pub common: Capabilities,
+    /// The capabilities newer than 0.2.0 that changes have needed. A config server that lacks one of them cannot read the Raft log.
+    pub used: Capabilities,
+    pub missing: Vec<MissingCapabilities>,
+}
+
+/// A process that holds capabilities back.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct MissingCapabilities {
+    /// For example `config server 2`, `agent of host b` or `node-3 on host b`.
+    pub process: String,
+    pub lacks: Capabilities,
+    /// `false`: the process has not reported to this leader, so its version is not known.
+    pub has_reported: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

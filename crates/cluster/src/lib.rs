@@ -7,6 +7,7 @@ pub mod access;
 pub mod alarms;
 mod as_json;
 pub mod backups;
+pub mod capabilities;
 pub mod certificates;
 pub mod config_recovery;
 pub mod drills;

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
 use api::{
-    Agent, HostReport, LastExit, NodePhase, NodeReport, NodeRole, NodeState, Place, ProcessId,
-    ProcessState, ProxyReport, ProxyState, ReportNumber, SeedProgress, Vips,
+    Agent, Capabilities, HostReport, LastExit, NodePhase, NodeReport, NodeRole, NodeState, Place,
+    ProcessId, ProcessState, ProxyReport, ProxyState, ReportNumber, SeedProgress, Vips,
 };
 use base::{ClusterId, Epoch, Incarnation, NodeId, ProxyId, ShardId, Tick, UnixMs};
 use trust::CertificateStatus;
@@ -73,6 +73,8 @@ pub struct Observed {
     pub drill: Option<(u64, Tick)>,
     /// What each config server shows to others; `None`: it has not answered.
     pub servers: BTreeMap<u64, Option<CertificateStatus>>,
+    /// The capabilities of each config server; `None`: the server has not answered.
+    pub server_capabilities: BTreeMap<u64, Option<Capabilities>>,
     /// What people want to know of the keys of instances.
     pub top_keys: Questions,
     /// What workers tell of archives and backups.
@@ -222,6 +224,7 @@ impl Observed {
             strays: BTreeMap::new(),
             drill: None,
             servers: BTreeMap::new(),
+            server_capabilities: BTreeMap::new(),
             top_keys: Questions::default(),
             backups: SeenBackups::default(),
             work: LeaderWork::default(),

@@ -6,6 +6,7 @@
 use base::Tick;
 
 use crate::backups;
+use crate::capabilities;
 use crate::certificates::rotation;
 use crate::config_recovery::{recall, settle};
 use crate::drills;
@@ -53,6 +54,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     plan.extend(edition::step(desired, observed, now));
     plan.extend(recall::step(desired, observed, now));
     plan.extend(settle::adopt(desired, observed));
+    plan.extend(capabilities::step(desired, observed));
     plan.extend(drills::end(desired, observed, now));
     plan.extend(cutover::step(desired, observed, now));
     plan.extend(backups::step(desired, observed, now));

@@ -241,6 +241,7 @@ impl Controller {
         let _one_at_a_time = self.stepping.lock().await;
         for _ in 0..ROUNDS_MAX {
             let plan = self.with(|state, observed, now| {
+                observed.server_capabilities = self.consensus.capabilities();
                 observed.refresh(state, now);
                 let mut plan = decide(state, observed, now);
                 if !outdated::may_name(state, observed, self.start, now) {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use api::{ClusterStatus, MemberStatus};
+use api::{Capabilities, ClusterStatus, MemberStatus};
 use base::{Awake, clock};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -18,16 +18,27 @@ use crate::peers::Peers;
 const CALL_EVERY: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(1);
 
+/// Tells a config server of 0.2.0 that this server reads all commands of 0.2.0.
+pub(crate) const LEVEL_OF_0_2: u32 = 2;
+
 /// Answer of `GET /v1/raft/member`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Member {
     pub(crate) server: ServerId,
     pub(crate) group: Option<GroupId>,
-    /// [`LEVEL`](crate::consensus::LEVEL) of its version.
+    /// [`LEVEL_OF_0_2`] since 0.2.0, which reads this field instead of `capabilities`.
     pub(crate) level: u32,
+    #[serde(default)]
+    pub(crate) capabilities: Capabilities,
     /// Index of the newest entry in its log. Older versions do not say it.
     #[serde(default)]
     pub(crate) last_index: Option<u64>,
+}
+
+impl Member {
+    fn all_capabilities(&self) -> Capabilities {
+        self.capabilities.with_release_0_2(self.level >= LEVEL_OF_0_2)
+    }
 }
 
 /// How far the servers' logs are behind the longest one.
@@ -57,8 +68,8 @@ impl Lags {
 #[derive(Debug)]
 pub(crate) struct Roster {
     peers: Peers,
-    /// When each last answered, and the level of its commands. `None`: it was first called then, and has not answered yet.
-    seen: Mutex<BTreeMap<ServerId, (Awake, Option<u32>)>>,
+    /// When each server last answered, and its capabilities. `None`: the server was first called then, and has not answered yet.
+    seen: Mutex<BTreeMap<ServerId, (Awake, Option<Capabilities>)>>,
     lags: Mutex<Lags>,
     has_looked: AtomicBool,
 }
@@ -73,7 +84,7 @@ impl Roster {
         }
     }
 
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<ServerId, (Awake, Option<u32>)>> {
+    fn seen(&self) -> MutexGuard<'_, BTreeMap<ServerId, (Awake, Option<Capabilities>)>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -96,7 +107,11 @@ impl Roster {
         let ask = |(id, address): (ServerId, String)| async move { self.ask(id, &address).await };
         let answers: Vec<Member> = join_all(others.map(ask)).await.into_iter().flatten().collect();
         let (now, members) = (clock::awake(), consensus.servers().members);
-        self.note(now, answers.iter().map(|member| (member.server, member.level)), &members);
+        self.note(
+            now,
+            answers.iter().map(|member| (member.server, member.all_capabilities())),
+            &members,
+        );
         let ends = answers.iter().filter_map(|member| Some((member.server, member.last_index?)));
         let mut lags = self.lags();
         lags.servers.retain(|id, _| members.contains_key(id));
@@ -113,11 +128,11 @@ impl Roster {
     fn note(
         &self,
         now: Awake,
-        answers: impl Iterator<Item = (ServerId, u32)>,
+        answers: impl Iterator<Item = (ServerId, Capabilities)>,
         members: &BTreeMap<ServerId, String>,
     ) {
         let mut seen = self.seen();
-        seen.extend(answers.map(|(id, level)| (id, (now, Some(level)))));
+        seen.extend(answers.map(|(id, capabilities)| (id, (now, Some(capabilities)))));
         seen.retain(|id, _| members.contains_key(id));
         for id in members.keys() {
             seen.entry(*id).or_insert((now, None));
@@ -134,15 +149,21 @@ impl Roster {
         let request = self.peers.request(api::routes::SERVER_MEMBER, address);
         let answer = request.timeout(ANSWER).send().await.ok()?;
         if !answer.status().is_success() {
-            return Some(Member { server: id, group: None, level: 0, last_index: None });
+            return Some(Member {
+                server: id,
+                group: None,
+                level: 0,
+                capabilities: Capabilities::NONE,
+                last_index: None,
+            });
         }
         let member: Member = answer.json().await.ok()?;
         (member.server == id).then_some(member)
     }
 
-    /// The level of a server that has answered.
-    pub(crate) fn known(&self, id: ServerId) -> Option<u32> {
-        self.seen().get(&id).and_then(|(_, level)| *level)
+    /// The capabilities of a server that has answered.
+    pub(crate) fn known(&self, id: ServerId) -> Option<Capabilities> {
+        self.seen().get(&id).and_then(|(_, capabilities)| *capabilities)
     }
 
     /// The group, with how long each server has been silent.
@@ -174,6 +195,14 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_of_0_2_0_has_none_of_the_new_capabilities() {
+        let member: Member =
+            serde_json::from_str(r#"{"server":2,"group":null,"level":2}"#).expect("a member");
+        assert_eq!(member.all_capabilities(), Capabilities::from(api::Capability::Release02));
+        assert_eq!(Member { level: 0, ..member }.all_capabilities(), Capabilities::NONE);
+    }
 
     #[test]
     fn a_server_lags_by_what_another_one_had_a_look_ago() {

@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`Verb`] | the internal commands, `POLLUX <verb> ...` |
+//! | [`Capability`] | the features that processes of an older version lack |
 //! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
 //! | [`message`] | the JSON in the arguments and replies of the verbs |
 //! | [`client`] | a RESP client without a socket |
@@ -10,10 +11,12 @@
 //!
 //! Invariant: this crate opens no socket or file, reads no clock, and links no async runtime.
 
+mod capability;
 pub mod client;
 pub mod handshake;
 pub mod message;
 pub mod parameters;
 mod verb;
 
+pub use capability::{Capabilities, Capability, ProcessKind};
 pub use verb::Verb;

@@ -22,9 +22,9 @@ use base::access::AccessRules;
 use base::routes::Routes;
 use catalog::Args;
 use net::{Driver, Event, Token};
-use protocol::Verb;
 use protocol::handshake::{VERSION, differs};
 use protocol::message::{ProxyOrder, ProxyState};
+use protocol::{Capabilities, Verb};
 use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
 use tracing::{info, warn};
@@ -299,6 +299,7 @@ impl AgentPort {
             access: Some(view.access.version()),
             draining: view.phase != Phase::Serving,
             error: report.trouble,
+            capabilities: Capabilities::ALL,
         }
     }
 }

@@ -15,6 +15,7 @@ pub const STATUS: Call<(), Status> =
         ("/instances", "name"),
         ("/hosts", ""),
         ("/warnings", ""),
+        ("/capabilities/missing", ""),
         ("/alarms", "instance"),
     ]));
 pub const HOSTS: Call<(), Vec<HostStatus>> = get("/v1/hosts", Anyone, "The machines");

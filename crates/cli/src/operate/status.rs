@@ -2,7 +2,10 @@
 
 use anyhow::{Result, bail};
 use api::progress::state_text;
-use api::{Edition, HealthWord, InstanceStatus, NodeStatus, Restoring, ShardStatus, Status};
+use api::{
+    Capabilities, CapabilityStatus, Edition, HealthWord, InstanceStatus, NodeStatus, Restoring,
+    ShardStatus, Status,
+};
 use cluster::status::health::{Finding, findings, keep_instances};
 
 use super::connection::{DIAGNOSIS_WAIT, connect};
@@ -53,10 +56,27 @@ fn status_text(status: &Status) -> String {
         })
         .collect();
     text.push(format!("hosts: {}", hosts.join(", ")));
+    text.extend(upgrade_text(&status.capabilities));
     if !status.sentinels.is_empty() {
         text.push(format!("sentinels: {}", status.sentinels.join(", ")));
     }
     text.join("\n")
+}
+
+/// During an upgrade: the processes of an older version, and the features that wait for these processes.
+fn upgrade_text(status: &CapabilityStatus) -> Option<String> {
+    const NAMED_COUNT_MAX: usize = 5;
+    let old: Vec<_> = status.missing.iter().filter(|missing| missing.has_reported).collect();
+    let lacks = old.iter().fold(Capabilities::NONE, |all, missing| all | missing.lacks);
+    let named: Vec<&str> =
+        old.iter().take(NAMED_COUNT_MAX).map(|missing| missing.process.as_str()).collect();
+    let more = match old.len() - named.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    (!old.is_empty()).then(|| {
+        format!("not upgraded yet: {}{more}; features that wait: {lacks}", named.join(", "))
+    })
 }
 
 /// What is wrong comes first, the worst above all, with what to do.

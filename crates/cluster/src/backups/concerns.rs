@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{ArchiveState, CheckOutcome, Point, RecoveryStatus, is_shared};
+use api::{ArchiveState, Capability, CheckOutcome, Point, RecoveryStatus, is_shared};
 use base::calendar::DateTime;
 use base::{ShardId, Tick, UnixMs};
 
@@ -171,10 +171,8 @@ fn should_be_heard(desired: &State, observed: &Observed, instance: &Instance, no
     let mut shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
     // Without a master there is a worse problem, and nothing new to archive.
     let is_led = shards.all(|shard| shard.master().is_some());
-    // An agent that does not tell its version is of the first release, and has no worker. It is about to be upgraded.
-    let is_old = |node: &Node| {
-        observed.hosts.get(&node.host).is_some_and(|host| host.agent.version.is_empty())
-    };
+    // An agent of 0.1.0 has no worker, and is about to be upgraded.
+    let is_old = |node: &Node| observed.agent_lacks(&node.host, Capability::Release02);
     let mut nodes = desired.nodes.values().filter(|node| instance.shards.contains(&node.shard));
     instance.shards.iter().any(is_late) && is_led && !nodes.any(is_old)
 }

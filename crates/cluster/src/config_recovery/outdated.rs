@@ -70,7 +70,7 @@ mod tests {
         HostReport {
             cluster: ClusterId(1),
             host: "b".into(),
-            agent: Agent { start: 1, pid: 1, seq: 1, version: String::new() },
+            agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
             place: Place::default(),
             revision,
             nodes: Vec::new(),

@@ -108,7 +108,7 @@ mod tests {
         let mut observed = Observed::new(NOW);
         for (name, ahead_ms) in ["a", "b", "c"].into_iter().zip(ahead_ms) {
             let seen = SeenHost {
-                agent: Agent { start: 1, pid: 1, seq: 1, version: String::new() },
+                agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
                 place: Place::default(),
                 at: NOW,
                 certificates: Vec::new(),

@@ -1,6 +1,7 @@
 //! Applies commands to the state: deterministic, so that every config server computes the same state from the
 //! same log.
 
+use api::Capability;
 use base::UnixMs;
 
 use crate::state::{AdministrationChange, Applied, Command, Proposal, Rejected, State};
@@ -9,6 +10,8 @@ impl State {
     /// Applies one entry of the log. A rejected command changes nothing.
     pub fn apply(&mut self, proposal: &Proposal) -> Result<Applied, Rejected> {
         let event = self.change(proposal.at, &proposal.command)?;
+        let needed = proposal.command.capabilities() - Capability::Release02;
+        self.capabilities.used = self.capabilities.used | needed;
         // No order changes by an entry in the audit log, so agents need not hear of it.
         if !matches!(
             proposal.command,
@@ -109,6 +112,10 @@ impl State {
                 }
                 state.operate(at, change, event).map(|()| event)
             }),
+            Command::SetCapabilities { common } => {
+                self.capabilities.common = *common;
+                Ok(None)
+            }
             Command::ChangeContacts(change) => self.alarms.change_contacts(change),
             Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
         }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use api::{
-    AuditEntry, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId, ReportNumber,
-    Source, TrustStage,
+    AuditEntry, Capabilities, Cause, Edition, Ending, MoveRecord, PhaseTiming, Place, ProcessId,
+    ReportNumber, Source, TrustStage,
 };
 use base::{Durability, Epoch, Incarnation, NodeId, ProxyId, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,7 @@ impl std::fmt::Display for Proposal {
     }
 }
 
+/// Raft sends a variant by its position and stores it by its name. Add new variants at the end, and never change a released one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
     /// A host whose agent reported for the first time.
@@ -500,6 +501,10 @@ pub enum Command {
     },
     /// Alarm rules and contacts of single instances.
     ChangeInstanceAlarms(InstanceAlarmChange),
+    /// All processes have these capabilities.
+    SetCapabilities {
+        common: Capabilities,
+    },
 }
 
 impl From<InstanceAlarmChange> for Command {

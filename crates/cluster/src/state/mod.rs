@@ -43,6 +43,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::model::AccessState;
 use crate::alarms::model::AlarmState;
 use crate::backups::model::Backups;
+use crate::capabilities::model::CapabilityState;
 use crate::drills::model::Drill;
 use crate::edition::model::Conversion;
 use crate::hosts::model::{Host, Invite, InviteUse, Machine};
@@ -171,6 +172,8 @@ pub struct State {
     pub audit: AuditState,
     #[serde(default, skip_serializing_if = "Operations::is_empty")]
     pub operations: Operations,
+    #[serde(default)]
+    pub capabilities: CapabilityState,
     /// Newest last.
     pub events: VecDeque<Event>,
     /// Numbers handed out so far.

@@ -65,6 +65,7 @@ pub fn keep_instances(status: &mut Status, is_kept: impl Fn(&str) -> bool) {
     status.instances.retain(|instance| is_kept(&instance.name));
     status.alarms.retain(|alarm| alarm.instance.as_deref().is_some_and(&is_kept));
     status.warnings.clear();
+    status.capabilities.missing.clear();
 }
 
 fn of(instance: &InstanceStatus) -> Vec<Finding> {

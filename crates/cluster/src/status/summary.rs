@@ -8,6 +8,8 @@ use api::{
 };
 use base::{Durability, NodeId, ProxyId, Tick};
 
+use crate::backups;
+use crate::capabilities;
 use crate::config_recovery::{recall, unknown};
 use crate::hosts::clocks;
 use crate::hosts::model::Host;
@@ -16,10 +18,10 @@ use crate::import::cutover;
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
 use crate::placement::{ports, proxies, relocation};
+use crate::resharding;
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::status::{service, wording};
-use crate::{backups, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = desired.instances.values();
@@ -40,6 +42,7 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
         warnings,
         alarms: Vec::new(),
         revision: desired.revision,
+        capabilities: capabilities::status(desired, observed),
     }
 }
 

@@ -4,6 +4,7 @@
 mod access;
 mod alarms;
 mod backups;
+mod capabilities;
 mod contract;
 mod cutover;
 mod drill;

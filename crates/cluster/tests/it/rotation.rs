@@ -40,7 +40,7 @@ fn see(state: &State, issuer: &Authority, believed: &[&Authority]) -> Observed {
         held_access: Default::default(),
         cluster: CLUSTER,
         host: "h".to_owned(),
-        agent: Agent { start: 1, pid: 1, seq: 1, version: String::new() },
+        agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
         place: Place::default(),
         revision: 0,
         nodes: Vec::new(),

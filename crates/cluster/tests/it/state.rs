@@ -412,7 +412,7 @@ fn returned(host: &str, nodes: &[(u32, ProcessState)]) -> HostReport {
     HostReport {
         cluster: ClusterId(1),
         host: host.into(),
-        agent: Agent { start: 1, pid: 1, seq: 1, version: String::new() },
+        agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
         place: Place::default(),
         revision: 0,
         nodes: nodes.iter().map(told).collect(),

@@ -153,7 +153,7 @@ fn read_host(desired: &mut State, observed: &mut Observed, line: &str, now: Tick
     desired.hosts.insert(name.clone(), Host { place: place.clone(), draining });
     let silent_ms: u64 = after("silent").map_or(0, |ms| ms.parse().expect("ms"));
     let at = Tick(now.0.saturating_sub(silent_ms * 1_000_000));
-    let agent = Agent { start: 1, pid: 1, seq: 100, version: String::new() };
+    let agent = Agent { start: 1, pid: 1, seq: 100, ..Agent::default() };
     let vips = after("net").map(|net| {
         let (address, bits) = net.split_once('/').expect("a network");
         let (address, bits) = (address.parse().expect("an address"), bits.parse().expect("bits"));
@@ -362,7 +362,7 @@ fn host_report(host: &str, seq: u64, node: NodeReport) -> HostReport {
         certificates: Vec::new(),
         cluster: CLUSTER,
         host: host.to_owned(),
-        agent: Agent { start: 1, pid: 1, seq, version: String::new() },
+        agent: Agent { start: 1, pid: 1, seq, ..Agent::default() },
         place: Place::default(),
         revision: 0,
         nodes: vec![node],

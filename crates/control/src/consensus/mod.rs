@@ -5,7 +5,6 @@
 //! ```
 
 mod identity;
-mod level;
 mod log;
 mod machine;
 mod members;
@@ -18,10 +17,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::Capabilities;
 use axum::body::Bytes;
 use base::{ClusterId, clock};
 use cluster::state::{Applied, Command, Proposal, Rejected, State};
 use identity::FirstVote;
+pub use identity::GroupId;
+pub(crate) use identity::{Envelope, Identity};
+pub(crate) use members::SERVERS_COUNT_MAX;
+pub(crate) use net::{BODY_BYTES_MAX, ServeError};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::leader_id_std;
@@ -31,11 +35,6 @@ use tokio::sync::watch;
 
 use crate::peers::Peers;
 use crate::roster::Roster;
-pub use identity::GroupId;
-pub(crate) use identity::{Envelope, Identity};
-pub(crate) use level::LEVEL;
-pub(crate) use members::SERVERS_COUNT_MAX;
-pub(crate) use net::{BODY_BYTES_MAX, ServeError};
 
 /// Number of a config server, 1..
 pub type ServerId = u64;
@@ -342,7 +341,7 @@ impl Consensus {
 
     /// Commits a command. The result is that of applying it.
     pub(crate) async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
-        self.check_level(&command).await?;
+        self.check_capabilities(&command).await?;
         let proposal = Proposal { at: clock::unix_ms(), command };
         let bytes = postcard::to_allocvec(&proposal).map_or(0, |bytes| bytes.len());
         let patience = (PROPOSE_TIMEOUT + net::transfer_time_max(bytes)).min(PROPOSE_TIMEOUT_MAX);
@@ -367,27 +366,30 @@ impl Consensus {
         }
     }
 
-    /// Refuses a command that a config server of an older version could not read. One that has not answered yet does not matter as long as
-    /// a majority understands.
-    async fn check_level(&self, command: &Command) -> Result<(), Rejected> {
-        let level = level::needed(command);
-        if level == 0 {
+    /// The capabilities of each config server; `None`: the server has not answered yet.
+    pub(crate) fn capabilities(&self) -> BTreeMap<ServerId, Option<Capabilities>> {
+        let Servers { own_id, members, .. } = self.servers();
+        let of = |id| if id == own_id { Some(Capabilities::ALL) } else { self.roster.known(id) };
+        members.into_keys().map(|id| (id, of(id))).collect()
+    }
+
+    /// Refuses a command that a config server of an older version could not read: that server would stop following the log.
+    /// A server that has not answered yet does not matter as long as a majority has answered.
+    async fn check_capabilities(&self, command: &Command) -> Result<(), Rejected> {
+        let needed = command.capabilities();
+        if needed.is_empty() {
             return Ok(());
         }
-        let own_id = self.servers().own_id;
-        let known =
-            |id: &ServerId| if *id == own_id { Some(LEVEL) } else { self.roster.known(*id) };
         let has_majority = || {
-            let voters = self.voters();
-            voters.iter().filter(|id| known(id).is_some()).count() > voters.len() / 2
+            let (voters, known) = (self.voters(), self.capabilities());
+            let has_answered = |id: &&ServerId| known.get(*id).is_some_and(Option::is_some);
+            voters.iter().filter(has_answered).count() > voters.len() / 2
         };
         // The newest look may have come before the others had started or joined.
         if !self.roster.has_looked() || !has_majority() {
             self.roster.look(self).await;
         }
-        if let Some(id) =
-            self.servers().members.keys().find(|id| known(id) < Some(level) && known(id).is_some())
-        {
+        if let Some(id) = self.server_without(needed) {
             let text = format!(
                 "config server {id} runs an older version, which does not know this; upgrade it first"
             );
@@ -399,23 +401,26 @@ impl Consensus {
         }
     }
 
-    /// Whether it is known of every config server that it understands the command.
+    /// A config server that has answered, and lacks one of the capabilities.
+    fn server_without(&self, needed: Capabilities) -> Option<ServerId> {
+        let mut servers = self.capabilities().into_iter();
+        servers.find(|(_, known)| known.is_some_and(|known| !known.has(needed))).map(|(id, _)| id)
+    }
+
+    /// Whether every config server has answered, and understands the command.
     pub(crate) fn is_known_to_all(&self, command: &Command) -> bool {
-        let (level, servers) = (level::needed(command), self.servers());
-        let mut others = servers.members.keys().filter(|id| **id != servers.own_id);
-        others.all(|id| self.roster.known(*id) >= Some(level))
+        let needed = command.capabilities();
+        self.capabilities().values().all(|known| known.is_some_and(|known| known.has(needed)))
     }
 
     /// Whether the config servers understand the command.
     pub(crate) async fn is_understood(&self, command: &Command) -> bool {
-        self.check_level(command).await.is_ok()
+        self.check_capabilities(command).await.is_ok()
     }
 
-    /// Whether a config server takes part of which it is known that it could not read the command.
+    /// Whether a config server has answered that it could not read the command.
     pub(crate) fn is_foreign_to_some(&self, command: &Command) -> bool {
-        let level = level::needed(command);
-        let known = |id: &ServerId| self.roster.known(*id);
-        self.servers().members.keys().filter_map(known).any(|theirs| theirs < level)
+        self.server_without(command.capabilities()).is_some()
     }
 
     pub(crate) fn roster(&self) -> &Arc<Roster> {

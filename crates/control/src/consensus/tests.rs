@@ -38,6 +38,22 @@ async fn the_store_passes_the_conformance_suite() {
     Suite::test_all(Fresh).await.expect("conformance");
 }
 
+/// Raft's messages name a command by its position in the enum.
+#[test]
+fn released_commands_keep_their_positions() {
+    let position = |command: Command| postcard::to_allocvec(&command).expect("bytes")[0];
+    assert_eq!(position(Command::EndDrill { id: 1, is_back: true }), 46, "the last one of 0.1.0");
+    let change = cluster::users::model::PeopleChange::OpenReading { is_open: true };
+    assert_eq!(position(change.into()), 75, "the last one of 0.2.0");
+}
+
+#[test]
+fn capabilities_cross_the_network() {
+    let command = Command::SetCapabilities { common: Capabilities::ALL };
+    let bytes = postcard::to_allocvec(&command).expect("bytes");
+    assert_eq!(postcard::from_bytes::<Command>(&bytes).expect("a command"), command);
+}
+
 /// A disk that can be told to fail.
 #[derive(Debug)]
 struct Disk {

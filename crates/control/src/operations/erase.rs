@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{ApiError, Erased, Erasure, ErrorCode, TransferTask, is_shared};
+use api::{ApiError, Capability, Erased, Erasure, ErrorCode, TransferTask, is_shared};
 use cluster::backups::model::BackupChange;
 
 use super::runner::Runner;
@@ -73,16 +73,14 @@ async fn erase_on(
     store: &str,
     erasure: &Erasure,
 ) -> Result<Erased, ApiError> {
-    let version = runner
-        .controller
-        .with(|_, observed, _| observed.hosts.get(host).map(|seen| seen.agent.version.clone()))?;
+    let reported = runner.controller.with(|_, observed, _| observed.agent_capabilities(host))?;
     // An older agent could not read its orders with this task in them.
-    let why = match version {
-        Some(version) if version == env!("CARGO_PKG_VERSION") => {
+    let why = match reported {
+        Some(reported) if reported.has(Capability::StoreTasks) => {
             let task = TransferTask::Erase { store: store.to_owned(), erasure: erasure.clone() };
             return runner.ask(host, task, (0, 99)).await;
         }
-        Some(version) => format!("its agent runs version {version}, and the config server another"),
+        Some(_) => "its agent runs an older version".to_owned(),
         None => "it is silent".to_owned(),
     };
     Err(ApiError::new(ErrorCode::Conflict, why))

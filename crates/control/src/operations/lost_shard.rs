@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{
-    ApiError, ArchivedShard, ErrorCode, NodePhase, RestoreShard, Seed, ShardRestored, TransferTask,
-    is_shared,
+    ApiError, ArchivedShard, Capabilities, Capability, ErrorCode, NodePhase, RestoreShard, Seed,
+    ShardRestored, TransferTask, is_shared,
 };
 use base::ShardId;
 use cluster::observed::Observed;
@@ -55,8 +55,8 @@ async fn find(
     let mut hosts = workers(&runner.controller, store)?;
     // An older agent could not read orders with this task.
     runner.controller.with(|_, observed, _| {
-        let version = |host: &String| observed.hosts.get(host).map(|it| it.agent.version.as_str());
-        hosts.retain(|host| version(host) == Some(env!("CARGO_PKG_VERSION")));
+        let is_able = |reported: Capabilities| reported.has(Capability::StoreTasks);
+        hosts.retain(|host| observed.agent_capabilities(host).is_some_and(is_able));
     })?;
     if is_shared(store) {
         hosts.truncate(1);

@@ -1,8 +1,8 @@
 //! `PATCH /v1/instances/{name}` with an `edition`: the instance gets proxies, or does without them again.
 
 use api::{
-    ApiError, ChangeInstance, Edition, ErrorCode, OperationKind, PROXIES, PROXIES_DEFAULT,
-    ValidationError,
+    ApiError, Capability, ChangeInstance, Edition, ErrorCode, OperationKind, PROXIES,
+    PROXIES_DEFAULT, ValidationError,
 };
 use cluster::operations::model::{Operation, Phase};
 use cluster::placement::addresses;
@@ -71,9 +71,9 @@ pub(super) async fn plan(
 fn check_nodes(app: &App, name: &str) -> Result<(), ApiError> {
     let old = app.controller.with(|state, observed, _| {
         let is_old = |node: &&Node| {
-            let seen = observed.nodes.get(&node.id).and_then(|seen| seen.state.as_ref());
+            let reported = observed.node_capabilities(node.id);
             state.instance_of(node.shard).is_some_and(|instance| instance.name == name)
-                && seen.is_some_and(|state| !state.takes_settings)
+                && reported.is_some_and(|reported| !reported.has(Capability::Release02))
         };
         state.nodes.values().find(is_old).map(|node| (node.id, node.host.clone()))
     })?;

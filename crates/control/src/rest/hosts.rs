@@ -97,6 +97,7 @@ pub(super) async fn sync(
             top_keys: observed.top_keys.wanted(state, &host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),
+            capabilities: state.capabilities.common,
             jobs: observed.work.tasks_of(&host),
             archived: backups::needs(state, observed, &host),
         }

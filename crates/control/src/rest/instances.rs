@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use api::{
-    ApiError, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus, InstanceSummary,
-    OperationKind, Source, ValidationError, VerifyOrdered, check_bind, is_name,
+    ApiError, Capability, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus,
+    InstanceSummary, OperationKind, Source, ValidationError, VerifyOrdered, check_bind, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -137,10 +137,7 @@ fn of_cluster(
 /// Refuses while a host has an agent of the first release. `what`: what that one cannot do, in words that follow its name.
 pub(super) fn check_agents(app: &App, what: &str) -> Result<(), ApiError> {
     let old = app.controller.with(|state, observed, _| {
-        let is_old = |host: &&String| {
-            observed.hosts.get(*host).is_some_and(|seen| seen.agent.version.is_empty())
-        };
-        state.hosts.keys().find(is_old).cloned()
+        state.hosts.keys().find(|host| observed.agent_lacks(host, Capability::Release02)).cloned()
     })?;
     let Some(host) = old else { return Ok(()) };
     let text = format!("the agent of host {host} is of an older version, {what}");

@@ -1,6 +1,6 @@
 //! What config servers say to each other.
 
-use api::{ApiError, ErrorCode};
+use api::{ApiError, Capabilities, ErrorCode};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
@@ -10,15 +10,21 @@ use trust::Name;
 use super::app::App;
 use super::failure::Failure;
 use super::listener::Caller;
-use crate::consensus::{Envelope, LEVEL, ServeError};
-use crate::roster::Member;
+use crate::consensus::{Envelope, ServeError};
+use crate::roster::{LEVEL_OF_0_2, Member};
 
 /// Which server this is, and what it understands.
 pub(super) async fn member(State(app): State<App>) -> Json<Member> {
     let consensus = &app.controller.consensus;
     let server = consensus.servers().own_id;
     let last_index = Some(consensus.last_index());
-    Json(Member { server, group: consensus.group(), level: LEVEL, last_index })
+    Json(Member {
+        server,
+        group: consensus.group(),
+        level: LEVEL_OF_0_2,
+        capabilities: Capabilities::ALL,
+        last_index,
+    })
 }
 
 /// A message of Raft.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api::{ApiError, Backup, ErrorCode, StoreName, TransferTask};
+use api::{ApiError, Backup, Capability, ErrorCode, StoreName, TransferTask};
 use cluster::backups::{self};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
@@ -33,21 +33,18 @@ pub(super) async fn choose(
     store: &str,
     is_forced: bool,
 ) -> Result<String, Failure> {
-    let (mut hosts, other_version) = app.controller.with(|state, observed, now| {
-        // An older agent cannot read the task, and would take the key file for a part of the path.
-        let is_other = |host: &String| {
-            let seen = observed.hosts.get(host);
-            seen.is_some_and(|seen| seen.agent.version != env!("CARGO_PKG_VERSION"))
-        };
+    let (mut hosts, old_host) = app.controller.with(|state, observed, now| {
         let shards = state.instances.get(instance).map_or(&[][..], |it| &it.shards[..]);
         let has_node = |host: &String| state.nodes_of(host).any(|it| shards.contains(&it.shard));
         let mut hosts = observed.backups.workers(store, now);
-        hosts.retain(|host| has_node(host) && !is_other(host));
-        (hosts, state.hosts.keys().find(|host| is_other(host)).cloned())
+        hosts.retain(|host| has_node(host) && !observed.agent_lacks(host, Capability::StoreTasks));
+        // An older agent would take the key file for a part of the path.
+        let is_old = |host: &&String| observed.agent_lacks(host, Capability::StoreEncryption);
+        (hosts, state.hosts.keys().find(is_old).cloned())
     })?;
     let name = StoreName::parse(store);
-    if let Some(host) = other_version.filter(|_| name.key_file.is_some()) {
-        let text = format!("host {host} runs another version of Pollux, which may not encrypt");
+    if let Some(host) = old_host.filter(|_| name.key_file.is_some()) {
+        let text = format!("host {host} runs an older version of Pollux, which cannot encrypt");
         return Err(ApiError::new(ErrorCode::Conflict, text)
             .hint("finish the upgrade first")
             .into());

@@ -174,6 +174,7 @@ impl Host {
             jobs: Vec::new(),
             archived: BTreeMap::new(),
             unsure: Default::default(),
+            capabilities: Default::default(),
         };
         Host {
             name: name.into(),
@@ -207,6 +208,7 @@ impl Host {
                 pid: 1,
                 seq: self.seq,
                 version: env!("CARGO_PKG_VERSION").into(),
+                capabilities: api::Capabilities::ALL,
             },
             place: Place::default(),
             revision: self.orders.revision,

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use base::{Position, Tick};
 use binlog::{Health, Room};
+use protocol::Capabilities;
 use protocol::message::{
     DiskRoom, DiskState, LinkState, NodePhase, NodeRole, NodeState, ReplicaState, SyncState, Usage,
 };
@@ -157,6 +158,7 @@ impl Replication {
             // The agent measures the process.
             memory_bytes: 0,
             takes_settings: true,
+            capabilities: Capabilities::ALL,
             wish: node.wish(),
             routes: self.routes.unwrap_or(0),
             access: Some(node.front.access.version()),

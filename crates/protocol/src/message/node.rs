@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{ChangeRequest, MoveState, SourceState};
+use crate::Capabilities;
 
 /// One look at a node, taken by its executor between two turns, so that all numbers belong together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -148,6 +149,9 @@ pub struct NodeState {
     /// It takes `POLLUX SETTINGS`.
     #[serde(default)]
     pub takes_settings: bool,
+    /// The features that the program understands. Version 0.2.0 reports none.
+    #[serde(default)]
+    pub capabilities: Capabilities,
     /// A change of the instance's settings that one of its clients waits for.
     #[serde(default)]
     pub wish: Option<ChangeRequest>,
@@ -213,6 +217,7 @@ impl NodeState {
             memory_bytes: 0,
             usage: None,
             takes_settings: false,
+            capabilities: Capabilities::NONE,
             wish: None,
             error: None,
         }

@@ -7,6 +7,8 @@ use base::ProxyId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::Capabilities;
+
 /// What one proxy should be. One that is not named in the orders of its host is stopped, and its directory removed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ProxyOrder {
@@ -47,4 +49,7 @@ pub struct ProxyState {
     pub draining: bool,
     #[serde(default)]
     pub error: Option<String>,
+    /// The features that the program understands. Version 0.2.0 reports none.
+    #[serde(default)]
+    pub capabilities: Capabilities,
 }

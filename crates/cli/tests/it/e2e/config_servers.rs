@@ -103,7 +103,7 @@ impl Servers {
                 held_access: Default::default(),
                 cluster: CLUSTER,
                 host: host.to_owned(),
-                agent: Agent { start: 1, pid: 1, seq: self.reports, version: String::new() },
+                agent: Agent { start: 1, pid: 1, seq: self.reports, ..Agent::default() },
                 place: Place::default(),
                 revision: 0,
                 nodes: Vec::new(),

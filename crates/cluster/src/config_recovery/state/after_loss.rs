@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::EventKind;
 use base::{Epoch, NodeId, UnixMs};
 
+use crate::capabilities::model::CapabilityState;
 use crate::config_recovery::model::REVISIONS_MAX;
 use crate::state::{Command, Mastership, Rejected, Shard, State};
 
@@ -35,6 +36,7 @@ impl State {
         self.sentinels.clear();
         self.invites.clear();
         self.invite_uses.clear();
+        self.capabilities = CapabilityState::default();
         self.doubt_instances();
         self
     }

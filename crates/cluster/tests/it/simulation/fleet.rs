@@ -240,6 +240,7 @@ impl Fleet {
             jobs: Vec::new(),
             archived: BTreeMap::new(),
             unsure: Default::default(),
+            capabilities: Default::default(),
         };
         self.send(host, Message::Orders(answer));
     }

@@ -170,7 +170,7 @@ impl Host {
             certificates: Vec::new(),
             cluster: CLUSTER,
             host: self.name.clone(),
-            agent: Agent { start: self.start, pid: 1, seq: self.seq, version: String::new() },
+            agent: Agent { start: self.start, pid: 1, seq: self.seq, ..Agent::default() },
             place: Place::default(),
             revision: self.orders.as_ref().map_or(0, |orders| orders.revision),
             nodes: self.told.iter().filter(|told| told.node != NOBODY).cloned().collect(),

@@ -507,6 +507,7 @@ impl Site {
             jobs: Vec::new(),
             archived: BTreeMap::new(),
             unsure: Default::default(),
+            capabilities: Default::default(),
         };
         self.send(host, Message::Orders(answer));
     }

@@ -1,0 +1,190 @@
+//! The capabilities that a config server needs to read each Raft command.
+//!
+//! No match here has a wildcard, so a new command does not compile until it names its capability.
+
+use api::{Capabilities, Capability};
+
+use crate::access::model::AccessChange;
+use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
+use crate::backups::model::BackupChange;
+use crate::instances::model::SpecChange;
+use crate::operations::model::OperationCommand;
+use crate::resharding::model::SlotChange;
+use crate::restore::model::{RecoveryChange, ShardChange};
+use crate::state::{AdministrationChange, Command};
+use crate::users::model::PeopleChange;
+
+impl Command {
+    /// The capabilities that a config server needs to read this command and the commands inside it.
+    #[expect(clippy::too_many_lines, reason = "a table of all commands")]
+    pub fn capabilities(&self) -> Capabilities {
+        let release_0_2 = Capabilities::from(Capability::Release02);
+        match self {
+            Command::JoinHost { .. }
+            | Command::AdmitHost { .. }
+            | Command::PlaceHost { .. }
+            | Command::DrainHost { .. }
+            | Command::RemoveHost { .. }
+            | Command::SetReplaceAfter { .. }
+            | Command::AddNode { .. }
+            | Command::RetireNode { .. }
+            | Command::ForgetNode { .. }
+            | Command::SetPriority { .. }
+            | Command::PreferZone { .. }
+            | Command::NumberServer { .. }
+            | Command::ForgetServer { .. }
+            | Command::NoteSentinels { .. }
+            | Command::Invite { .. }
+            | Command::CreateInstance { .. }
+            | Command::DeleteInstance { .. }
+            | Command::SetDurability { .. }
+            | Command::SetEndpoint { .. }
+            | Command::PurgeInstance { .. }
+            | Command::SetAddress { .. }
+            | Command::NoteData { .. }
+            | Command::NoteDataLost { .. }
+            | Command::Promote { .. }
+            | Command::Suspect { .. }
+            | Command::Vacate { .. }
+            | Command::JoinInSync { .. }
+            | Command::AddInSync { .. }
+            | Command::RemoveInSync { .. }
+            | Command::StartSwitchover { .. }
+            | Command::FenceSwitchover { .. }
+            | Command::AbortSwitchover { .. }
+            | Command::NoteDiscarded { .. }
+            | Command::NoteFullSync { .. }
+            | Command::Verify { .. }
+            | Command::NoteVerified { .. }
+            | Command::NoteMismatch { .. }
+            | Command::CompleteMove { .. }
+            | Command::FoundTrust { .. }
+            | Command::RotateTrust { .. }
+            | Command::AdvanceTrust { .. }
+            | Command::SetReadable { .. }
+            | Command::Restore { .. }
+            | Command::AdoptNode { .. }
+            | Command::Settle { .. }
+            | Command::StartDrill { .. }
+            | Command::EndDrill { .. } => Capabilities::NONE,
+            Command::AdmitMachine { .. }
+            | Command::NoteMachine { .. }
+            | Command::InviteHosts { .. }
+            | Command::UseInvite { .. }
+            | Command::WithdrawInvite { .. }
+            | Command::ResumeOlder { .. }
+            | Command::SetEnding { .. }
+            | Command::EndSource { .. }
+            | Command::ChangeSettings { .. }
+            | Command::NoteCopy { .. }
+            | Command::LoseSource { .. }
+            | Command::GiveUpNodes { .. }
+            | Command::PlaceNode { .. }
+            | Command::SetReplicas { .. }
+            | Command::SetProxies { .. }
+            | Command::AddProxy { .. }
+            | Command::RemoveProxy { .. }
+            | Command::NoteProxy { .. }
+            | Command::StartConversion { .. }
+            | Command::EndConversion { .. }
+            | Command::RecallSlots { .. }
+            | Command::RecallOwner { .. }
+            | Command::ChangeSlots(
+                SlotChange::SetShards { .. }
+                | SlotChange::BeginMove { .. }
+                | SlotChange::FenceMove { .. }
+                | SlotChange::CommitMove { .. }
+                | SlotChange::GiveUpMove { .. }
+                | SlotChange::EndLeftover { .. }
+                | SlotChange::ForgetShard { .. }
+                | SlotChange::EndScaling { .. },
+            )
+            | Command::ChangeSpecs(
+                SpecChange::Set { .. } | SpecChange::Remove { .. } | SpecChange::Limit { .. },
+            )
+            | Command::ChangeBackups(
+                BackupChange::SetPolicy { .. }
+                | BackupChange::Order { .. }
+                | BackupChange::Retry { .. }
+                | BackupChange::End { .. }
+                | BackupChange::NoteLate { .. }
+                | BackupChange::NoteRemovals { .. }
+                | BackupChange::Exchange { .. }
+                | BackupChange::Discard { .. }
+                | BackupChange::Undelete(_)
+                | BackupChange::Purge { .. }
+                | BackupChange::DropCopy { .. },
+            ) => release_0_2,
+            Command::CreateFrom { instance: inner, .. }
+            | Command::CreateCluster { instance: inner, .. }
+            | Command::ChangeSpecs(SpecChange::Create { instance: inner, .. })
+            | Command::KeepApart { command: inner } => inner.capabilities() | release_0_2,
+            Command::ChangeBackups(BackupChange::Restore(restoration)) => {
+                restoration.instance.capabilities() | release_0_2
+            }
+            Command::ChangeAdministration(change) => of_administration(change).into(),
+            Command::ChangeRecovery(RecoveryChange::Restore { restoration, .. }) => {
+                restoration.instance.capabilities() | Capability::ExactRestore
+            }
+            Command::ChangeRecovery(
+                RecoveryChange::NoteKeys { .. } | RecoveryChange::NoteRemovals { .. },
+            ) => Capability::ExactRestore.into(),
+            Command::ChangeContacts(
+                ContactChange::AddWebhook { .. } | ContactChange::SetMail { .. },
+            ) => Capability::ContactOptions.into(),
+            Command::ChangeShards(
+                ShardChange::Replace(_)
+                | ShardChange::ForceScaling { .. }
+                | ShardChange::GiveUpScaling { .. },
+            ) => Capability::ShardRepair.into(),
+            Command::Operate {
+                change:
+                    OperationCommand::Begin(_)
+                    | OperationCommand::Advance { .. }
+                    | OperationCommand::Cancel { .. },
+                with,
+            } => with.iter().fold(Capabilities::from(Capability::Operations), |all, inner| {
+                all | inner.capabilities()
+            }),
+            Command::ChangeInstanceAlarms(
+                InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
+            ) => Capability::InstanceAlarms.into(),
+            Command::SetCapabilities { .. } => Capability::CommonSet.into(),
+        }
+    }
+}
+
+fn of_administration(change: &AdministrationChange) -> Capability {
+    match change {
+        AdministrationChange::People(
+            PeopleChange::Set { .. }
+            | PeopleChange::Remove { .. }
+            | PeopleChange::SignIn { .. }
+            | PeopleChange::UseSession { .. }
+            | PeopleChange::EndSession { .. }
+            | PeopleChange::AddLink { .. }
+            | PeopleChange::AddToken { .. }
+            | PeopleChange::RemoveToken { .. }
+            | PeopleChange::SetProvider { .. }
+            | PeopleChange::OpenReading { .. },
+        )
+        | AdministrationChange::Alarms(
+            AlarmChange::SetRule { .. }
+            | AlarmChange::AddRecipient { .. }
+            | AlarmChange::RemoveRecipient { .. }
+            | AlarmChange::SetMail { .. }
+            | AlarmChange::Silence { .. }
+            | AlarmChange::Unsilence { .. }
+            | AlarmChange::Note { .. }
+            | AlarmChange::Tell { .. }
+            | AlarmChange::NoteTrouble { .. }
+            | AlarmChange::AddNamed { .. },
+        )
+        | AdministrationChange::Access(
+            AccessChange::Instance { .. }
+            | AccessChange::Group { .. }
+            | AccessChange::RemoveGroup { .. },
+        )
+        | AdministrationChange::Audit(_) => Capability::Release02,
+    }
+}

@@ -1,0 +1,50 @@
+//! Finds the common capabilities, and the processes that hold the others back.
+
+use std::fmt::Arguments;
+
+use api::{Capabilities, Capability, CapabilityStatus, MissingCapabilities, ProcessKind};
+
+use crate::observed::Observed;
+use crate::state::{Command, State};
+
+/// The command that commits the common set, if the set has changed.
+pub(crate) fn step(desired: &State, observed: &Observed) -> Option<Command> {
+    // While 0.2.0 can read the whole log, this command must not be the entry that prevents a roll-back.
+    if desired.capabilities.used.is_empty() || observed.server_capabilities.is_empty() {
+        return None;
+    }
+    let common = status(desired, observed).common;
+    let is_due = common != desired.capabilities.common && common.has(Capability::CommonSet);
+    is_due.then_some(Command::SetCapabilities { common })
+}
+
+pub(crate) fn status(desired: &State, observed: &Observed) -> CapabilityStatus {
+    let (mut common, mut missing) = (Capabilities::ALL, Vec::new());
+    let mut count = |process: Arguments<'_>, needed: Capabilities, has: Option<Capabilities>| {
+        let lacks = needed - has.unwrap_or(desired.capabilities.common);
+        if !lacks.is_empty() {
+            common = common - lacks;
+            let (process, has_reported) = (process.to_string(), has.is_some());
+            missing.push(MissingCapabilities { process, lacks, has_reported });
+        }
+    };
+    for (id, has) in &observed.server_capabilities {
+        count(format_args!("config server {id}"), Capabilities::ALL, *has);
+    }
+    let needed = Capabilities::needed_from(ProcessKind::Agent);
+    for host in desired.hosts.keys() {
+        count(format_args!("agent of host {host}"), needed, observed.agent_capabilities(host));
+    }
+    let needed = Capabilities::needed_from(ProcessKind::Node);
+    for node in desired.nodes.values().filter(|node| !node.retired) {
+        let has = observed.node_capabilities(node.id);
+        count(format_args!("{} on host {}", node.id, node.host), needed, has);
+    }
+    let needed = Capabilities::needed_from(ProcessKind::Proxy);
+    for proxy in desired.proxies.values() {
+        let state = observed.proxies.get(&proxy.id).and_then(|seen| seen.state.as_ref());
+        let has = state.map(|state| state.capabilities);
+        count(format_args!("{} on host {}", proxy.id, proxy.host), needed, has);
+    }
+    CapabilityStatus { common, used: desired.capabilities.used, missing }
+}

@@ -1,0 +1,173 @@
+//! Capabilities: the named features that a process understands. A feature is on when every process that it concerns has it.
+//!
+//! Invariants
+//! - A released name never changes its meaning, and no later version drops the name.
+//! - A reader ignores names that it does not know: a capability that the reader lacks cannot be common.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::ops::{BitOr, Sub};
+
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+
+/// A kind of process that runs on the hosts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProcessKind {
+    Agent,
+    Node,
+    Proxy,
+}
+
+macro_rules! capabilities {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal, [$($kind:ident),*];)*) => {
+        /// A feature that processes of an older version do not understand.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Capability {
+            $($(#[$doc])* $variant,)*
+        }
+
+        /// In the order of the enum: the name, and the processes that need the capability besides the config servers.
+        const TABLE: &[(Capability, &str, &[ProcessKind])] =
+            &[$((Capability::$variant, $name, &[$(ProcessKind::$kind),*]),)*];
+    };
+}
+
+capabilities! {
+    /// Everything that 0.2.0 added to 0.1.0. Version 0.2.0 reports no capabilities, so other fields of its reports stand for this one.
+    Release02 = "release-0.2", [Agent, Node];
+    /// The Raft command that commits the common capabilities.
+    CommonSet = "common-set", [];
+    /// Operations in the Raft state.
+    Operations = "operations", [];
+    /// Restores that keep the allow-list, and events that name the timeline and the op.
+    ExactRestore = "exact-restore", [];
+    /// Webhooks with a format or headers, and the name for EHLO.
+    ContactOptions = "contact-options", [];
+    /// Alarm thresholds and contacts for one instance.
+    InstanceAlarms = "instance-alarms", [];
+    /// The Raft commands that replace a lost shard, and that force or give up a scaling.
+    ShardRepair = "shard-repair", [];
+    /// The worker tasks that probe a store, erase backups and find the archive of one shard.
+    StoreTasks = "store-tasks", [Agent];
+    /// Stores with a key file.
+    StoreEncryption = "store-encryption", [Agent];
+    /// Masters compare the slots that have moved.
+    SlotComparison = "slot-comparison", [Node];
+    /// Proxies ask nodes for newer routes.
+    RouteQueries = "route-queries", [Node, Proxy];
+}
+
+/// A set of capabilities. It is serialized as a list of names.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<String>", into = "Vec<String>")]
+pub struct Capabilities(u64);
+
+impl Capabilities {
+    pub const NONE: Capabilities = Capabilities(0);
+    /// The capabilities of this version.
+    pub const ALL: Capabilities = Capabilities((1 << TABLE.len()) - 1);
+
+    /// The capabilities that a feature needs from processes of this kind.
+    pub fn needed_from(kind: ProcessKind) -> Capabilities {
+        TABLE.iter().filter(|row| row.2.contains(&kind)).fold(Self::NONE, |set, row| set | row.0)
+    }
+
+    /// The reported set, with [`Capability::Release02`] if another field shows that the process is newer than 0.1.0.
+    #[must_use]
+    pub fn with_release_0_2(self, has_it: bool) -> Capabilities {
+        if has_it { self | Capability::Release02 } else { self }
+    }
+
+    /// Whether this set has everything in `needed`.
+    pub fn has(self, needed: impl Into<Capabilities>) -> bool {
+        (needed.into() - self).is_empty()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+
+    fn names(self) -> impl Iterator<Item = &'static str> {
+        TABLE.iter().filter(move |row| self.has(row.0)).map(|row| row.1)
+    }
+}
+
+impl From<Capability> for Capabilities {
+    fn from(capability: Capability) -> Capabilities {
+        Capabilities(1 << (capability as u32))
+    }
+}
+
+impl From<Vec<String>> for Capabilities {
+    fn from(names: Vec<String>) -> Capabilities {
+        let known = TABLE.iter().filter(|row| names.iter().any(|name| name == row.1));
+        known.fold(Self::NONE, |set, row| set | row.0)
+    }
+}
+
+impl From<Capabilities> for Vec<String> {
+    fn from(set: Capabilities) -> Vec<String> {
+        set.names().map(str::to_owned).collect()
+    }
+}
+
+impl<T: Into<Capabilities>> BitOr<T> for Capabilities {
+    type Output = Capabilities;
+
+    fn bitor(self, other: T) -> Capabilities {
+        Capabilities(self.0 | other.into().0)
+    }
+}
+
+impl<T: Into<Capabilities>> Sub<T> for Capabilities {
+    type Output = Capabilities;
+
+    fn sub(self, other: T) -> Capabilities {
+        Capabilities(self.0 & !other.into().0)
+    }
+}
+
+impl fmt::Display for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.names().collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl fmt::Debug for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "[{self}]")
+    }
+}
+
+impl JsonSchema for Capabilities {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> Cow<'static, str> {
+        "Capabilities".into()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        Vec::<String>::json_schema(generator)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_set_is_a_list_of_names_and_unknown_names_are_ignored() {
+        let read = |text: &str| serde_json::from_str::<Capabilities>(text).expect("a list");
+        let set = read(r#"["operations", "of-a-later-version", "release-0.2", "operations"]"#);
+        assert_eq!(set, Capabilities::NONE | Capability::Release02 | Capability::Operations);
+        assert_eq!(serde_json::to_string(&set).expect("json"), r#"["release-0.2","operations"]"#);
+        assert_eq!(read("[]"), Capabilities::NONE);
+        for (capability, name, _) in TABLE {
+            assert_eq!(read(&format!("[{name:?}]")), Capabilities::from(*capability), "{name}");
+            assert!(Capabilities::ALL.has(*capability), "{name}");
+        }
+    }
+}
