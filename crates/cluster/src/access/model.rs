@@ -8,10 +8,10 @@ use api::AccessLimits;
 use base::Network;
 use serde::{Deserialize, Serialize};
 
-/// Entries that an event names; the others are counted.
+/// An event names this many entries, and counts the others.
 const NAMED_COUNT_MAX: usize = 3;
 
-/// In order, and none twice. Copies of a state share it, as there may be 100,000.
+/// A sorted list without duplicates. Copies of a state share the list, as it may have 100,000 networks.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "Vec<Network>", into = "Vec<Network>")]
 pub struct Networks(Arc<[Network]>);
@@ -20,7 +20,7 @@ pub struct Networks(Arc<[Network]>);
 pub struct AccessState {
     #[serde(default)]
     pub groups: BTreeMap<String, Networks>,
-    /// By name. One that is missing takes everybody, and has the default limits.
+    /// By instance. An instance without an entry accepts all clients, and has the default limits.
     #[serde(default)]
     pub instances: BTreeMap<String, InstanceAccess>,
 }
@@ -41,7 +41,7 @@ pub enum AccessChange {
         name: String,
         change: Box<RulesChange>,
     },
-    /// One that does not exist is made.
+    /// Creates the group if it does not exist.
     Group {
         name: String,
         change: ListChange,
@@ -51,7 +51,7 @@ pub enum AccessChange {
     },
 }
 
-/// First the list is replaced, if there is another one; then networks come and go.
+/// A change of a list: `replaced` applies first, then `added` and `removed`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ListChange {
     pub replaced: Option<Networks>,
@@ -59,11 +59,11 @@ pub struct ListChange {
     pub removed: Networks,
 }
 
-/// What is to be another in the rules of an instance.
+/// A change of the access rules of an instance.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RulesChange {
     pub networks: ListChange,
-    /// In the same way.
+    /// Replaces the groups, before `added_groups` and `removed_groups` apply.
     pub groups: Option<BTreeSet<String>>,
     pub added_groups: BTreeSet<String>,
     pub removed_groups: BTreeSet<String>,
@@ -92,7 +92,7 @@ impl Deref for Networks {
     }
 }
 
-/// Commands stand in messages: a long list is only counted.
+/// Commands appear in log messages, so a long list is shortened.
 impl std::fmt::Debug for Networks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&listed(self.iter().map(Network::to_string)))
@@ -120,7 +120,7 @@ impl InstanceAccess {
         self.networks.is_empty() && self.groups.is_empty()
     }
 
-    /// What becomes of them, under the same version.
+    /// The rules after the change, with the same version.
     pub fn changed(&self, change: &RulesChange) -> InstanceAccess {
         let before = change.groups.as_ref().unwrap_or(&self.groups);
         let groups = before.union(&change.added_groups);
@@ -134,13 +134,13 @@ impl InstanceAccess {
 }
 
 impl RulesChange {
-    /// Somebody wants an empty list, and has not just removed the last entry.
+    /// Whether the user asks for an empty list, as opposed to removing the last entry.
     pub(super) fn is_meant_to_open(&self) -> bool {
         self.networks.replaced.as_deref().is_some_and(<[Network]>::is_empty)
             || self.groups.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// In words, for an event.
+    /// Describes the change for an event.
     pub(super) fn text(&self) -> String {
         let names = |networks: &Networks, groups: &BTreeSet<String>| {
             listed(groups.iter().cloned().chain(networks.iter().map(Network::to_string)))
@@ -184,7 +184,7 @@ fn limits_text(limits: AccessLimits) -> String {
     )
 }
 
-/// The first names, and how many there are more.
+/// The first names, and the number of the others.
 pub(super) fn listed(names: impl Iterator<Item = String>) -> String {
     let mut names = names.peekable();
     if names.peek().is_none() {

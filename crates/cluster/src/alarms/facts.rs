@@ -6,7 +6,7 @@ use base::{Tick, UnixMs};
 use crate::observed::Observed;
 use crate::state::State;
 
-/// A figure of [`Facts::latest`] that only alarms have: `memory_refusals` since the start of the node.
+/// A metric of [`Facts::latest`] that only alarms use: `memory_refusals` since the start of the node.
 pub const REFUSALS_TOTAL: &str = "memory_refusals_total";
 
 /// What the leader knows at one moment.
@@ -14,20 +14,20 @@ pub const REFUSALS_TOTAL: &str = "memory_refusals_total";
 pub struct Facts<'a> {
     pub desired: &'a State,
     pub observed: &'a Observed,
-    /// Of the same moment.
+    /// The status at the same moment.
     pub status: &'a Status,
     pub servers: &'a ClusterStatus,
     pub latest: &'a LatestMetrics,
-    /// The newest time without a majority of the config servers, as this one has seen it.
+    /// The latest period without a majority of the config servers, as this server has seen it.
     pub gap: Option<Gap>,
     pub now: Tick,
     pub at: UnixMs,
 }
 
-/// A time without a leader of the config servers.
+/// A period in which the config servers had no leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Gap {
-    /// When it ended.
+    /// The end of the period.
     pub until: UnixMs,
     pub ms: u64,
 }

@@ -14,7 +14,7 @@ pub const RAISED_COUNT_MAX: usize = 256;
 /// Alarms that are over and still known.
 pub const OVER_COUNT_MAX: usize = 256;
 
-/// Webhooks and addresses together.
+/// The most webhooks and email addresses, counted together.
 pub const RECIPIENTS_COUNT_MAX: usize = 32;
 
 /// Silences at the same time.
@@ -26,15 +26,15 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlarmState {
-    /// Rules that people have changed, by name.
+    /// Rules that users have changed, by name.
     pub rules: BTreeMap<String, RuleChange>,
     /// The changes that single instances make on top of `rules`: by rule, then by instance.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub instance_rules: BTreeMap<String, BTreeMap<String, RuleChange>>,
-    /// Who is told, by number.
+    /// The contacts that receive alarms, by number.
     pub recipients: BTreeMap<u64, Recipient>,
     pub mail: Option<Mail>,
-    /// The name for EHLO; empty: that of the host. It is not in [`Mail`], whose form in the Raft log is fixed.
+    /// The name for EHLO; empty: the host's name. It is not in [`Mail`], whose form in the Raft log is fixed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ehlo_name: String,
     pub silences: BTreeMap<u64, Silence>,
@@ -46,7 +46,7 @@ pub struct AlarmState {
     pub over: VecDeque<RaisedAlarm>,
 }
 
-/// What is otherwise than preset. Numbers are whole: `threshold` is in thousandths.
+/// The differences from a rule's preset. `threshold` is in thousandths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RuleChange {
     pub on: Option<bool>,
@@ -63,15 +63,15 @@ pub enum Address {
     Email(String),
 }
 
-/// Somebody who is told of alarms.
+/// A contact that receives alarms.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Recipient {
     pub address: Address,
-    /// The address as people see it.
+    /// The address as users see it.
     pub shown: String,
-    /// Alarms below it are not told.
+    /// Alarms below this severity are not sent.
     pub severity: Severity,
-    /// Alarms that it knows as raised, and not yet as over.
+    /// Alarms that were sent as raised, and not yet as over.
     #[serde(default)]
     pub told: BTreeSet<u64>,
     /// Ended alarms up to this number are no news: the recipient was told of them, or was added later.
@@ -80,7 +80,7 @@ pub struct Recipient {
     /// Why the newest message did not arrive.
     #[serde(default)]
     pub trouble: Option<String>,
-    /// What people call it; may be empty.
+    /// A label that users give to the contact; may be empty.
     #[serde(default)]
     pub name: String,
     #[serde(default, skip_serializing_if = "WebhookOptions::is_empty")]
@@ -104,7 +104,7 @@ pub struct Mail {
     /// `host:port`
     pub server: String,
     pub security: MailSecurity,
-    /// Empty: it wants no name.
+    /// Empty: the server needs no sign-in.
     pub user: String,
     pub password: Hidden,
     /// Address of the sender.
@@ -113,21 +113,21 @@ pub struct Mail {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MailSecurity {
-    /// The connection begins plain, and nothing is said before it is encrypted.
+    /// The connection begins unencrypted, and switches to TLS before any mail is sent.
     StartTls,
     Tls,
-    /// To this machine only.
+    /// Allowed for a server on the same machine only.
     Plain,
 }
 
-/// An alarm that is raised, or was. What it means and what to do is said by its rule.
+/// An alarm that is raised, or was. Its rule has the explanation and the advice.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RaisedAlarm {
     pub number: u64,
     pub what: NewAlarm,
     pub since: UnixMs,
     pub until: Option<UnixMs>,
-    /// Of one that is over: the silence by which nobody was told.
+    /// For an alarm that is over: the silence that suppressed its messages.
     pub silenced: Option<u64>,
 }
 
@@ -137,9 +137,9 @@ pub struct NewAlarm {
     pub severity: Severity,
     pub instance: Option<String>,
     pub subject: String,
-    /// Tells two alarms of one subject apart, if it can have several: the number of an event, say.
+    /// Tells several alarms of one subject apart, for example by the number of an event.
     pub occasion: u64,
-    /// It tells of something that has happened. Nobody wants to hear that this is over.
+    /// The alarm reports a past event, so no message is sent when the alarm ends.
     pub is_moment: bool,
     pub message: String,
 }
@@ -153,7 +153,7 @@ impl NewAlarm {
 /// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum AlarmChange {
-    /// Nothing in it: the rule is as it was preset.
+    /// An empty change resets the rule to its preset.
     SetRule {
         rule: String,
         change: RuleChange,
@@ -170,7 +170,7 @@ pub enum AlarmChange {
     SetMail {
         mail: Option<Mail>,
     },
-    /// Its number is given when this is applied.
+    /// The silence gets its number when the command is applied.
     Silence {
         silence: Silence,
     },
@@ -181,10 +181,10 @@ pub enum AlarmChange {
     Note {
         raised: Vec<NewAlarm>,
         over: Vec<u64>,
-        /// More is known of these now.
+        /// New messages for raised alarms, by number.
         renewed: Vec<(u64, String)>,
     },
-    /// A recipient has heard of these. No ended alarm with a smaller number is left to tell.
+    /// The recipient has received these alarms. No ended alarm with a smaller number is left to send.
     Tell {
         id: u64,
         raised: Vec<u64>,
@@ -195,7 +195,7 @@ pub enum AlarmChange {
         id: u64,
         why: String,
     },
-    /// As `AddRecipient`, with a name that no other one has.
+    /// Like `AddRecipient`, with a unique name.
     AddNamed {
         name: String,
         address: Address,
@@ -204,7 +204,7 @@ pub enum AlarmChange {
     },
 }
 
-/// As the state keeps it.
+/// Cuts a message to the length that the state keeps.
 pub(crate) fn shortened(text: &str) -> String {
     base::text::shortened(text, MESSAGE_BYTES_MAX)
 }

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::restore::model::{Keep, KeysRestored, Restoration, Undeletion};
 
-/// What is kept of an instance in its store, and what was said of it.
+/// The backup policy of an instance, its timelines, and the warnings that were given.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Backups {
     pub policy: BackupPolicy,
-    /// When the instance got its name; 0: it is older than this note.
+    /// When the instance got its name; 0: the instance is older than this field.
     pub since: UnixMs,
-    /// Names that it had before: what it was then is looked for by these.
+    /// Former names of the instance. A restore to an earlier time looks under these names.
     pub former: Vec<FormerName>,
     /// The folder of the instance in a store, if the shard that it is named after is gone.
     pub timeline: Option<ShardId>,
@@ -27,20 +27,20 @@ pub struct Backups {
     pub keys_restored: Option<KeysRestored>,
     /// The backup that is being made.
     pub ordered: Option<OrderedBackup>,
-    /// The newest time of the schedule for which one was ordered.
+    /// The latest time of the schedule for which a backup was ordered.
     pub last_due: UnixMs,
-    /// People know that the newest verified backup is too old.
+    /// An event has reported that the newest verified backup is too old.
     pub is_late: bool,
-    /// The newest removal of many keys that people know of, by shard: the last op before it.
+    /// By shard: the last op before the newest mass removal of keys that an event has reported.
     pub removals: BTreeMap<ShardId, Position>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct OrderedBackup {
     pub id: String,
-    /// When digests were ordered for it the last time.
+    /// When digests were last ordered for this backup.
     pub since: UnixMs,
-    /// How often that was.
+    /// How often digests were ordered.
     pub attempts: u32,
 }
 
@@ -52,19 +52,19 @@ pub enum BackupChange {
         policy: BackupPolicy,
         by: String,
     },
-    /// A backup is to be made. `due`: for this time of the schedule; `None`: somebody asks for it.
+    /// Orders a backup. `due`: its time in the schedule; `None`: a user has asked for the backup.
     Order {
         instance: String,
         id: String,
         due: Option<UnixMs>,
     },
-    /// It is tried again, with digests of now.
+    /// Tries the backup again, with new digests.
     Retry {
         instance: String,
         id: String,
         why: String,
     },
-    /// The store has it, or it is given up; in words.
+    /// The backup is in the store, or is given up. `what` is the text of the event.
     End {
         instance: String,
         id: String,
@@ -83,7 +83,7 @@ pub enum BackupChange {
     },
     /// A new instance that begins with data of a store.
     Restore(Box<Restoration>),
-    /// The instance takes name and endpoint of the one whose place it is to take, which goes to the recycle bin.
+    /// The instance takes the name and endpoint of the instance that it replaces, which goes to the recycle bin.
     Exchange {
         name: String,
     },
@@ -92,13 +92,13 @@ pub enum BackupChange {
         name: String,
         keep: Keep,
     },
-    /// It comes back from there.
+    /// An instance comes back from the recycle bin.
     Undelete(Box<Undeletion>),
-    /// Its data is removed for good.
+    /// The data of an instance in the recycle bin is removed for good.
     Purge {
         number: u64,
     },
-    /// Its host is drained, and others have the data of this node of an instance in the recycle bin.
+    /// Drops one node of an instance in the recycle bin: the node's host is drained, and other nodes have the data.
     DropCopy {
         number: u64,
         node: NodeId,

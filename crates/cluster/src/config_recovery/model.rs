@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{NodeId, ProxyId, ShardId};
 use serde::{Deserialize, Serialize};
 
-/// Changes of the state. Agents refuse orders that are older than those they hold.
+/// The revisions that a restored state skips. Agents refuse orders that are older than their current orders.
 pub const REVISIONS_MAX: u64 = 1 << 36;
 
-/// Who has the endpoint of an instance, as its hosts remember it.
+/// The processes that serve the endpoint of an instance, as its hosts remember.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EndpointOwner {
-    /// The master of its only shard.
+    /// The master of the instance's only shard.
     Master(ShardId),
     Proxies {
-        /// Those that run, with their hosts.
+        /// The running proxies, with their hosts.
         proxies: BTreeMap<ProxyId, String>,
         /// Ports at which clients reach nodes.
         clients: BTreeMap<NodeId, u16>,
-        /// Ports that others have: no further node gets them.
+        /// Ports of other programs. No node gets these ports.
         taken: BTreeSet<u16>,
     },
 }

@@ -4,20 +4,20 @@ use api::{DrillKind, ProcessId};
 use base::{NodeId, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-/// A failure that a person has ordered.
+/// A failure that a user has ordered.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Drill {
-    /// The event of its start.
+    /// The number of the event that reports the start.
     pub id: u64,
-    /// When that was committed.
+    /// When the start was committed.
     pub at: UnixMs,
     pub kind: DrillKind,
     pub shard: ShardId,
-    /// Who was master, and is taken away.
+    /// The master that the drill stops.
     pub node: NodeId,
     pub process: ProcessId,
-    /// Hosts that are gone; none when it is about a process.
+    /// The hosts that the drill stops; empty: the drill stops only a process.
     pub hosts: Vec<String>,
-    /// For so long.
+    /// The duration of the failure.
     pub ms: u64,
 }

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// On the way to another edition, or what is left of one.
+/// The phase of a change of edition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Conversion {
-    /// Its proxies are started. The master has the endpoint until they can take it.
+    /// The proxies are starting. The master keeps the endpoint until the proxies can take it.
     ToCluster,
-    /// Its proxies let their clients go. Then the master takes the endpoint.
+    /// The proxies close their connections. Then the master takes the endpoint.
     ToStandard,
-    /// It had proxies once. Its nodes are told that there are none any more, whenever they come back.
+    /// The instance had proxies once. Its nodes get an empty slot map, also nodes that return much later.
     HadProxies,
 }

@@ -9,36 +9,36 @@ use serde::{Deserialize, Serialize};
 /// A machine with an agent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Host {
-    /// As its agent said last.
+    /// The location that the agent reported last.
     #[serde(default)]
     pub place: Place,
-    /// It is to be emptied, and gets no new nodes.
+    /// The host is being emptied, and gets no new nodes.
     #[serde(default)]
     pub draining: bool,
 }
 
-/// The machine that speaks for a host.
+/// The identity of the machine that reports as a host.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
-    /// Random, made by its agent.
+    /// A random ID that the agent has made.
     pub id: String,
     /// Another machine had the name before, and may come back.
     #[serde(default)]
     pub is_successor: bool,
 }
 
-/// A machine that reports as a host.
+/// How a reporting machine relates to the host that it names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Speaker {
-    /// That of the host, or an agent that names no identity where none is needed.
+    /// The host's known machine, or an agent without an identity where none is needed.
     Known,
-    /// It is to be noted: nobody has named an identity yet, or the agent has lost its own and made another one.
+    /// The identity must be recorded: the host has none yet, or its agent has lost the old one.
     New,
     /// The name was given to another machine since.
     Former,
 }
 
-/// Invitations that are open at one time.
+/// The most invitations that are open at one time.
 pub const INVITES_COUNT_MAX: usize = 64;
 
 /// A token that was given out.
@@ -46,15 +46,15 @@ pub const INVITES_COUNT_MAX: usize = 64;
 pub struct Invite {
     /// SHA-256 of the secret part, 64 lower-case digits. The secret itself is kept nowhere.
     pub hash: String,
-    /// On the wall clock of whichever config server leads.
+    /// By the wall clock of the leading config server.
     pub expires: UnixMs,
 }
 
-/// How far an invitation is used up. One without this is good for any number of hosts: it was made by an older version.
+/// How far an invitation is used up. An invitation of an older version has no such record, and admits any number of hosts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct InviteUse {
     pub hosts_max: u32,
-    /// Names of hosts and addresses of config servers that came with it.
+    /// The names of hosts and the addresses of config servers that have joined with the invitation.
     pub joined: BTreeSet<String>,
 }
 

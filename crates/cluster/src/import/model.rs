@@ -3,19 +3,19 @@
 use base::UnixMs;
 use serde::{Deserialize, Serialize};
 
-/// What an instance has of its source's data. The master that knows it may be lost together with the source.
+/// How much of its source's data an instance has. This is stored because the master may be lost together with the source.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct SourceCopy {
-    /// Revision of the newest order to end, or not to end: older answers are not about it.
+    /// The revision of the newest order that begins or cancels the cutover. Older reports do not refer to that order.
     #[serde(default)]
     pub ordered: u64,
-    /// All of the data was here once, and nothing of it was removed since to make room for a newer image.
+    /// The instance had all of the data once, and has not removed any since to load a newer image.
     #[serde(default)]
     pub is_whole: bool,
-    /// When the source last answered, if it does not any more.
+    /// When the source last answered; `None`: the source still answers.
     #[serde(default)]
     pub lost_at: Option<UnixMs>,
-    /// Its keys then.
+    /// The number of keys in the source at that time.
     #[serde(default)]
     pub keys: Option<u64>,
 }

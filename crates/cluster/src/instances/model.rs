@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::Command;
 
-/// Changes that are kept of an instance; older ones are dropped.
+/// The length of an instance's history of changes; older changes are dropped.
 pub const CHANGES_COUNT_MAX: usize = 100;
 
-/// What an instance has besides its parameters.
+/// The users of an instance, and the history of its settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settings {
     pub version: u64,
@@ -22,7 +22,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// They are others from now on.
+    /// Records a change, and raises the version.
     pub(crate) fn note(&mut self, at: UnixMs, what: &str, by: &str) {
         self.version += 1;
         let change = SettingsChange { at_ms: at, what: what.to_owned(), by: by.to_owned() };
@@ -33,23 +33,23 @@ impl Settings {
     }
 }
 
-/// What an instance may take.
+/// The resources that an instance may use.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Limits {
     pub spec: Spec,
-    /// Data of each shard, bytes.
+    /// The memory for the data of each shard, bytes.
     pub shard_memory: u64,
 }
 
 /// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SpecChange {
-    /// The table has this entry.
+    /// Adds or replaces a specification.
     Set { spec: Spec },
-    /// It has none of this name any more. `is_builtin`: it would have one again if that was forgotten.
+    /// Removes a specification. `is_builtin`: the removal is recorded, or the built-in specification would return.
     Remove { name: String, is_builtin: bool },
-    /// The limits hold for the instance from now on; `None`: none do.
+    /// Applies the limits of a specification to the instance; `None`: no limits.
     Limit { instance: String, spec: Option<Spec>, by: String },
-    /// A new instance (`CreateInstance`, `CreateCluster` or `CreateFrom`) that has them from the beginning.
+    /// Creates an instance (`CreateInstance`, `CreateCluster` or `CreateFrom`) that has the limits from the beginning.
     Create { instance: Box<Command>, spec: Spec },
 }

@@ -5,8 +5,8 @@ use base::Tick;
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State, SwitchoverPhase};
 
-/// A replica whose directory was emptied, or is damaged, fetches everything from the living master. It leaves the in-sync set
-/// before it starts: an empty node that counts as a member could become master of nothing.
+/// A replica whose directory is empty or damaged fetches everything from the master. The replica leaves the in-sync set
+/// first: an empty node that counts as a member could become a master without data.
 pub(super) fn tend_emptied(
     desired: &State,
     observed: &Observed,
@@ -28,8 +28,8 @@ pub(super) fn tend_emptied(
     }
 }
 
-/// Only under the eyes of a living master: when the master is gone, links are down everywhere, and that must not
-/// cost the replicas their right to succeed it.
+/// Called only while the master answers. When the master is gone, all links are down, and that must not
+/// cost the replicas their right to take over.
 pub(super) fn tend_in_sync(
     desired: &State,
     observed: &Observed,
@@ -38,7 +38,7 @@ pub(super) fn tend_in_sync(
     plan: &mut Vec<Command>,
 ) {
     let (id, epoch) = (shard.id, shard.epoch);
-    // While writes are held nobody can fall behind.
+    // No replica can fall behind while writes are held.
     let is_fencing = |node| {
         shard.switchover.is_some_and(|switchover| {
             switchover.target == node && switchover.phase != SwitchoverPhase::CatchUp
@@ -57,7 +57,7 @@ pub(super) fn tend_in_sync(
                     let reason = "its link is up and its lag is small".to_owned();
                     plan.push(Command::AddInSync { shard: id, epoch, node, version, reason });
                 }
-                // The master has not heard of it, or waits for what this node still lacks.
+                // The master has not received the new set, or waits for the ops that this node still lacks.
                 Some(_) => {}
             },
             Some(reason)
@@ -67,12 +67,12 @@ pub(super) fn tend_in_sync(
             {
                 let seen = observed.nodes.get(&node);
                 let since = seen.and_then(|seen| seen.behind_since);
-                // As long as the master answered: when its host is lost, links break at the moment in which it falls silent.
+                // Count only the time in which the master answered: when its host is lost, links break as the master falls silent.
                 let since = since.unwrap_or(observed.leading_since);
                 let master = shard.master().and_then(|node| observed.nodes.get(&node));
                 let behind_ms = master
                     .map_or(0, |master| master.at.ms_since(since).saturating_sub(master.silent_ms));
-                // Writers wait for it, and it is certain that they wait for nothing.
+                // Writers wait for this replica, and its process is certainly gone.
                 let is_gone = waits && seen.is_some_and(|seen| seen.process.running().is_none());
                 if is_gone || behind_ms >= desired.timing.drop_ms {
                     plan.push(Command::RemoveInSync { shard: id, epoch, node, reason });

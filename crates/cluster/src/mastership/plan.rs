@@ -11,7 +11,7 @@ use crate::observed::{Observed, SeenNode};
 use crate::placement::relocation;
 use crate::state::{Command, Mastership, Shard, State};
 
-/// The last phase in the record of a promotion. It is added when the new master serves.
+/// The last phase in the record of a promotion. The phase is added when the new master serves.
 const SERVES: &str = "promote and bind the endpoint";
 
 /// Adds the next commands for the mastership of `shard` to `plan`.
@@ -36,7 +36,7 @@ pub(crate) fn look_after(
                 let proof = seen.map(|seen| seen.end_of(process)).unwrap_or_default();
                 replace(desired, observed, shard, cause, &proof, now, plan);
             } else if observed.leases.have_ended(shard.id, desired.timing.lease_ms, now) {
-                // Whoever is chosen waits until its promises are over.
+                // The chosen node waits until its promises to the old master have expired.
                 replace(desired, observed, shard, cause, "its lease has ended", now, plan);
             }
         }
@@ -54,7 +54,7 @@ pub(crate) fn look_after(
     }
 }
 
-/// The master is certainly gone: names its successor, or says once why there is none.
+/// The master is certainly gone: names its successor, or reports once why there is none.
 fn replace(
     desired: &State,
     observed: &Observed,
@@ -84,7 +84,7 @@ fn replace(
             plan.push(Command::Promote { shard, from_epoch, node, process, report, record });
         }
         Verdict::Refused(why) => {
-            // Before anything was heard there is nothing to refuse, and a refusal is said once, not every tick.
+            // A refusal is recorded only after the hosts have reported, and only once.
             let new = desired.is_new(shard);
             let said = shard.mastership == Mastership::Vacant && shard.problem.is_some();
             let is_over = !may_be_kept(desired, observed, shard, now)
@@ -97,8 +97,8 @@ fn replace(
     }
 }
 
-/// Whether a master that may be alive can keep its mastership by the promises of others, although it gets no lease here. As
-/// long as that is so the shard is not vacant, and nobody who has not promised may be made master, even by a person.
+/// Whether a master that may be alive can keep its mastership by the promises of its replicas, without a lease from this leader.
+/// While it can, the shard is not vacant, and not even a user may promote a node that has not promised.
 fn may_be_kept(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let Some((master, process)) = shard.mastership.holder() else { return false };
     let seen = |id: &NodeId| observed.nodes.get(id);
@@ -114,7 +114,7 @@ fn may_be_kept(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -
 }
 
 /// Whether a member of the in-sync set is only being started again, as after a restart of the cluster or when a deleted instance
-/// comes back. Nothing has failed then, unless it takes too long.
+/// comes back. That is no failure, unless the start takes too long.
 fn may_return(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let since = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since);
     let is_early = now.ms_since(since.unwrap_or(now)) < desired.timing.gather_ms;
@@ -122,7 +122,7 @@ fn may_return(desired: &State, observed: &Observed, shard: &Shard, now: Tick) ->
     is_early && shard.in_sync.iter().any(is_paused)
 }
 
-/// Each host of the shard has reported to this leader, or had the time to.
+/// Whether each host of the shard has reported to this leader, or has had the time to report.
 fn all_heard(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let heard = shard.nodes.iter().all(|id| observed.nodes.contains_key(id));
     heard || now.ms_since(observed.leading_since) >= desired.timing.gather_ms
@@ -161,8 +161,8 @@ fn why_suspect(
     )
 }
 
-/// How many masters in a row were replaced for their silence before this one, which has not served yet either; 4 at most. Each
-/// doubles the time that a new master gets: where all disks are slow, masters would else replace each other for ever.
+/// How many masters in a row were replaced for silence before they served, if the current master does not serve yet; 4 at most.
+/// Each failed start doubles the time that a new master gets. Otherwise masters on slow disks would replace each other for ever.
 fn failed_starts(desired: &State, observed: &Observed, shard: &Shard) -> usize {
     if observed.shards.get(&shard.id).is_none_or(|seen| seen.moving.is_none()) {
         return 0;
@@ -175,7 +175,7 @@ fn failed_starts(desired: &State, observed: &Observed, shard: &Shard) -> usize {
     promotions.take_while(has_failed).take(4).count()
 }
 
-/// A master that may be alive is given up only for someone who can take over.
+/// Suspects a master that may be alive, but only if another node can take over.
 fn suspect(
     desired: &State,
     observed: &Observed,
@@ -196,7 +196,7 @@ fn suspect(
     }
 }
 
-/// The master is in good standing: keep the in-sync set true, and take the switchover a step further.
+/// The master is in good standing: updates the in-sync set, and advances the switchover.
 fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &mut Vec<Command>) {
     if observed.live_master(desired, shard, now).is_some() {
         tend_emptied(desired, observed, shard, plan);
@@ -212,7 +212,7 @@ fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &m
     }
 }
 
-/// The new master serves: completes the record of how it became master.
+/// Completes the record of a promotion when the new master serves.
 fn complete_move(
     desired: &State,
     observed: &Observed,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{Epoch, ShardId, Tick};
 
-/// Allowance for clocks that do not run at the same speed; 1 % of a lease of 10 s, many times what clocks do.
+/// Allowance for clocks that run at different speeds: 1 % of a lease of 10 s, far more than real clocks drift.
 pub const MARGIN_MS: u64 = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,12 +24,12 @@ impl Leases {
         *entry = (epoch.max(entry.0), now.max(entry.1));
     }
 
-    /// Whether no lease of the shard can still be running anywhere.
+    /// Whether every lease of the shard has certainly ended.
     pub fn have_ended(&self, shard: ShardId, ttl_ms: u64, now: Tick) -> bool {
         now >= self.end(shard, ttl_ms)
     }
 
-    /// From when on no lease of the shard can be running.
+    /// The instant at which every lease of the shard has ended.
     pub fn end(&self, shard: ShardId, ttl_ms: u64) -> Tick {
         let newest = self.granted.get(&shard).map_or(self.leading_since, |(_, at)| *at);
         newest.max(self.leading_since).plus_ms(ttl_ms + MARGIN_MS)

@@ -42,7 +42,7 @@ impl State {
             && !record.cause.is_switchover()
             && let Some((former, _)) = shard.mastership.holder()
         {
-            // The new master would wait for it. It has all that was acknowledged, and is back when it has the rest.
+            // Otherwise the new master would wait for the former master, which joins again when it has caught up.
             shard.in_sync.remove(&former);
         }
         shard.epoch = shard.next_epoch();
@@ -53,7 +53,7 @@ impl State {
         shard.switchover = None;
         shard.problem = None;
         if record.cause == Cause::Forced {
-            // The others may be ahead of it, in a history that a person has given up.
+            // The other nodes may be ahead of this node, in a history that a user has given up.
             shard.in_sync.clear();
         }
         shard.in_sync.insert(node);
@@ -68,7 +68,7 @@ impl State {
         let message = format!("{what}: {node} is master of {id} in epoch {epoch}");
         let record = MoveRecord { to: Some(node), to_epoch: Some(epoch), ..record.clone() };
         self.node_mut(node)?.promoted_on = report;
-        // It has that data, and others fetch it from there.
+        // The new master has the seed's data, and the replicas fetch the data from that master.
         self.seeds.remove(&id);
         Ok(Some(self.leave_move(at, kind, id, message, record)))
     }
@@ -104,7 +104,7 @@ impl State {
         Ok(Some(self.leave_move(at, EventKind::FailoverRefused, id, message, record.clone())))
     }
 
-    /// The steps of a planned change of the master.
+    /// Applies one step of a switchover.
     pub(crate) fn change_switchover(
         &mut self,
         at: UnixMs,
@@ -182,7 +182,7 @@ impl State {
         Ok(Some(self.leave_move(at, EventKind::SwitchoverAborted, id, message, record.clone())))
     }
 
-    /// The steps of a node into the in-sync set and out of it.
+    /// Applies a command that adds a node to the in-sync set or removes one.
     pub(crate) fn change_set(
         &mut self,
         at: UnixMs,

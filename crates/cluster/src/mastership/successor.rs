@@ -8,7 +8,7 @@ use crate::observed::Observed;
 use crate::placement::ports;
 use crate::state::{Node, Shard, State};
 
-/// The best replica that could be master now, and whose host stays.
+/// The best replica that could be master now, on a host that is not being drained.
 pub(crate) fn successor(
     desired: &State,
     observed: &Observed,
@@ -20,7 +20,7 @@ pub(crate) fn successor(
     best_replica(desired, observed, shard, now, fits)
 }
 
-/// The same on any host: good enough to follow a master that serves nobody.
+/// Like [`successor`], but on any host: good enough to replace a master that serves no clients.
 pub(super) fn best_replica(
     desired: &State,
     observed: &Observed,
@@ -39,7 +39,7 @@ pub(super) fn best_replica(
             && observed.why_behind(desired, shard, id, now).is_none()
             && has_good_disk(state);
         let is_near = !zone.is_empty() && desired.zone_of(node) == zone;
-        // It drains before it takes over, so what it lacks at this moment does not matter.
+        // The target catches up before it takes over, so its current lag does not matter.
         may_lead.then_some((
             !desired.is_draining(&node.host),
             vip::obstacle(desired, observed, node).is_none(),
@@ -54,7 +54,7 @@ pub(super) fn best_replica(
     ranked.max().map(|(_, id)| id)
 }
 
-/// Whether nothing speaks against a node's disk.
+/// Whether the node's disk shows no trouble.
 fn has_good_disk(node: &NodeState) -> bool {
     let disk = &node.disk;
     disk.refusal.is_none()

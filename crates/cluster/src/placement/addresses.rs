@@ -9,10 +9,10 @@ use base::Endpoint;
 use crate::hosts::model::Host;
 use crate::state::{Rejected, State};
 
-/// The parameter of an instance that names the port at which its clients may speak TLS, at the address of the endpoint.
+/// The parameter that names an instance's TLS port, at the address of its endpoint.
 pub(crate) const TLS_PORT: &str = "tls-port";
 
-/// That port, among the parameters of an instance.
+/// The TLS port in the parameters of an instance.
 pub fn tls_port(params: &BTreeMap<String, String>) -> Option<u16> {
     port(params.get(TLS_PORT)?)
 }
@@ -28,8 +28,8 @@ pub fn is_tls_only(params: &BTreeMap<String, String>) -> bool {
     params.get("port").is_some_and(|port| port == "0") && tls_port(params).is_some()
 }
 
-/// Why the instance `name` cannot take clients at this endpoint, and with TLS beside it: another one does on the same host, and one of
-/// them with TLS. This is asked before a command is proposed, and when it is applied as [`Command::KeepApart`](crate::state::Command).
+/// Why the instance `name` cannot have this endpoint and TLS port: another instance would use the same port on a host, and one of the
+/// two with TLS. Checked before a command is proposed, and when it is applied as [`Command::KeepApart`](crate::state::Command).
 pub fn tls_clash(
     desired: &State,
     name: &str,
@@ -45,7 +45,7 @@ pub fn tls_clash(
     })
 }
 
-/// Where on this host two instances would meet of which at least one speaks TLS there. Each is an endpoint and its `tls-port`.
+/// The address on this host that two instances would share, if at least one uses TLS there. Each pair is an endpoint and its `tls-port`.
 fn shared_on(
     host: &Host,
     (own, own_tls): (&str, Option<u16>),
@@ -71,7 +71,7 @@ pub(crate) fn place(endpoint: &str, host: &Host) -> Option<SocketAddr> {
     }
 }
 
-/// Whether two sockets cannot listen at both.
+/// Whether two listening sockets at these addresses would conflict.
 pub(crate) fn is_same_place(a: SocketAddr, b: SocketAddr) -> bool {
     let is_any = a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() == b.port() && (is_any || a.ip() == b.ip())

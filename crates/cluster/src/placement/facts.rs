@@ -5,7 +5,7 @@ use api::{NodeRole, NodeState};
 use crate::observed::{Observed, SeenNode};
 use crate::state::{Command, Mismatch, Node, NotedSync, Shard, State};
 
-/// Facts that must outlive this leader.
+/// Adds the commands that record new facts about the nodes of `shard`.
 pub(crate) fn note_facts(
     desired: &State,
     observed: &Observed,
@@ -22,7 +22,7 @@ pub(crate) fn note_facts(
             plan.push(Command::SetAddress { node: *id, address: address.clone() });
         }
         let Some(state) = &seen.state else { continue };
-        // A replica that serves nobody at the moment keeps its port, and is not in sync.
+        // A replica that serves no clients at the moment keeps its port, and is not in sync.
         if let Some(address) = &state.readable
             && node.readable.as_ref() != Some(address)
         {
@@ -40,7 +40,7 @@ pub(crate) fn note_facts(
     }
 }
 
-/// A replica needed all of its master's data although it had some. That of an empty one was foreseen, and is told already.
+/// Records that a replica with data needed a full sync. The full sync of an empty replica is expected, and needs no event.
 fn note_full_sync(node: &Node, seen: &SeenNode, state: &NodeState, plan: &mut Vec<Command>) {
     let (Some(process), Some(full)) = (seen.process.running(), &state.full_sync) else { return };
     let known = node.full_sync.filter(|known| known.process == process);
@@ -50,7 +50,7 @@ fn note_full_sync(node: &Node, seen: &SeenNode, state: &NodeState, plan: &mut Ve
     }
 }
 
-/// What a node has found when it compared its data with its master's. It forgets that when it is started anew.
+/// Records the result of a node's comparison with its master. The node forgets the result at a restart.
 fn note_scrub(shard: &Shard, node: &Node, state: &NodeState, plan: &mut Vec<Command>) {
     let (scrub, order) = (&state.scrub, state.scrub.order);
     // A report from before the promotion names an order that the node has only read.

@@ -9,7 +9,7 @@ pub struct Proxy {
     pub id: ProxyId,
     pub instance: String,
     pub host: String,
-    /// Clients found it there when it was last looked at: others are named to them only where none does.
+    /// The proxy served clients at the last check. Other proxies are named to clients only if no proxy serves.
     #[serde(default)]
     pub serves: bool,
 }

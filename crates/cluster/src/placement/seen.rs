@@ -6,7 +6,7 @@ use api::MetricsReport;
 
 use crate::state::State;
 
-/// `None`: the agent has not measured it.
+/// The resources of one host. `None`: the agent has not measured the value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HostResources {
     pub disk_bytes: Option<u64>,

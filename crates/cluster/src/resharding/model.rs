@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Epoch, ShardId, SlotSet};
 use serde::{Deserialize, Serialize};
 
-/// An instance on its way to another number of shards.
+/// A change of an instance's number of shards that is under way.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Scaling {
-    /// How many slots each shard is to have. One that is not named gives all of its slots away, and is forgotten then.
+    /// How many slots each shard is to have. A shard without an entry gives all of its slots away, and is then removed.
     pub parts: BTreeMap<ShardId, usize>,
-    /// How many slots had to change their shard when it began.
+    /// How many slots had to move when the scaling began.
     pub slots: usize,
-    /// It goes on even if the data is not expected to fit.
+    /// The scaling goes on even if the data is not expected to fit.
     #[serde(default)]
     pub is_forced: bool,
-    /// Why it was given up. `parts` then names the slots that the shards have, and only the cleanup is left.
+    /// Why the scaling was given up. `parts` then names the slots that the shards have, and only the cleanup is left.
     #[serde(default)]
     pub given_up: Option<String>,
 }
@@ -33,7 +33,7 @@ pub struct Move {
     pub slots: SlotSet,
     pub from: ShardId,
     pub to: ShardId,
-    /// Epochs of the masters between which they are copied.
+    /// The epochs of the giving and the taking master.
     pub from_epoch: Epoch,
     pub to_epoch: Epoch,
     pub phase: MovePhase,
@@ -41,13 +41,13 @@ pub struct Move {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MovePhase {
-    /// The taking shard copies them, while the other one serves them as ever.
+    /// The taking shard copies the slots, while the giving shard still serves them.
     Copy,
-    /// The giving shard holds commands on them by the orders of this revision.
+    /// The giving shard holds commands on the slots, by the orders of this revision.
     Fence { revision: u64 },
 }
 
-/// What a shard may have of slots that are not its own. Nodes remove it by this order alone.
+/// Keys that a shard may still have in slots that it does not own. Nodes remove such keys only by this order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leftover {
     pub shard: ShardId,
@@ -57,7 +57,7 @@ pub struct Leftover {
 /// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SlotChange {
-    /// The instance is to have so many shards with equal parts of the slots.
+    /// The instance is to have this many shards, with equal parts of the slots.
     SetShards {
         name: String,
         shards: u16,
@@ -68,25 +68,25 @@ pub enum SlotChange {
         /// Ports that other programs have on one host or another.
         taken: BTreeSet<u16>,
     },
-    /// The master of `to` copies these slots from that of `from`.
+    /// The master of `to` copies these slots from the master of `from`.
     BeginMove { from: ShardId, from_epoch: Epoch, to: ShardId, to_epoch: Epoch, slots: SlotSet },
     /// The giving master holds commands on the slots, or lets them go on.
     FenceMove { id: u64, fenced: bool },
-    /// The slots belong to the other shard from now on, which has everything up to the fence.
+    /// The slots belong to the taking shard from now on. That shard has every op up to the fence.
     CommitMove {
         id: u64,
-        /// Revision of that fence: after an earlier one commands have run.
+        /// The revision of the fence. After an earlier fence, commands have run again.
         fence: u64,
         from_epoch: Epoch,
         to_epoch: Epoch,
-        /// Version of the in-sync set whose members all have it.
+        /// The version of the in-sync set whose members all have these ops.
         to_version: u64,
     },
-    /// They stay where they are.
+    /// The slots stay with the giving shard.
     GiveUpMove { id: u64, reason: String },
-    /// The shard has removed what was left there of a move.
+    /// The shard has removed the keys that a move left there.
     EndLeftover { id: u64, epoch: Epoch },
-    /// A shard without slots that is not wanted any more goes, with its nodes.
+    /// Removes a shard that has no slots and is no longer wanted, with its nodes.
     ForgetShard { shard: ShardId, epoch: Epoch },
     /// Each shard has its part of the slots.
     EndScaling { name: String },

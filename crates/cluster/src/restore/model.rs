@@ -37,19 +37,19 @@ pub struct KeysRestored {
 pub struct Restoration {
     /// `CreateInstance`
     pub instance: Command,
-    /// At least one.
+    /// At least one shard.
     pub shards: Vec<SeededShard>,
     pub proxies: u16,
     pub users: BTreeMap<String, String>,
     pub spec: Option<Spec>,
     pub policy: BackupPolicy,
-    /// Ports that other programs have on one host or another: no node gets them.
+    /// Ports that other programs have on any host. No node gets these ports.
     pub taken: BTreeSet<u16>,
-    /// It takes the place of this instance as soon as it is complete.
+    /// The instance that the new instance replaces as soon as its data is complete.
     pub replaces: Option<String>,
-    /// Whose data it gets, and of which time, for the event.
+    /// The source and time of the data, for the event.
     pub what: String,
-    /// Whoever may connect to this instance may connect to the new one.
+    /// The instance whose access rules the new instance gets.
     #[serde(default)]
     pub access_of: String,
 }
@@ -58,11 +58,11 @@ pub struct Restoration {
 pub struct SeededShard {
     pub seed: Seed,
     pub slots: SlotSet,
-    /// Hosts that have the data; empty: all reach it.
+    /// Hosts that have the data; empty: all hosts reach the store.
     pub hosts: BTreeSet<String>,
 }
 
-/// With all that belongs to it.
+/// An instance in the recycle bin, with all its parts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Deleted {
     pub instance: Instance,
@@ -77,14 +77,14 @@ pub struct Deleted {
     pub backups: Backups,
     #[serde(default)]
     pub leftovers: Vec<Leftover>,
-    /// It had proxies once.
+    /// The instance had proxies once.
     #[serde(default)]
     pub had_proxies: bool,
     pub at: UnixMs,
-    /// Its data is removed then.
+    /// The data is removed at this time.
     pub until: UnixMs,
     pub why: String,
-    /// Another one has taken its place, name and endpoint.
+    /// Another instance has taken its name and endpoint.
     #[serde(default)]
     pub is_replaced: bool,
 }
@@ -93,27 +93,27 @@ pub struct Deleted {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Keep {
     pub ms: u64,
-    /// For people who look into the recycle bin.
+    /// The reason that the recycle bin shows.
     pub why: String,
 }
 
 /// A deleted instance comes back.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Undeletion {
-    /// Of the entry in the recycle bin.
+    /// The number of the entry in the recycle bin.
     pub number: u64,
     pub name: String,
     pub endpoint: String,
-    /// Ports that other programs have: no node gets them.
+    /// Ports that other programs have. No node gets these ports.
     pub taken: BTreeSet<u16>,
     /// The processes that were masters of these shards are certainly gone.
     pub ended: BTreeSet<ShardId>,
-    /// It takes the place of this instance as soon as it is complete.
+    /// The instance that this instance replaces as soon as its copies are complete.
     pub replaces: Option<String>,
 }
 
 impl Deleted {
-    /// Its folder in a store.
+    /// The instance's folder in a store.
     pub fn timeline(&self) -> Option<ShardId> {
         self.backups.timeline.or(self.instance.shards.first().copied())
     }
@@ -144,7 +144,7 @@ pub enum ShardChange {
     },
 }
 
-/// A new shard in the place of a lost one.
+/// A new shard that replaces a lost shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Replacement {
     pub shard: ShardId,
@@ -155,6 +155,6 @@ pub struct Replacement {
     pub avoided: BTreeSet<String>,
     /// Ports of other programs.
     pub taken: BTreeSet<u16>,
-    /// For the event.
+    /// The reason that the event gives.
     pub reason: String,
 }

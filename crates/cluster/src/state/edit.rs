@@ -51,7 +51,7 @@ impl State {
         id
     }
 
-    /// An event about a whole instance. It names the shard where there is only one.
+    /// Records an event about a whole instance. The event names the shard if the instance has only one.
     pub(crate) fn leave_instance_event(
         &mut self,
         at: UnixMs,

@@ -2,7 +2,7 @@
 
 use base::ShardId;
 
-/// How the warning of an instance is told among those of the cluster.
+/// Names the instance in a warning, for the list of the cluster's warnings.
 pub(crate) fn of_instance(name: &str, text: &str) -> String {
     format!("instance {name}: {text}")
 }

@@ -7,7 +7,7 @@ use api::{AuditEntry, PersonRole};
 use base::UnixMs;
 use serde::{Deserialize, Serialize};
 
-/// Text that belongs into no log.
+/// A secret that must not appear in a log.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Hidden(pub String);
@@ -23,39 +23,39 @@ impl fmt::Debug for Hidden {
 pub struct PeopleState {
     /// By name.
     pub people: BTreeMap<String, PersonState>,
-    /// By the SHA-256 of what the cookie holds.
+    /// By the SHA-256 of the cookie's value.
     pub sessions: BTreeMap<String, Session>,
-    /// By the SHA-256 of their secret part.
+    /// By the SHA-256 of the link's secret part.
     pub links: BTreeMap<String, SignInLink>,
-    /// By the public part.
+    /// By the token's public part.
     pub tokens: BTreeMap<String, TokenState>,
     pub provider: Option<Provider>,
-    /// Reading takes a sign-in, too.
+    /// Reading requires a sign-in, too.
     pub is_reading_closed: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PersonState {
     pub role: PersonRole,
-    /// Its Argon2 hash, in the form of the PHC.
+    /// The Argon2 hash of the password, as a PHC string.
     pub password: Option<Hidden>,
-    /// Empty: all.
+    /// The instances that the user may access; empty: all.
     pub instances: Vec<String>,
     pub sees_data: bool,
     pub created: UnixMs,
     pub last_sign_in: Option<UnixMs>,
-    /// Who the person is at the provider, once they have come from there. Names and addresses may be given to somebody else.
+    /// The user's ID at the provider, after a first sign-in there. The provider may reassign names and addresses, but not IDs.
     pub subject: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Session {
     pub person: String,
-    /// What each change has to name.
+    /// The CSRF token that each changing request must carry.
     pub csrf: Hidden,
-    /// IP address from which the person signed in; empty: not known.
+    /// The IP address from which the user signed in; empty: not known.
     pub from: String,
-    /// It began with a link, so the person may choose a password without an old one.
+    /// The session began with a link, so the user may choose a password without the old password.
     pub is_by_link: bool,
     pub created: UnixMs,
     pub used: UnixMs,
@@ -74,7 +74,7 @@ pub struct TokenState {
     /// SHA-256 of the secret part.
     pub hash: String,
     pub role: PersonRole,
-    /// Empty: all.
+    /// The instances that the token may access; empty: all.
     pub instances: Vec<String>,
     pub sees_data: bool,
     pub created_by: String,
@@ -93,7 +93,7 @@ pub struct Provider {
     pub new_people: Option<PersonRole>,
 }
 
-/// What is to be another of a person; `None`: it stays.
+/// A change of a user. `None` keeps the current value.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PersonChange {
     pub role: Option<PersonRole>,
@@ -102,22 +102,22 @@ pub struct PersonChange {
     pub sees_data: Option<bool>,
 }
 
-/// By what it is known who signs in.
+/// The evidence for a sign-in.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Proof {
-    /// The password was right that has this hash.
+    /// The user gave the password with this hash.
     Password(Hidden),
-    /// A link, by its hash. It is used up.
+    /// The hash of a sign-in link. The sign-in uses the link up.
     Link(String),
-    /// The provider says so. `role`: that of a person who is not known yet; `None`: nobody new is let in.
+    /// The provider vouches for the user. `role`: the role of an unknown user; `None`: unknown users are refused.
     OpenId { subject: String, role: Option<PersonRole> },
 }
 
 /// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command). Random values and hashes come with them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PeopleChange {
-    /// Adds a person, or changes one. With another password all sessions of the person end except `keeps`: that of the person who
-    /// asks for it, which must be open.
+    /// Adds or changes a user. A new password ends all sessions of the user except `keeps`: the session that
+    /// sends the request, which must be open.
     Set {
         name: String,
         change: PersonChange,
@@ -159,7 +159,7 @@ pub enum PeopleChange {
     },
 }
 
-/// Entries that are kept here; older ones are on the disks of the config servers.
+/// The entries that the state keeps; older entries are on the disks of the config servers.
 pub const AUDIT_COUNT_MAX: usize = 256;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

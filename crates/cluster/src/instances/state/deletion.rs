@@ -19,7 +19,7 @@ impl State {
                 shard.problem = Some("the instance is being deleted".into());
             }
         }
-        // They have no data: their agents end them as soon as no order names them.
+        // Proxies have no data: agents stop a proxy as soon as no order names it.
         self.proxies.retain(|_, proxy| proxy.instance != name);
         self.conversions.remove(name);
         self.replacing.remove(name);
@@ -49,7 +49,7 @@ impl State {
         Ok(Some(self.leave_event(at, EventKind::InstanceDeleted, None, message)))
     }
 
-    /// Hosts that still have nodes of it remove them.
+    /// Forgets a shard. Hosts that still have its nodes remove these nodes.
     pub(crate) fn remove_shard(&mut self, id: ShardId) {
         self.shards.remove(&id);
         self.seeds.remove(&id);

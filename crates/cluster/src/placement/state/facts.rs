@@ -6,7 +6,7 @@ use base::{Epoch, NodeId, ShardId, UnixMs};
 use crate::state::{Command, Mismatch, NotedSync, Rejected, State};
 
 impl State {
-    /// What was seen of a node, and leaves no event.
+    /// Applies a fact about a node that needs no event.
     pub(crate) fn note_fact(&mut self, command: &Command) -> Result<Option<u64>, Rejected> {
         match command {
             Command::SetAddress { node, address } => {
@@ -23,7 +23,7 @@ impl State {
         Ok(None)
     }
 
-    /// What was seen of a node's data, and leaves an event.
+    /// Applies a finding about a node's data, and records an event.
     pub(crate) fn note_trouble(
         &mut self,
         at: UnixMs,
@@ -59,7 +59,7 @@ impl State {
             return Err(Rejected::Conflict(format!("{node} is in the in-sync set of {id}")));
         }
         let lost = self.node_mut(node)?;
-        // The directory that it starts anew counts from nothing.
+        // The node's new directory counts discarded ops from 0.
         (lost.had_data, lost.discarded_ops) = (false, 0);
         let state = match damage {
             None => "gone".to_owned(),
@@ -84,7 +84,7 @@ impl State {
         }
         node.discarded_ops = total;
         let shard = node.shard;
-        // The move that this node's ops were lost by is the newest one away from it.
+        // The ops were lost by the newest change of master away from this node.
         let moved = self.events.iter_mut().rev().filter(|event| event.shard == Some(shard));
         let mut records = moved.filter_map(|event| event.record.as_mut());
         if let Some(record) = records.find(|r| r.from == Some(id) && r.to.is_some()) {
