@@ -88,7 +88,7 @@ pub struct Alarms {
     pub over: Vec<Alarm>,
     pub rules: Vec<AlarmRule>,
     pub silences: Vec<Silence>,
-    /// Rules that single instances have changed, as they are in effect there.
+    /// The rules that individual instances override, with the values that apply to each instance.
     #[serde(default)]
     pub instance_rules: Vec<AlarmRule>,
 }

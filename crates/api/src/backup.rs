@@ -565,7 +565,7 @@ pub struct Restored {
     pub warnings: Vec<String>,
 }
 
-/// The answer (202) to a request that begins an operation, and that of `GET /v1/jobs/{id}`: a short form of the operation.
+/// A short form of an operation. Returned by `GET /v1/jobs/{id}`, and with 202 by a request that begins an operation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct JobStatus {
     pub id: u64,

@@ -60,8 +60,8 @@ pub struct KeyInfo {
 
 /// `GET /v1/instances/{name}/value?db=0&key=...&cursor=&limit=100`. `limit` counts elements; strings come in parts of 64 KiB.
 ///
-/// With `find=BYTES` the page has only elements that contain these bytes; of a string it has the next match with its surroundings. Such
-/// a page may be empty and still have a cursor. `newest=true` reads a stream from its end.
+/// With `find=BYTES` the page has only elements that contain these bytes; for a string, the next match with its context.
+/// Such a page may be empty and still have a cursor. `newest=true` reads a stream from its end.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ValuePage {
     #[serde(flatten)]
@@ -78,7 +78,7 @@ pub struct ValuePage {
     /// The consumer groups of a stream. Only the first page has them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<StreamGroup>,
-    /// Elements that were read for this page, matching or not; bytes of a string.
+    /// How many elements were read for this page, matching or not. For a string, how many bytes.
     #[serde(default)]
     pub scanned: u64,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::instance::CreateInstance;
 
-/// Body of `POST /v1/imports`: creates an instance that follows a running server. `source` of its status tells how far it is.
+/// Body of `POST /v1/imports`: creates an instance that follows a running server. `source` in its status shows the progress.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ImportRequest {
@@ -14,21 +14,21 @@ pub struct ImportRequest {
     pub source: Source,
 }
 
-/// Body of `POST /v1/instances/{name}/cutover`: lets the instance take the place of the server that it follows. Answered when it takes writes; or
-/// with 409, 422 or 504 and the reason, when all stays as it was.
+/// Body of `POST /v1/instances/{name}/cutover`: the instance replaces the server that it follows. The response is sent when
+/// the instance accepts writes. A response of 409, 422 or 504 gives the reason, and means that nothing has changed.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CutoverRequest {
-    /// Nobody writes to the source any more: it is not told to refuse writes.
+    /// No client writes to the source any more, so the cutover does not tell the source to refuse writes.
     #[serde(default)]
     pub writers_stopped: bool,
-    /// The source is gone for good: the instance takes writes with what it has. Refused while the source answers.
+    /// The source is gone for good: the instance accepts writes with its current data. Refused while the source answers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub source_lost: bool,
     /// Cut over although the data is above `maxmemory`, or values differ.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
-    /// How long the last writes may take to arrive. The comparison of values before them does not count.
+    /// How long the last writes may take to arrive. The earlier comparison of values does not count toward this time.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
 }
@@ -38,8 +38,8 @@ pub struct CutoverRequest {
 pub struct CutoverOutcome {
     pub instance: String,
     pub endpoint: String,
-    /// How it was when the last write had arrived.
+    /// The state of the import when the last write had arrived.
     pub source: SourceState,
-    /// From the first write that the source refused until the instance took writes.
+    /// The time from the first write that the source refused until the instance accepted writes.
     pub unavailable_ms: u64,
 }

@@ -30,7 +30,7 @@ pub struct MetricsSample {
     pub values: BTreeMap<String, u64>,
 }
 
-/// `POST /v1/hosts/{host}/topkeys`: a node of the host has answered the question of this number.
+/// Body of `POST /v1/hosts/{host}/topkeys`: a node's reply to the request for top keys that has this number.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TopKeysAnswer {
     pub node: NodeId,

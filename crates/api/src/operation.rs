@@ -13,14 +13,14 @@ pub struct OperationStatus {
     pub id: u64,
     pub kind: OperationKind,
     pub instance: Option<String>,
-    /// Tells instances of the same name apart.
+    /// Distinguishes instances that have had the same name.
     pub instance_id: Option<ShardId>,
     /// The request in words, such as `drain host b`.
     pub description: String,
     /// The user or token that asked for the operation.
     pub by: String,
     pub state: OperationState,
-    /// The last step that a new leader would not repeat.
+    /// The last committed phase. A new leader resumes the operation from this phase.
     pub phase: String,
     /// 0..=100.
     pub percent: u8,
@@ -29,7 +29,7 @@ pub struct OperationStatus {
     pub begun_ms: UnixMs,
     pub ended_ms: Option<UnixMs>,
     pub can_cancel: bool,
-    /// In the state `done`: the answer that the route of this kind describes.
+    /// In the state `done`: the result. The route that begins this kind of operation describes its type.
     pub result: Option<Value>,
     /// In the states `failed` and `cancelled`.
     pub error: Option<ApiError>,
@@ -53,11 +53,11 @@ pub enum OperationKind {
     DeleteBackup,
     Erase,
     RemoveKeys,
-    /// Counts keys or finds their prefixes. Not listed.
+    /// Counts keys or finds their prefixes. Not shown in the list of operations.
     SearchKeys,
-    /// Reads a store and changes nothing. Not listed.
+    /// Reads a store and changes nothing. Not shown in the list of operations.
     Query,
-    /// A kind of a newer version.
+    /// A kind that only a newer version knows.
     #[serde(other)]
     Other,
 }
@@ -87,7 +87,7 @@ impl OperationKind {
 #[serde(rename_all = "kebab-case")]
 pub enum OperationState {
     Running,
-    /// A user has cancelled the operation, and its work is being taken back.
+    /// A user has cancelled the operation, and its work is being rolled back.
     Cancelling,
     Done,
     Failed,
@@ -100,7 +100,7 @@ impl std::fmt::Display for OperationState {
     }
 }
 
-/// The form of `/v1/jobs/{id}`.
+/// Converts an operation to the response of `/v1/jobs/{id}`.
 impl From<OperationStatus> for JobStatus {
     fn from(status: OperationStatus) -> JobStatus {
         let OperationStatus { id, percent, doing, state, result, error, .. } = status;

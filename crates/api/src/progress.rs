@@ -1,7 +1,7 @@
-//! How far a scaling or a drain is, judged by the status.
+//! The progress of a scaling or a drain, derived from the status.
 //!
-//! The leader ends operations by these rules. The command line applies them itself while a config server of 0.2.0 takes part,
-//! because no operation is recorded then.
+//! The leader uses these rules to end operations. While a config server runs 0.2.0, no operation is recorded,
+//! so the command line applies the rules itself.
 
 use base::{NodeId, Tick};
 
@@ -10,13 +10,13 @@ use crate::{
     ScalingStatus, StateWord, Status, size_text,
 };
 
-/// More nodes or moves are counted, not listed.
+/// Above these limits, nodes and moves are counted instead of listed.
 const NODES_LISTED_MAX: usize = 4;
 const MOVES_LISTED_MAX: usize = 8;
 /// A drained host removes data of deleted instances within this time, ms, if another host has the data too.
 const SPARE_GONE_MS: u64 = 10_000;
 
-/// One look at work that is under way.
+/// The result of one check of running work.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress<T> {
     /// The percentage that is done, and the current work or the reason for waiting.
@@ -24,7 +24,7 @@ pub enum Progress<T> {
     Done(T),
 }
 
-/// How far an instance is from a size. The error: the scaling has ended at another size.
+/// The progress of an instance toward a size. Fails if the scaling has ended at another size.
 pub fn scaling(
     size: &ScaleRequest,
     instance: &InstanceStatus,
@@ -49,7 +49,7 @@ pub fn scaling(
     Ok(Progress::Waiting(percent, format!("{name}: {}", missing.join("; "))))
 }
 
-/// Whether no slot moves any more although the instance does not have these shards with equal parts.
+/// Whether the scaling has ended without the requested number of shards, or with slots spread unevenly.
 fn has_ended_otherwise(size: &ScaleRequest, instance: &InstanceStatus) -> bool {
     let slots = || instance.shards.iter().map(|shard| shard.slots.len());
     let is_even = slots().max().zip(slots().min()).is_some_and(|(most, least)| most - least <= 1);
@@ -94,8 +94,8 @@ fn missing(size: &ScaleRequest, instance: &InstanceStatus) -> Vec<String> {
     missing
 }
 
-/// The progress of all moves, then a line for each move. Slots change their shard at the end of their move, so the percentage of
-/// copied keys is ahead of the slots.
+/// The progress of all moves, then a line for each move. Slots change their shard only at the end of a move, so the
+/// percentage of copied keys runs ahead of the number of moved slots.
 pub fn moves_text(scaling: &ScalingStatus) -> String {
     if let Some(why) = &scaling.given_up {
         return format!("the scaling is given up, and its copies are being removed: {why}");
@@ -148,14 +148,14 @@ fn syncing(node: &NodeStatus) -> String {
 /// Follows the drain of one host.
 #[derive(Debug, Default)]
 pub struct Drain {
-    /// The most processes that the host was seen with.
+    /// The largest number of processes seen on the host.
     processes_max: usize,
     /// Since when the host has only data of deleted instances.
     emptied: Option<Tick>,
 }
 
 impl Drain {
-    /// The error: the host is gone, or a user must decide about data that no other host has.
+    /// Fails if the host is gone, or if a user must decide about data that no other host has.
     pub fn judge(
         &mut self,
         name: &str,
@@ -209,7 +209,7 @@ fn left_on(host: &HostStatus, status: &Status) -> String {
     {
         let syncing = shard.nodes.iter().filter(|node| !node.in_sync && node.host != host.name);
         for node in syncing {
-            // Percents in tens, so that a line is worth reading.
+            // Rounds down to tens, so that the progress line does not change too often.
             let percent = node.phase_percent / 10 * 10;
             text.push_str(&format!(
                 "; {} on {} is {}, {percent} %",
@@ -235,7 +235,7 @@ mod tests {
 
     use super::*;
 
-    /// Shards with so many nodes each, and these slots; proxies in these states.
+    /// An instance whose shards have these numbers of nodes and these slots, and whose proxies are in these states.
     fn instance(shards: &[(usize, SlotSet)], proxies: &[&str]) -> InstanceStatus {
         let node = |id: usize| {
             json!({"id": format!("node-{id}"), "role": "replica", "pid": 1, "address": null,

@@ -93,7 +93,7 @@ pub struct ScalePlan {
     /// What `force` has overridden, and what could not be checked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The operation that follows the scaling. None is recorded while a config server of 0.2.0 takes part.
+    /// The operation that tracks the scaling. No operation is recorded while a config server runs 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
 }

@@ -37,17 +37,17 @@ pub struct Status {
     pub capabilities: CapabilityStatus,
 }
 
-/// The features that the cluster can use, and the processes that hold the other features back.
+/// The features that the cluster can use, and the processes that block the other features.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CapabilityStatus {
-    /// The capabilities that no process lacks.
+    /// The capabilities that all processes have.
     pub common: Capabilities,
-    /// The capabilities newer than 0.2.0 that changes have needed. A config server that lacks one of them cannot read the Raft log.
+    /// The capabilities newer than 0.2.0 that committed changes use. A config server without them cannot read the Raft log.
     pub used: Capabilities,
     pub missing: Vec<MissingCapabilities>,
 }
 
-/// A process that holds capabilities back.
+/// A process that lacks capabilities, so that the cluster cannot use them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MissingCapabilities {
     /// For example `config server 2`, `agent of host b` or `node-3 on host b`.
@@ -285,7 +285,7 @@ pub struct HostStatus {
     /// Only in the answer to draining or removing the host: which backups leave the cluster with it, and how to keep them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups_warning: Option<String>,
-    /// The operation that follows the drain, in the answer to the request for a drain. None is recorded while a config server of 0.2.0 takes part.
+    /// The operation that tracks the drain. Set in the response to a drain request, unless a config server runs 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/trust`: by whom the processes of the cluster know each other, and until when.
+//! `GET /v1/trust`: the cluster's certificate authorities and certificates, and when they expire.
 
 use base::UnixMs;
 use schemars::JsonSchema;
@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 use trust::Authority;
 use trust::CertificateStatus;
 
-/// Certificates with their ends, and how far the change of the authority is.
+/// The certificates with their expiry times, and the progress of a rotation of the authority.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TrustStatus {
     pub stage: TrustStage,
-    /// Oldest first; two in a rotation.
+    /// Oldest first. There are two authorities during a rotation.
     pub authorities: Vec<AuthorityStatus>,
-    /// What config servers, agents and nodes show, as they were last seen.
+    /// The certificates that config servers, agents and nodes last presented.
     pub certificates: Vec<CertificateStatus>,
-    /// In a rotation: who was not seen yet with what its stage asks for.
+    /// During a rotation: the processes that have not yet been seen to complete the current stage.
     pub waits_for: Vec<String>,
 }
 
@@ -24,33 +24,33 @@ pub struct AuthorityStatus {
     pub fingerprint: String,
     pub made_at: UnixMs,
     pub expires_at: UnixMs,
-    /// It signs what is signed now.
+    /// This authority signs new certificates.
     pub signs: bool,
 }
 
-/// The authorities of a cluster, with their keys: whoever can read this can be anybody.
+/// The authorities of a cluster, with their private keys. These keys allow impersonating any process.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Trust {
-    /// Oldest first: none until the first leader has founded it, two in a rotation.
+    /// Oldest first. Empty until the first leader has stored an authority; two during a rotation.
     pub authorities: Vec<Authority>,
     #[serde(default)]
     pub stage: TrustStage,
 }
 
-/// How far a rotation is.
+/// The stage of a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum TrustStage {
     #[default]
     Settled,
-    /// The new authority is made known; the old one signs.
+    /// The new authority is being distributed; the old authority still signs.
     Spreading,
-    /// The new one signs, and all certificates are renewed.
+    /// The new authority signs, and all certificates are being renewed.
     Renewing,
 }
 
 impl Trust {
-    /// Who signs now.
+    /// The authority that signs new certificates.
     pub fn signer(&self) -> Option<&Authority> {
         match self.stage {
             TrustStage::Spreading => self.authorities.first(),
@@ -58,7 +58,7 @@ impl Trust {
         }
     }
 
-    /// What the certificates of all authorities say, oldest first (PEM).
+    /// The certificates of all authorities as PEM, oldest first.
     pub fn certificates(&self) -> Vec<String> {
         self.authorities.iter().map(|authority| authority.certificate.clone()).collect()
     }

@@ -1,4 +1,4 @@
-//! Capabilities: the named features that a process understands. A feature is on when every process that it concerns has it.
+//! Capabilities: the named features that a process understands. A feature is enabled when all affected processes have it.
 //!
 //! Invariants
 //! - A released name never changes its meaning, and no later version drops the name.
@@ -34,7 +34,7 @@ macro_rules! capabilities {
 }
 
 capabilities! {
-    /// Everything that 0.2.0 added to 0.1.0. Version 0.2.0 reports no capabilities, so other fields of its reports stand for this one.
+    /// Everything that 0.2.0 added to 0.1.0. Version 0.2.0 reports no capabilities, so this one is inferred from other fields.
     Release02 = "release-0.2", [Agent, Node];
     /// The Raft command that commits the common capabilities.
     CommonSet = "common-set", [];

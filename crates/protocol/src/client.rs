@@ -61,7 +61,7 @@ impl Client {
         }))
     }
 
-    /// Calls `read` until the next reply is complete. An error reply is a reply.
+    /// Calls `read` until the next reply is complete. An error reply is returned as a reply, not as `Err`.
     pub fn receive(
         &mut self,
         mut read: impl FnMut(&mut [u8]) -> io::Result<usize>,

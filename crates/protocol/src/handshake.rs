@@ -116,14 +116,14 @@ fn hello_words(facts: &[&dyn Display], secret: &[u8]) -> Vec<Vec<u8>> {
     words.chain([secret.to_vec()]).collect()
 }
 
-/// Checks that the reply to a HELLO comes from the expected node. The error is the name in the reply.
+/// Checks that the reply to a HELLO comes from the expected node. On a mismatch, returns the name in the reply.
 pub fn check_node(reply: &Response, expected: NodeId) -> Result<(), String> {
     let found = reply.get("node").and_then(Response::as_bytes).unwrap_or_default();
     let found = String::from_utf8_lossy(found);
     if found == expected.to_string() { Ok(()) } else { Err(found.into_owned()) }
 }
 
-/// The refusal of a HELLO in which one fact is wrong.
+/// The error for a HELLO in which one field does not match.
 pub fn differs(fact: &str, own: &dyn Display, received: &dyn Display) -> ErrorReply {
     format!("IDENTITY {fact} is {own}, not {received}").into()
 }

@@ -8,8 +8,8 @@
 //!   < +FULL <opid> <history> <code> <reason ...>        your history is ours up to opid; a snapshot follows
 //! ```
 //!
-//! `FULL` is said by a replica that cannot go on from the common point, `PART` by one that has the first bytes of
-//! an image, and `NOT` by one that could not load the image at that position. `READS` says where clients read from the
+//! A replica sends `FULL` if it cannot continue from the common point, `PART` if it has the first bytes of
+//! an image, and `NOT` if it could not load the image at that position. `READS` says where clients read from the
 //! replica; a master that takes it has `reads` in its answer to HELLO.
 //!
 //! Invariant: identity is compared before anything else is looked at or changed.

@@ -270,12 +270,12 @@ impl Client {
     }
 }
 
-/// For a request that is answered when its work is done.
+/// Timeouts for a request that is answered only after `work_ms` of work.
 fn longer_by(work_ms: u64) -> Timeouts {
     Timeouts { answer: ANSWER_TIMEOUT + Duration::from_millis(work_ms), ..Timeouts::DEFAULT }
 }
 
-/// The check whether another machine has a virtual IP address takes some seconds.
+/// Checking whether another machine holds a virtual IP address takes some seconds.
 fn for_change(request: &ChangeInstance) -> Timeouts {
     let is_slow = request.bind.as_ref().is_some_and(|bind| bind.starts_with(VIP));
     Timeouts { turn_away: is_slow.then_some(ANSWER_TIMEOUT), ..AWAIT_LEADER }

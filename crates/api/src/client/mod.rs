@@ -75,12 +75,12 @@ pub enum ClientError {
 /// How long a request waits.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
-    /// For the response to begin.
+    /// The timeout until the response begins.
     answer: Duration,
-    /// For the response, while a retry at another server is possible. Doubles when no server has answered.
+    /// The response timeout while a retry at another server is possible. Doubles when no server has answered.
     /// `None`: the default for the route's [`Retry`].
     turn_away: Option<Duration>,
-    /// For a leader. `None`: the client's default.
+    /// How long to wait for a leader. `None`: the client's default.
     leader: Option<Duration>,
 }
 

@@ -1,4 +1,4 @@
-//! What the declaration of a route consists of, and the functions that build a declaration.
+//! The types that declare a route, and the functions that build a declaration.
 
 use std::marker::PhantomData;
 
@@ -81,7 +81,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Whether this is the route of that declaration.
+    /// Whether `call` declares this route.
     pub fn is<B, A>(&self, call: Call<B, A>) -> bool {
         self.path == call.route.path && self.method == call.route.method
     }

@@ -122,7 +122,7 @@ pub struct NodeState {
     /// Whether the disk of its log takes what it should.
     #[serde(default)]
     pub disk: DiskState,
-    /// Which credentials it uses for links inside of the cluster (`trust::Credentials::seal`).
+    /// The credentials that the node uses for links inside of the cluster (`trust::Credentials::seal`).
     #[serde(default)]
     pub credentials: Option<String>,
     /// Whose data the instance takes over, as the node was told last.
@@ -252,7 +252,7 @@ impl NodeState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Usage {
-    /// What the node takes without data.
+    /// The memory that the node uses without any data.
     pub base_bytes: u64,
     pub data_bytes: u64,
     pub keys: u64,
@@ -260,12 +260,12 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// What is compared with `maxmemory`.
+    /// The memory that is compared with `maxmemory`.
     pub fn used_bytes(&self) -> u64 {
         self.base_bytes.saturating_add(self.data_bytes)
     }
 
-    /// A node with `part` of `whole` of this data.
+    /// The usage of a node that holds the fraction `part / whole` of this data.
     pub fn part(self, part: u64, whole: u64) -> Usage {
         let share = |number: u64| {
             let share =
@@ -280,7 +280,7 @@ impl Usage {
         }
     }
 
-    /// A node with the data of both.
+    /// The usage of one node that holds the data of both nodes.
     pub fn plus(self, other: Usage) -> Usage {
         Usage {
             base_bytes: self.base_bytes.max(other.base_bytes),

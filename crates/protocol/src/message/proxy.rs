@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::Capabilities;
 
-/// What one proxy should be. One that is not named in the orders of its host is stopped, and its directory removed.
+/// The desired state of one proxy. A proxy that is missing from its host's orders is stopped, and its directory is removed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ProxyOrder {
     pub proxy: ProxyId,
     pub instance: String,
-    /// Where clients reach it. Proxies of one instance on one host share it.
+    /// The address for clients. All proxies of one instance on one host share this address.
     pub listen: SocketAddr,
     /// `redis.conf` parameters of the instance.
     #[serde(default)]
@@ -27,24 +27,24 @@ pub struct ProxyOrder {
     pub settings: u64,
 }
 
-/// What a proxy says of itself.
+/// The state that a proxy reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ProxyState {
-    /// Where it listens; `None`: it cannot.
+    /// The address at which the proxy listens. `None`: the proxy cannot listen.
     #[serde(default)]
     pub listens: Option<SocketAddr>,
     #[serde(default)]
     pub clients: u64,
-    /// Version of the routes that it goes by; 0: none.
+    /// The version of the routes that the proxy has applied; 0: none.
     #[serde(default)]
     pub routes: u64,
     /// Version of parameters and users; 0: none.
     #[serde(default)]
     pub settings: u64,
-    /// Version of the access rules; 0: none were ever set. `None`: it is of an older version, and knows none.
+    /// The version of the access rules; 0: none were ever set. `None`: the proxy is too old to support access rules.
     #[serde(default)]
     pub access: Option<u64>,
-    /// It takes no new clients and ends with the last one.
+    /// The proxy accepts no new clients, and exits when its last client has left.
     #[serde(default)]
     pub draining: bool,
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! Parameters and users on their way to a node, and the changes that its clients request.
+//! The parameters and users that are sent to a node, and the changes that the node's clients request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub struct NodeSettings {
     pub endpoint: Option<SocketAddr>,
 }
 
-/// A change of settings that a client has requested from a node, which reports it in `POLLUX STATE`. The agent forwards the request to
+/// A change of settings that a client has requested. The node reports the request in `POLLUX STATE`. The agent forwards it to
 /// the config servers, and answers with `POLLUX SETTLED <number> [error]`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ChangeRequest {

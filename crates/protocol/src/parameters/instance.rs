@@ -29,7 +29,7 @@ pub fn check_value(name: &str, value: &str, current: Option<&str>) -> Result<Str
     if row.change == Change::Fixed && kept != row.default {
         return Err("not available in this edition".to_owned());
     }
-    // Units stay as the user wrote them, if Redis knows them. Of classes that are not named the limits stay as they are.
+    // Keep the user's units if Redis knows them. Output buffer limits of classes that the value omits stay unchanged.
     Ok(if name == "client-output-buffer-limit" { kept } else { value })
 }
 
@@ -40,7 +40,7 @@ pub fn check_change(name: &str) -> Result<(), String> {
     }
     let row = find(name.as_bytes()).ok_or("there is no such parameter")?;
     match row.change {
-        // What is in the file is taken over when it is unset.
+        // Unsetting `aclfile` is allowed: the instance then takes over the users in the file.
         _ if name == "aclfile" => Ok(()),
         Change::AtStart => Err("it can be set only when an instance is created".to_owned()),
         Change::Always | Change::Protected | Change::Fixed | Change::Pinned => Ok(()),
