@@ -1,4 +1,4 @@
-//! Describes and decides: the topology, what is desired and what was observed, and who may be master.
+//! The model of the cluster and its decisions: topology, desired state, observed state, and the choice of masters.
 //!
 //! Everything in here is pure: no clock, no randomness, no socket. Time comes in as a value, so the same input gives the same
 //! plan, and a test owns the clock.

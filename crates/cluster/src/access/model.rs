@@ -134,7 +134,7 @@ impl InstanceAccess {
 }
 
 impl RulesChange {
-    /// Whether the user asks for an empty list, as opposed to removing the last entry.
+    /// Whether the user explicitly asks for an empty list, rather than just removing the last entry.
     pub(super) fn is_meant_to_open(&self) -> bool {
         self.networks.replaced.as_deref().is_some_and(<[Network]>::is_empty)
             || self.groups.as_ref().is_some_and(BTreeSet::is_empty)

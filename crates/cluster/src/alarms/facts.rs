@@ -39,7 +39,7 @@ impl Facts<'_> {
     }
 }
 
-/// How long ago something happened, ms. A time far ahead, from before the clock was put back, counts as old.
+/// The age of an event, ms. A time far in the future was recorded before the clock was set back, and counts as old.
 pub(super) fn age_ms(then: UnixMs, now: UnixMs) -> u64 {
     now.0.abs_diff(then.0)
 }

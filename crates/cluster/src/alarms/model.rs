@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::users::model::Hidden;
 
-/// Alarms that can be raised at the same time. The worst come first.
+/// The most alarms that can be raised at the same time. The most severe alarms have priority.
 pub const RAISED_COUNT_MAX: usize = 256;
 
-/// Alarms that are over and still known.
+/// The most ended alarms that are kept.
 pub const OVER_COUNT_MAX: usize = 256;
 
 /// The most webhooks and email addresses, counted together.
 pub const RECIPIENTS_COUNT_MAX: usize = 32;
 
-/// Silences at the same time.
+/// The most silences that can exist at the same time.
 pub const SILENCES_COUNT_MAX: usize = 128;
 
 /// Longest message of an alarm, bytes.
@@ -38,7 +38,7 @@ pub struct AlarmState {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ehlo_name: String,
     pub silences: BTreeMap<u64, Silence>,
-    /// Numbers of recipients and silences handed out so far.
+    /// How many ids were assigned to recipients and silences so far.
     pub made: u64,
     /// By number.
     pub raised: BTreeMap<u64, RaisedAlarm>,
@@ -71,10 +71,10 @@ pub struct Recipient {
     pub shown: String,
     /// Alarms below this severity are not sent.
     pub severity: Severity,
-    /// Alarms that were sent as raised, and not yet as over.
+    /// The alarms whose start was sent to this recipient, and whose end was not sent yet.
     #[serde(default)]
     pub told: BTreeSet<u64>,
-    /// Ended alarms up to this number are no news: the recipient was told of them, or was added later.
+    /// Ended alarms up to this number need no message: the recipient has received them, or was added later.
     #[serde(default)]
     pub heard: u64,
     /// Why the newest message did not arrive.
@@ -120,7 +120,7 @@ pub enum MailSecurity {
     Plain,
 }
 
-/// An alarm that is raised, or was. Its rule has the explanation and the advice.
+/// A raised or ended alarm. Its rule holds the explanation and the advice.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RaisedAlarm {
     pub number: u64,
@@ -137,7 +137,7 @@ pub struct NewAlarm {
     pub severity: Severity,
     pub instance: Option<String>,
     pub subject: String,
-    /// Tells several alarms of one subject apart, for example by the number of an event.
+    /// Distinguishes several alarms about one subject, for example by the number of an event.
     pub occasion: u64,
     /// The alarm reports a past event, so no message is sent when the alarm ends.
     pub is_moment: bool,
@@ -177,7 +177,7 @@ pub enum AlarmChange {
     Unsilence {
         id: u64,
     },
-    /// What the leader has seen since its last look.
+    /// The changes that the leader has found since its last evaluation.
     Note {
         raised: Vec<NewAlarm>,
         over: Vec<u64>,
@@ -239,7 +239,7 @@ pub enum ContactChange {
     SetMail { mail: Mail, ehlo_name: String },
 }
 
-/// A change of the alarm rules or contacts of single instances. Raft names these by their number: new ones come last.
+/// A change of the alarm rules or contacts of single instances. Raft identifies a variant by its position: add new ones last.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum InstanceAlarmChange {
     /// With an empty `change`, the instance follows the cluster's rule again.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::alarms::model::{AlarmState, InstanceAlarmChange, RuleChange};
 use crate::state::Rejected;
 
-/// Rules that may differ from the cluster's, counted over all instances.
+/// The most rules that instances may override, counted over all instances.
 const INSTANCE_RULES_COUNT_MAX: usize = 4096;
 
 impl AlarmState {

@@ -1,4 +1,4 @@
-//! The values of a rule in effect: its preset, then the cluster's changes, then the changes of one instance.
+//! The effective values of a rule: its preset, then the cluster's changes, then the changes of one instance.
 
 use api::{AlarmRule, ChangeAlarm, Severity};
 
@@ -21,12 +21,12 @@ pub struct Setting {
     pub seconds: u64,
 }
 
-/// The rule as it is in effect for the cluster.
+/// The effective rule for the cluster.
 pub fn setting(state: &AlarmState, rule: &'static Rule) -> Setting {
     Setting::preset(rule).with(state.rule_change(rule.name, ""))
 }
 
-/// The rule as it is in effect for one instance; with an empty name, for the cluster.
+/// The effective rule for one instance. An empty name stands for the cluster.
 pub fn instance_setting(state: &AlarmState, rule: &'static Rule, instance: &str) -> Setting {
     setting(state, rule).with(state.rule_change(rule.name, instance))
 }

@@ -201,7 +201,7 @@ impl Watch {
     }
 }
 
-/// The signs of all rules that are on. An instance that has changed a rule is checked with its own setting.
+/// Evaluates all enabled rules. An instance that overrides a rule is checked with its own setting.
 fn signs(facts: &Facts<'_>) -> Vec<(Setting, Sign)> {
     let state = &facts.desired.alarms;
     let mut signs = Vec::new();

@@ -17,9 +17,9 @@ pub struct Backups {
     pub since: UnixMs,
     /// Former names of the instance. A restore to an earlier time looks under these names.
     pub former: Vec<FormerName>,
-    /// The folder of the instance in a store, if the shard that it is named after is gone.
+    /// The instance's folder in a store. Set only if the shard that the folder is named after is gone.
     pub timeline: Option<ShardId>,
-    /// The ID of the instance, if it is not its timeline: a restore in place keeps the ID, and begins a new timeline.
+    /// The ID of the instance, if it differs from the timeline. A restore in place keeps the ID, and begins a new timeline.
     pub id: Option<ShardId>,
     /// Timelines that restores in place have replaced, the oldest first.
     pub earlier: Vec<ShardId>,
@@ -27,11 +27,11 @@ pub struct Backups {
     pub keys_restored: Option<KeysRestored>,
     /// The backup that is being made.
     pub ordered: Option<OrderedBackup>,
-    /// The latest time of the schedule for which a backup was ordered.
+    /// The latest scheduled time for which a backup was ordered.
     pub last_due: UnixMs,
     /// An event has reported that the newest verified backup is too old.
     pub is_late: bool,
-    /// By shard: the last op before the newest mass removal of keys that an event has reported.
+    /// By shard: the last op before the newest reported mass removal of keys.
     pub removals: BTreeMap<ShardId, Position>,
 }
 
@@ -71,19 +71,19 @@ pub enum BackupChange {
         is_made: bool,
         what: String,
     },
-    /// The newest verified backup is too old (`why`), or is not any more.
+    /// Records that the newest verified backup is too old (`why`), or is no longer too old.
     NoteLate {
         instance: String,
         why: Option<String>,
     },
-    /// One command removed many keys, of these shards.
+    /// One command removed many keys from these shards.
     NoteRemovals {
         instance: String,
         removals: BTreeMap<ShardId, Removal>,
     },
-    /// A new instance that begins with data of a store.
+    /// Creates an instance with data from a store.
     Restore(Box<Restoration>),
-    /// The instance takes the name and endpoint of the instance that it replaces, which goes to the recycle bin.
+    /// The instance takes over the name and endpoint of another instance. The replaced instance goes to the recycle bin.
     Exchange {
         name: String,
     },

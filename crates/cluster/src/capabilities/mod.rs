@@ -4,12 +4,12 @@
 //!   config servers, agents, nodes, proxies --report--> common set --SetCapabilities--> State --orders--> hosts
 //! ```
 //!
-//! A Raft command needs only the config servers (commands.rs), so `control` asks them directly and a silent host blocks no command.
-//! The committed set is for features that concern the hosts too, and it outlives a leader.
+//! A Raft command concerns only the config servers (commands.rs). `control` asks them directly, so a silent host blocks nothing.
+//! The committed set is for features that also concern the hosts. The set survives a change of leader.
 //!
 //! Invariants
 //! - A process that has not reported neither adds a capability to the committed set nor removes one.
-//! - `SetCapabilities` is never the first entry of the log that 0.2.0 cannot read: an upgrade alone does not prevent a roll-back.
+//! - `SetCapabilities` is never the first log entry that 0.2.0 cannot read, so an upgrade alone does not prevent a rollback.
 
 mod commands;
 pub mod model;

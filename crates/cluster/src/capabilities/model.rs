@@ -8,6 +8,6 @@ use serde::{Deserialize, Serialize};
 pub struct CapabilityState {
     /// The capabilities that all processes had when the leader last committed the set.
     pub common: Capabilities,
-    /// The capabilities newer than 0.2.0 that applied commands have needed. A config server without them cannot read the log.
+    /// The capabilities newer than 0.2.0 that applied commands use. A config server without them cannot read the log.
     pub used: Capabilities,
 }

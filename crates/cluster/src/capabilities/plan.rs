@@ -1,4 +1,4 @@
-//! Finds the common capabilities, and the processes that hold the others back.
+//! Finds the capabilities that all processes have, and the processes that lack the other capabilities.
 
 use std::fmt::Arguments;
 
@@ -9,7 +9,7 @@ use crate::state::{Command, State};
 
 /// The command that commits the common set, if the set has changed.
 pub(crate) fn step(desired: &State, observed: &Observed) -> Option<Command> {
-    // While 0.2.0 can read the whole log, this command must not be the entry that prevents a roll-back.
+    // While 0.2.0 can still read the whole log, this command is not committed: it would prevent a rollback.
     if desired.capabilities.used.is_empty() || observed.server_capabilities.is_empty() {
         return None;
     }

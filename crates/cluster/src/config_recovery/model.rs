@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The revisions that a restored state skips. Agents refuse orders that are older than their current orders.
 pub const REVISIONS_MAX: u64 = 1 << 36;
 
-/// The processes that serve the endpoint of an instance, as its hosts remember.
+/// The processes that serve the endpoint of an instance, according to the reports of its hosts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EndpointOwner {
     /// The master of the instance's only shard.

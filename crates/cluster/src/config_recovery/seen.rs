@@ -11,7 +11,7 @@ use crate::state::State;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Recall {
-    /// Hosts that have orders of this state, and have reported their slot maps.
+    /// The hosts that have received orders from this state, and have reported their slot maps.
     pub(super) heard: BTreeSet<String>,
     /// The newest map of each instance.
     maps: BTreeMap<String, Routes>,

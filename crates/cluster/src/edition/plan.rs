@@ -1,4 +1,4 @@
-//! An instance gets another edition when the other side of its endpoint is ready. Pure. The steps: `state.rs`.
+//! Changes the edition of an instance once the next owner of its endpoint is ready. Pure. `state.rs` has the steps.
 //!
 //! Proxies are started before the master gives the port of the endpoint up, and take it at once. The other way round they let
 //! their clients go first, which find the master when they connect again.

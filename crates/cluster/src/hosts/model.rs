@@ -30,27 +30,27 @@ pub struct Machine {
 /// How a reporting machine relates to the host that it names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Speaker {
-    /// The host's known machine, or an agent without an identity where none is needed.
+    /// The host's known machine. Also an agent without an identity, if the host requires no identity.
     Known,
     /// The identity must be recorded: the host has none yet, or its agent has lost the old one.
     New,
-    /// The name was given to another machine since.
+    /// The host's name has since been given to another machine.
     Former,
 }
 
 /// The most invitations that are open at one time.
 pub const INVITES_COUNT_MAX: usize = 64;
 
-/// A token that was given out.
+/// A join token that was issued.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Invite {
     /// SHA-256 of the secret part, 64 lower-case digits. The secret itself is kept nowhere.
     pub hash: String,
-    /// By the wall clock of the leading config server.
+    /// The expiry time, on the wall clock of the leading config server.
     pub expires: UnixMs,
 }
 
-/// How far an invitation is used up. An invitation of an older version has no such record, and admits any number of hosts.
+/// The uses of an invitation. An invitation from an older version has no such record, and admits any number of hosts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct InviteUse {
     pub hosts_max: u32,

@@ -104,7 +104,7 @@ pub(crate) fn is_host_alive(desired: &State, observed: &Observed, host: &str, no
         || of_host(desired, observed, host, now).iter().any(|at| has_answered(observed, at, now))
 }
 
-/// What a person is told of a silent host. Giving it up would lose data while its processes run.
+/// The message for users about a silent host. Giving the host up while its processes run would lose data.
 pub(crate) fn silence(desired: &State, observed: &Observed, name: &str, now: Tick) -> String {
     let seconds = observed.host_silent_ms(name, now) / 1000;
     let remedy = match is_host_alive(desired, observed, name, now) {

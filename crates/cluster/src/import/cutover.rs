@@ -1,5 +1,5 @@
-//! An instance takes the place of the server whose data it took over: when that is safe, what is remembered for a source that is
-//! lost, and how a cutover ends whose operation was lost with its leader.
+//! Cutover: an instance replaces the server whose data it has imported. Decides when that is safe, which facts are kept in case
+//! the source is lost, and how a cutover ends if its operation was lost with the leader.
 //!
 //! ```text
 //!   operation:  SetEnding(Fence) --> is_complete --> EndSource        anything else: SetEnding(No)

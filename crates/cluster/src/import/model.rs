@@ -9,7 +9,7 @@ pub struct SourceCopy {
     /// The revision of the newest order that begins or cancels the cutover. Older reports do not refer to that order.
     #[serde(default)]
     pub ordered: u64,
-    /// The instance had all of the data once, and has not removed any since to load a newer image.
+    /// The instance has received all data, and has not dropped any since to load a newer image.
     #[serde(default)]
     pub is_whole: bool,
     /// When the source last answered; `None`: the source still answers.

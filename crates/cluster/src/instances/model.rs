@@ -46,7 +46,7 @@ pub struct Limits {
 pub enum SpecChange {
     /// Adds or replaces a specification.
     Set { spec: Spec },
-    /// Removes a specification. `is_builtin`: the removal is recorded, or the built-in specification would return.
+    /// Removes a specification. With `is_builtin` the removal is recorded; otherwise a built-in specification would reappear.
     Remove { name: String, is_builtin: bool },
     /// Applies the limits of a specification to the instance; `None`: no limits.
     Limit { instance: String, spec: Option<Spec>, by: String },

@@ -28,8 +28,8 @@ pub(super) fn tend_emptied(
     }
 }
 
-/// Called only while the master answers. When the master is gone, all links are down, and that must not
-/// cost the replicas their right to take over.
+/// Called only while the master answers. When the master is gone, all replication links are down, and the
+/// replicas must still keep their right to take over.
 pub(super) fn tend_in_sync(
     desired: &State,
     observed: &Observed,
@@ -67,7 +67,7 @@ pub(super) fn tend_in_sync(
             {
                 let seen = observed.nodes.get(&node);
                 let since = seen.and_then(|seen| seen.behind_since);
-                // Count only the time in which the master answered: when its host is lost, links break as the master falls silent.
+                // Count only the time in which the master answered: if its host is lost, its links break at that same moment.
                 let since = since.unwrap_or(observed.leading_since);
                 let master = shard.master().and_then(|node| observed.nodes.get(&node));
                 let behind_ms = master

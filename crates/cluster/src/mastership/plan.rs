@@ -54,7 +54,7 @@ pub(crate) fn look_after(
     }
 }
 
-/// The master is certainly gone: names its successor, or reports once why there is none.
+/// Handles a master that is certainly gone: names its successor, or reports once why there is no successor.
 fn replace(
     desired: &State,
     observed: &Observed,
@@ -97,8 +97,8 @@ fn replace(
     }
 }
 
-/// Whether a master that may be alive can keep its mastership by the promises of its replicas, without a lease from this leader.
-/// While it can, the shard is not vacant, and not even a user may promote a node that has not promised.
+/// Whether a possibly live master can stay master through the promises of its replicas, without a lease from this leader.
+/// In that case the shard is not vacant, and not even a user may promote a node that has made no promise.
 fn may_be_kept(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let Some((master, process)) = shard.mastership.holder() else { return false };
     let seen = |id: &NodeId| observed.nodes.get(id);
@@ -113,8 +113,8 @@ fn may_be_kept(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -
     others.peek().is_none() || !others.all(|id| seen(id).is_some_and(is_long_dead))
 }
 
-/// Whether a member of the in-sync set is only being started again, as after a restart of the cluster or when a deleted instance
-/// comes back. That is no failure, unless the start takes too long.
+/// Whether a member of the in-sync set is merely restarting, for example after a restart of the cluster or an undelete.
+/// A restart does not count as a failure, unless it takes too long.
 fn may_return(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {
     let since = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since);
     let is_early = now.ms_since(since.unwrap_or(now)) < desired.timing.gather_ms;
@@ -161,7 +161,7 @@ fn why_suspect(
     )
 }
 
-/// How many masters in a row were replaced for silence before they served, if the current master does not serve yet; 4 at most.
+/// How many masters in a row were replaced as silent before they served (at most 4). 0 once the current master serves.
 /// Each failed start doubles the time that a new master gets. Otherwise masters on slow disks would replace each other for ever.
 fn failed_starts(desired: &State, observed: &Observed, shard: &Shard) -> usize {
     if observed.shards.get(&shard.id).is_none_or(|seen| seen.moving.is_none()) {
@@ -196,7 +196,7 @@ fn suspect(
     }
 }
 
-/// The master is in good standing: updates the in-sync set, and advances the switchover.
+/// Handles a healthy master: updates the in-sync set, and advances the switchover.
 fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &mut Vec<Command>) {
     if observed.live_master(desired, shard, now).is_some() {
         tend_emptied(desired, observed, shard, plan);

@@ -42,7 +42,7 @@ impl State {
             && !record.cause.is_switchover()
             && let Some((former, _)) = shard.mastership.holder()
         {
-            // Otherwise the new master would wait for the former master, which joins again when it has caught up.
+            // Otherwise the new master would wait for the former master. That node rejoins the set when it has caught up.
             shard.in_sync.remove(&former);
         }
         shard.epoch = shard.next_epoch();
@@ -53,7 +53,7 @@ impl State {
         shard.switchover = None;
         shard.problem = None;
         if record.cause == Cause::Forced {
-            // The other nodes may be ahead of this node, in a history that a user has given up.
+            // The other nodes may have newer ops than this node, but a user has chosen to discard those ops.
             shard.in_sync.clear();
         }
         shard.in_sync.insert(node);

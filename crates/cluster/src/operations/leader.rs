@@ -1,4 +1,4 @@
-//! The part of operations that only the leader knows: their progress, the tasks of workers, and operations outside of Raft.
+//! The state of operations that only the leader has: progress, tasks of workers, and operations that are not in Raft.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::model::Operations;
 
 #[derive(Clone, Debug, Default)]
 pub struct LeaderWork {
-    /// Operations that end with this leader: those that can simply be asked for again, and all operations while a config server
-    /// lacks the capability.
+    /// Operations that end with this leader: those that a user can simply request again. While a config server lacks the
+    /// capability `Operations`, all operations are kept here.
     pub operations: Operations,
-    /// By running operation: the percentage and the current work. A new leader finds both out again.
+    /// The percentage and the current work of each running operation. A new leader computes both again.
     pub progress: BTreeMap<u64, (u8, String)>,
     tasks: BTreeMap<u64, Task>,
     newest_id: u64,
@@ -27,7 +27,7 @@ struct Task {
 }
 
 impl LeaderWork {
-    /// IDs are times, so that they differ from those of former leaders: a worker does the task of an ID only once.
+    /// IDs are timestamps, so that they differ from the IDs of former leaders: a worker runs each ID only once.
     pub fn next_id(&mut self, time: UnixMs) -> u64 {
         self.newest_id = time.0.max(self.newest_id + 1);
         self.newest_id
@@ -46,7 +46,7 @@ impl LeaderWork {
         tasks.map(|task| task.job.clone()).collect()
     }
 
-    /// Takes in the report of a host's worker.
+    /// Processes the report of a host's worker.
     pub fn receive(&mut self, host: &str, jobs: &[JobState]) {
         for job in jobs {
             if let Some(task) = self.tasks.get_mut(&job.id).filter(|task| task.host == host) {

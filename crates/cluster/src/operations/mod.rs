@@ -3,12 +3,12 @@
 //! ```text
 //!   Begin --> phase --Advance--> phase --Advance--> Ended: done, failed or cancelled
 //!               ^        '-- with the commands of that step, all or nothing
-//!   Cancel -----'  only sets a mark; the leader takes the work back and ends the operation
+//!   Cancel -----'  only sets a mark; the leader rolls the work back and ends the operation
 //! ```
 //!
 //! Invariants
-//! - A phase holds all that a new leader needs to go on.
-//! - `Advance` names the version that it follows, so a step is committed once, whichever leader proposes it.
+//! - A phase holds everything that a new leader needs to continue.
+//! - `Advance` names the expected version, so each step is committed only once, whichever leader proposes it.
 
 pub mod leader;
 pub mod model;

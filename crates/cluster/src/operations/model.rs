@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
 
-/// Ended operations that a table keeps.
+/// The most ended operations that a table keeps.
 const ENDED_COUNT_MAX: usize = 200;
-/// Operations that may run at the same time.
+/// The most operations that may run at the same time.
 const RUNNING_COUNT_MAX: usize = 1024;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct Operation {
     pub id: u64,
     pub kind: OperationKind,
     pub instance: Option<String>,
-    /// The ID that the instance had when the operation began. An instance of the same name with another ID is not meant.
+    /// The ID of the instance when the operation began. The operation ignores a later instance with the same name.
     pub instance_id: Option<ShardId>,
     pub description: String,
     pub by: String,
@@ -29,7 +29,7 @@ pub struct Operation {
     pub phase: Phase,
     /// Grows with each change of the phase.
     pub version: u32,
-    /// A shard that the commands of the last step have named. It identifies a new instance, also after a change of its name.
+    /// A shard that the last step's commands named. It identifies a new instance even after that instance is renamed.
     pub shard: Option<ShardId>,
     pub cancelled_by: Option<String>,
 }
@@ -62,13 +62,13 @@ impl Operation {
         !matches!(self.phase, Phase::Ended { .. })
     }
 
-    /// The user whose cancellation the current phase must obey.
+    /// The user who cancelled the operation, if the current phase can be cancelled.
     pub fn stopped_by(&self) -> Option<&str> {
         self.cancelled_by.as_deref().filter(|_| self.phase.can_cancel())
     }
 }
 
-/// Where an operation stands. Phases are stored as JSON: add new ones freely, with a capability, and rename none.
+/// The phase of an operation. Phases are stored as JSON: never rename a phase, and give each new phase a capability.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Phase {
     /// Workers search the store for the data.
@@ -85,7 +85,7 @@ pub enum Phase {
         restore: Box<Restore>,
         error: Option<ApiError>,
     },
-    /// The nodes of the instance with this number in the recycle bin are still stopping.
+    /// The nodes of the former instance are still stopping. That instance has this number in the recycle bin.
     StopFormer {
         number: u64,
         result: Restored,
@@ -100,7 +100,7 @@ pub enum Phase {
     },
     /// The replacement of the lost shard loads the data.
     LoadShard(ShardRestored),
-    /// Another backup of the instance is being made.
+    /// The backup waits for another backup of the instance to finish.
     QueueBackup,
     MakeBackup {
         id: String,
@@ -110,12 +110,12 @@ pub enum Phase {
     CheckCutover(CutoverRequest),
     /// The source refuses writes, and its last writes are on their way.
     FenceSource(CutoverRequest),
-    /// The master is about to take writes. `fenced`: since when neither side takes any.
+    /// The master is about to accept writes. `fenced`: the start of the period in which neither side accepts writes.
     OpenInstance {
         source: Box<SourceState>,
         fenced: UnixMs,
     },
-    /// `before`: the replicas and proxies that a cancellation goes back to.
+    /// `before`: the numbers of replicas and proxies that a cancellation restores.
     Scale {
         wanted: ScaleRequest,
         before: ScaleRequest,
@@ -128,7 +128,7 @@ pub enum Phase {
     Drain {
         host: String,
     },
-    /// Work that only the memory of one leader holds.
+    /// Work that exists only in the memory of one leader.
     Work,
     Ended {
         at: UnixMs,
@@ -159,7 +159,7 @@ impl Phase {
         }
     }
 
-    /// False where going back would lose the only copy of data, or writes of clients.
+    /// False if a rollback would lose the only copy of data, or writes of clients.
     pub fn can_cancel(&self) -> bool {
         !matches!(
             self,
@@ -179,11 +179,11 @@ pub struct Restore {
     /// The cluster that wrote the data.
     pub cluster: ClusterId,
     pub plan: RecoveryPlan,
-    /// By shard of the plan: the hosts that have its data.
+    /// For each shard of the plan, the hosts that have its data.
     pub hosts: BTreeMap<ShardId, BTreeSet<String>>,
-    /// Deadlines of keys are later by this much.
+    /// Added to the expiry time of each key.
     pub shift_ms: u64,
-    /// The allow-list of a new instance. `None`: that of the origin, as the cluster knows it.
+    /// The allow-list of a new instance. `None`: the allow-list that the cluster has for the original instance.
     pub access: Option<InstanceAccess>,
     /// For a restore in place: the number of shards to go back to afterwards.
     pub shards_before: Option<u16>,
@@ -242,7 +242,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Replaces the phase of this version. `shard`: see [`Operation::shard`].
+    /// Replaces the phase, if the operation still has this version. `shard`: see [`Operation::shard`].
     pub fn advance(
         &mut self,
         (id, version): (u64, u32),
@@ -273,7 +273,7 @@ impl Operations {
         self.0.retain(|_, operation| !operation.is_running());
     }
 
-    /// By the time of their end, so that the result of a long operation stays as long as any other.
+    /// Drops the operations that ended first, so that the result of a long operation is kept as long as any other result.
     fn forget_oldest(&mut self) {
         let ended = self.all().filter_map(|operation| match operation.phase {
             Phase::Ended { at, .. } => Some((at, operation.id)),
@@ -286,7 +286,7 @@ impl Operations {
     }
 }
 
-/// Raft names these by their number: later versions add theirs to `Command`.
+/// Raft identifies a variant by its position. Add new commands to `Command`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum OperationCommand {
     /// The operation gets the new revision of the state as its ID.

@@ -6,7 +6,7 @@ use super::model::{Operation, OperationCommand};
 use crate::state::{Rejected, State};
 
 impl State {
-    /// `event`: the last event that the commands of this step have left.
+    /// `event`: the last event that the commands of this step have recorded.
     pub(crate) fn operate(
         &mut self,
         at: UnixMs,

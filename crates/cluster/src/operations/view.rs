@@ -5,7 +5,7 @@ use api::{ApiError, ErrorCode, Examples, OperationState, OperationStatus};
 use super::leader::LeaderWork;
 use super::model::{Operation, Operations, Outcome, Phase};
 
-/// An operation of the Raft state, or of this leader.
+/// Finds an operation in the Raft state, or in the memory of this leader.
 pub fn find<'a>(
     committed: &'a Operations,
     leader: &'a LeaderWork,
@@ -27,7 +27,7 @@ pub fn list<'a>(committed: &'a Operations, leader: &'a LeaderWork) -> Vec<&'a Op
     all
 }
 
-/// The status of an operation. Without `sees_data` no key is named; `None`: the whole operation is about keys then.
+/// The status of an operation. Without `sees_data`, key names are hidden, and an operation about keys returns `None`.
 pub fn status(
     operation: &Operation,
     leader: &LeaderWork,

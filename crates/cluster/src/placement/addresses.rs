@@ -22,14 +22,14 @@ pub(crate) fn port(value: &str) -> Option<u16> {
     value.parse().ok().filter(|port| *port != 0)
 }
 
-/// Whether clients are to use TLS only: `port 0` together with a `tls-port`. Only proxies can do that. A master without proxies also
+/// Whether clients must use TLS: `port 0` together with a `tls-port`. Only proxies enforce this. A master without proxies also
 /// serves its endpoint without TLS, because `pollux health`, drills and clients of the Sentinel ports need that.
 pub fn is_tls_only(params: &BTreeMap<String, String>) -> bool {
     params.get("port").is_some_and(|port| port == "0") && tls_port(params).is_some()
 }
 
-/// Why the instance `name` cannot have this endpoint and TLS port: another instance would use the same port on a host, and one of the
-/// two with TLS. Checked before a command is proposed, and when it is applied as [`Command::KeepApart`](crate::state::Command).
+/// Why the instance `name` cannot have this endpoint and TLS port: two instances would share a port on a host, and one would use
+/// TLS there. Checked before a command is proposed, and when it is applied as [`Command::KeepApart`](crate::state::Command).
 pub fn tls_clash(
     desired: &State,
     name: &str,
@@ -45,7 +45,7 @@ pub fn tls_clash(
     })
 }
 
-/// The address on this host that two instances would share, if at least one uses TLS there. Each pair is an endpoint and its `tls-port`.
+/// The address that two instances would share on this host, if either uses TLS there. A pair is an endpoint and its `tls-port`.
 fn shared_on(
     host: &Host,
     (own, own_tls): (&str, Option<u16>),

@@ -174,7 +174,7 @@ pub(crate) fn concern(spots: &[Spot<'_>]) -> Option<String> {
         .map(|spot| format!("nodes share zone {}: there is no host in another", spot.zone))
 }
 
-/// Where the masters of the instance are.
+/// The region of the instance's masters.
 pub(crate) fn region<'a>(desired: &'a State, instance: &Instance) -> &'a str {
     let shard = instance.shards.first().and_then(|id| desired.shards.get(id));
     let node = shard.and_then(|shard| shard.master().or(shard.nodes.first().copied()));

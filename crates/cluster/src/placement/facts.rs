@@ -53,7 +53,7 @@ fn note_full_sync(node: &Node, seen: &SeenNode, state: &NodeState, plan: &mut Ve
 /// Records the result of a node's comparison with its master. The node forgets the result at a restart.
 fn note_scrub(shard: &Shard, node: &Node, state: &NodeState, plan: &mut Vec<Command>) {
     let (scrub, order) = (&state.scrub, state.scrub.order);
-    // A report from before the promotion names an order that the node has only read.
+    // Only a master's report counts: before its promotion, the node has only read the order from the log.
     let is_master = shard.master() == Some(node.id) && state.role == NodeRole::Master;
     if shard.is_verifying && is_master && order >= shard.verify_order {
         plan.push(Command::NoteVerified { shard: shard.id, order });

@@ -9,7 +9,7 @@ pub struct Proxy {
     pub id: ProxyId,
     pub instance: String,
     pub host: String,
-    /// The proxy served clients at the last check. Other proxies are named to clients only if no proxy serves.
+    /// The proxy served clients at the last check. Clients learn of proxies without this flag only if no proxy serves.
     #[serde(default)]
     pub serves: bool,
 }

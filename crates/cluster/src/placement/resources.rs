@@ -59,7 +59,7 @@ pub(crate) fn why_leave(
         .then(|| format!("nothing was heard of host {host} for {} s", silent_ms / 1000))
 }
 
-/// Hosts that live and take something new.
+/// The hosts that are alive and accept new nodes and proxies.
 pub(crate) fn open_hosts<'a>(desired: &'a State, observed: &Observed, now: Tick) -> Vec<&'a str> {
     let is_alive = |name: &str| {
         observed.hosts.contains_key(name)

@@ -19,12 +19,12 @@ pub struct HostResources {
 pub struct Resources(BTreeMap<String, HostResources>);
 
 impl Resources {
-    /// Takes in the metrics of an agent.
+    /// Records the metrics that an agent has reported.
     pub fn hear(&mut self, desired: &State, report: &MetricsReport) {
         let subject = format!("host/{}", report.host);
         let Some(sample) = report.samples.iter().find(|it| it.subject == subject) else { return };
         let value = |name: &str| sample.values.get(name).copied();
-        // A value of 0 may be left out.
+        // A report may omit a metric whose value is 0.
         let free = |whole: &str, free: &str| {
             value(whole).filter(|bytes| *bytes > 0).map(|_| value(free).unwrap_or(0))
         };

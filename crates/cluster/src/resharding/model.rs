@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Epoch, ShardId, SlotSet};
 use serde::{Deserialize, Serialize};
 
-/// A change of an instance's number of shards that is under way.
+/// A running change of an instance's number of shards.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Scaling {
     /// How many slots each shard is to have. A shard without an entry gives all of its slots away, and is then removed.
@@ -15,7 +15,7 @@ pub struct Scaling {
     /// The scaling goes on even if the data is not expected to fit.
     #[serde(default)]
     pub is_forced: bool,
-    /// Why the scaling was given up. `parts` then names the slots that the shards have, and only the cleanup is left.
+    /// Why the scaling was given up. `parts` then holds the current slot counts, and only the cleanup remains.
     #[serde(default)]
     pub given_up: Option<String>,
 }
@@ -43,11 +43,11 @@ pub struct Move {
 pub enum MovePhase {
     /// The taking shard copies the slots, while the giving shard still serves them.
     Copy,
-    /// The giving shard holds commands on the slots, by the orders of this revision.
+    /// The giving shard holds commands on the slots. The orders of this revision started the fence.
     Fence { revision: u64 },
 }
 
-/// Keys that a shard may still have in slots that it does not own. Nodes remove such keys only by this order.
+/// Keys that a shard may still have in slots that it does not own. Nodes remove such keys only while this entry exists.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leftover {
     pub shard: ShardId,
@@ -57,25 +57,25 @@ pub struct Leftover {
 /// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SlotChange {
-    /// The instance is to have this many shards, with equal parts of the slots.
+    /// Scales the instance to this number of shards, with equal shares of the slots.
     SetShards {
         name: String,
         shards: u16,
-        /// For the new shards; there may be more than are needed.
+        /// Seeds for the new shards. There may be more seeds than new shards.
         hash_seeds: Vec<u64>,
-        /// Hosts that the proposer has not heard of lately.
+        /// Hosts that have not reported to the proposing leader recently.
         silent: BTreeSet<String>,
-        /// Ports that other programs have on one host or another.
+        /// Ports that other programs use on any host.
         taken: BTreeSet<u16>,
     },
     /// The master of `to` copies these slots from the master of `from`.
     BeginMove { from: ShardId, from_epoch: Epoch, to: ShardId, to_epoch: Epoch, slots: SlotSet },
-    /// The giving master holds commands on the slots, or lets them go on.
+    /// The giving master starts or stops holding commands on the slots.
     FenceMove { id: u64, fenced: bool },
     /// The slots belong to the taking shard from now on. That shard has every op up to the fence.
     CommitMove {
         id: u64,
-        /// The revision of the fence. After an earlier fence, commands have run again.
+        /// The revision of the fence. An earlier fence does not count, because commands have run since.
         fence: u64,
         from_epoch: Epoch,
         to_epoch: Epoch,
@@ -88,6 +88,6 @@ pub enum SlotChange {
     EndLeftover { id: u64, epoch: Epoch },
     /// Removes a shard that has no slots and is no longer wanted, with its nodes.
     ForgetShard { shard: ShardId, epoch: Epoch },
-    /// Each shard has its part of the slots.
+    /// Each shard has its share of the slots.
     EndScaling { name: String },
 }

@@ -18,7 +18,7 @@ const CLOSE_MS: u64 = 500;
 const CLOSE_OPS: u64 = 100;
 /// The giving shard's pace is measured over at least this, ms.
 const PACE_MS: u64 = 200;
-/// Clients of a full shard are refused, so a move waits for room no longer than this, ms.
+/// The longest time that a move waits for free space, ms. It is short because a full shard refuses its clients.
 const FULL_MS_MAX: u64 = 3_000;
 const FAILING_MS_MAX: u64 = 600_000;
 /// After this long without progress, ms, the status no longer estimates the time that is left.
@@ -27,7 +27,7 @@ const PAUSED_MS: u64 = 10_000;
 /// Stages of a move, as nodes name them.
 pub(super) const FENCED: &str = "fenced";
 pub(super) const FOLLOWING: &str = "following";
-/// It has followed, and lost its link. It keeps what it has until it is told otherwise.
+/// The taking master was following, and has lost its link. It keeps the copied keys until it receives new orders.
 pub(super) const LOST: &str = "lost";
 const DONE: &str = "done";
 
@@ -245,12 +245,12 @@ impl SeenMove {
     }
 }
 
-/// What a master says of its part in a move.
+/// A master's report on its task in a move.
 pub(super) fn told<'a>(master: &'a NodeState, id: u64, task: &str) -> Option<&'a MoveState> {
     master.moves.iter().find(|told| told.id == id && told.task == task)
 }
 
-/// What is done, in hundredths of a slot.
+/// The progress of a scaling, in hundredths of a slot.
 pub(super) fn done(
     desired: &State,
     observed: &Observed,
@@ -266,7 +266,7 @@ pub(super) fn done(
     scaling.slots.saturating_sub(left) * 100 + copied.sum::<usize>()
 }
 
-/// What the taking master said last.
+/// The latest report of the taking master.
 pub(super) fn taken<'a>(
     desired: &State,
     observed: &'a Observed,
@@ -281,17 +281,17 @@ pub(super) fn percent(taken: &MoveState) -> u8 {
     percent.map_or(0, |percent| u8::try_from(percent.min(100)).unwrap_or(100))
 }
 
-/// When things last advanced, as far as this leader knows.
+/// When scalings and moves last made progress, as far as this leader knows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stalls {
-    /// By instance: the number of shards that is wanted, the most that was done, and when.
+    /// By instance: the wanted number of shards, the highest progress so far, and the time of that progress.
     scalings: BTreeMap<String, (usize, usize, Tick)>,
-    /// Moves with an obstacle: the most keys that were copied, and since when.
+    /// For each blocked move: the highest number of copied keys, and when that number was reached.
     pub(super) moves: BTreeMap<u64, (u64, Tick)>,
 }
 
 impl Stalls {
-    /// Takes in what is new in `observed`. Idempotent.
+    /// Returns a copy that is updated from `observed`. Idempotent.
     pub(crate) fn refreshed(&self, desired: &State, observed: &Observed, now: Tick) -> Stalls {
         let scalings = desired.scalings.iter().filter_map(|(name, scaling)| {
             let done = done(desired, observed, desired.instances.get(name)?, scaling);
@@ -312,13 +312,13 @@ impl Stalls {
         self.scalings.get(instance).map_or(0, |(.., since)| now.ms_since(*since))
     }
 
-    /// Whether the pace so far says nothing about the end.
+    /// Whether the scaling has stalled, so that its remaining time cannot be estimated.
     pub(super) fn is_paused(&self, instance: &str, now: Tick) -> bool {
         self.still_ms(instance, now) >= PAUSED_MS
     }
 }
 
-/// What keeps the taking shard from copying, and for how long that is accepted, ms.
+/// Why the taking shard cannot copy, and how long that obstacle is tolerated, ms.
 pub(super) fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Option<(String, u64)> {
     let master = desired.shards.get(&one.to)?.master()?;
     let disk = &observed.nodes.get(&master)?.state.as_ref()?.disk;

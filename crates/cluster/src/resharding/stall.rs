@@ -24,9 +24,9 @@ use crate::resharding::seen::{obstacle, taken};
 use crate::restore::model::ShardChange;
 use crate::state::{Command, Instance, Shard, State};
 
-/// How long commands on slots may be held, ms. After that they go on, and it is tried again.
+/// How long commands on slots may be held, ms. Then the commands continue, and the fence is retried.
 pub(super) const FENCE_MS_MAX: u64 = 1_000;
-/// More reasons to wait are not told.
+/// The most reasons for waiting that the status shows.
 const WAITS_TOLD_MAX: usize = 3;
 const VAIN_FENCES_MAX: u32 = 20;
 /// After this long without progress, ms, the status warns.
@@ -120,7 +120,7 @@ pub(super) fn moves_of<'a>(desired: &'a State, instance: &Instance) -> Vec<&'a M
     desired.moves.values().filter(|one| instance.shards.contains(&one.from)).collect()
 }
 
-/// What has to happen before one shard can give slots to the other, in words for a person.
+/// What has to happen before one shard can give slots to the other, as a text for users.
 pub(super) fn why_not(
     desired: &State,
     observed: &Observed,
@@ -129,7 +129,7 @@ pub(super) fn why_not(
     now: Tick,
 ) -> Option<String> {
     if desired.instance_of(giver.id).is_none_or(|instance| !routes::is_known(desired, instance)) {
-        // Nobody would hear whose the slots are.
+        // No routes are sent in this state, so no process would learn the new owner of the slots.
         return Some("all masters to be known again".to_owned());
     }
     for shard in [giver, taker] {
@@ -148,7 +148,7 @@ pub(super) fn why_not(
     has_left.then(|| format!("{} to remove slots that it had before", taker.id))
 }
 
-/// Why slots do not move that should.
+/// Why slots that should move are not moving.
 pub(super) fn waits(
     desired: &State,
     observed: &Observed,

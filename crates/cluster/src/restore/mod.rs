@@ -1,4 +1,4 @@
-//! Decisions around a restore, besides the data itself (`crate::restore::recovery`). Pure.
+//! The decisions of a restore. Pure. `crate::restore::recovery` handles the data itself.
 
 mod erasure;
 mod in_place;

@@ -15,24 +15,24 @@ use crate::state::{Command, Instance, Node, Shard};
 /// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecoveryChange {
-    /// A new instance with data of a store, and with this allow-list from its first moment on.
+    /// Creates an instance with data from a store. The allow-list applies from the start.
     Restore { restoration: Box<Restoration>, access: InstanceAccess },
     /// Keys of the running instance are about to be restored.
     NoteKeys { instance: String, restored: KeysRestored },
-    /// One command removed many keys, of these shards. The event names the timeline, and the op of each shard.
+    /// One command removed many keys from these shards. The event names the timeline, and the op of each shard.
     NoteRemovals { instance: String, removals: BTreeMap<ShardId, Removal> },
 }
 
 /// A restore of keys into a running instance.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeysRestored {
-    /// Nothing was written before this time.
+    /// When the restore began to write keys.
     pub at: UnixMs,
     pub pattern: String,
     pub db: Option<u16>,
 }
 
-/// A new instance that begins with data of a store.
+/// A new instance that starts with data from a store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Restoration {
     /// `CreateInstance`
@@ -84,7 +84,7 @@ pub struct Deleted {
     /// The data is removed at this time.
     pub until: UnixMs,
     pub why: String,
-    /// Another instance has taken its name and endpoint.
+    /// Another instance has taken over the name and endpoint of this instance.
     #[serde(default)]
     pub is_replaced: bool,
 }
@@ -108,7 +108,7 @@ pub struct Undeletion {
     pub taken: BTreeSet<u16>,
     /// The processes that were masters of these shards are certainly gone.
     pub ended: BTreeSet<ShardId>,
-    /// The instance that this instance replaces as soon as its copies are complete.
+    /// The instance to replace as soon as the nodes of the undeleted instance have all data.
     pub replaces: Option<String>,
 }
 
@@ -136,7 +136,7 @@ pub enum ShardChange {
     ForceScaling {
         name: String,
     },
-    /// The scaling to this number of shards ends where it is.
+    /// Stops the scaling to this number of shards, and leaves the slots where they are.
     GiveUpScaling {
         name: String,
         shards: usize,

@@ -373,7 +373,7 @@ pub enum Command {
     EndSource {
         name: String,
     },
-    /// Parameters and users of an instance are others from now on: see [`settings::change`](crate::instances::settings::change).
+    /// Changes the parameters and users of an instance: see [`settings::change`](crate::instances::settings::change).
     ChangeSettings {
         name: String,
         /// That of the settings which the change was made for.
@@ -386,7 +386,7 @@ pub enum Command {
         what: String,
         by: String,
     },
-    /// What the instance has of its source: see [`SourceCopy`](crate::import::model::SourceCopy).
+    /// Records how much of its source's data the instance has: see [`SourceCopy`](crate::import::model::SourceCopy).
     NoteCopy {
         name: String,
         is_whole: bool,
@@ -399,7 +399,7 @@ pub enum Command {
     LoseSource {
         name: String,
     },
-    /// A person gives up nodes that hosts have and the state does not know, with their data: see [`unknown`](crate::config_recovery::unknown).
+    /// A user discards nodes that the state does not know, with their data: see [`unknown`](crate::config_recovery::unknown).
     GiveUpNodes {
         /// What they are called, for the event.
         name: String,
@@ -452,7 +452,7 @@ pub enum Command {
     },
     /// How many shards an instance has, and which slots they have.
     ChangeSlots(SlotChange),
-    /// The instance is to be of this edition: see [`Conversion`](crate::edition::model::Conversion).
+    /// Begins a change of the instance to this edition: see [`Conversion`](crate::edition::model::Conversion).
     StartConversion {
         name: String,
         edition: Edition,
@@ -561,7 +561,7 @@ pub enum AdministrationChange {
     People(PeopleChange),
     Alarms(AlarmChange),
     Access(AccessChange),
-    /// Its number and time are those of this command.
+    /// The entry gets its number and its time when this command is applied.
     Audit(Box<AuditEntry>),
 }
 

@@ -24,7 +24,7 @@
 //! - Nobody becomes a member before the master counts with it: `joining` comes first (docs/design/durability.md).
 //! - A node that is retired belongs to no shard, and is forgotten when its agent has removed it.
 //! - Numbers of shards, nodes, proxies and events are never reused.
-//! - Each slot of an instance belongs to one of its shards. How that changes: see `resharding/state.rs`.
+//! - Each slot of an instance belongs to one of its shards. `resharding/state.rs` describes how slots move.
 //! - An `unsettled` shard has no master that is known here, and is left alone until it is settled.
 //! - `revision` grows with each change, so that orders made from a newer state are known to be newer. Entries of the audit log are none.
 

@@ -279,7 +279,7 @@ fn is_hung(desired: &State, seen: &SeenNode) -> bool {
     seen.silent_ms >= desired.timing.lease_ms
 }
 
-/// Hosts of which nothing is heard.
+/// The hosts that do not report.
 fn silent_hosts(desired: &State, observed: &Observed, now: Tick) -> Vec<String> {
     let silent = hosts(desired, observed, now).into_iter();
     let silent = silent.filter(|host| host.state == HostWord::Silent);

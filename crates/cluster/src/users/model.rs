@@ -113,7 +113,7 @@ pub enum Proof {
     OpenId { subject: String, role: Option<PersonRole> },
 }
 
-/// Raft identifies a variant by its position. Add new commands to [`Command`](crate::state::Command). Random values and hashes come with them.
+/// Raft identifies a variant by its position. Add new commands to `Command`. The proposer supplies random values and hashes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum PeopleChange {
     /// Adds or changes a user. A new password ends all sessions of the user except `keeps`: the session that
@@ -159,13 +159,13 @@ pub enum PeopleChange {
     },
 }
 
-/// The entries that the state keeps; older entries are on the disks of the config servers.
+/// The most entries that the state keeps. Older entries are on the disks of the config servers.
 pub const AUDIT_COUNT_MAX: usize = 256;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditState {
     /// Newest last.
     pub entries: VecDeque<AuditEntry>,
-    /// Numbers handed out so far.
+    /// How many entries have been numbered so far.
     pub made: u64,
 }

@@ -1,4 +1,4 @@
-//! The common capabilities: which process holds one back, and when the leader commits the set.
+//! The common capabilities: which process blocks a capability, and when the leader commits the set.
 
 use api::{Capabilities, Capability};
 use base::{NodeId, ProxyId};

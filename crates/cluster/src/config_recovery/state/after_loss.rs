@@ -1,7 +1,7 @@
 //! The state as a new group of config servers takes it over from a backup, when all of the old ones are lost.
 //!
 //! What happened after the backup is not in it, and most of it is still true: masters, epochs, nodes. So
-//! - no shard has a master until it is known who leads it; see [`settle`](crate::config_recovery::settle),
+//! - no shard has a master until its actual master is known; see [`settle`](crate::config_recovery::settle),
 //! - numbers that may have been given out since are left out, so that none is given out twice,
 //! - nodes with such numbers are left alone where they are found.
 

@@ -31,7 +31,7 @@ impl Instance {
         addresses::tls_port(&self.params)
     }
 
-    /// Its endpoint with another address (see [`check_bind`](api::check_bind)); `None`: it is there already.
+    /// The instance's endpoint with the address `bind` (see [`check_bind`](api::check_bind)). `None`: the address is unchanged.
     pub fn rebound(&self, bind: &str) -> Option<String> {
         let endpoint = endpoint(bind, self.port()?);
         (endpoint != self.endpoint).then_some(endpoint)

@@ -84,7 +84,7 @@ impl State {
         }
         node.discarded_ops = total;
         let shard = node.shard;
-        // The ops were lost by the newest change of master away from this node.
+        // The ops were lost in the most recent change of master that demoted this node.
         let moved = self.events.iter_mut().rev().filter(|event| event.shard == Some(shard));
         let mut records = moved.filter_map(|event| event.record.as_mut());
         if let Some(record) = records.find(|r| r.from == Some(id) && r.to.is_some()) {
