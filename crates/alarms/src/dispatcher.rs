@@ -20,9 +20,9 @@ use tokio::task::JoinSet;
 use crate::message::{Delivery, Destination, Message};
 use crate::server::ConfigServer;
 
-/// When a host fails, several alarms follow each other: how long they are gathered for one message, ms.
+/// How long alarms are collected for one message, ms. When a host fails, several alarms follow each other.
 const GATHER_MS: u64 = 2_000;
-/// Between two messages to one recipient, ms.
+/// The pause between two messages to one recipient, ms.
 const PAUSE_MS: u64 = 10_000;
 /// The pause after a failed delivery.
 const RETRY: Backoff = Backoff { first_ms: 2_000, max_ms: 300_000 };
@@ -121,7 +121,7 @@ impl Dispatcher {
         let Delivery { arrived, trouble } = delivery;
         let now = clock::tick();
         let schedule = self.schedules.entry(to).or_default();
-        // If only a part has arrived, the rest is the next message.
+        // If only some alarms were delivered, the next message carries the others.
         let Some(why) = trouble.filter(|_| arrived.is_empty()) else {
             (schedule.pending_since, schedule.failures) = (None, 0);
             schedule.not_before = now.plus_ms(PAUSE_MS);

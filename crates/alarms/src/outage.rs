@@ -18,7 +18,7 @@ use crate::server::ConfigServer;
 
 /// How long there may be no leader before it counts as an outage. An election takes less.
 const ELECTION: Duration = Duration::from_secs(5);
-/// The same wait after the start of this server, when the other servers may still be starting.
+/// Replaces `ELECTION` just after this server has started, when the other servers may still be starting.
 const START: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -26,14 +26,14 @@ pub struct Outage {
     has_had_leader: bool,
     since: Option<Awake>,
     is_reported: bool,
-    /// The last period without a leader that has ended.
+    /// The most recent period without a leader, once that period has ended.
     gap: Option<Gap>,
     /// Deliveries in progress. They are not awaited, because this server may become leader soon.
     deliveries: JoinSet<()>,
 }
 
 impl Outage {
-    /// Call this once a second on every server. Returns the last period without a leader that has ended.
+    /// Call this once a second on every server. Returns the most recent finished period without a leader.
     pub fn check(&mut self, server: &impl ConfigServer, has_leader: bool) -> Option<Gap> {
         while self.deliveries.try_join_next().is_some() {}
         let now = clock::awake();

@@ -26,7 +26,7 @@ pub struct Actor {
     pub session: Option<String>,
     /// The request carried the session's CSRF token, which only the console's pages know.
     pub is_from_own_page: bool,
-    /// Where the browser has called, without a slash at the end: `https://10.0.0.1:7379`, `https://example.com/pollux`.
+    /// The base URL that the browser used, without a trailing slash: `https://10.0.0.1:7379`, `https://example.com/pollux`.
     pub site: String,
 }
 

@@ -20,7 +20,7 @@ const FORGET: Duration = Duration::from_secs(900);
 /// The most sources whose failures are remembered. At the limit, the source with the oldest failure is dropped.
 const COUNT_MAX: usize = 10_000;
 
-/// What failed attempts are counted for.
+/// A user name or an address for which failed attempts are counted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Source {
     User(String),
@@ -101,7 +101,7 @@ impl Attempts {
         Ok(())
     }
 
-    /// Resets the user's count. The address loses only this attempt, because other users there may have failed.
+    /// Resets the user's count. The address's count drops only by this attempt, because other users there may have failed.
     pub(crate) fn succeeded(&mut self, sources: &[Source]) {
         for source in sources {
             match source {

@@ -23,7 +23,7 @@ use crate::service::Auth;
 pub const FOR_HEADER: &str = "x-pollux-for";
 /// IP address of the caller.
 pub const FROM_HEADER: &str = "x-pollux-from";
-/// Where the browser has called: `https://10.0.0.1:7379`.
+/// The base URL that the browser used: `https://10.0.0.1:7379`.
 pub const SITE_HEADER: &str = "x-pollux-site";
 
 /// The longest name that a caller with the secret can give for the audit log.

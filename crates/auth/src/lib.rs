@@ -1,4 +1,4 @@
-//! Authentication at a config server: who makes a request, and how users, sessions and tokens come and go.
+//! Authentication at a config server: identifies the caller of a request, and manages users, sessions and tokens.
 //!
 //! ```text
 //!   headers --> Claim --identify--> Actor: role, instances            every request

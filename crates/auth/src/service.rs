@@ -1,4 +1,4 @@
-//! What all requests share: the cluster's identity, and the memory of attempts to sign in.
+//! The state that all requests share: the cluster's identity, and the recent attempts to sign in.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use crate::openid::provider::MetadataCache;
 use crate::passwords::Passwords;
 use crate::server::ConfigServer;
 
-/// The sign-in of one config server.
+/// The authentication state of one config server.
 #[derive(Debug)]
 pub struct Auth {
     pub(crate) server: Box<dyn ConfigServer>,
@@ -23,7 +23,7 @@ pub struct Auth {
     attempts: Mutex<Attempts>,
     pub(crate) passwords: Passwords,
     pub(crate) provider_metadata: MetadataCache,
-    /// The last use of some session is being committed.
+    /// A commit that records the use of a session is in progress.
     pub(crate) is_recording_use: AtomicBool,
 }
 

@@ -25,7 +25,7 @@ pub struct Browser {
     pub(crate) pool: Arc<Pool>,
     /// By instance.
     paces: Mutex<HashMap<String, Arc<Pace>>>,
-    /// Keys by instance and database, and when they were counted.
+    /// The number of keys by instance and database, with the time of the count.
     totals: Mutex<HashMap<(String, u16), (Instant, u64)>>,
 }
 

@@ -244,8 +244,8 @@ async fn secure(
     connector.connect(name, stream).await
 }
 
-/// The error for a connection that the node closed before any command. With TLS, a rejected certificate shows only at
-/// this point.
+/// The error for a connection that the node closed before any command. With TLS, a rejected certificate is noticed
+/// only at this point.
 fn broken(error: &io::Error) -> LinkError {
     match trust::explain(error) {
         Some(why) => LinkError::Refused(format!(

@@ -6,8 +6,8 @@ use wire::resp::response::Response;
 
 use crate::reply::{number, shown};
 
-/// The sum of the replies if the catalog asks for it, the common reply if all shards agree, and else a map from shard
-/// to reply.
+/// Returns the sum of the replies if the catalog asks for a sum, or the common reply if all shards agree. Otherwise
+/// returns a map from shard to reply.
 pub(crate) fn merged(spec: &CommandSpec, mut replies: Vec<(String, Response)>) -> Reply {
     let policy = spec.tips.iter().find_map(|tip| tip.strip_prefix("response_policy:"));
     let is_error = |reply: &Response| matches!(reply, Response::Error(_));

@@ -4,8 +4,8 @@
 //!   requests --8 at once--> steps --one at a time for each node, and a pause after it--> node
 //! ```
 //!
-//! The pause is a multiple of the step's round-trip time, of which the node works only a part. So browser requests slow
-//! down each other, and not the node's other clients.
+//! The pause is a multiple of the step's round-trip time, and the node is busy for only part of that time. So browser
+//! requests slow each other down, but not the node's other clients.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,6 +1,6 @@
 //! Memory use by key prefix, estimated from a sample.
 //!
-//! A hash of its name puts each key into a slot, so keys from evenly spaced slots are a fair sample.
+//! A key's slot is a hash of its name, so keys from evenly spaced slots are a fair sample.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

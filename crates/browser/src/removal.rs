@@ -59,7 +59,7 @@ pub async fn remove(
     Ok(done)
 }
 
-/// Adds to an error how many keys were removed before it, and how to restore them.
+/// Extends an error with the number of keys that were already removed, and with the command that restores them.
 fn stopped(error: ApiError, request: &DeleteKeys, done: &KeysDeleted) -> ApiError {
     if request.dry_run {
         return error;

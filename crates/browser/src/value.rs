@@ -143,7 +143,7 @@ fn position(bytes: &[u8], find: &[u8]) -> Option<usize> {
     bytes.windows(find.len()).position(|window| window == find)
 }
 
-/// Keeps the matching items, and renumbers `cut` to fit. Returns the number of items before and after.
+/// Keeps the matching items, and adjusts the indexes in `cut`. Returns the number of items before and after.
 fn retain<T>(
     items: &mut Vec<T>,
     cut: &mut Vec<CutItem>,
@@ -522,7 +522,7 @@ mod tests {
         assert_eq!(search("a hairpi", "108"), (false, part(100, ""), "106".to_owned()));
         assert_eq!(search("a hairpi", ""), (false, part(100, ""), String::new()));
         assert_eq!(search("a pin, a pin", ""), (true, part(100, "a pin, a pin"), "105".to_owned()));
-        // The surroundings begin and end with whole characters.
+        // The text around a match begins and ends with whole characters.
         let around = |count: usize| format!("{0}-pin-{0}", "\u{20ac}".repeat(count));
         assert_eq!(search(&around(30), ""), (true, part(133, &around(19)), "194".to_owned()));
     }

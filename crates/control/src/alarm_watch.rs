@@ -23,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A leader usually knows at once whether it still leads. After its machine was suspended it has to ask the others.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The memory of one leadership.
+/// The state that lasts while this server leads.
 struct Leading {
     since: Tick,
     watch: Watch,
@@ -45,7 +45,7 @@ async fn watch(controller: &Controller, metrics: &Metrics) {
     loop {
         looks.tick().await;
         let gap = outage.check(controller, has_leader(&controller.consensus).await);
-        // A server that has given up leaves the alarms to its successors.
+        // A server that has given up evaluates no rules: the servers that replace it raise the alarms.
         let change = match controller.given_up() {
             None => look(controller, metrics, &mut leading, gap),
             Some(_) => return,
@@ -92,7 +92,7 @@ fn look(
     })
 }
 
-/// Whether a majority has a leader, as far as this server knows. An isolated leader still names itself, so it has to confirm.
+/// Whether a majority has a leader, as far as this server knows. An isolated leader still claims to lead, so it must confirm.
 async fn has_leader(consensus: &Consensus) -> bool {
     let servers = consensus.servers();
     match servers.leader {

@@ -141,7 +141,7 @@ impl Controller {
         Ok(look(&state, &mut leading.observed, now))
     }
 
-    /// Completes at the next report, commit or tick after this call. Call it before a look, and await it after the look.
+    /// Completes at the next report, commit or tick after this call. Call this before reading the state, and await it afterwards.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changes.notified()
     }
@@ -151,7 +151,7 @@ impl Controller {
         self.changes.notify_waiters();
     }
 
-    /// Calls `look` after each change until it returns a value. The error: this server no longer leads.
+    /// Calls `look` after each change until it returns a value. Fails if this server no longer leads.
     pub(crate) async fn until<T>(
         &self,
         mut look: impl FnMut(&State, &mut Observed, Tick) -> Option<T>,

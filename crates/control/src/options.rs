@@ -16,7 +16,7 @@ use crate::signer::{Signer, SignerError};
 /// How to run a config server.
 #[derive(Clone)]
 pub struct Options {
-    /// Its own directory.
+    /// The directory of this config server.
     pub dir: PathBuf,
     /// Address of REST and Raft; port 0 takes a free one (with a single server only).
     pub listen: SocketAddr,
@@ -25,12 +25,12 @@ pub struct Options {
     pub cluster: ClusterId,
     /// Known to the processes of this cluster only.
     pub secret: String,
-    /// File with the authority that the first `pollux up` has made (JSON of [`trust::Authority`]): it counts until the config
-    /// servers have one in their state. `None`: links inside of the cluster are plain.
+    /// The file with the authority that the first `pollux up` made (JSON of [`trust::Authority`]). It is used until the Raft
+    /// state has an authority. `None`: links inside of the cluster are not encrypted.
     pub authority: Option<PathBuf>,
     /// Where clients that speak the protocol of Redis Sentinel are served.
     pub sentinel: SentinelOptions,
-    /// Whether processes on silent hosts are asked if they still serve. Tests with made-up addresses say no.
+    /// Whether to probe processes on silent hosts to see if they still serve. Tests with made-up addresses turn this off.
     pub probes: bool,
 }
 
@@ -58,7 +58,7 @@ impl Options {
         if self.secret.is_empty() { Err(StartError::NoSecret) } else { Ok(()) }
     }
 
-    /// `None` where links are plain.
+    /// `None` if links are not encrypted.
     pub(crate) fn signer(&self) -> Result<Option<Arc<Signer>>, SignerError> {
         let name = Name::config(self.cluster, self.server_id);
         let open = |first: &PathBuf| Signer::open(&self.dir, first, name, self.listen.ip());
@@ -83,7 +83,7 @@ pub enum StartError {
     Consensus(#[from] OpenError),
     #[error("serving ended: {0}")]
     Serve(io::Error),
-    /// Most likely the disk: nothing that was confirmed is lost, and nothing more is confirmed.
+    /// Most likely a disk failure. No confirmed change is lost, and the server confirms no more changes.
     #[error("this server can take part no more: {0}")]
     Failed(String),
 }

@@ -18,7 +18,7 @@ use crate::controller::Controller;
 use crate::peers::Peers;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A process that is alive answers at once.
+/// The timeout of a call. It is short because a live process answers at once.
 const ANSWER: Duration = Duration::from_millis(500);
 /// Hosts that are called at the same time. The other hosts are called when these have reported.
 const CALLS_MAX: usize = 64;

@@ -26,7 +26,7 @@ pub(crate) const LEVEL_OF_0_2: u32 = 2;
 pub(crate) struct Member {
     pub(crate) server: ServerId,
     pub(crate) group: Option<GroupId>,
-    /// [`LEVEL_OF_0_2`] since 0.2.0, which reads this field instead of `capabilities`.
+    /// Always [`LEVEL_OF_0_2`] since version 0.2.0. That version reads this field instead of `capabilities`.
     pub(crate) level: u32,
     #[serde(default)]
     pub(crate) capabilities: Capabilities,
@@ -68,7 +68,7 @@ impl Lags {
 #[derive(Debug)]
 pub(crate) struct Roster {
     peers: Peers,
-    /// When each server last answered, and its capabilities. `None`: the server was first called then, and has not answered yet.
+    /// The time of each server's last answer, and its capabilities. `None`: no answer yet; the time is that of the first call.
     seen: Mutex<BTreeMap<ServerId, (Awake, Option<Capabilities>)>>,
     lags: Mutex<Lags>,
     has_looked: AtomicBool,

@@ -18,8 +18,8 @@ use tokio::sync::watch;
 
 use crate::server::{ConfigServer, ServerId};
 
-/// How long a confirmed state may be served. This is the length of a lease, so hardly any client is sent to a replaced
-/// master, and it is long enough for an election.
+/// How long a confirmed state may be served. This equals the length of a lease, so hardly any client is sent to a
+/// replaced master. The time is also long enough for an election.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(3);
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);

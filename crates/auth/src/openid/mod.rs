@@ -37,7 +37,7 @@ const COOKIE: &str = "pollux-openid";
 const COOKIE_PATH: &str = api::routes::OPENID_START.route.path;
 const COOKIE_SECONDS: u64 = 600;
 const NO_PROVIDER: &str = "no provider of OpenID Connect is set up here";
-/// The method of this sign-in in the audit log.
+/// How the audit log names this method of signing in.
 const HOW: &str = "with OpenID Connect";
 
 // ---- the configured provider

@@ -150,7 +150,7 @@ pub(super) async fn redeem(
     let is_basic =
         !secret.is_empty() && (takes("client_secret_basic") || !takes("client_secret_post"));
     let call = if is_basic {
-        // RFC 6749, section 2.3.1: both are encoded as in a form first.
+        // RFC 6749, section 2.3.1: the client id and the secret are form-encoded first.
         call.basic_auth(encoded(id), Some(encoded(secret)))
     } else {
         fields.push(("client_id", id));

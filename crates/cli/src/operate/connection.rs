@@ -38,7 +38,7 @@ pub(super) fn connect(dir: &Path) -> Result<Client> {
 /// Tells a user at a terminal at once that no server answers, so that the user can press Ctrl-C. Scripts get no message.
 fn report_wait(why: &ClientError, wait: Duration) {
     if io::stderr().is_terminal() {
-        // A terminal that is gone is no reason to stop.
+        // The command continues even if the terminal is gone.
         let _ = writeln!(io::stderr(), "{why}; trying again for {} s", wait.as_secs());
     }
 }

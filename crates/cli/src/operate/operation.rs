@@ -71,7 +71,7 @@ fn print(operation: &OperationStatus, json: bool) {
     }
 }
 
-/// JSON, but a string has no quotes.
+/// Formats a value as JSON, except that a string gets no quotes.
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

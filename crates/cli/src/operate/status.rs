@@ -79,7 +79,7 @@ fn upgrade_text(status: &CapabilityStatus) -> Option<String> {
     })
 }
 
-/// What is wrong comes first, the worst above all, with what to do.
+/// The problems, worst first, each with advice. They are printed before everything else.
 fn findings_text(status: &Status) -> Vec<String> {
     let line = |finding: &Finding| match finding.state {
         HealthWord::Down => format!("PROBLEM: {finding}"),

@@ -1,4 +1,4 @@
-//! Waits for work that was ordered, and shows its progress. The work goes on whatever happens to this command.
+//! Waits for requested work, and shows its progress. The work continues even if this command is interrupted.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

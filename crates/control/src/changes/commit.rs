@@ -6,11 +6,11 @@ use cluster::state::{Applied, Command, Rejected};
 use crate::consensus::ProposeError;
 use crate::controller::Controller;
 
-/// What to do where config servers of several versions take part.
+/// The advice for users when the config servers run different versions.
 pub(crate) const UPGRADE_HINT: &str =
     "upgrade all of them, or take out one that is lost with `pollux config remove`";
 
-/// Commits what a person asked for.
+/// Commits a change that a user has requested.
 pub(crate) async fn commit(
     controller: &Controller,
     change: impl Into<Command>,
@@ -19,7 +19,7 @@ pub(crate) async fn commit(
     committed.map_err(|error| not_proposed(controller, error))
 }
 
-/// Refuses a change that a config server of an older version could not follow. `hint`: what to do.
+/// Refuses a change that a config server of an older version could not apply. `hint`: the advice for the user.
 pub(crate) async fn check_understood(
     controller: &Controller,
     command: &Command,
@@ -32,7 +32,7 @@ pub(crate) async fn check_understood(
     Err(ApiError::new(ErrorCode::Conflict, text).hint(hint))
 }
 
-/// For errors after a commit. "Another server leads" would say that nothing was done, and the client would ask for it again.
+/// Converts an error that occurs after a commit. "Another server leads" would imply no change, and the client would retry.
 pub(crate) fn after_commit(error: ApiError) -> ApiError {
     match error.code {
         ErrorCode::NotLeader | ErrorCode::NoLeader => {
@@ -43,7 +43,7 @@ pub(crate) fn after_commit(error: ApiError) -> ApiError {
     }
 }
 
-/// A command that a person asked for did not go through.
+/// The error for a user's command that could not be committed.
 pub(crate) fn not_proposed(controller: &Controller, error: ProposeError) -> ApiError {
     match error {
         ProposeError::Rejected(rejected) => {

@@ -1,4 +1,4 @@
-//! Facts that a command needs, and that applying the command cannot find out.
+//! Inputs of commands that the leader collects in advance, because they are not available when a command is applied.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
@@ -12,7 +12,7 @@ pub(crate) fn no_instance(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("there is no instance {name:?}"))
 }
 
-/// Hosts that were not heard of lately: nothing new is placed there.
+/// Hosts that have not reported recently. They get no new nodes or proxies.
 pub(crate) fn silent_hosts(controller: &Controller) -> Result<BTreeSet<String>, ApiError> {
     controller.with(|state, observed, now| {
         let is_silent =
@@ -21,7 +21,7 @@ pub(crate) fn silent_hosts(controller: &Controller) -> Result<BTreeSet<String>, 
     })
 }
 
-/// Ports that no node can have, as other programs have them on one host or another.
+/// Ports that other programs use on any host. No node gets these ports.
 pub(crate) fn taken_ports(controller: &Controller) -> Result<BTreeSet<u16>, ApiError> {
     let servers = controller.config_servers();
     controller.with(|state, observed, _| {
@@ -29,7 +29,7 @@ pub(crate) fn taken_ports(controller: &Controller) -> Result<BTreeSet<u16>, ApiE
     })
 }
 
-/// Nobody can guess in which bucket of the table a key will be.
+/// A random seed, so that clients cannot predict the hash bucket of a key.
 pub(crate) fn hash_seed() -> u64 {
     RandomState::new().build_hasher().finish()
 }

@@ -16,7 +16,7 @@ use crate::controller::Controller;
 /// How long a check waits for reports that are newer than the request.
 const FRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Refuses commands that the state would reject, and finds what else speaks against them.
+/// Refuses commands that the state would reject. Returns the other obstacles and warnings.
 pub(crate) async fn check(
     controller: &Controller,
     name: &str,
@@ -62,7 +62,7 @@ async fn until_measured(controller: &Controller, name: &str) -> Result<(), ApiEr
     measured.await
 }
 
-/// Hosts that get no node of a new shard with so many nodes.
+/// The hosts to avoid when placing a new shard with this number of nodes.
 pub(crate) fn avoided_hosts(
     controller: &Controller,
     nodes: usize,

@@ -12,7 +12,7 @@ use super::commit::not_proposed;
 use crate::consensus::ProposeError;
 use crate::controller::Controller;
 
-/// How long a program that listens at a wanted port may take to end. Agents say it within half a second.
+/// How long to wait for another program to release a wanted port. Agents report a free port within half a second.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A name that is free again as soon as the last node of its former instance is removed.

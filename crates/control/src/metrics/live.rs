@@ -1,4 +1,4 @@
-//! The newest metrics of everything, in memory.
+//! The newest metrics of all subjects, in memory.
 //!
 //! ```text
 //!   report --> Track, one a subject --> rows of a second --until all should have told--> with those of instances --> Recent, files

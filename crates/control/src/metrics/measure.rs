@@ -1,5 +1,5 @@
-//! The named values that users, charts and alarms can query: `keys`, `hits` (a second), `latency_read_us_p99`. A metric
-//! gives one measure, and a histogram one more for each percentile.
+//! Measures: the named values that users, charts and alarms query, such as `keys`, `hits` (a second), `latency_read_us_p99`.
+//! Each metric has one measure. A histogram has one more measure for each percentile.
 
 use std::sync::LazyLock;
 

@@ -147,7 +147,7 @@ impl Metrics {
         }
     }
 
-    /// The newest metrics of everything: none is older than 10 s.
+    /// The newest metrics of all subjects. No value is older than 10 s.
     pub(crate) fn latest(&self) -> LatestMetrics {
         self.live().latest(clock::unix_ms())
     }

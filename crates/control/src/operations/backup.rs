@@ -11,7 +11,7 @@ use cluster::state::Command;
 
 use super::runner::{Runner, conflict};
 
-/// A backup that was made can be missing from the reports for this long, while a worker starts again.
+/// How long a finished backup can be missing from the reports while a worker restarts.
 const REPORT_MAX: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -48,7 +48,7 @@ pub(super) async fn make(runner: &Runner, id: &str) -> Result<(), ApiError> {
         let found = found.map(|found| found.backup).find(|backup| backup.id == id);
         let is_ordered = state.backups_of(name).ordered.is_some_and(|ordered| ordered.id == id);
         Ok(match found {
-            // While the backup is ordered, a host would make it again if it were deleted.
+            // Wait until the order has ended: until then, a host would recreate the backup if a user deleted it.
             Some(backup) if backup.is_complete && !is_ordered => Progress::Done(backup),
             _ if !is_ordered
                 && ended_at.get_or_insert_with(Instant::now).elapsed() > REPORT_MAX =>

@@ -1,11 +1,11 @@
-//! An instance takes the place of the server that it follows.
+//! Cutover: an instance replaces the server that it follows.
 //!
 //! ```text
 //!   CheckCutover --SetEnding--> FenceSource --EndSource--> OpenInstance      anything else: SetEnding(No), and it follows again
 //!         '-------------- the source is lost: LoseSource -------^
 //! ```
 //!
-//! Invariant: both never take writes at the same time, unless a source comes back that a user had declared lost.
+//! Invariant: source and instance never both accept writes, unless a source returns that a user had declared lost.
 
 use std::time::{Duration, Instant};
 
@@ -23,11 +23,11 @@ use super::runner::{Runner, conflict};
 pub(super) const RESUMED: &str =
     "nothing was lost: the source takes writes again, and the instance goes on following";
 const TIMEOUT_DEFAULT_MS: u64 = 30_000;
-/// How long a difference, or the source's refusal to stop its writers, may last until it counts.
+/// How long values may differ, or the source may refuse to stop its writers, before the cutover treats that as an error.
 const DOUBT_MAX: Duration = Duration::from_secs(2);
 /// How long a master may take to receive the order to take writes.
 const OPEN_MAX: Duration = Duration::from_secs(10);
-/// How long it may take until a source that does not answer counts as lost.
+/// The longest wait for a silent source to be counted as lost.
 const LOST_MAX: Duration = Duration::from_millis(2 * LOST_MS);
 /// A source that answered this recently is alive.
 const HEARD_MS: u64 = LOST_MS / 2;
@@ -40,7 +40,7 @@ pub(super) fn unfence(name: &str) -> Command {
     Command::SetEnding { name: name.to_owned(), ending: Ending::No }
 }
 
-/// How far the instance is with its source.
+/// The progress of the instance in copying its source.
 fn source(
     runner: &Runner,
     state: &State,
@@ -128,8 +128,8 @@ pub(super) async fn fence(runner: &Runner, request: &CutoverRequest) -> Result<(
     }
 }
 
-/// Waits until the last write of the source is on every node that is in sync, and the values are equal. `begun` moves on while the
-/// scan of values makes progress: the source takes writes meanwhile.
+/// Waits until all in-sync nodes have the source's last write, and the values are equal. `begun` is moved forward while the
+/// scan of values makes progress, because the source still accepts writes during the scan.
 async fn until_complete(
     runner: &Runner,
     request: &CutoverRequest,
@@ -173,7 +173,7 @@ async fn until_complete(
     complete.await
 }
 
-/// Waits until the master takes writes, or for a while.
+/// Waits until the master accepts writes, or until a timeout.
 pub(super) async fn open(
     runner: &Runner,
     source: &SourceState,

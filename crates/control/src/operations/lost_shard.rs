@@ -1,4 +1,4 @@
-//! Restores a shard whose data is on no node any more from its archive, while the other shards serve.
+//! Restores a shard from its archive after all its nodes have lost their data. The other shards keep serving.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use crate::changes::facts::{no_instance, taken_ports};
 
 /// The operation fails when the new node has reported an error for this long. The node goes on trying.
 const TROUBLE_MAX: Duration = Duration::from_secs(60);
-/// The percentage at which the archive is found.
+/// The progress (percent) that is reported when the archive has been found.
 const FOUND: u8 = 10;
 
 fn empty_hint(name: &str) -> String {
@@ -46,7 +46,7 @@ pub(crate) fn lost_shard<'a>(
     Ok(shard)
 }
 
-/// The newest data of the shard in the store, and the hosts that have it; none: all hosts reach it.
+/// Finds the shard's newest data in the store, and the hosts that have the data. No hosts means that all hosts reach it.
 async fn find(
     runner: &Runner,
     store: &str,

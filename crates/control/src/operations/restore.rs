@@ -1,4 +1,4 @@
-//! A restore: data of a store becomes a new instance, replaces an instance, or gives an instance some keys back.
+//! A restore: data from a store becomes a new instance, replaces an instance, or brings back some keys of an instance.
 //!
 //! ```text
 //!   PlanRestore --Restore--> LoadInstance --> done          in place: `reconcile` exchanges the two instances first
@@ -37,15 +37,15 @@ use crate::controller::Controller;
 /// Held from the choice of a free port until the instance has the port, so that two restores do not choose the same port.
 pub(super) static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// New writes reach the store within some seconds, unless something is in the way.
+/// How long to wait for new writes to reach the store. They normally arrive within seconds.
 const ARCHIVED_MAX: Duration = Duration::from_secs(60);
-/// The same wait for the data that a restore in place replaces. The recycle bin has that data too, so the restore goes on.
+/// The same wait for the data that a restore in place replaces. The restore continues after it: the recycle bin has that data.
 const REPLACED_MAX: Duration = Duration::from_secs(10);
 /// A shard without a master for this long writes nothing new, so the store has its newest data.
 const UNLED_MAX: Duration = Duration::from_secs(10);
 /// A restore is given up when a host has been in trouble for this long.
 const TROUBLE_MAX: Duration = Duration::from_secs(120);
-/// Hosts take less than this to remove nodes that have no data.
+/// The longest time that hosts need to remove nodes without data.
 const REMOVED_MAX: Duration = Duration::from_secs(15);
 /// The search for a free port begins here if the origin's port is not known.
 const PORT_FIRST: u16 = 6379;
@@ -92,7 +92,7 @@ pub(super) async fn plan(
     create(runner, &restore).await
 }
 
-/// The data that the request means, and warnings for the user.
+/// Finds the data that the request refers to. Also returns warnings for the user.
 async fn find(
     runner: &Runner,
     store: &str,
@@ -193,7 +193,7 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
             None => BackupChange::Restore(restoration).into(),
         };
         match runner.advance(Phase::LoadInstance(Box::new(restore.clone())), vec![command]).await {
-            // Another request has named this endpoint since it was chosen.
+            // Another request has taken this endpoint since it was chosen.
             Err(error)
                 if named.is_none()
                     && error.code == ErrorCode::Exists
@@ -203,7 +203,7 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     }
 }
 
-/// Waits for the new instance. Where hosts have stores of their own, a damaged copy of the data is left out, and another copy taken.
+/// Waits for the new instance. If hosts have their own stores and one copy of the data is damaged, tries another copy.
 pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     let (name, new) = (runner.name(), new_name(runner, restore));
     let mut joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
@@ -230,7 +230,7 @@ pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiEr
     runner.advance(Phase::RemoveInstance { restore, error }, delete).await
 }
 
-/// Waits until the name of the deleted instance is free again, or for a while. Nothing is lost: the data is still in the store.
+/// Waits until the deleted instance's name is free again, or until a timeout. The data is still in the store.
 pub(super) async fn remove(
     runner: &Runner,
     restore: &Restore,
@@ -296,7 +296,7 @@ fn wanted_shards(controller: &Controller, name: &str) -> Result<Option<u16>, Api
     })
 }
 
-/// Data comes back in the shards that it had. This scales the instance to its number before the restore, and returns the warning.
+/// A restore recreates the old shards. This scales the instance back to its size before the restore, and returns the warning.
 async fn scale_back(
     runner: &Runner,
     (then, now): (usize, u16),
@@ -399,7 +399,7 @@ pub(super) enum Loaded {
     Troubled(String),
 }
 
-/// The instance that the operation has created, under its present name.
+/// The instance that the operation has created, even if it was renamed since.
 fn loading<'a>(runner: &Runner, state: &'a State) -> Option<&'a Instance> {
     state.instance_of(runner.operation.shard?).filter(|instance| !instance.deleting)
 }

@@ -17,7 +17,7 @@ use crate::controller::Controller;
 /// The percentage at which the memory is checked.
 const CHECKED: u8 = 50;
 
-/// The keys that are asked for.
+/// The keys that the request selects.
 fn keys(restore: &Restore) -> KeysRequest {
     let Destination::Keys(keys) = &restore.request.into else {
         unreachable!("only a restore of keys gets here")
@@ -52,7 +52,7 @@ pub(super) async fn check(runner: &Runner, mut restore: Restore) -> Result<(), A
     runner.advance(Phase::WriteKeys(Box::new(restore)), Vec::from_iter(note)).await
 }
 
-/// Brings the keys to their values of then. A new leader compares all keys again.
+/// Resets the keys to their values at the restore point. A new leader compares all keys again.
 pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     runner.until_workers_report().await?;
     let done = run(runner, restore, &keys(restore), (CHECKED, 99)).await?;

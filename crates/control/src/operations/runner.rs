@@ -18,11 +18,11 @@ use crate::changes::commit::{commit, not_proposed};
 use crate::consensus::ProposeError;
 use crate::controller::Controller;
 
-/// A new leader has heard every worker that lives after this time, ms.
+/// Every live worker reports to a new leader within this time, ms.
 const WORKERS_HEARD_MS: u64 = 10_000;
 
-/// Begins an operation that has no commands yet, and returns its ID. While a config server lacks the capability, the operation
-/// ends with this leader.
+/// Begins an operation that has no commands yet, and returns its ID. If a config server lacks the capability `Operations`,
+/// the operation is kept in memory, and ends with this leader.
 pub(crate) async fn begin(controller: &Controller, operation: Operation) -> Result<u64, ApiError> {
     let change = OperationCommand::Begin(Box::new(operation.clone()));
     let command = Command::Operate { change, with: Vec::new() };
@@ -32,8 +32,8 @@ pub(crate) async fn begin(controller: &Controller, operation: Operation) -> Resu
     }
 }
 
-/// Commits commands together with an operation that follows their effect. While a config server lacks the capability, the commands
-/// are committed alone, and there is no ID.
+/// Commits commands together with an operation that tracks their effect. If a config server lacks the capability
+/// `Operations`, only the commands are committed, and there is no ID.
 pub(crate) async fn begin_with(
     controller: &Controller,
     operation: Operation,
@@ -85,7 +85,7 @@ fn begin_here(controller: &Controller, operation: &Operation) -> Result<Operatio
     begun.map_err(conflict)
 }
 
-/// Marks an operation as cancelled. The task of the operation takes the work back.
+/// Marks an operation as cancelled. The operation's task then rolls the work back.
 pub(crate) async fn cancel(controller: &Controller, id: u64, by: &str) -> Result<(), ApiError> {
     if controller.consensus.state().operations.get(id).is_some() {
         let change = OperationCommand::Cancel { id, by: by.to_owned() };
@@ -135,7 +135,7 @@ impl Runner {
         self.operation.instance.as_deref().unwrap_or_default()
     }
 
-    /// The operation's instance. The error: the instance was deleted, though another instance may have its name.
+    /// The operation's instance. Fails if the instance was deleted, even if another instance has its name now.
     pub(super) fn instance<'a>(&self, state: &'a State) -> Result<&'a Instance, ApiError> {
         let instance = state.instances.get(self.name()).filter(|instance| {
             !instance.deleting && state.id_of(instance) == self.operation.instance_id
@@ -150,7 +150,7 @@ impl Runner {
         self.controller.with(|state, seen, _| find(&state.operations, &seen.work, id).cloned())?
     }
 
-    /// The error: a user has cancelled the operation, or another server leads.
+    /// Fails if a user has cancelled the operation, or if another server leads.
     pub(super) fn check_cancelled(&self) -> Result<(), ApiError> {
         self.controller.with(|state, observed, _| {
             let operation = find(&state.operations, &observed.work, self.operation.id)?;
@@ -159,7 +159,7 @@ impl Runner {
         })?
     }
 
-    /// Publishes the progress. The error: as for [`Runner::check_cancelled`].
+    /// Publishes the progress. Fails like [`Runner::check_cancelled`].
     pub(crate) fn report(&self, percent: u8, doing: &str) -> Result<(), ApiError> {
         let progress = (percent.min(100), doing.to_owned());
         self.controller
@@ -182,7 +182,7 @@ impl Runner {
         }
     }
 
-    /// Lets time pass, unless the operation is cancelled.
+    /// Sleeps for `time`, unless the operation is cancelled.
     pub(super) async fn pause(&self, time: Duration, doing: &str) -> Result<(), ApiError> {
         let begun = Instant::now();
         let waiting = || Progress::Waiting(0, doing.to_owned());
@@ -192,7 +192,7 @@ impl Runner {
         .await
     }
 
-    /// A new leader must not take a worker that has not reported yet for a worker that is missing.
+    /// Gives workers time to report to a new leader, so that a live worker is not treated as missing.
     pub(super) async fn until_workers_report(&self) -> Result<(), ApiError> {
         self.until(|state, observed, now| {
             let are_heard = !self.is_resumed
@@ -206,7 +206,7 @@ impl Runner {
         .await
     }
 
-    /// Gives a task to the worker of a host, and returns the answer. The task's progress fills this range of percentages.
+    /// Gives a task to the worker of a host, and returns the answer. The task's progress is scaled to this range of percentages.
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         host: &str,

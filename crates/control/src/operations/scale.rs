@@ -1,4 +1,4 @@
-//! Begins a scaling, and takes a cancelled scaling back. `reconcile` moves the slots and nodes.
+//! Begins a scaling, and rolls back a cancelled scaling. `reconcile` moves the slots and nodes.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) async fn order(
     Ok(ScalePlan { instance: name.to_owned(), steps, moves, warnings, operation })
 }
 
-/// The commands for what differs from how the instance is meant to be.
+/// The commands that change the instance from its desired size to the requested size.
 pub(crate) fn plan(
     controller: &Controller,
     name: &str,
@@ -81,7 +81,7 @@ pub(crate) async fn begin(
     if request.force && controller.consensus.state().scalings.contains_key(name) {
         let command = ShardChange::ForceScaling { name: name.to_owned() }.into();
         match controller.commit(&command).await {
-            // The scaling is over, or an older config server takes part: then no scaling is given up.
+            // A rejection is harmless: the scaling has ended, or an older config server keeps scalings from being given up.
             Ok(_) | Err(ProposeError::Rejected(_)) => {}
             Err(error) => return Err(not_proposed(controller, error)),
         }
@@ -90,7 +90,7 @@ pub(crate) async fn begin(
     Ok(id)
 }
 
-/// The present numbers of replicas and proxies, as far as the request changes them.
+/// The current numbers of replicas and proxies. Only the numbers that the request changes are set.
 fn size_before(state: &State, name: &str, wanted: &ScaleRequest) -> ScaleRequest {
     let now = state.instances.get(name).and_then(|instance| state.description_of(instance));
     ScaleRequest {
@@ -100,7 +100,7 @@ fn size_before(state: &State, name: &str, wanted: &ScaleRequest) -> ScaleRequest
     }
 }
 
-/// Replicas and proxies go back to their numbers. Slots stay where they are: moving them back would take as long again.
+/// Restores the former numbers of replicas and proxies. Slots stay where they are: moving them back would take just as long.
 pub(super) fn take_back(
     state: &State,
     name: &str,
@@ -124,7 +124,7 @@ pub(super) fn take_back(
     Some((commands, left))
 }
 
-/// Adds what new shards need and applying a command cannot find out.
+/// Adds the inputs that new shards need, and that are not available when the command is applied.
 fn furnished(controller: &Controller, command: Command) -> Result<Command, ApiError> {
     let Command::ChangeSlots(SlotChange::SetShards { name, shards, .. }) = command else {
         return Ok(command);

@@ -19,7 +19,7 @@ pub(crate) fn find(controller: &Controller, id: &str) -> Result<Found, ApiError>
     })
 }
 
-/// The backups in a store, by host. If each host has its own store, all hosts are asked. The error: no host could read anything.
+/// The backups in a store, by host. If each host has its own store, all hosts are asked. Fails if no host could read the store.
 pub(crate) async fn list_store(
     runner: &Runner,
     store: &str,

@@ -13,7 +13,7 @@ use super::runner::{Runner, conflict};
 use super::{backup, cutover, lost_shard, restore, restore_keys, scale, undo, watch};
 use crate::controller::Controller;
 
-/// Runs until it is dropped, and its tasks end with it.
+/// Runs until the future is dropped. Dropping the future also aborts the tasks.
 pub(crate) async fn run(controller: Arc<Controller>) {
     let mut tasks = JoinSet::new();
     let mut by_id: BTreeMap<u64, AbortHandle> = BTreeMap::new();
@@ -120,7 +120,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
     }
 }
 
-/// The commands that take a cancelled phase back, and what is left afterwards, in words. `None`: it is too late.
+/// The commands that roll back a cancelled phase, and a text that says what remains. `None`: it is too late to cancel.
 fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, String)> {
     let name = runner.name().to_owned();
     let unchanged = || Some((Vec::new(), "nothing was changed".to_owned()));

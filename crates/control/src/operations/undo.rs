@@ -1,4 +1,4 @@
-//! Takes back a restore in place: the former instance comes out of the recycle bin, and replaces the restored instance.
+//! Undoes a restore in place: the former instance comes out of the recycle bin, and replaces the restored instance.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use super::runner::{Runner, conflict};
 use crate::changes::facts::taken_ports;
 use crate::controller::Controller;
 
-/// How long healthy nodes may take to end. A request that waits for them is answered before its client gives up.
+/// How long healthy nodes may take to stop. Short enough that a waiting request is answered before its client times out.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
-/// Waits until no process of a deleted instance is seen, or for a while. Returns the shards whose masters have certainly ended.
+/// Waits until a deleted instance has no processes, or until a timeout. Returns the shards whose masters have certainly ended.
 pub(crate) async fn until_stopped(
     controller: &Controller,
     number: u64,
@@ -61,7 +61,7 @@ pub(super) async fn start_former(runner: &Runner, result: &Restored) -> Result<(
             let (endpoint, warnings) = (Some(endpoint), overfull(&runner.controller, name)?);
             runner.done(Restored { endpoint, warnings, ..result.clone() }).await
         }
-        // This is the only copy of the data, so the instance stays and goes on when it can.
+        // This is the only copy of the data, so the instance is kept, and continues to start when the problem is gone.
         Loaded::Troubled(why) | Loaded::Damaged(Damage { why, .. }) => {
             let text = format!("{new}, which has that data, does not serve it: {why}");
             Err(conflict(text).hint(format!(

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::controller::Controller;
 
-/// A worker reports within this time that it has begun. The agent may have to start the worker first.
+/// The timeout for a worker to report that it has begun a task. The agent may have to start the worker first.
 const BEGIN: Duration = Duration::from_secs(30);
 /// A host that is silent for this long, ms, has given up its tasks.
 const SILENT_MS: u64 = 30_000;
@@ -43,7 +43,7 @@ impl Drop for Ordered<'_> {
     }
 }
 
-/// Gives a task to the worker of a host, and returns the answer. `report` gets the progress, and ends the wait with an error.
+/// Gives a task to the worker of a host, and returns the answer. `report` gets the progress; an error from it ends the wait.
 pub(crate) async fn ask<T: DeserializeOwned>(
     controller: &Controller,
     host: &str,

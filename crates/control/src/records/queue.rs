@@ -61,7 +61,7 @@ impl Queue {
         }
     }
 
-    /// Queues an entry without a look at the quota.
+    /// Queues an entry without checking the quota.
     pub(super) fn relay(&self, entry: AuditEntry) {
         self.add(bounded(entry));
     }

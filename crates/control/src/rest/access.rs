@@ -22,7 +22,7 @@ use crate::changes::facts::no_instance;
 
 /// Longest body: 100,000 networks, as text.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
-/// How long a change waits for nodes and proxies that do not go by it yet.
+/// How long a change waits for nodes and proxies that have not applied it yet.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn routes(table: Table) -> Table {

@@ -45,7 +45,7 @@ pub(super) struct App {
     /// Events and audit entries of the last 90 days.
     pub(super) records: Arc<Records>,
     pub(super) auth: Arc<Auth>,
-    /// Host names that were given out a moment ago, each with its machine and the time. The lock admits one host at a time.
+    /// Recently assigned host names, each with its machine and the time. The lock admits one host at a time.
     pub(super) admissions: Arc<Mutex<BTreeMap<String, (String, Tick)>>>,
     /// Reads keys and values at nodes.
     pub(super) browser: Arc<Browser>,

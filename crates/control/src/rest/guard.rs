@@ -31,7 +31,7 @@ use crate::consensus::BODY_BYTES_MAX;
 
 /// Largest body of a request that is not Raft's: the report of a host with thousands of nodes.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// The time for the whole body of an unknown caller. A known caller may pause this long between two parts.
+/// The timeout for the whole body of an unknown caller. For a known caller, the timeout between two parts of the body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest text of axum's own refusals.
 const REFUSAL_BYTES_MAX: usize = 4096;
@@ -250,8 +250,8 @@ async fn in_our_form(response: Response) -> Response {
     Failure::from(ApiError::new(ErrorCode::Invalid, text)).into_response()
 }
 
-/// Checks that the certificate fits an internal route: an agent's for its own host, a config server's for Raft. An
-/// agent without a certificate may only ask for one.
+/// Checks the certificate for an internal route. An agent may act only for its own host, and Raft needs a config server.
+/// An agent without a certificate may only request a certificate.
 fn check_name(name: Option<&Name>, path: &str) -> Result<(), ApiError> {
     let host = path.strip_prefix("/v1/hosts/").and_then(|rest| rest.split_once('/'));
     let is_allowed = match (host, name) {

@@ -60,7 +60,7 @@ pub(super) async fn cutover(
     let (text, phase) = (format!("cut {name} over"), Phase::CheckCutover(request));
     let operation = Operation::new(OperationKind::Cutover, Some(&name), text, &actor.who, phase);
     let id = runner::begin(&app.controller, operation).await?;
-    // "Another server leads" would say that nothing was done.
+    // The error "another server leads" would wrongly imply that nothing was done.
     let outcome = runner::outcome(&app.controller, id).await.map_err(|_| {
         ApiError::new(ErrorCode::Timeout, "it is ordered, and another config server leads since")
             .hint(format!("`pollux operation wait {id}` tells what comes of it"))

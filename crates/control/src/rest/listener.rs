@@ -45,7 +45,7 @@ pub(crate) struct Caller {
     pub(crate) name: Option<Name>,
     /// Where the connection comes from.
     pub(crate) peer: Option<SocketAddr>,
-    /// Authenticated when the caller shows the secret.
+    /// The connection is marked as authenticated when the caller sends the secret.
     pub(crate) admission: Arc<Admission>,
 }
 

@@ -1,4 +1,4 @@
-//! A shard whose data is on no node any more is replaced, while the other shards serve: see [`cluster::restore::lost`].
+//! Replaces a shard whose nodes have all lost their data, while the other shards serve: see [`cluster::restore::lost`].
 
 use api::{ApiError, Event, OperationKind, RestoreShard};
 use auth::Actor;

@@ -5,7 +5,7 @@
 //!   api: types and their doc comments ---+--> one document of OpenAPI 3.1, made once
 //! ```
 //!
-//! Requests of processes are left out. So is what stands outside of `/v1/`: the console, and metrics for Prometheus.
+//! The document omits internal routes, and all paths outside of `/v1/`: the console, and metrics for Prometheus.
 
 use std::sync::OnceLock;
 

@@ -135,7 +135,7 @@ fn reaches_others(actor: &Actor, route: &Route, body: &Bytes, store: impl Fn() -
             is_foreign || request.store.is_some() || request.cluster.is_some()
         })
     } else if route.is(routes::CHANGE_BACKUP_POLICY) {
-        // A store reaches files on hosts, or data of other clusters.
+        // A store could give access to files on hosts, or to data of other clusters.
         changes_store(body, store)
     } else if route.is(routes::ERASE) {
         parse(body).is_ok_and(|request: api::EraseRequest| request.store.is_some())

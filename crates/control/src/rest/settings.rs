@@ -23,7 +23,7 @@ use crate::consensus::ProposeError;
 
 /// Others may change the same settings at the same time; each attempt means that one of them got through.
 const ATTEMPTS_MAX: usize = 20;
-/// How long a change waits for nodes that do not go by it yet.
+/// How long a change waits for nodes that have not applied it yet.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 /// An agent asks for so long whether another machine has an address that is to go with the master, and some more.
 const VIP_TIMEOUT: Duration = Duration::from_secs(6);

@@ -97,7 +97,7 @@ pub(super) fn check_params<'a>(
 enum Wanted {
     Nothing,
     NoLimits,
-    /// With the size of the specification, and the way there.
+    /// The specification, its size, and the plan that scales the instance to that size.
     Limits(Spec, ScaleRequest, Plan),
 }
 

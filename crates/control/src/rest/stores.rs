@@ -38,7 +38,7 @@ pub(super) async fn choose(
         let has_node = |host: &String| state.nodes_of(host).any(|it| shards.contains(&it.shard));
         let mut hosts = observed.backups.workers(store, now);
         hosts.retain(|host| has_node(host) && !observed.agent_lacks(host, Capability::StoreTasks));
-        // An older agent would take the key file for a part of the path.
+        // An older agent would treat the key file as a part of the path.
         let is_old = |host: &&String| observed.agent_lacks(host, Capability::StoreEncryption);
         (hosts, state.hosts.keys().find(is_old).cloned())
     })?;

@@ -84,7 +84,7 @@ async fn drain(site: &mut Site, client: &Client) -> u64 {
 async fn a_drain_says_why_it_waits_and_goes_on_under_a_new_leader() {
     let (world, mut site) = running().await;
     let client = &world.client;
-    // The only host has nowhere to move its node.
+    // The drain cannot finish: there is no other host for the node.
     let id = drain(&mut site, client).await;
     assert_eq!(drain(&mut site, client).await, id, "a repeated request begins nothing");
     eventually("the reason for waiting", async || {

@@ -32,7 +32,7 @@ use crate::freshness::Freshness;
 use crate::options::SentinelOptions;
 use crate::server::{ConfigServer, ServerId};
 
-/// Connections at one Sentinel port, if the limit of open files allows them.
+/// The most connections at one Sentinel port, if the limit of open files allows that many.
 const CLIENTS_COUNT_MAX: usize = 2000;
 /// A subscriber with more unread messages than this is disconnected.
 const UNREAD_COUNT_MAX: usize = 1024;
