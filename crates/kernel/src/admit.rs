@@ -57,7 +57,7 @@ const DISK_FULL: ErrorReply = ErrorReply::new(
     "MISCONF The disk of this node is full: nothing can be written, not even that keys are deleted, until there is \
      space. Free space on the disk",
 );
-/// `enable-module-command` is always `no`: said already when such a command is queued.
+/// `enable-module-command` is always `no`. A transaction gets this error as soon as it queues such a command.
 pub(crate) const NO_MODULES: ErrorReply = ErrorReply::new(
     "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run \
          it from a local connection, otherwise you need to set this option in the configuration file, and \

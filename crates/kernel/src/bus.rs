@@ -241,7 +241,7 @@ impl Node {
 }
 
 impl NodeContext<'_> {
-    /// Sends `message` to everybody who listens, at other nodes too; returns the number of deliveries at this one.
+    /// Sends `message` to all subscribers, including those at other nodes. Returns the number of deliveries at this node.
     pub(crate) fn publish(&mut self, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
         self.tell_news();
         let audience = match scope {

@@ -29,7 +29,7 @@ const GIVEN_UP: ErrorReply = ErrorReply::new("ERR Errors trying to SHUTDOWN. Che
 pub(crate) struct Departure {
     /// The executor ends after this turn.
     pub(crate) is_due: bool,
-    /// The options of SHUTDOWN, or those that the settings give for a signal.
+    /// The options of SHUTDOWN. After a signal, the options come from the settings.
     pub(crate) options: ShutdownWords,
     /// Set by the handler of signals.
     pub(crate) stopper: Option<Stopper>,
@@ -42,7 +42,7 @@ impl Departure {
         self.waits_until.is_some()
     }
 
-    /// How much longer the node waits for its replicas at most (ms); `None`: the node does not wait.
+    /// The longest remaining wait for the replicas (ms). `None`: the node does not wait.
     pub(crate) fn left_ms(&self) -> Option<u64> {
         self.waits_until.map(|until| until.ms_since(monotonic_clock()))
     }

@@ -67,9 +67,9 @@ impl Eviction {
     }
 }
 
-/// Bytes that evict no key: what replicas are still to be sent, and what the log and a snapshot have not written.
-/// A key that is evicted before a snapshot has come to it is copied: if the copy counted, it would evict the next one.
-/// Redis does not count these buffers either (`freeMemoryGetNotCountedMemory` in evict.c), nor what its child copies.
+/// Memory that causes no eviction: data not yet sent to replicas, and data that the log and a snapshot have not yet written.
+/// Evicting a key that a snapshot has not reached copies the key. If that copy counted, it would cause the next eviction.
+/// Redis also excludes these buffers (`freeMemoryGetNotCountedMemory` in evict.c), and the pages copied for its child process.
 pub(crate) fn not_counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let log = keys.log().map_or(0, |log| log.log().tail_bytes());
     let snapshot = keys.store().bytes_kept_for_snapshot();
@@ -77,7 +77,7 @@ pub(crate) fn not_counted(env: &Environment, front: &Frontend, keys: &Keyspace) 
     waiting as u64 + backlog_beyond_bound(env, keys)
 }
 
-/// Bytes of the backlog beyond `repl-backlog-size`. A replica still needs them, or did until a moment ago.
+/// The bytes of the backlog beyond `repl-backlog-size`. They are kept because a replica needs them, or just needed them.
 pub(crate) fn backlog_beyond_bound(env: &Environment, keys: &Keyspace) -> u64 {
     let allocated = keys.stream().backlog().map_or(0, |backlog| backlog.allocated);
     allocated.saturating_sub(env.config.settings().repl_backlog_size)

@@ -32,7 +32,7 @@ use crate::tracking::Tracking;
 #[derive(Debug)]
 pub struct Frontend {
     pub net: Driver,
-    /// Where clients are accepted, if the node decides that itself.
+    /// The listeners for clients, if the node opens them itself.
     pub listeners: Option<Listeners>,
     /// Who may connect.
     pub(crate) access: Access,
@@ -76,7 +76,7 @@ pub(crate) enum Request {
     Rerun(Token),
     /// The connection becomes the link of a replica.
     Attach(Token, Box<Ask>),
-    /// The connection becomes that of a master that copies slots.
+    /// The connection becomes the link of another master that copies slots from this node.
     Give(Token, Box<SlotsRequest>),
 }
 
@@ -158,7 +158,7 @@ impl Frontend {
         };
         if let Some(error) = refusal {
             if self.net.is_encrypted(token) {
-                // Nothing can be said before the handshake, and nobody shall make the node wait for that.
+                // No error can be sent before the TLS handshake, and a refused client must not make the node wait for that.
                 return self.net.close(token);
             }
             if let Some(output) = self.net.output(token) {
@@ -217,7 +217,7 @@ impl Frontend {
             return;
         }
         let pending = self.net.output_pending(token);
-        // The session of the running client is not here.
+        // `None` for the running client, whose session is not in the table during its command.
         let client = self.clients.get(token).map(|session| session.id.0);
         tracing::warn!(client, pending, "client closed: it does not read what it is told");
         env.counters.output_limit_closed += 1;
@@ -225,8 +225,8 @@ impl Frontend {
         self.close(token);
     }
 
-    /// Closes all clients of the endpoint at once, those included that are only waiting for their last replies:
-    /// nothing that they were still to hear is sent.
+    /// Closes all clients of the endpoint at once, including clients that only wait for their last replies.
+    /// Pending output is not sent.
     pub(crate) fn close_clients(&mut self) {
         self.barrier.clear();
         self.migrations.abandon();
@@ -248,20 +248,20 @@ impl Frontend {
         is_blocked
     }
 
-    /// Ends every parked command, as the node changes its role.
+    /// Ends every parked command, because the node changes its role.
     pub fn unblock_all(&mut self, error: ErrorReply) {
         self.migrations.abandon();
         self.requests.push(Request::UnblockAll(error));
     }
 
-    /// Where to append something for a client other than the running one.
+    /// The output buffer of a client other than the running client.
     pub fn output(&mut self, token: Token) -> Option<ReplyWriter<'_>> {
         let protocol = self.clients.get(token)?.protocol;
         self.touch(token);
         Some(ReplyWriter::new(self.net.output(token)?.buffer(), protocol))
     }
 
-    /// Lists the client among those whose output is looked at before the turn ends.
+    /// Marks the client so that its output is checked before the turn ends.
     #[inline]
     pub(crate) fn touch(&mut self, token: Token) {
         if let Some(client) = self.clients.client(token)
@@ -272,7 +272,7 @@ impl Frontend {
         }
     }
 
-    /// Lets all replies leave whose ops are at or before `passed`, and closes the clients that wait for others.
+    /// Releases all replies whose ops are at or before `passed`. Closes the clients that wait for later ops.
     pub(crate) fn release_passed(&mut self, keys: &Keyspace, passed: u64) {
         let net = &mut self.net;
         self.barrier.pass(passed, |token, end| {
@@ -280,7 +280,7 @@ impl Frontend {
                 output.release_to(end);
             }
         });
-        // Output of this turn has not come to the barrier yet.
+        // The output of this turn has not reached the barrier yet.
         let is_unsafe = |token: &Token| {
             self.clients.get(*token).is_some_and(|session| session.awaited_op(keys) > passed)
         };
@@ -320,15 +320,15 @@ impl Frontend {
         }
     }
 
-    /// Ends the subscriptions, watches and waits of a client. The client stays listed until its last replies are sent: it counts,
-    /// its output is bounded, and it is closed together with the other clients.
+    /// Ends the subscriptions, watches and waits of a client. The client stays listed until its last replies are sent. Until
+    /// then it counts as connected, its output is bounded, and it is closed together with the other clients.
     pub(crate) fn retire(&mut self, keys: &mut Keyspace, token: Token) {
         let Some(mut session) = self.clients.take_session(token) else { return };
         self.retire_session(keys, &mut session);
         self.clients.put_session(session);
     }
 
-    /// Like [`Frontend::retire`], for a session that its running command holds.
+    /// Like [`Frontend::retire`], for the session of the running command.
     pub(crate) fn retire_session(&mut self, keys: &mut Keyspace, session: &mut Session) {
         self.pubsub.unsubscribe_all(session);
         self.tracking.disable(session);

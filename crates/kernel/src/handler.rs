@@ -37,7 +37,7 @@ pub struct CommandContext<'a> {
 pub struct NodeContext<'a> {
     pub command: CommandContext<'a>,
     pub node: &'a mut Node,
-    /// What other clients have sent, and is parsed already: for a command that lasts, as others are served meanwhile.
+    /// Parsed input of other clients. A long-running command uses it to serve these clients in the meantime.
     pub(crate) later: &'a mut [Input],
 }
 
@@ -47,7 +47,7 @@ impl NodeContext<'_> {
         self.node.front.clients.iter().chain([&*self.command.session])
     }
 
-    /// Whether clients may not write because this node follows another one.
+    /// Whether clients may not write because this node is a replica.
     pub(crate) fn is_read_only(&self) -> bool {
         self.command.keys.is_replica() && self.node.env.config.settings().replica_read_only
     }

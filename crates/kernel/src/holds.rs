@@ -1,20 +1,20 @@
-//! Holds: reasons for which commands wait, without an error, until the hold ends.
+//! Holds: conditions that make commands wait, without an error, until the condition ends.
 
 use base::{Tick, UnixMs};
 
-/// Why commands wait: they are held without error until released or timed out.
+/// The active holds. Commands wait without an error until a hold is released or times out.
 #[derive(Clone, Debug, Default)]
 pub struct Holds {
-    /// The switchover fence; holds writes. A lease that was granted before it must run out within it, and leases
-    /// know no steps of the wall clock.
+    /// The switchover fence; holds writes. Any earlier lease must expire during the fence. Like leases, the fence
+    /// uses the monotonic clock, so steps of the wall clock do not affect it.
     pub fence_until: Option<Tick>,
     /// CLIENT PAUSE.
     pub pause: Option<Pause>,
-    /// The node waits for its replicas before it ends; holds writes.
+    /// The node waits for its replicas before it shuts down; holds writes.
     pub is_departing: bool,
     /// FAILOVER; holds writes.
     pub is_failing_over: bool,
-    /// Which slots the shard has from now on is not in the log yet; holds writes, which would be before it there.
+    /// The shard's new set of slots is not in the log yet; holds writes, which must not precede that record.
     pub(crate) owes_slots: bool,
     /// A cut is being drawn through the logs of all shards; holds writes.
     pub(crate) cut_until: Option<Tick>,
@@ -24,7 +24,7 @@ pub struct Holds {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pause {
     pub until: UnixMs,
-    /// `ALL`; else only commands that may write.
+    /// `ALL` pauses every command. Otherwise only commands that may write are paused.
     pub is_all: bool,
 }
 
@@ -47,18 +47,18 @@ impl Holds {
         self.pause.is_some_and(|pause| pause.is_all)
     }
 
-    /// Whether somebody elsewhere counts on it that the log does not grow: what would be written for clients that wait for a key
+    /// Whether another node relies on the log not growing. In that case, writes for clients that wait for a key
     /// (BLPOP) must wait as well.
     pub(crate) fn hold_log(&self) -> bool {
         self.fence_until.is_some() || self.cut_until.is_some()
     }
 
-    /// When the first of those ends that must end in time.
+    /// The earliest deadline of the holds that must end on time: the fence and the cut.
     pub(crate) fn earliest_end(&self) -> Option<Tick> {
         self.fence_until.into_iter().chain(self.cut_until).min()
     }
 
-    /// Drops what has timed out.
+    /// Drops the holds that have timed out.
     pub(crate) fn expire(&mut self, now: UnixMs, tick: Tick) {
         self.fence_until = self.fence_until.filter(|until| *until > tick);
         self.cut_until = self.cut_until.filter(|until| *until > tick);

@@ -81,7 +81,7 @@ pub(crate) struct Moves {
     rest: Option<Duration>,
 }
 
-/// The parts of a master that the work of a move reads.
+/// The parts of a master that a slot move reads.
 #[derive(Clone, Copy, Debug)]
 struct MoveContext<'a> {
     env: &'a Environment,

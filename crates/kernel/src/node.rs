@@ -213,8 +213,8 @@ impl Node {
             || replication.is_some_and(|replication| replication.refuse_write(tick).is_some())
     }
 
-    /// Whether clients must use TLS, which in the cluster edition only proxies speak. Until the node is told the settings of its
-    /// instance, node.conf decides.
+    /// Whether clients must use TLS. In the cluster edition only proxies offer TLS. Until the node has received the settings of
+    /// its instance, node.conf decides.
     pub(crate) fn is_tls_only(&self) -> bool {
         let settings = self.env.config.settings();
         let has_no_plain_port =
@@ -229,13 +229,13 @@ impl Node {
         }
     }
 
-    /// Whether the link to the master is down, and `replica-serve-stale-data` rules out to answer from what is here.
+    /// Whether the link to the master is down, and `replica-serve-stale-data` forbids answering from the local data.
     pub(crate) fn is_stale(&self) -> bool {
         self.follower.sink.as_ref().is_some_and(|sink| !sink.is_up())
             && !self.env.config.settings().replica_serve_stale_data
     }
 
-    /// Whether fewer replicas of Redis are in good contact than `min-replicas-to-write` requires.
+    /// Whether fewer Redis replicas have acknowledged recently than `min-replicas-to-write` requires.
     #[inline]
     pub(crate) fn lacks_replicas(&self) -> bool {
         self.env.limits.wants_replicas

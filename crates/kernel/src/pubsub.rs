@@ -137,7 +137,7 @@ impl PubSub {
         self.shard_channels.keys().filter(|name| is_wanted(name)).cloned().collect()
     }
 
-    /// Writes the messages that a client has missed under a name to which the client has just subscribed.
+    /// Writes the messages that a client has missed for a channel or pattern that it has just subscribed to.
     pub(crate) fn catch_up(
         &self,
         scope: Scope,

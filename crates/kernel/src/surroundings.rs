@@ -6,7 +6,7 @@ use crate::keyspace::Keyspace;
 use crate::persist::checkpoint::Checkpointer;
 use crate::sharding::Sharding;
 
-/// The lower parts of a node, borrowed for a part above them. `Node::split` makes one.
+/// The lower parts of a node, borrowed by a higher part. `Node::split` creates this value.
 #[derive(Debug)]
 pub(crate) struct Surroundings<'a> {
     pub(crate) env: &'a mut Environment,

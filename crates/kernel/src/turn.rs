@@ -684,7 +684,7 @@ impl Executor {
         self.node.defrag.step(&mut self.node.env, self.keys.store_mut());
         let mut cx = self.context();
         cx.make_room();
-        // The master's effects, or a key that went without a command, concern clients that wait.
+        // Effects from the master, or a key that was removed without a command, may unblock waiting clients.
         cx.serve_ready();
         cx.tell_news(Current::nobody());
     }
@@ -695,7 +695,7 @@ impl Executor {
         self.context_before(&mut [])
     }
 
-    /// The context for a command that runs before the inputs `later` of the batch.
+    /// The context for one command of a batch. `later`: the inputs that follow the command.
     #[inline]
     fn context_before<'a>(&'a mut self, later: &'a mut [Input]) -> ExecutionContext<'a> {
         ExecutionContext {

@@ -34,7 +34,7 @@ impl Quorum {
     }
 }
 
-/// What a blocking command replies that is not served.
+/// The reply of a blocking command whose wait ends without a key.
 #[derive(Clone, Debug)]
 pub(crate) enum Unserved {
     Error(ErrorReply),
@@ -47,7 +47,7 @@ pub(crate) enum Unserved {
 }
 
 impl Unserved {
-    /// The reply when the time of `on` is up.
+    /// The reply when the wait `on` times out.
     pub(crate) fn timeout(on: &BlockOn, node: &Node, keys: &Keyspace) -> Unserved {
         match on.on_timeout {
             TimeoutReply::Ok => Unserved::Ok,

@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("xinfo|help", Handler::Data(help)),
 ];
 
-/// HELP of the container that `args` name.
+/// Replies with the HELP text of the container command in `args`.
 pub(crate) fn help(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let container = catalog::find(args.key(0)).expect("resolved by this name");
     let lines = lines(container);

@@ -67,7 +67,7 @@ pub use crate::handler::{CommandContext, Handler, NodeContext};
 pub use crate::queued::Queued;
 pub use crate::stop::{Awaited, BlockOn, CmdResult, Stop, TimeoutReply};
 
-/// The error to a subcommand with more arguments than any of its forms has.
+/// The error for a subcommand with more arguments than any of its forms takes.
 fn wrong_form(args: &Args<'_>) -> Stop {
     let name = String::from_utf8_lossy(args.key(1));
     let container = String::from_utf8_lossy(args.key(0)).to_uppercase();

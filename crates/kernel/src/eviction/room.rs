@@ -66,7 +66,7 @@ impl Eviction {
             evicted += 1;
         };
         if evicted > 0 {
-            // Memory above the expected amount was taken by the log, replicas and notifications of these evictions.
+            // The evictions themselves caused any memory above `expected`: log records, replica output and notifications.
             let expected = (counted_before + unfreed(keys)).saturating_sub(unfreed_before + freed);
             self.caused += counted(env, front, keys).saturating_sub(expected);
             self.is_recent = true;
@@ -92,13 +92,13 @@ impl Eviction {
     }
 }
 
-/// Used memory, except memory that evicts no key. Read in this order, so that memory freed between the two reads does not count.
+/// Used memory, minus the memory that causes no eviction. The order of the reads keeps memory freed in between from counting.
 fn counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let not_counted = not_counted(env, front, keys);
     memory::used_bytes().saturating_sub(not_counted)
 }
 
-/// Bytes that were removed and wait to be freed. Evicting keys for these bytes would be evicting twice.
+/// Bytes of removed values that are not freed yet. They must not cause more evictions.
 fn unfreed(keys: &Keyspace) -> u64 {
     keys.store().graveyard().unfreed_bytes() as u64
 }

@@ -141,7 +141,7 @@ pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> String {
             Section::Pollux => pollux(&mut out, cx),
         }
     }
-    // The proxy waits for such a node, whichever sections were asked for.
+    // The proxy waits for a node that is loading or not yet master, so this field is sent whichever sections were requested.
     let is_master = cx.node.replication.as_ref().is_none_or(|it| it.is_master());
     if cx.command.session.is_proxied && (cx.node.env.is_loading || !is_master) {
         out.section(Section::Persistence.title());

@@ -1,4 +1,4 @@
-//! Collects what INFO and ROLE show about replication: from the node's role, its replicas of Redis and its master of Redis.
+//! Collects the replication data for INFO and ROLE: the node's role, its Redis replicas, and its Redis master.
 
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
@@ -19,14 +19,14 @@ impl Node {
             }
         }
         if let Some(sink) = &self.follower.sink {
-            // The master of an instance has a sink, too, while it takes over the data of another server.
+            // The master of an instance also has a sink while it imports the data of another server.
             facts.master = Some(sink.facts(&self.front, now));
         }
         facts.replicas.extend(self.front.replica_facts(now));
     }
 
-    /// The offset that INFO and ROLE show: the offset of the stream; in an instance the newest OpID as long as
-    /// no replica of Redis has opened one.
+    /// The offset that INFO and ROLE show: the offset of the replication stream. In an instance, the newest OpID is
+    /// shown until a Redis replica opens a stream.
     pub(crate) fn replication_offset(&self, keys: &Keyspace) -> u64 {
         if keys.stream().is_open() || self.replication.is_none() {
             keys.stream().offset()

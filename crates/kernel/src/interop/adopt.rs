@@ -135,7 +135,7 @@ impl Follower {
             return Ok(());
         }
         if around.env.holds.fence_until.is_some() {
-            // Another node is to have everything; what comes now is for that one, or comes again.
+            // A switchover is running. The next master will receive the later writes; if it fails, this node fetches them.
             self.leave_master(around.front);
             return Ok(());
         }
@@ -168,7 +168,7 @@ impl Follower {
         self.poll(around)
     }
 
-    /// The instance has its data and takes writes, or this node is not its master any more.
+    /// Ends the import: the instance has its data and accepts writes, or this node is no longer its master.
     fn end_adoption(&mut self, around: &mut Surroundings<'_>, is_leading: bool) {
         if let Some(adoption) = &mut self.adoption {
             (adoption.probe, adoption.last_op) = (None, None);
@@ -180,7 +180,7 @@ impl Follower {
         if is_leading {
             self.lead_alone(around);
         } else {
-            // What comes next is not of the history that was followed.
+            // Later ops do not belong to the source's history, so its stream cannot be continued.
             self.ask_for_image(around);
             self.sink = None;
         }

@@ -1,4 +1,4 @@
-//! What the node knows of a client that is, or may become, a replica of Redis.
+//! The state of a client that is, or may become, a Redis replica of this node.
 
 use std::net::Ipv4Addr;
 
@@ -7,28 +7,28 @@ use net::Address;
 
 use super::image::ImageReader;
 
-/// What a client that is, or may become, a replica has said of itself.
+/// The options and the progress of a client that is, or may become, a replica.
 #[derive(Debug, Default)]
 pub(crate) struct Downstream {
     pub(crate) phase: Phase,
     /// `REPLCONF listening-port` and `ip-address`.
     pub(crate) listening_port: u16,
     pub(crate) announced_ip: String,
-    /// It wants the image and nothing behind it.
+    /// The replica wants only the image, without the stream after it.
     pub(crate) is_rdb_only: bool,
-    /// It wants these parts of the image only.
+    /// The replica wants only these parts of the image.
     pub(crate) filter: Option<Filter>,
-    /// It understands a second ID (`capa psync2`).
+    /// The replica understands a second replication ID (`capa psync2`).
     pub(crate) knows_second_id: bool,
-    /// It said SYNC, as Redis before 2.8, and acknowledges nothing.
+    /// The replica sent SYNC, like Redis before 2.8, and sends no acknowledgements.
     pub(crate) is_old: bool,
-    /// Offset behind the last byte in its output.
+    /// The stream offset after the last byte in the replica's output.
     pub(crate) sent: u64,
     pub(crate) acked: u64,
     pub(crate) acked_at: UnixMs,
 }
 
-/// The parts of an image that a replica wants; the keys are none of them.
+/// The parts of an image that a replica wants. A filtered image never contains keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Filter {
     pub(crate) has_functions: bool,
@@ -36,15 +36,15 @@ pub(crate) struct Filter {
 
 #[derive(Debug, Default)]
 pub(crate) enum Phase {
-    /// A client like others.
+    /// The client has not requested a sync yet.
     #[default]
     Introduced,
-    /// For others, who may share the checkpoint.
+    /// The replica waits for other replicas that may share its checkpoint.
     Gathering {
         since: Tick,
     },
-    /// For a checkpoint: the rounds that had ended when it asked. `announced` is the op at which it will stand, once the
-    /// replica was told.
+    /// The replica waits for a checkpoint. `rounds`: how many rounds had ended at its request. `announced`: the op of the
+    /// checkpoint, once that op was sent to the replica.
     Waiting {
         rounds: u64,
         announced: Option<u64>,
@@ -62,7 +62,7 @@ impl Downstream {
         matches!(self.phase, Phase::Online)
     }
 
-    /// Where others reach it: what `replica-announce-ip` says, which may be a name, or where it comes from.
+    /// The replica's host: its `replica-announce-ip`, which may be a name, or else the address of its connection.
     pub(super) fn host(&self, peer: &Address) -> String {
         if !self.announced_ip.is_empty() {
             return self.announced_ip.clone();

@@ -155,7 +155,7 @@ impl Follower {
     }
 }
 
-/// Where each replica serves its clients, and what it has said. One that named no port cannot be a master.
+/// The client address and the state of each replica. A replica that announced no port cannot become master.
 fn replicas(front: &Frontend) -> impl Iterator<Item = (Target, &Downstream)> {
     front.source.tokens().filter_map(|token| {
         let session = front.clients.get(token)?;

@@ -1,4 +1,4 @@
-//! The node as the follower of a Redis server: by REPLICAOF, at the end of FAILOVER, or while an instance takes over the server's data.
+//! The node as a replica of a Redis server: after REPLICAOF or FAILOVER, or while an instance imports the server's data.
 
 use super::adopt::Adoption;
 use super::failover::Failover;
@@ -7,7 +7,7 @@ use super::sink::Sink;
 /// The state of following a Redis server. The methods are in `sink`, `failover` and `adopt`.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
-    /// The master of Redis that this node follows.
+    /// The link to the Redis master that this node follows.
     pub(crate) sink: Option<Box<Sink>>,
     /// The server whose data the instance takes over.
     pub(crate) adoption: Option<Box<Adoption>>,

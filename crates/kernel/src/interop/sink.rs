@@ -335,7 +335,7 @@ impl Follower {
         self.leave_master(around.front);
     }
 
-    /// History, offset and selected database to be kept for the next start; `None`: nobody takes part in it.
+    /// The replication ID, offset and selected database to keep for the next start. `None`: no replication stream is open.
     pub(crate) fn replication_past(&self, keys: &Keyspace) -> Option<(String, u64, u16)> {
         let stream = keys.stream();
         let db = self.sink.as_ref().map_or(0, |sink| sink.db);

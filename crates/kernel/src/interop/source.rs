@@ -84,7 +84,7 @@ impl Frontend {
         replicas.filter(|(_, replica)| replica.is_online())
     }
 
-    /// The replicas of Redis, as INFO and ROLE show them.
+    /// The Redis replicas of this node, as INFO and ROLE show them.
     pub(crate) fn replica_facts(&self, now: UnixMs) -> impl Iterator<Item = ReplicaFacts> {
         self.source.tokens().filter_map(move |token| {
             let session = self.clients.get(token)?;

@@ -20,11 +20,11 @@ const BUSY: ErrorReply = ErrorReply::new("BUSY this node cannot write a mark at 
 const OVERTAKEN: ErrorReply = ErrorReply::new("STALE the log has a newer cut");
 
 impl Node {
-    /// What this master says of itself when a cut is to be drawn; `None`: it can take no part.
+    /// This master's reply to `POLLUX READY` before a cut. `None`: the master cannot take part.
     pub(crate) fn ready_for_cut(&self, keys: &Keyspace) -> Option<Ready> {
         let is_settled = self.sharding.as_ref().is_some_and(|it| !it.is_handing_over());
         let is_leading = self.replication.as_ref().is_some_and(|role| role.is_master());
-        // A script that runs is in the middle of its group.
+        // A running script is in the middle of its group of ops, which a cut must not split.
         let is_free = self.scripts.running.is_none() && self.may_mark(keys, monotonic_clock());
         let cut = keys.newest_cut();
         let has_written = keys.newest_op() != cut.op;
@@ -32,7 +32,7 @@ impl Node {
         (is_settled && is_leading && is_free).then_some(ready)
     }
 
-    /// `POLLUX READY`, and the question before `POLLUX HOLD`: `slots` are those of this shard as the one who asks knows them.
+    /// The check for `POLLUX READY` and `POLLUX HOLD`. `slots` are the slots that the coordinator expects this shard to have.
     pub(crate) fn check_cut(
         &self,
         keys: &Keyspace,
@@ -49,7 +49,7 @@ impl Node {
         self.ready_for_cut(keys).ok_or(BUSY)
     }
 
-    /// `POLLUX HOLD`: marks the cut in the log, and has everything wait that would write behind the mark.
+    /// `POLLUX HOLD`: marks the cut in the log, and holds all writes that would follow the mark.
     pub(crate) fn hold_for_cut(
         &mut self,
         keys: &mut Keyspace,
@@ -102,7 +102,7 @@ impl Node {
     }
 }
 
-/// Asks all other masters, each with the slots that it should have. Whom the routes do not know cannot answer.
+/// Sends a request to every other master, with its expected slots. A master that is missing from the routes cannot answer.
 fn ask(node: &mut Node, words: impl Fn(Vec<u8>) -> Vec<Vec<u8>>) {
     let partners = node.sharding.as_ref().and_then(|sharding| sharding.partners());
     let questions: Questions = partners
@@ -117,11 +117,11 @@ fn ask(node: &mut Node, words: impl Fn(Vec<u8>) -> Vec<Vec<u8>>) {
 
 fn release(node: &mut Node, number: u64) {
     let number = number.to_string().into_bytes();
-    // Nobody waits for the answers.
+    // The replies to RELEASE are not awaited.
     ask(node, |_| vec![Verb::Release.name().into(), number.clone()]);
 }
 
-/// What the other masters have answered.
+/// The replies of the other masters.
 fn hear(node: &Node) -> Heard {
     let answers = match node.take_answers() {
         None => return Heard::Nothing,
@@ -134,7 +134,7 @@ fn hear(node: &Node) -> Heard {
     answers.iter().map(ready).collect::<Option<Vec<Ready>>>().map_or(Heard::Missing, Heard::Ready)
 }
 
-/// `time`, `newest cut`, `1` if something was written since.
+/// Parses a reply to READY: the time, the newest cut, and `1` if anything was written since that cut.
 fn ready(answer: &Response) -> Option<Ready> {
     let Response::Array(parts) = answer else { return None };
     let number = |part: &Response| match part {

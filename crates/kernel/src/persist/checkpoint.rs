@@ -90,12 +90,12 @@ pub(crate) enum Saving {
     Running(SaveKind),
 }
 
-/// What a checkpoint is for. They are all alike; INFO tells them apart as Redis does its RDB files and AOF rewrites.
+/// The purpose of a checkpoint. All kinds are made the same way; only INFO distinguishes them, like RDB saves and AOF rewrites.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SaveKind {
-    /// SAVE, BGSAVE, a save point, a replica that needs everything.
+    /// For SAVE, BGSAVE, a save point, or the full sync of a replica.
     Snapshot,
-    /// BGREWRITEAOF, or the log has become long: it is cut after the checkpoint.
+    /// For BGREWRITEAOF, or because the log has grown long. The log is trimmed after the checkpoint.
     Rewrite,
 }
 
@@ -141,7 +141,7 @@ pub(crate) struct Checkpointer {
     pub(crate) save_next: Option<SaveKind>,
     /// BGSAVE CANCEL: the running checkpoint is abandoned at the next poll.
     pub(crate) save_cancelled: bool,
-    /// The op at which the running checkpoint stands.
+    /// The last op that the running checkpoint contains.
     pub(crate) round_op: Option<u64>,
     pub(crate) facts: CheckpointFacts,
     running: Option<Running>,
@@ -149,7 +149,7 @@ pub(crate) struct Checkpointer {
     is_draining: bool,
     pace: Pace,
     pacer: Pacer,
-    /// Rounds whose end was recorded.
+    /// The number of rounds whose end was recorded.
     told: u64,
     /// The latest round counts as a save: for `save` lines, LASTSAVE and INFO.
     is_save: bool,
@@ -201,7 +201,7 @@ impl Checkpointer {
         }
     }
 
-    /// A slice of the walk; begins a requested checkpoint, and records the end of a checkpoint.
+    /// Runs a slice of the walk. Also begins a requested checkpoint, and records the end of a checkpoint.
     pub(crate) fn poll(&mut self, env: &Environment, front: &mut Frontend, keys: &mut Keyspace) {
         self.pace = Pace::Idle;
         if std::mem::take(&mut self.save_cancelled) {

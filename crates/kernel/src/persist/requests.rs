@@ -10,19 +10,19 @@ use replication::sender::CheckpointMaker;
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) is_wanted: bool,
-    /// Between the beginning of a walk and the installation of its file.
+    /// True from the beginning of a walk until its file is installed.
     is_round: bool,
-    /// Rounds that ended, well or not.
+    /// The number of rounds that have ended, successfully or not.
     pub(super) rounds: u64,
-    /// Where the newest checkpoint stands, or why the latest round made none.
+    /// The position of the newest checkpoint, or why the latest round failed.
     pub(super) outcome: Option<Result<Position, String>>,
     /// Why `dump.rdb` does not have the newest checkpoint, although it should.
     pub(super) unsaved: Option<String>,
-    /// Keys visited by the walk, and keys in all.
+    /// The number of keys that the walk has visited, and the total number of keys.
     walk: (u64, u64),
     /// A replica waits for the round that is under way.
     is_for_replicas: bool,
-    /// The file is complete and is being named in the manifest.
+    /// The file is complete, and is being added to the manifest.
     pub(super) is_installing: bool,
 }
 
@@ -63,13 +63,13 @@ impl CheckpointRequests {
         state.is_for_replicas = true;
         let rounds = state.rounds;
         drop(state);
-        // It fails only when the executor is gone.
+        // Waking fails only when the executor is gone.
         let _ = self.wake.wake();
         rounds
     }
 
-    /// Waits until more than `rounds` rounds have ended, but not longer than `patience`. `None`: not
-    /// yet; else how the latest ended.
+    /// Waits until more than `rounds` rounds have ended, for at most `patience`. Returns the outcome of
+    /// the latest round, or `None` after the timeout.
     pub fn wait(&self, rounds: u64, patience: Duration) -> Option<Result<Position, String>> {
         let (state, _) = self
             .news
@@ -87,7 +87,7 @@ impl CheckpointRequests {
         self.lock().is_wanted = true;
     }
 
-    /// Why the round under way must go on, if it must.
+    /// Why the running round cannot be cancelled. `None`: it can be cancelled.
     pub(crate) fn settled(&self) -> Option<Settled> {
         let state = self.lock();
         match (state.is_installing, state.is_for_replicas) {
@@ -97,8 +97,8 @@ impl CheckpointRequests {
         }
     }
 
-    /// Takes the order, if there is one: the round begins. Not while the file of the one before is
-    /// being installed, nor before the node was told of its end; it was told of `told` rounds.
+    /// Begins a round if a checkpoint was requested. The previous round must be over: its file is installed,
+    /// and the node has recorded its end. `told`: the number of rounds that the node has recorded.
     pub(super) fn begin_round(&self, told: u64) -> bool {
         let mut state = self.lock();
         if state.is_round || state.rounds > told {
@@ -115,7 +115,7 @@ impl CheckpointRequests {
         state.outcome = Some(outcome);
         drop(state);
         self.news.notify_all();
-        // It fails only when the executor is gone.
+        // Waking fails only when the executor is gone.
         let _ = self.wake.wake();
     }
 }

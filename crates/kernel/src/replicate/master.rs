@@ -431,7 +431,7 @@ impl Replication {
         }
     }
 
-    /// Whether only another server may change the data.
+    /// Sets whether this master follows a source server, which is then the only writer.
     pub(crate) fn follow_source(&mut self, is_following: bool) {
         if let Role::Master(mastership) = &mut self.role {
             mastership.follow(is_following);

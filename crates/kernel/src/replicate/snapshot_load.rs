@@ -226,7 +226,7 @@ impl Replication {
         let store = load.store.take().expect("it is complete");
         around.keys.put_store(*store).abandon();
         around.keys.read_slots(load.loader.facts().slots.as_ref());
-        // The data may be older than before, and proxies that read on terms rely on the former data.
+        // The new data may be older, so close the proxy links whose `POLLUX READ` was checked against the former data.
         around.front.close_where(|session| session.read_terms.is_some());
         let options = boot::log_options(around.env.config.settings(), self.wake.clone());
         let mut log = directory.start(options)?;

@@ -1,4 +1,4 @@
-//! Runs the scrub: when a master begins a round, and the walk's share of each turn.
+//! Runs the scrub: decides when a master begins a round, and gives the walk a slice of each turn.
 
 use base::Tick;
 use store::digest::Differences;
@@ -29,7 +29,7 @@ pub(crate) fn poll(env: &Environment, role: Option<&Replication>, keys: &mut Key
     log_digests(env, role, keys, now);
 }
 
-/// A master begins a round, if nothing is in the way.
+/// Begins a round on a master, unless something blocks the round.
 fn begin(env: &Environment, role: Option<&Replication>, keys: &mut Keyspace, now: Tick) {
     if !role.is_some_and(|role| role.may_mark(env, keys, now)) || keys.store().is_snapshot_running()
     {
@@ -44,7 +44,7 @@ fn begin(env: &Environment, role: Option<&Replication>, keys: &mut Keyspace, now
     tracing::info!(op = round.at, order, "scrub: begins");
 }
 
-/// A master whose walk is done writes down what its digests are.
+/// Writes the master's digests to the log when its walk is done.
 fn log_digests(env: &Environment, role: Option<&Replication>, keys: &mut Keyspace, now: Tick) {
     if !matches!(&keys.scrub.own, Some((round, _)) if round.is_ours)
         || !role.is_some_and(|role| role.may_mark(env, keys, now))
@@ -57,7 +57,7 @@ fn log_digests(env: &Environment, role: Option<&Replication>, keys: &mut Keyspac
     keys.scrub.note(round, digests.filled(), &Differences::default(), env.now);
 }
 
-/// Whether a master should begin a round: it was ordered, or the last one is long ago.
+/// Whether a master should begin a round: a round was ordered, or the last round is too old.
 fn is_due(scrub: &mut Scrub, env: &Environment, role: Option<&Replication>, now: Tick) -> bool {
     let Some(replication) = role.filter(|role| role.is_master()) else {
         (scrub.begun_at, scrub.wanted) = (None, 0);

@@ -103,7 +103,7 @@ impl TopKeys {
     /// Updates the lists if a beat is due. Called in every turn.
     #[inline]
     pub(crate) fn poll(&mut self, env: &Environment, keys: &Keyspace) {
-        // A clock that was set back counts as one that has moved on.
+        // A beat is also due if the clock was set back.
         if env.now.0.abs_diff(self.beat_at.0) >= BEAT_MS && !env.is_cron_paused {
             let counters = &env.counters;
             self.beat(keys, env.now, (counters.commands, counters.bytes_in + counters.bytes_out));

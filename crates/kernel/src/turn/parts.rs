@@ -68,7 +68,7 @@ impl Executor {
         }
     }
 
-    /// Sends to the replicas of Redis. This is the last step of a turn.
+    /// Sends data to the Redis replicas. This is the last step of a turn.
     pub(super) fn serve_replicas(&mut self) {
         let node = &mut self.node;
         if node.front.source.is_empty() && !self.keys.stream().is_open() {
@@ -83,7 +83,7 @@ impl Executor {
         self.node.env.counters.repl_bytes_out += self.node.front.net.take_sent().bytes;
     }
 
-    /// Follows the master of Redis of a standalone node. An error means that this process has lost its log.
+    /// Follows the Redis master of a standalone node. An error means that this process has lost its log.
     pub(crate) fn follow_redis(&mut self) -> Result<(), OpenError> {
         if self.node.follower.sink.is_none() && self.node.follower.failover.is_none() {
             return Ok(());
@@ -111,7 +111,7 @@ impl Executor {
         if std::mem::take(&mut self.node.front.migrations.has_ended) {
             self.release_held_for_keys();
             if std::mem::take(&mut self.node.front.migrations.has_postponed) {
-                // They are served at the end of the turn.
+                // The postponed clients that wait for a key are served at the end of the turn.
                 for db in 0..self.keys.databases() {
                     self.keys.interest.arrived_all(db);
                 }

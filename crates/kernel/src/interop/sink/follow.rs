@@ -1,4 +1,4 @@
-//! Follows a master of Redis: dials, loads the image, and listens to the stream.
+//! Follows a Redis master: connects, loads the image, and receives the stream.
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const ACK_MS: u64 = 1000;
 const LOAD_SLICE: Duration = Duration::from_millis(5);
 
 impl Follower {
-    /// Advances a failover and the link to the master. Called after every turn. An error means that the log is lost to this process.
+    /// Advances a failover and the link to the master. Called after every turn. Fails if this process has lost its log.
     pub(crate) fn poll(&mut self, around: &mut Surroundings<'_>) -> Result<(), OpenError> {
         self.poll_failover(around);
         let Some(mut sink) = self.sink.take() else { return Ok(()) };
@@ -144,7 +144,7 @@ impl Follower {
         }
     }
 
-    /// `bytes` of the master were executed, or queued by its transaction.
+    /// Called after `bytes` from the master were executed, or queued in a transaction.
     pub(crate) fn relay(&mut self, around: &mut Surroundings<'_>, master: Token, bytes: &[u8]) {
         let Some(session) = around.front.clients.get(master) else { return };
         let Some(sink) = self.sink.as_mut() else { return };

@@ -1,4 +1,4 @@
-//! Serves the replicas of Redis: orders checkpoints, and sends images and the stream.
+//! Serves Redis replicas: requests checkpoints, and sends images and the stream.
 
 use base::{Position, Tick};
 use net::{Driver, Token, Wake};
@@ -17,14 +17,14 @@ use crate::surroundings::Surroundings;
 const PIECE_BYTES: usize = 256 << 10;
 const BEAT_MS: u64 = 1000;
 
-/// Whether a replica stays.
+/// Whether a replica stays connected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Stays,
     Gone,
 }
 
-/// Sends the replicas as much as their outputs take.
+/// Sends each replica as much data as its output buffer accepts.
 ///
 /// `is_member`: the node belongs to an instance. `is_leaving`: the node hands over its role or shuts down.
 pub(crate) fn serve_replicas(around: &mut Surroundings<'_>, is_member: bool, is_leaving: bool) {
@@ -61,7 +61,7 @@ pub(crate) fn serve_replicas(around: &mut Surroundings<'_>, is_member: bool, is_
 fn serve_replica(around: &mut Surroundings<'_>, token: Token, is_beat: bool, wake: &Wake) -> Fate {
     let Some(session) = around.front.clients.get_mut(token) else { return Fate::Gone };
     let Some(mut replica) = session.downstream.take() else { return Fate::Gone };
-    // While it loads its image it sends empty lines: any byte is a sign of life.
+    // A replica sends empty lines while it loads its image, so any byte counts as a sign of life.
     replica.acked_at = replica.acked_at.max(session.active_at);
     let served = serve(around, token, &mut replica, is_beat, wake);
     if let Some(session) = around.front.clients.get_mut(token) {
@@ -76,14 +76,14 @@ fn serve_replica(around: &mut Surroundings<'_>, token: Token, is_beat: bool, wak
 }
 
 impl Source {
-    /// Once a second: a sign of life, and the end of a backlog that nobody wants.
+    /// Runs once a second: pings the replicas, and frees a backlog that no replica needs.
     fn beat(&mut self, env: &Environment, keys: &mut Keyspace, now: Tick, is_leaving: bool) {
         let settings = env.config.settings();
         if !self.replicas.is_empty() {
             self.lonely_since = None;
             let period_ms = u64::from(settings.repl_ping_period_seconds) * 1000;
-            // A node that leaves waits until its replicas have everything. Other holds may last, and a
-            // replica that hears nothing would count its master as gone.
+            // A node that is leaving waits for its replicas to catch up, so it adds no ping. Other holds may last long,
+            // and a replica that receives nothing would treat its master as gone.
             if now.ms_since(self.pinged_at) >= period_ms && !is_leaving {
                 self.pinged_at = now;
                 keys.stream_mut().ping();
@@ -104,7 +104,7 @@ impl Source {
             let replica = around.front.clients.get(**token).and_then(|s| s.downstream.as_deref());
             replica.is_some_and(|replica| {
                 let silent_ms = around.env.now.0.saturating_sub(replica.acked_at.0);
-                // A whole second is as late as Redis can tell.
+                // Redis measures the lag in whole seconds, so up to one more second is allowed.
                 replica.is_online() && silent_ms < lag_ms_max + 1000
             })
         };
@@ -112,7 +112,7 @@ impl Source {
     }
 }
 
-/// Moves one replica on, as far as its output takes.
+/// Advances the sync of one replica, as far as its output buffer allows.
 fn serve(
     around: &mut Surroundings<'_>,
     token: Token,
@@ -153,7 +153,7 @@ fn is_silent(around: &Surroundings<'_>, replica: &Downstream) -> bool {
     !replica.is_old && around.env.now.0.saturating_sub(replica.acked_at.0) > timeout_ms
 }
 
-/// Tells a replica where the checkpoint stands that is being made for it, so that it knows that one is on its way.
+/// Sends a replica the offset of the checkpoint that is being made, so that the replica knows that an image will follow.
 fn announce(around: &mut Surroundings<'_>, token: Token, replica: &mut Downstream, rounds: u64) {
     let Some(op) = around.checkpointer.round_op else { return };
     // The round may have begun before the stream did, or have ended by now.
@@ -169,7 +169,7 @@ fn announce(around: &mut Surroundings<'_>, token: Token, replica: &mut Downstrea
     );
 }
 
-/// The checkpoint at `position` is complete; if the stream knows its place, it is what the replica gets.
+/// Handles the finished checkpoint at `position`. The replica gets this checkpoint if the stream has an offset for it.
 fn begin_image(
     around: &mut Surroundings<'_>,
     token: Token,
@@ -186,7 +186,7 @@ fn begin_image(
         return Err("another checkpoint than it was told of".to_owned());
     }
     let Some(offset) = stream.offset_of_checkpoint(position.opid) else {
-        // It was begun before the stream was.
+        // The checkpoint began before the stream did, so the replica needs a new checkpoint.
         replica.phase =
             Phase::Waiting { rounds: around.checkpointer.requests.want(), announced: None };
         return Ok(());
@@ -211,7 +211,7 @@ fn begin_image(
     Ok(())
 }
 
-/// An image without keys needs no checkpoint: it is made here and now, where the stream stands.
+/// An image without keys needs no checkpoint. It is built at once, at the current offset of the stream.
 fn send_filtered(
     around: &mut Surroundings<'_>,
     token: Token,
@@ -297,8 +297,8 @@ fn put(net: &mut Driver, token: Token, bytes: &[u8]) {
     }
 }
 
-/// Orders the checkpoint that gathering replicas wait for, when they have waited long enough, or there are enough of
-/// them.
+/// Requests the checkpoint for the gathering replicas, once they have waited long enough or enough replicas have
+/// gathered.
 fn gather(around: &mut Surroundings<'_>, source: &Source) {
     let settings = around.env.config.settings();
     let delay_ms = u64::from(settings.sync.delay_seconds) * 1000;
@@ -329,7 +329,7 @@ fn gather(around: &mut Surroundings<'_>, source: &Source) {
     }
 }
 
-/// A checkpoint that replicas have asked for, and nobody waits for any more, is not made to its end, unless the node
+/// Cancels a checkpoint that was requested for replicas when no replica waits for it any more, unless the node
 /// keeps checkpoints for itself.
 fn give_up_useless_round(around: &mut Surroundings<'_>, source: &Source, is_member: bool) {
     let is_waiting = |token: &Token| {
@@ -348,7 +348,7 @@ fn give_up_useless_round(around: &mut Surroundings<'_>, source: &Source, is_memb
     }
 }
 
-/// Where the backlog must reach back to for a replica that asks for everything now.
+/// The oldest offset that the backlog must keep for a replica that requests a full sync now.
 pub(crate) fn full_from(checkpointer: &Checkpointer, keys: &Keyspace) -> u64 {
     let is_round = matches!(checkpointer.saving, Saving::Running(_));
     keys.stream().newest_mark().filter(|_| is_round).unwrap_or_else(|| keys.stream().offset())
