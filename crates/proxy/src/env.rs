@@ -1,4 +1,4 @@
-//! What a worker knows of its process and of the time. Only the turn of the worker changes these values.
+//! A worker's view of its process and of the time. Only the worker's event loop changes these values.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -28,7 +28,7 @@ use crate::request::client_filter::ClientFilter;
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
 
-/// A client id has this many bits after the number of the proxy. JavaScript numbers are exact up to 2^53.
+/// The low bits of a client id; the proxy's number is above them. JavaScript numbers are exact only up to 2^53.
 const CLIENT_ID_BITS: u32 = 36;
 
 /// The routes and settings that workers apply. A change replaces the whole view.
@@ -50,7 +50,7 @@ pub(crate) struct Health {
     pub(crate) silent: Vec<NodeId>,
     /// A version of the routes that names the same shards and masters as the routes of this proxy.
     pub(crate) confirmed: u64,
-    /// Why the proxy must not have clients.
+    /// Why the proxy must not serve clients.
     pub(crate) unfit: Option<&'static str>,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct Report {
 /// A message from one worker to another.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// CLIENT LIST or CLIENT KILL. The result is this part of an answer that worker `from` puts together.
+    /// CLIENT LIST or CLIENT KILL. The result goes to worker `from`, as one part of the combined reply.
     Filter {
         from: usize,
         gather: usize,
@@ -108,7 +108,7 @@ pub(crate) enum Message {
         part: usize,
         text: Vec<u8>,
     },
-    /// CLIENT UNBLOCK, to be answered with a number as the only part of an answer.
+    /// CLIENT UNBLOCK. The result is a number, and is the only part of the reply.
     Unblock {
         from: usize,
         gather: usize,

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The *place* of a shard is its index in `shards`. A shard that gives slots away also has a second place, after all first places.
-//! The second place stands for the links that carry the commands which the shard may hold (see `routing`).
+//! The second place identifies the links for commands that the shard may hold during the move (see `routing`).
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -150,7 +150,7 @@ pub(crate) fn parse_moved(error: &str) -> Option<(Slot, SocketAddr)> {
 /// The shards of some routes, each with its master.
 pub(crate) type Layout = Vec<(ShardId, Option<(NodeId, Incarnation)>)>;
 
-/// Version and layout in the reply to POLLUX MAP or POLLUX PROBE. `None`: the node has no newer routes, or is of Pollux 0.2.0.
+/// Parses version and layout from the reply to POLLUX MAP or POLLUX PROBE. `None`: the node has no newer routes, or runs 0.2.0.
 pub(crate) fn parse_layout(reply: &[u8]) -> Option<(u64, Layout)> {
     let mut raw = Raw(reply);
     let shards = raw.group().ok()? / 3;

@@ -105,7 +105,7 @@ impl Settings {
 
     /// The settings of an order, and the problems in it. A value that cannot be used is replaced by its default.
     pub(crate) fn of(order: &ProxyOrder) -> (Settings, Vec<String>) {
-        // The nodes report unknown parameters.
+        // Unknown parameters are skipped here, because the nodes report them.
         let known = order.params.iter().filter(|(name, _)| parameters::known_name(name).is_some());
         let (values, mut problems) = Values::with(known);
         let opens_channels = values.text("acl-pubsub-default") == "allchannels";
@@ -152,7 +152,7 @@ impl Settings {
     }
 }
 
-/// Where clients are served with TLS, and whether that is the only way.
+/// The address for TLS clients, and whether clients must use TLS.
 fn tls(values: &Values, listen: SocketAddr, problems: &mut Vec<String>) -> (Option<Tls>, bool) {
     let port: u16 = values.number("tls-port");
     if port == 0 {

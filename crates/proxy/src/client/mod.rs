@@ -29,15 +29,15 @@ use subscriptions::Subscriptions;
 use tracking::Tracking;
 use transaction::{Transaction, Watch};
 
-/// CLIENT LIST shows the first bytes of the output, up to this many, as `obl`, and the rest as `omem`, which tools watch.
+/// CLIENT LIST reports up to this many bytes of output as `obl`, and the rest as `omem`. Monitoring tools watch `omem`.
 pub(crate) const FIRST_BYTES: usize = 16 << 10;
 /// How many requests a client may have in flight: at first, and at most.
 const WINDOW_FIRST: u32 = 64;
 const WINDOW_MAX: u32 = 1024;
-/// Bytes of replies that a client may wait for at one time, estimated by the size of its last replies.
+/// The most reply bytes that a client may have outstanding, estimated from the size of its last replies.
 const WINDOW_BYTES: usize = 16 << 20;
 
-/// The progress of the lookup for the script of a client's deferred EVALSHA.
+/// The progress of the script lookup for a client's deferred EVALSHA.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Search {
     None,
@@ -80,8 +80,8 @@ pub(crate) struct Client {
 pub(crate) struct Flow {
     /// How many requests may be in flight at once.
     window: u32,
-    /// The router's epoch when the requests in flight were sent. In another epoch the client waits for their replies. Otherwise
-    /// a request could overtake an earlier request that must be retried elsewhere.
+    /// The router's epoch when the requests in flight were sent. If the epoch changes, the client waits for their replies.
+    /// Otherwise a request could overtake an earlier request that must be retried elsewhere.
     pub(crate) map_epoch: u64,
     /// The next request begins when all earlier requests are answered.
     pub(crate) must_settle: bool,
@@ -100,7 +100,7 @@ pub(crate) struct Flow {
     pub(crate) is_unread: bool,
     /// How many bytes were unread when the client last read, and the time of that read.
     pub(crate) last_read: (usize, u64),
-    /// The client does not read while it sends, so its requests continue although much output is unread.
+    /// The client reads only after sending its whole pipeline, so its requests continue although much output is unread.
     pub(crate) reads_later: bool,
     /// The client gets no more replies.
     pub(crate) is_mute: bool,
@@ -112,13 +112,13 @@ pub(crate) struct Flow {
     pub(crate) is_listed: bool,
     /// The client has closed its sending side. The proxy closes the connection when everything is answered.
     pub(crate) has_ended: bool,
-    /// Since when the client is being closed. The connection ends when the replies so far are sent.
+    /// When the proxy began to close the client. The connection ends when the replies so far are sent.
     pub(crate) leaving_ms: Option<u64>,
     /// When the client's output first exceeded the soft limit.
     pub(crate) over_soft_limit_ms: Option<u64>,
 }
 
-/// The state that commands about the connection set.
+/// The state that is set by connection commands such as AUTH, SELECT and CLIENT.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) user: Arc<User>,
@@ -148,7 +148,7 @@ pub(crate) enum ReplyMode {
     #[default]
     On,
     Off,
-    /// The next command stays without reply.
+    /// The next command gets no reply.
     SkipNext,
 }
 
@@ -177,7 +177,7 @@ impl Flow {
         }
     }
 
-    /// Learns from the size of a reply how many requests may be under way.
+    /// Adjusts the number of requests that may be in flight to the size of a reply.
     #[inline]
     pub(crate) fn adapt(&mut self, reply_bytes: usize) {
         if self.window < WINDOW_MAX {
@@ -236,7 +236,7 @@ impl Client {
         if self.session.reply_mode == ReplyMode::SkipNext {
             self.session.reply_mode = ReplyMode::On;
         }
-        // An unknown command counts in the class of the previous command.
+        // For metrics, an unknown command counts in the class of the previous command.
         let begun = Begun::new(self.session.last_command, self.flow.read_us);
         Recipient::Client { token: self.token, number: self.replies.ask(), is_silent, begun }
     }
@@ -278,7 +278,7 @@ impl Client {
     /// Stops the client's input until all of its requests are answered.
     pub(crate) fn settle(&mut self) {
         self.flow.must_settle = true;
-        // The next reply lists the client again.
+        // The next reply puts the client back on the ready list.
         self.flow.is_stopped = true;
     }
 
@@ -327,7 +327,7 @@ impl Client {
     }
 }
 
-/// How many of the unsent bytes `client-output-buffer-limit` counts: for a subscriber those that `omem` shows.
+/// The unsent bytes that count toward `client-output-buffer-limit`. For a subscriber, only the bytes in `omem` count.
 pub(crate) fn counted_output(unsent: usize, is_subscribed: bool) -> u64 {
     if is_subscribed { unsent.saturating_sub(FIRST_BYTES) as u64 } else { unsent as u64 }
 }

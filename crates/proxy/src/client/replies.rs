@@ -44,8 +44,8 @@ impl Replies {
         self.asked - self.next
     }
 
-    /// Appends the reply to request `number` to `out`, followed by the replies that have waited for it. Keeps a reply that is
-    /// early.
+    /// Appends the reply to request `number` to `out`, followed by the replies that have waited for it. A reply that arrives
+    /// out of order is stored instead.
     #[inline]
     pub(crate) fn put(&mut self, number: u64, reply: &[u8], out: &mut Vec<u8>) {
         if number != self.next {

@@ -12,7 +12,7 @@ use crate::link::{Link, Purpose};
 use crate::request::Request;
 use crate::routing::dispatch::only_reads;
 
-/// A blocking command without a reply after this long has found nothing to pop, ms.
+/// A blocking command that has no reply after this time (ms) is assumed to be parked at its node.
 const PARKED_MS: u64 = 200;
 
 #[derive(Debug, Default)]
@@ -103,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// Numbers a new request of a client. Returns the client's profile, and the due for the reply.
+    /// Numbers a new request of a client. Returns the client's profile, and the `Due` that tracks the reply.
     #[inline]
     pub(crate) fn begin_request(
         &mut self,
@@ -125,7 +125,7 @@ impl Clients {
         Some((client.profile, due))
     }
 
-    /// Whether a request may begin that must be the only request of its client in flight. If not, the request is deferred.
+    /// For a request that must be its client's only request in flight: returns whether it may begin now, or else defers it.
     pub(crate) fn begins_alone(&mut self, token: Token, request: &Request<'_>) -> bool {
         let Some(client) = self.get_mut(token) else { return false };
         let is_alone = client.replies.due() == 0;

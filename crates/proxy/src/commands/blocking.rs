@@ -1,6 +1,6 @@
-//! Commands that wait for an event, and CLIENT UNBLOCK. Each wait has a dedicated link, so that no other request waits for it.
+//! Commands that wait for an event, and CLIENT UNBLOCK. Each wait has a dedicated link, so that it delays no other request.
 //!
-//! The node usually ends a wait. But a node counts the timeout from zero when a command arrives late or as a retry,
+//! The node usually ends a wait. But a node restarts the timeout when a command arrives late or as a retry,
 //! so the proxy also ends overdue waits.
 //!
 //! ```text

@@ -139,8 +139,8 @@ fn perform_unknown(relay: &mut Relay, token: Token, request: &Request<'_>, error
     relay.answer(token, |reply| reply.error(error));
 }
 
-/// Whether a request may be sent now. If not, it is deferred until replicas have answered the client's reads, which must not
-/// see its write.
+/// Whether a request may be sent now. If not, it is deferred until replicas have answered the client's earlier reads.
+/// Those reads must not see the request's write.
 fn keeps_order(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) -> bool {
     let kind = match () {
         () if relay.replicas.may_answer(spec) => RequestKind::Read,
@@ -187,7 +187,7 @@ fn may_follow(
     !could_overtake
 }
 
-/// The reach of the commands that a client has queued since MULTI.
+/// Which slots the commands that a client has queued since MULTI may touch.
 fn reach_of_transaction(relay: &Relay, token: Token) -> Option<Reach> {
     let transaction = relay.clients.get(token)?.transaction.as_ref()?;
     let reach = transaction.queue.iter().map(|it| relay.router.reach_on(it.spec, it.slot));

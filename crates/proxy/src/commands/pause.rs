@@ -15,7 +15,7 @@ pub(super) fn client_pause(relay: &mut Relay, token: Token, spec: &CommandSpec, 
     match pause {
         Err(error) => relay.answer(token, |reply| reply.error(&error)),
         Ok(pause) => {
-            // A pause is only ever made longer and stricter.
+            // A new CLIENT PAUSE can only make the current pause longer or stricter.
             let old = relay.env.pause;
             relay.env.hub.change(|view| {
                 view.pause = pause.map(|new| Pause {

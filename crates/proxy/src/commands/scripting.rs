@@ -37,7 +37,7 @@ pub(super) fn prepare(
     match spec.name {
         "eval" | "eval_ro" => relay.env.remember_script(args.key(1), false),
         "script|load" => relay.env.remember_script(args.key(2), true),
-        // Later scripts must be younger than the flush at every shard.
+        // Every shard must complete the flush before it receives a later script.
         "script|flush" if !relay.clients.begins_alone(token, request) => return false,
         "script|flush" => *relay.env.hub.scripts() = Scripts::default(),
         "evalsha" | "evalsha_ro" if !has_searched => {

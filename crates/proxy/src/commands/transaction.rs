@@ -192,7 +192,7 @@ fn carry_out(relay: &mut Relay, token: Token, watch: Option<Watch>, transaction:
                 // The shard does not track reads on this link.
                 relay.invalidate_after_reply(token);
             }
-            // The parts that are sent first are for the shard of the watched keys.
+            // The first parts go to the shard of the watched keys.
             relay.links[id].purpose = Purpose::Exec { client: token };
             relay.gather_by(answer, parts, Some(id));
         }

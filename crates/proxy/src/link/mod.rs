@@ -34,8 +34,8 @@ use queue::{Due, Queue};
 pub(crate) const PATIENCE_MS: u64 = 10_000;
 /// The pause before a retry or a new attempt to connect, ms.
 pub(crate) const RETRY_MS: u64 = 20;
-/// How long a former master may still answer the requests that it has received, ms. A former master replies MOVED to requests
-/// that it has not run, unless it hangs.
+/// How long a former master may still answer the requests that it has received, ms. Unless it hangs, a former master
+/// replies MOVED to the requests that it has not run.
 pub(crate) const RETIRE_MS: u64 = 1000;
 /// Makes a node end the wait of the preceding blocking command. Does nothing if there is no such command.
 pub(crate) const UNBLOCK: &[u8] = b"*2\r\n$6\r\nPOLLUX\r\n$7\r\nUNBLOCK\r\n";
@@ -50,9 +50,9 @@ pub(crate) struct LinkId(pub(crate) usize);
 pub(crate) enum Purpose {
     /// All clients of the profile.
     Shared,
-    /// All clients of the profile, for requests that the shard may hold during a slot move.
+    /// Shared by all clients of the profile, for requests that the shard may hold during a slot move.
     Moving,
-    /// All clients of the profile, for reads that this replica answers. All other links lead to masters.
+    /// Shared by all clients of the profile, for reads that this replica answers. All other links lead to masters.
     Replica { node: NodeId },
     /// One request of the client that may take long.
     Once { client: Token },
@@ -93,7 +93,7 @@ impl Purpose {
         }
     }
 
-    /// The client whose end also ends the link.
+    /// The client that owns the link. The link ends when this client disconnects.
     pub(crate) fn owner(self) -> Option<Token> {
         match self {
             Purpose::Track { client } => Some(client),
@@ -109,12 +109,12 @@ pub(crate) struct Link {
     pub(crate) purpose: Purpose,
     pub(crate) queue: Queue,
     pub(crate) connection: Option<NodeConnection>,
-    /// How new the data of the node is.
+    /// The log position of the node, which shows how new its data is.
     pub(crate) node_position: LinkPosition,
-    /// The replies received so far for the next due, if that due has several replies.
+    /// The replies received so far for the oldest request, if that request has several replies.
     partial: Vec<u8>,
     partial_count: u32,
-    /// The shard has another master, or is gone. Until this time, the connected node may answer the requests that it has.
+    /// Set when the shard has another master or is gone. Until this time, the old node may still answer pending requests.
     pub(crate) retired_ms: Option<u64>,
     /// The earliest time of the next attempt to connect.
     pub(crate) retry_ms: u64,
@@ -153,7 +153,7 @@ impl Link {
         }
     }
 
-    /// Stores one reply to a due that has `count` replies. Returns all replies when the last has arrived.
+    /// Stores one reply to a request that has `count` replies. Returns all replies when the last has arrived.
     pub(crate) fn collect(&mut self, reply: &[u8], count: u32) -> Option<Vec<u8>> {
         self.partial.extend_from_slice(reply);
         self.partial_count += 1;
@@ -163,8 +163,8 @@ impl Link {
         })
     }
 
-    /// The node has stopped working on the request of a dedicated link. That request may have blocked for hours (BLPOP), so its
-    /// time without a node counts from now.
+    /// Called when the node stops working on the request of a dedicated link. That request may have blocked for hours (BLPOP),
+    /// so its timeout for finding a node starts now.
     pub(crate) fn end_service(&mut self, now_ms: u64) {
         let is_ready = self.connection.as_ref().is_some_and(|connection| connection.greetings == 0);
         if is_ready && matches!(self.purpose, Purpose::Once { .. }) {
@@ -173,8 +173,8 @@ impl Link {
         }
     }
 
-    /// Drops the connection. Returns the dues that the node may or may not have run: none if the command `is_parked` at the
-    /// node.
+    /// Drops the connection. Returns the requests that the node may or may not have run. Returns none if the command
+    /// `is_parked` at the node.
     pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
         self.end_service(now_ms);
         (self.partial, self.partial_count) = (Vec::new(), 0);

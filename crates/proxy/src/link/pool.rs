@@ -9,7 +9,7 @@ use slab::Slab;
 use super::queue::Due;
 use super::{Link, LinkId, Purpose};
 
-/// Links without a purpose that are kept for the next client.
+/// The most unused links that are kept for later clients.
 const FREE_COUNT_MAX: usize = 64;
 
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Links {
     links: Slab<Link>,
     /// The link of each connection, at the index of the connection's token.
     by_token: Vec<Option<(Token, LinkId)>>,
-    /// Links that wait for their next purpose.
+    /// Unused links that are ready for reuse.
     free: Vec<LinkId>,
     /// Links with something to send.
     pub(crate) to_send: Vec<LinkId>,

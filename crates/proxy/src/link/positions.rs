@@ -19,7 +19,7 @@ use net::Token;
 
 use super::Purpose;
 
-/// How many reads of a client one node answers in a row. The next node may lag, and then cannot answer.
+/// How many consecutive reads of a client go to the same node. The next node may lag, and then cannot answer.
 const READS_PER_TURN: u32 = 8;
 /// How many reads the master answers after a write, while the write travels to the replicas.
 const READS_AFTER_WRITE: u32 = 2;
@@ -76,14 +76,14 @@ struct ShardReads {
     shard: ShardId,
     /// The last round with a read of this shard.
     round: u64,
-    /// The number of replies on each [`Lane`]. In `placed`, the number of the last reply that is known to be no newer than
-    /// `position`.
+    /// The number of replies on each [`Lane`]. `placed` holds the number of the last reply whose data is known to be no
+    /// newer than `position`.
     replies: [u64; 2],
     placed: [u64; 2],
     position: Position,
     /// The replica connection that got the last read. `None`: another node was used since.
     last: Option<Token>,
-    /// The node that answers reads now (`None`: the master). In `left`, for how many more reads.
+    /// The node that answers reads now (`None`: the master). `left` holds how many more reads go to that node.
     reader: Option<NodeId>,
     left: u32,
 }
@@ -114,8 +114,8 @@ impl ReadState {
         self.is_at_masters || now_ms < self.mixed_until_ms
     }
 
-    /// The replica that answers reads of this shard now, or `None` for the master. `next` picks the next node when a turn is
-    /// over.
+    /// The replica that answers reads of this shard now, or `None` for the master. `next` picks another node when the
+    /// current node has had its share of reads.
     pub(crate) fn reader(
         &mut self,
         shard: ShardId,
@@ -136,7 +136,7 @@ impl ReadState {
         let round = self.round;
         let seen = self.seen(shard);
         let is_under_way = mem::replace(&mut seen.round, round) == round;
-        // One connection answers in order, so that nothing older can follow.
+        // A connection answers in order, so a later reply on it cannot show older data.
         let is_same = replica.is_some() && replica == seen.last;
         let may_change = !is_under_way && seen.replies == seen.placed;
         seen.last = replica.filter(|_| is_same || may_change);
@@ -162,7 +162,7 @@ impl ReadState {
         seen.replies[lane as usize]
     }
 
-    /// Up to this reply the shard has shown nothing that is newer than `position`.
+    /// Records that the shard's replies up to this reply showed no data newer than `position`.
     pub(crate) fn place(&mut self, shard: ShardId, lane: Lane, reply: u64, position: Position) {
         let seen = self.seen(shard);
         seen.position = seen.position.max(position);
@@ -199,10 +199,10 @@ impl ReadState {
     }
 }
 
-/// How new the data of a link's node is.
+/// The log position of a link's node, which shows how new its data is.
 #[derive(Debug, Default)]
 pub(crate) struct LinkPosition {
-    /// The node has everything up to here.
+    /// The node has all ops up to this position.
     pub(crate) reached: Position,
     /// The position that the replica was told to reach before it answers.
     needed: Position,
@@ -277,7 +277,7 @@ mod tests {
         reading.place(SHARD, Lane::First, reply, at(5, 7));
         reading.begin(RequestKind::Read, true, 0);
         assert_eq!(reading.note_read(SHARD, Some(replica)), Some(at(5, 7)));
-        // The next master has fewer ops, and newer ones.
+        // The next master has a lower op number, but a newer epoch.
         let reply = reading.note_reply(SHARD, Lane::First, master, true);
         reading.place(SHARD, Lane::First, reply, at(6, 6));
         reading.begin(RequestKind::Read, true, 0);

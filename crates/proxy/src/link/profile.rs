@@ -24,7 +24,7 @@ pub(crate) struct Key {
     pub(crate) is_resp3: bool,
     /// A client that tracks keys. Shards remember its reads by link, so no other client may use these links.
     pub(crate) tracker: Option<Token>,
-    /// CLIENT CACHING applies to the requests. They use the links of the same key without this flag.
+    /// CLIENT CACHING applies to the requests. They share the links of the profile that has the same key without this flag.
     pub(crate) is_caching_said: bool,
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct Due {
     pub(crate) to: Recipient,
     /// Length of its request, bytes.
     pub(crate) length: usize,
-    /// How many replies the request has: several if it holds several commands that must stay together.
+    /// How many replies the request gets: several if the request holds several commands that must stay together.
     pub(crate) replies: u32,
     /// The request changes nothing, so it may be carried out twice.
     pub(crate) only_reads: bool,
@@ -60,7 +60,7 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    /// The due of a request that the proxy makes for itself, and that may run twice.
+    /// A `Due` for a request that the proxy makes for itself, and that may run twice.
     pub(crate) fn own(length: usize, since_ms: u64) -> Due {
         let to = Recipient::Nobody;
         Due {
@@ -132,7 +132,7 @@ impl Queue {
         &self.bytes[from..self.handed]
     }
 
-    /// The due that is answered next. `None` also while its request is not fully sent, because no reply can exist yet.
+    /// The request that is answered next. `None` also while that request is not fully sent, because no reply can exist yet.
     #[inline]
     pub(crate) fn next(&self) -> Option<&Due> {
         self.dues.front().filter(|due| self.answered + due.length <= self.handed)
@@ -164,8 +164,8 @@ impl Queue {
         Some(due)
     }
 
-    /// The connection is gone, and the last `unsent` bytes that it was given never left. Requests that are safe to repeat stay
-    /// queued. Returns the dues of the other requests, which may have run already.
+    /// Handles a lost connection whose last `unsent` bytes never left this process. Requests that are safe to repeat stay
+    /// queued. Returns the other requests, which may have run already.
     pub(crate) fn lose_connection(&mut self, unsent: usize) -> Vec<Due> {
         let sent = self.handed.saturating_sub(unsent);
         let mut end = self.answered;
@@ -180,7 +180,7 @@ impl Queue {
         self.dues.iter_mut().for_each(|due| due.since_ms += ms);
     }
 
-    /// Takes out the dues of requests that were read at `until_ms` or before.
+    /// Removes and returns the requests that were read at `until_ms` or before.
     pub(crate) fn take_old(&mut self, until_ms: u64) -> Vec<Due> {
         let is_old = |due: &Due| due.since_ms <= until_ms;
         if self.dues.iter().any(is_old) { self.split(is_old) } else { Vec::new() }

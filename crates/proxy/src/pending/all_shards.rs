@@ -1,4 +1,4 @@
-//! Commands for all shards, also while the routes of this proxy lack a shard. DBSIZE and FLUSHALL must not miss a shard.
+//! Commands for all shards. DBSIZE and FLUSHALL must not miss a shard, even if this proxy's routes do not list it yet.
 //!
 //! ```text
 //!   to each known shard:  DBSIZE, POLLUX MAP <version>  -->  a node with newer routes names its shards

@@ -37,7 +37,7 @@ struct Gather {
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) to: Recipient,
-    /// The answer is a holder of this profile.
+    /// The answer keeps this profile alive.
     pub(crate) profile: ProfileId,
     pub(crate) options: PartOptions,
     pub(crate) plan: Plan,
@@ -120,7 +120,7 @@ impl Gathers {
         self.open.insert(Gather { answer, replies, missing: parts })
     }
 
-    /// The client that gets a reply in the end, also if the reply is only a part of an answer.
+    /// The client that finally receives a reply, even if the reply is only a part of an answer.
     pub(crate) fn client_of(&self, mut to: Recipient) -> Option<Token> {
         while let Recipient::Part { gather, .. } = to {
             to = self.open[gather].answer.to;
@@ -153,8 +153,8 @@ impl Gathers {
         }
     }
 
-    /// Stores the replies to one part. Returns whether the part was the last. Also returns the blocked client, if these replies
-    /// are enough for it and its other parts must stop waiting.
+    /// Stores the replies to one part. Returns whether the part was the last. If these replies satisfy a blocked client, also
+    /// returns that client, because its other parts must stop waiting.
     pub(crate) fn put(
         &mut self,
         gather: usize,
@@ -183,7 +183,7 @@ impl Gathers {
         self.open[gather].answer.to = to;
     }
 
-    /// Whether a reply may wait here that this client has not received yet.
+    /// Whether a gather may hold a reply that this client has not received yet.
     pub(crate) fn may_hold_reply_for(&self, client: Token) -> bool {
         self.open.iter().any(|(_, gather)| {
             let is_for_other =

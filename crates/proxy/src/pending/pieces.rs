@@ -31,7 +31,7 @@ pub(crate) struct Pieces {
     others: Vec<Part>,
     /// The messages that are published after the commands have run.
     messages: Vec<Part>,
-    /// The latest parts were the messages.
+    /// The parts that were sent last were the PUBLISH commands.
     are_messages_asked: bool,
 }
 

@@ -8,7 +8,7 @@ use net::Token;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 
-/// A request that is to be sent again. The retry is a holder of its profile.
+/// A request that is to be sent again. The retry keeps its profile alive.
 #[derive(Debug)]
 pub(crate) struct Retry {
     pub(crate) profile: ProfileId,
@@ -29,7 +29,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// A new retry takes the time of the retries that already wait. Otherwise new retries could delay the others for ever.
+    /// A new retry keeps the send time of the waiting retries. Otherwise new retries could delay the others for ever.
     pub(crate) fn push(&mut self, retry: Retry, at_ms: u64) {
         if self.waiting.is_empty() {
             self.at_ms = at_ms;

@@ -24,7 +24,7 @@ const GLANCE_MS: u64 = 1;
 /// A command that pops from the first non-empty key of several.
 #[derive(Debug)]
 pub(crate) struct Rounds {
-    /// Neighbouring keys of one shard, with its place.
+    /// Groups of consecutive keys that are in the same shard, each with the place of that shard.
     groups: Vec<(usize, Vec<Vec<u8>>)>,
     /// The command's name. `options` holds the words after the keys, except the timeout.
     name: Vec<u8>,
@@ -101,7 +101,7 @@ impl Rounds {
         Part { shard: *shard, request, replies: 1 }
     }
 
-    /// The next reply is the last.
+    /// Makes the next reply end the command.
     pub(crate) fn end(&mut self) {
         self.left_ms = Some(0);
         self.asked = self.asked.max(self.groups.len());

@@ -114,7 +114,7 @@ impl Relay {
         self.gather(Answer { to: due.to, profile, options, plan }, vec![part]);
     }
 
-    /// If a command waits for entries after the ends of streams, first asks the shard at `place` for these ends. Returns
+    /// If a command waits for new stream entries, first asks the shard at `place` for the last ID of each stream. Returns
     /// `false` for any other command.
     pub(super) fn resolve_stream_ends(
         &mut self,
@@ -125,7 +125,7 @@ impl Relay {
         request: &[u8],
     ) -> bool {
         if self.gathers.plans_above(due.to).any(|plan| matches!(plan, Plan::FromEnd(_))) {
-            // The ends are known. A `+` that is left names an entry that is there.
+            // The last IDs were resolved already. A remaining `+` refers to an existing entry.
             return false;
         }
         let commands = parse_commands(request);
@@ -241,7 +241,7 @@ impl Relay {
         let Some(client) = self.clients.get(token) else { return };
         for id in client.links.clone() {
             let Some(link) = self.links.get(id) else { continue };
-            // A second due means that UNBLOCK was sent already.
+            // A second pending request means that UNBLOCK was sent already.
             if matches!(link.purpose, Purpose::Once { .. }) && link.queue.count() == 1 {
                 self.end_wait_at(id);
             }

@@ -60,7 +60,7 @@ impl Relay {
 
     /// Closes a link for good. Requests that are safe to repeat become retries.
     pub(crate) fn remove_link(&mut self, id: LinkId) {
-        // The link may be gone already: the end of another link may have closed the client of both.
+        // The link may be gone already: losing another link of the same client may have closed that client.
         let Some(mut link) = self.links.remove(id) else { return };
         self.profiles.forget_link(link.profile, id);
         if let Some(token) = link.connection.as_ref().map(|connection| connection.token) {
@@ -110,7 +110,7 @@ impl Relay {
         self.links.to_send.clone().into_iter().for_each(|id| self.end_long_wait(id));
     }
 
-    /// Does so for one link, unless the link is gone or connected. Also resumes clients that wait for room in its queue.
+    /// Fails the overdue requests of one link, unless it is gone or connected. Also resumes clients that wait for its queue.
     fn end_long_wait(&mut self, id: LinkId) {
         let Some(link) = self.links.get(id) else { return };
         // Subscribers and blocked clients wait for as long as they like.

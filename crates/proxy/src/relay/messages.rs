@@ -17,7 +17,7 @@ use crate::link::{LinkId, Purpose};
 
 /// The beginning of an invalidation. An array of keys follows.
 const CHANGED: &[u8] = b">2\r\n$10\r\ninvalidate\r\n";
-/// The same for a subscriber in RESP2.
+/// The beginning of an invalidation for a subscriber in RESP2.
 const CHANGED_MESSAGE: &[u8] = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n";
 /// Stands for all keys in an invalidation.
 pub(crate) const EVERYTHING: &[u8] = b"_\r\n";
@@ -50,7 +50,7 @@ impl Relay {
         }
     }
 
-    /// Sends a client a message that is no reply. A client that does not read is closed, as its messages would fill the memory.
+    /// Pushes a message to a client. A client that does not read is closed, because its messages would fill the memory.
     pub(crate) fn push_message(&mut self, token: Token, pieces: &[&[u8]]) {
         let Some(output) = self.net.output(token) else { return };
         pieces.iter().for_each(|piece| output.chunk().extend_from_slice(piece));
@@ -132,7 +132,7 @@ impl Relay {
         self.send_invalidation(token, keys);
     }
 
-    /// Sends the invalidations again that may have overtaken a reply. All requests of the client are answered by now.
+    /// Repeats the invalidations that may have overtaken a reply. All requests of the client are answered by now.
     pub(crate) fn repeat_invalidations(&mut self, token: Token) {
         let client = self.clients.get_mut(token);
         let Some(tracking) = client.and_then(|client| client.tracking.as_mut()) else { return };

@@ -85,7 +85,7 @@ impl Relay {
         }
     }
 
-    /// Takes all replies to the next due. One of the replies may be a refusal.
+    /// Takes all replies to the oldest request. One of the replies may be a refusal.
     #[cold]
     fn take_replies(&mut self, id: LinkId, replies: &[u8]) {
         let queue = &self.links[id].queue;

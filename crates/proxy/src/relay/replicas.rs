@@ -113,7 +113,7 @@ impl Replicas {
     }
 }
 
-/// The due of a request that a node answers with its position.
+/// The `Due` for a request that a node answers with its position.
 fn position_due(request: &[u8], now_ms: u64) -> Due {
     Due { to: Recipient::Position, ..Due::own(request.len(), now_ms) }
 }
@@ -131,7 +131,7 @@ impl Relay {
                 client.reading = ReadState::with_past();
             }
         }
-        // Each client waits for its requests in flight before it sends reads in the new way.
+        // Each client waits for its requests in flight before its reads follow the new settings.
         self.router.epoch += 1;
         let links: Vec<LinkId> = self.replicas.links.values().copied().collect();
         links.into_iter().for_each(|id| self.leave_replica(id));

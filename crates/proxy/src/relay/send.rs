@@ -204,8 +204,8 @@ impl Relay {
     ) -> LinkId {
         let shard = self.router.map.shard(place).shard;
         let user = &self.profiles.key(profile).user;
-        // Only a link of the same user fits. If a user is deleted, the node closes that user's links, and no other user must be
-        // on them.
+        // Only a link of the same user fits. The node closes the links of a deleted user, and that must not affect the clients
+        // of other users.
         let fits =
             |link: &Link| link.shard == shard && self.profiles.key(link.profile).user == *user;
         let id = match self.links.take_free(fits) {

@@ -18,7 +18,7 @@ const NOT_NOW: &[&str] = &[
     "LAGGING ",
     "UNBLOCKED force unblock from blocking operation",
 ];
-/// The exact errors that count as refusals of a script. A script can return the prefixes above itself, after it has written.
+/// The exact errors that count as refusals of a script. Prefixes are not enough: a script can return them after it has written.
 const NOT_NOW_BEFORE_SCRIPTS: &[&str] = &[
     "READONLY Another node is the master now. Connect to the endpoint again",
     "READONLY The lease of this master has run out; another node may be the master by now",

@@ -46,7 +46,7 @@ pub(crate) fn join(one: Option<Reach>, other: Option<Reach>) -> Option<Reach> {
     }
 }
 
-/// Whether a command may touch keys that it does not name. A shard holds such a command whichever slots are moving.
+/// Whether a command may touch keys that it does not name. A shard holds such a command no matter which slots are moving.
 fn names_not_all_keys(spec: &CommandSpec) -> bool {
     let is_script = spec.has(Flag::NoMandatoryKeys);
     is_script || spec.keys.is_empty() && spec.has(Flag::Write)
@@ -65,7 +65,7 @@ pub(crate) enum Destination {
 #[derive(Debug)]
 pub(crate) struct Router {
     pub(crate) map: Map,
-    /// The map by which subscriptions were made.
+    /// The map that was current when the subscriptions were made.
     pub(crate) channel_map: Map,
     /// Grows when a slot gets another owner.
     pub(crate) epoch: u64,
@@ -148,7 +148,7 @@ impl Router {
         reach
     }
 
-    /// The reach of a command with a key in this slot.
+    /// Which slots a command may touch if it has a key in this slot.
     pub(crate) fn reach_on(&self, spec: &CommandSpec, slot: Option<Slot>) -> Option<Reach> {
         let is_moving = slot.map(|slot| self.map.is_moving(slot));
         match is_moving {
@@ -159,7 +159,7 @@ impl Router {
         }
     }
 
-    /// The first or second place of the shard at `place`, for a command with a key in this slot or without a key.
+    /// Chooses the first or second link of the shard at `place`, and returns its place. `slot`: the slot of the command's key.
     #[cold]
     pub(crate) fn place_on(&self, place: usize, spec: &CommandSpec, slot: Option<Slot>) -> usize {
         self.place_for(place, self.reach_on(spec, slot))

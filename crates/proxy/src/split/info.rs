@@ -67,7 +67,7 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Whether a page comes from a node that loads its data or is not master yet.
+/// Whether a reply to INFO comes from a node that is loading its data or is not master yet.
 pub(super) fn is_loading(reply: &[u8]) -> bool {
     let text = Raw(reply).text().unwrap_or_default();
     text.split(|byte| *byte == b'\n').any(|line| line == b"loading:1\r")

@@ -69,7 +69,7 @@ impl Endpoint {
         self.trouble = trouble;
     }
 
-    /// The address that is reported to the agent. With `port 0` only TLS listens, and the configured plain address is reported.
+    /// The address that is reported to the agent. With `port 0` only the TLS port is open, but the plain address is reported.
     pub(super) fn address(&self, net: &Driver, env: &Env) -> Option<SocketAddr> {
         match self.plain {
             Some((_, listener)) => net.local_address(listener),

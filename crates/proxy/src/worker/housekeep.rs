@@ -8,7 +8,7 @@ use crate::commands::{blocking, tracking};
 use crate::hub::{Phase, Report};
 use crate::relay::Relay;
 
-/// Buffers of a client that was silent for this long are given back, ms.
+/// The buffers of a client are freed after this long without input, ms.
 const TRIM_AFTER_MS: u64 = 2000;
 /// A client that is being closed has this long to read its last replies, ms.
 const LEAVING_MS_MAX: u64 = 60_000;
@@ -86,7 +86,7 @@ impl Worker {
     }
 }
 
-/// `timeout` closes clients that do not wait for something.
+/// Whether `timeout` closes this client. Clients that wait for something are exempt.
 fn is_idle(relay: &Relay, client: &Client, silent_ms: u64) -> bool {
     let timeout = relay.env.view.settings.timeout;
     let is_waiting = client.replies.due() > 0

@@ -23,7 +23,7 @@ use crate::settings::OutputLimit;
 
 /// With more unread output than this (bytes), the requests of a client wait until the client reads.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
-/// A client that reads nothing for this long is taken to send its whole pipeline first, and its requests continue, ms.
+/// If a client reads nothing for this long (ms), it is assumed to send its whole pipeline first, and its requests continue.
 const READS_LATER_MS: u64 = 100;
 /// With this much unread output (bytes), the requests wait again, unless `client-output-buffer-limit` sets a hard limit. A
 /// client that then reads nothing for [`PATIENCE_MS`] is closed.
@@ -80,7 +80,7 @@ fn process_client(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     client.parser = parser;
     match rest {
-        // The next reply lists the client again.
+        // The next reply puts the client back on the ready list.
         InputEnd::Stopped => client.flow.is_stopped = true,
         InputEnd::Partial => await_input(relay, token, left, expected),
         InputEnd::Broken(error) => {
@@ -217,7 +217,7 @@ pub(super) fn check_unread(relay: &mut Relay) {
     }
 }
 
-/// Whether a client leaves more unread than `client-output-buffer-limit` says.
+/// Whether a client's unread output exceeds `client-output-buffer-limit`.
 pub(super) fn is_slow(relay: &mut Relay, token: Token) -> bool {
     let unsent = relay.net.output_pending(token);
     let Some(client) = relay.clients.get_mut(token) else { return false };
