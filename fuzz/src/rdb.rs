@@ -63,8 +63,8 @@ pub(crate) fn write_values(mut write: impl FnMut(&dyn Fn(&mut Writer, &Head<'_>)
     });
 }
 
-/// The first byte tells how long the chunks are in which the file arrives. Cut where records end, and read piece by piece,
-/// it must be what it is when it is read from front to end.
+/// The first byte gives the size of the chunks in which the file arrives. Splitting the file at record boundaries and reading
+/// each piece must give the same entries as reading the file in one pass.
 pub(crate) fn run(data: &[u8]) {
     let Some((chunk, file)) = data.split_first() else { return };
     let chunk_bytes = usize::from(*chunk) + 1;
@@ -74,13 +74,13 @@ pub(crate) fn run(data: &[u8]) {
     match (is_read, is_cut) {
         (Some(true), Some(true)) => assert_eq!(entries, pieces),
         (Some(false), Some(false)) => assert!(entries.starts_with(&pieces)),
-        // Into a record that is cut off only the first looks.
+        // Only the single pass parses a truncated record, so it alone may refuse the file.
         (None, Some(false) | None) => {}
         (read, cut) => panic!("{read:?} in one go, {cut:?} in pieces"),
     }
 }
 
-/// Whether it is complete; `None` when it is refused.
+/// Returns whether the file is complete. `None`: the file is refused.
 fn read_rdb(file: &[u8], chunk_bytes: usize, out: &mut Vec<(u16, Vec<u8>, Value)>) -> Option<bool> {
     let mut reader = Reader::new();
     for chunk in file.chunks(chunk_bytes) {
@@ -137,7 +137,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     vec![[&[20], writer.finish().as_slice()].concat()]
 }
 
-/// The value of a DUMP payload, without its seal.
+/// `data` is a DUMP payload without its version and checksum.
 pub(crate) fn restore(data: &[u8]) {
     rig::with(|rig| {
         let mut payload = [data, &10_u16.to_le_bytes()].concat();
@@ -227,7 +227,7 @@ pub(crate) fn restore_seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A stream with all that one can have.
+/// A stream that uses every feature of streams.
 const STREAM: &[&str] = &[
     "XADD k 1-1 f v n 12",
     "XADD k 1-2 other w",

@@ -116,7 +116,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
 /// Raises the limit of open files as far as the system allows. Returns how many clients may have a connection at the same time.
 fn provide_descriptors(clients: usize) -> Result<usize> {
     let limit = getrlimit(Resource::Nofile);
-    // Servers inherit it.
+    // The servers inherit this limit.
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
         .context("the limit of open files cannot be raised")?;
     let fit =

@@ -269,7 +269,7 @@ fn check_paths(root: &Path, path: &Path, text: &str, faults: &mut Vec<String>) {
     }
 }
 
-/// The name, from `folder`, and the text of each Rust file below `folder`.
+/// The path relative to `folder`, and the text, of each Rust file below `folder`.
 fn read_sources(folder: &Path) -> Result<Vec<(String, String)>> {
     let mut paths = Vec::new();
     collect(folder, "rs", &mut paths)?;

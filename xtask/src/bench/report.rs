@@ -14,7 +14,7 @@ use crate::bounds::{Bounds, median};
 
 /// Smaller differences are noise.
 const BEHIND_MIN: f64 = 1.02;
-/// By pipeline, the share of the CPU time of redis-server that a GET or SET may take.
+/// For each pipeline depth, the share of redis-server's CPU time that a GET or SET may take.
 const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
 /// Names of the latencies.
 const SHARES: [&str; 3] = ["p50", "p99", "p99.9"];

@@ -1,4 +1,4 @@
-//! What faults cost, as one line a round and as a table for docs/performance.md.
+//! The measured cost of faults: one line for each round, and a table for docs/performance.md.
 
 use std::fmt;
 use std::time::Duration;

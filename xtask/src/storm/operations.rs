@@ -78,7 +78,7 @@ fn shards(operator: &mut Operator<'_>) -> Result<()> {
     operator.command(&line)
 }
 
-/// The command for another number of shards.
+/// The command that scales the instance to another number of shards.
 fn other_shards(operator: &mut Operator<'_>) -> Result<String> {
     let now = list(&operator.look()?["shards"]).len();
     let others: Vec<usize> = (1..=SHARDS_MAX).filter(|count| *count != now).collect();

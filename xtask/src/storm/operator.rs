@@ -36,7 +36,7 @@ pub(super) struct Counts {
     /// Pairs of shards between which slots have moved. Moves that were begun again count once.
     pub(super) moves: u64,
     pub(super) restores: u64,
-    /// Operations that were seen running, and then cancelled or robbed of their leader.
+    /// The number of running operations that were cancelled, or whose leader was killed.
     pub(super) interrupted: u64,
     pub(super) comparisons: u64,
 }

@@ -23,7 +23,7 @@ use super::modules::Modules;
 /// The crates that have a `layers.txt`.
 const CRATES: &[&str] = &["kernel", "proxy", "cluster", "control", "cli"];
 
-/// A layer that lists more modules says too little about what may import what.
+/// The most modules in one layer. A larger layer would restrict imports too little.
 const LAYER_MODULES_MAX: usize = 24;
 
 /// The contents of a `layers.txt`.
@@ -96,7 +96,7 @@ impl<'t> Table<'t> {
         Ok(table)
     }
 
-    /// Each fault begins with a file name, from the folder of the crate.
+    /// Each fault begins with a file name, relative to the folder of the crate.
     fn faults(&self, modules: &Modules) -> Vec<String> {
         let mut faults = self.import_faults(modules);
         let mut listed = BTreeSet::new();

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Modules(pub(super) BTreeMap<String, Module>);
 
 pub(super) struct Module {
-    /// From the crate's `src`.
+    /// The path relative to the crate's `src`.
     pub(super) file: String,
-    /// Without the tests at the end of the file.
+    /// The number of lines, without the tests at the end of the file.
     lines: usize,
     /// Each imported module, with the first line that imports it.
     pub(super) imports: BTreeMap<String, usize>,
@@ -25,7 +25,7 @@ pub(super) struct Circle<'m> {
 }
 
 impl Modules {
-    /// `files` holds the name, from `src`, and the text of each source file.
+    /// `files` holds the path relative to `src`, and the text, of each source file.
     pub(super) fn read(files: &[(String, String)]) -> Self {
         let tests: Vec<_> =
             files.iter().flat_map(|(file, text)| test_modules(&path_of(file), text)).collect();
