@@ -29,6 +29,8 @@ pub struct OperationStatus {
     pub begun_ms: UnixMs,
     pub ended_ms: Option<UnixMs>,
     pub can_cancel: bool,
+    /// The operation is in the Raft state, so the next leader goes on with it.
+    pub is_durable: bool,
     /// In the state `done`: the result. The route that begins this kind of operation describes its type.
     pub result: Option<Value>,
     /// In the states `failed` and `cancelled`.

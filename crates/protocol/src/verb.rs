@@ -1,6 +1,6 @@
 //! The verbs of the internal command `POLLUX`. A node's `command/internal.rs` and a proxy's `agent_port.rs` list their arguments.
 
-use wire::resp::response::encode_command;
+use wire::resp::reply::{Protocol, ReplyWriter};
 
 macro_rules! verbs {
     ($($verb:ident = $name:literal,)*) => {
@@ -58,8 +58,10 @@ impl Verb {
 
     /// Appends the whole command as RESP.
     pub fn encode(self, out: &mut Vec<u8>, args: &[&[u8]]) {
+        let mut writer = ReplyWriter::new(out, Protocol::Resp2);
+        writer.array(2 + args.len());
         let head = [Verb::COMMAND.as_bytes(), self.name().as_bytes()];
-        encode_command(out, &[head.as_slice(), args].concat());
+        head.iter().chain(args).for_each(|word| writer.bulk(word));
     }
 }
 

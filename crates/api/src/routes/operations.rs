@@ -1,4 +1,4 @@
-//! Routes of operations. The handlers show a caller who is limited to some instances only the operations of these instances.
+//! Routes of operations. The handlers show a caller who is limited to some instances only their own operations.
 
 use super::declaration::{Call, OPERATOR, Scope, VIEWER, get, post};
 use super::query;

@@ -54,6 +54,7 @@ pub fn status(
         begun_ms: operation.begun,
         ended_ms: None,
         can_cancel: phase.can_cancel() && !is_stopped,
+        is_durable: leader.operations.get(*id).is_none(),
         result: None,
         error: None,
     };

@@ -36,7 +36,7 @@ pub(crate) async fn check_understood(
 pub(crate) fn after_commit(error: ApiError) -> ApiError {
     match error.code {
         ErrorCode::NotLeader | ErrorCode::NoLeader => {
-            let text = "it is ordered, and another config server leads since";
+            let text = "the change is ordered, but the leading config server has changed since";
             ApiError::new(ErrorCode::Timeout, text).hint("`pollux events` tells what comes of it")
         }
         _ => error,

@@ -56,6 +56,7 @@ fn source(
 pub(super) async fn check(runner: &Runner, request: &CutoverRequest) -> Result<(), ApiError> {
     let name = runner.name();
     let refusal = |text: String, hint| Err(ApiError::new(ErrorCode::NotEligible, text).hint(hint));
+    runner.check_recent("nothing was changed")?;
     runner.until_workers_report().await?;
     let source = runner.controller.with(|state, seen, now| source(runner, state, seen, now))??;
     if let Some(why) = source.overflow().filter(|_| !request.force) {

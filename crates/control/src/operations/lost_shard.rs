@@ -67,7 +67,7 @@ async fn find(
     let answers = join_all(asked).await;
     let Some(newest) = answers.iter().flatten().max_by_key(|found| found.plan.end) else {
         let error = answers.into_iter().find_map(Result::err);
-        let text = "no host runs the version of the leading config server: finish the upgrade";
+        let text = "no host can search the archive of a shard: finish the upgrade";
         return Err(error.unwrap_or_else(|| ApiError::new(ErrorCode::Conflict, text)));
     };
     let homes = hosts.iter().zip(&answers).filter(|(_, answer)| answer.as_ref() == Ok(newest));

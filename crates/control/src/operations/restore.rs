@@ -56,6 +56,9 @@ pub(super) async fn plan(
     request: &RestoreRequest,
 ) -> Result<(), ApiError> {
     let (controller, name, asked) = (&runner.controller, runner.name(), runner.operation.begun);
+    if !matches!(request.into, Destination::New { .. }) {
+        runner.check_recent("nothing was changed")?;
+    }
     runner.until_workers_report().await?;
     let (Joined { plan, hosts }, warnings) = find(runner, store, request).await?;
     let mut restore = Restore {
@@ -172,6 +175,9 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
             named.clone().map_or_else(|| free_endpoint(controller, runner.name()), Ok)?;
         free::check_port(controller, &endpoint).await?;
         let (silent, taken) = (silent_hosts(controller)?, taken_ports(controller)?);
+        if replaces.is_some() {
+            runner.instance(&controller.consensus.state())?;
+        }
         let wish = Wish {
             name: &new,
             endpoint: &endpoint,

@@ -54,6 +54,7 @@ pub(super) async fn check(runner: &Runner, mut restore: Restore) -> Result<(), A
 
 /// Resets the keys to their values at the restore point. A new leader compares all keys again.
 pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
+    runner.check_recent("some keys may be restored already")?;
     runner.until_workers_report().await?;
     let done = run(runner, restore, &keys(restore), (CHECKED, 99)).await?;
     let mut warnings = restore.warnings.clone();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::progress::Progress;
-use api::{ApiError, ErrorCode, TransferTask};
+use api::{ApiError, ErrorCode, OperationKind, TransferTask};
 use base::{Tick, clock};
 use cluster::observed::Observed;
 use cluster::operations::find;
@@ -20,13 +20,15 @@ use crate::controller::Controller;
 
 /// Every live worker reports to a new leader within this time, ms.
 const WORKERS_HEARD_MS: u64 = 10_000;
+/// See [`Runner::check_recent`], ms.
+const RESUME_MS_MAX: u64 = 300_000;
 
 /// Begins an operation that has no commands yet, and returns its ID. If a config server lacks the capability `Operations`,
 /// the operation is kept in memory, and ends with this leader.
 pub(crate) async fn begin(controller: &Controller, operation: Operation) -> Result<u64, ApiError> {
     let change = OperationCommand::Begin(Box::new(operation.clone()));
     let command = Command::Operate { change, with: Vec::new() };
-    match controller.consensus.is_understood(&command).await {
+    match operation.kind != OperationKind::Query && may_commit(controller, &command).await {
         true => Ok(commit(controller, command).await?.revision),
         false => Ok(begin_here(controller, &operation)?.id),
     }
@@ -41,7 +43,7 @@ pub(crate) async fn begin_with(
 ) -> Result<Option<u64>, ProposeError> {
     let change = OperationCommand::Begin(Box::new(operation));
     let command = Command::Operate { change, with: commands.clone() };
-    if controller.consensus.is_understood(&command).await {
+    if may_commit(controller, &command).await {
         return Ok(Some(controller.commit(&command).await?.revision));
     }
     for command in commands {
@@ -73,6 +75,14 @@ where
         }
     });
     Ok(id)
+}
+
+/// A silent config server may still run 0.2.0, and could never read the log again. So the first operation needs the word of all.
+async fn may_commit(controller: &Controller, command: &Command) -> bool {
+    let consensus = &controller.consensus;
+    consensus.is_understood(command).await
+        && (consensus.is_known_to_all(command)
+            || consensus.state().capabilities.used.has(command.capabilities()))
 }
 
 fn begin_here(controller: &Controller, operation: &Operation) -> Result<Operation, ApiError> {
@@ -118,7 +128,7 @@ pub(crate) struct Runner {
     pub(crate) controller: Arc<Controller>,
     /// The record as it was when the phase began.
     pub(super) operation: Operation,
-    /// A former leader began the operation.
+    /// A former leader began this phase.
     pub(super) is_resumed: bool,
     /// The cancellation came too late, so the operation goes on to its end.
     pub(super) ignores_cancel: bool,
@@ -154,6 +164,10 @@ impl Runner {
     pub(super) fn check_cancelled(&self) -> Result<(), ApiError> {
         self.controller.with(|state, observed, _| {
             let operation = find(&state.operations, &observed.work, self.operation.id)?;
+            if operation.version != self.operation.version {
+                // A commit that was not confirmed in time has been applied after all.
+                return Err(conflict(format!("operation {} has gone on meanwhile", operation.id)));
+            }
             let by = operation.stopped_by().filter(|_| !self.ignores_cancel);
             by.map_or(Ok(()), |by| Err(conflict(format!("{by} has stopped it"))))
         })?
@@ -195,8 +209,10 @@ impl Runner {
     /// Gives workers time to report to a new leader, so that a live worker is not treated as missing.
     pub(super) async fn until_workers_report(&self) -> Result<(), ApiError> {
         self.until(|state, observed, now| {
+            let have_reported = observed.backups.workers("", now).len() >= state.hosts.len()
+                && state.hosts.keys().all(|host| observed.hosts.contains_key(host));
             let are_heard = !self.is_resumed
-                || observed.backups.workers("", now).len() >= state.hosts.len()
+                || have_reported
                 || now.ms_since(observed.leading_since) >= WORKERS_HEARD_MS;
             Ok(match are_heard {
                 true => Progress::Done(()),
@@ -204,6 +220,15 @@ impl Runner {
             })
         })
         .await
+    }
+
+    /// Refuses to resume a phase that replaces data or stops writers long after the user asked. `left`: the state that remains.
+    pub(super) fn check_recent(&self, left: &str) -> Result<(), ApiError> {
+        if !self.is_resumed || clock::unix_ms() < self.operation.begun.plus_ms(RESUME_MS_MAX) {
+            return Ok(());
+        }
+        let text = "another config server leads now, and the request is too old to go on unasked";
+        Err(conflict(text.to_owned()).hint(format!("{left}; ask again if you still want it")))
     }
 
     /// Gives a task to the worker of a host, and returns the answer. The task's progress is scaled to this range of percentages.

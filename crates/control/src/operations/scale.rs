@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::{ApiError, ErrorCode, OperationKind, ScalePlan, ScaleRequest};
+use cluster::instances::fit::after;
 use cluster::operations::model::{Operation, Phase};
 use cluster::resharding::model::SlotChange;
 use cluster::resharding::scaling::{self, Plan, moves};
@@ -107,7 +108,10 @@ pub(super) fn take_back(
     (wanted, before): (&ScaleRequest, &ScaleRequest),
     by: &str,
 ) -> Option<(Vec<Command>, String)> {
-    let mut commands = scaling::plan(state, state.instances.get(name)?, before).ok()?.commands;
+    // The former size may no longer be possible. The slots stop moving all the same.
+    let back = scaling::plan(state, state.instances.get(name)?, before).unwrap_or_default();
+    let mut commands = back.commands;
+    commands.retain(|command| after(state, std::slice::from_ref(command)).is_ok());
     let scaling =
         state.scalings.get(name).filter(|it| wanted.shards.is_some() && it.given_up.is_none());
     if let Some(scaling) = scaling {

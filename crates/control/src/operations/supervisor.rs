@@ -58,6 +58,7 @@ async fn carry_out(mut runner: Runner) -> Result<(), ApiError> {
         let current = runner.current()?;
         let has_advanced = current.version != runner.operation.version;
         runner.operation = current;
+        runner.is_resumed &= !has_advanced;
         match result {
             Err(error) if is_interruption(&error) => return Err(error),
             Err(error) if !has_advanced => stop(&mut runner, error).await?,

@@ -39,9 +39,11 @@ pub(super) async fn stop_former(
     result: &Restored,
 ) -> Result<(), ApiError> {
     let (controller, name) = (&runner.controller, runner.name());
+    runner.check_recent("nothing was changed")?;
     runner.until_workers_report().await?;
     let ended = until_stopped(controller, number).await?;
     let _choosing = CHOOSING.lock().await;
+    runner.instance(&controller.consensus.state())?;
     let undeletion = Undeletion {
         number,
         name: stand_in(name),

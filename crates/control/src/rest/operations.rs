@@ -43,9 +43,10 @@ fn accepted(id: u64, doing: String) -> (StatusCode, Json<JobStatus>) {
     (StatusCode::ACCEPTED, Json(JobStatus { id, percent: 0, doing, result: None }))
 }
 
-/// A user who is limited to some instances sees the operations of these instances only.
+/// A user who is limited to some instances sees only their own operations: those of others may reach beyond these instances.
 fn is_visible(actor: &Actor, operation: &Operation) -> bool {
-    actor.instances.is_empty() || operation.instance.as_ref().is_some_and(|name| actor.sees(name))
+    let is_allowed = operation.instance.as_ref().is_some_and(|name| actor.sees(name));
+    actor.instances.is_empty() || (is_allowed && operation.by == actor.who)
 }
 
 fn status(app: &App, actor: &Actor, id: u64) -> Result<OperationStatus, ApiError> {

@@ -64,7 +64,9 @@ impl Draft {
         let json: Option<Value> = body.and_then(|body| serde_json::from_slice(body).ok());
         let named = json.as_ref().and_then(|json| json.get("name")).and_then(Value::as_str);
         let creates = route.is(routes::CREATE_INSTANCE) || route.is(routes::IMPORT);
-        let new = named.filter(|_| creates).map(str::to_owned);
+        let instance = json.as_ref().and_then(|json| json.get("instance")).and_then(Value::as_str);
+        let instance = instance.filter(|name| route.is(routes::CHANGE_ALARM) && !name.is_empty());
+        let new = named.filter(|_| creates).or(instance).map(str::to_owned);
         let mut entry = actor.audit_entry();
         entry.what = format!("{} {path}", route.method);
         entry.instance = instance_of(route.path, parts.uri.path()).or(new);
