@@ -62,7 +62,7 @@ fn live(path: &Path, disk: &Arc<FaultyDisk>) -> Vec<usize> {
     // What a failure has left is made good with a look at the disk.
     (0..4).for_each(|_| handle.look_at_space());
     let log = keys.detach_log().unwrap();
-    drop(checkpointer);
+    drop(node);
     drop(log.stop());
     calls
 }
