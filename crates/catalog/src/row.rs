@@ -60,11 +60,6 @@ const fn with_implied(explicit: Categories, flags: Flags) -> Categories {
 }
 
 impl CommandSpec {
-    pub(crate) const fn range(mut self, first: i16, last: i16, step: i16) -> CommandSpec {
-        self.range = (first, last, step);
-        self
-    }
-
     pub(crate) const fn elements(mut self, first: u8, step: u8) -> CommandSpec {
         self.elements = (first, step);
         self
@@ -75,8 +70,17 @@ impl CommandSpec {
         self
     }
 
+    /// Also sets `range`, which covers the leading specs that have keys at fixed positions.
     pub(crate) const fn keys(mut self, keys: &'static [KeySpec]) -> CommandSpec {
         self.keys = keys;
+        let mut next = 0;
+        while next < keys.len() {
+            let Begin::Index(index) = keys[next].begin else { break };
+            let Find::Range { last, step, .. } = keys[next].find else { break };
+            let first = if next == 0 { index } else { self.range.0 };
+            self.range = (first, if last < 0 { last } else { index + last }, step);
+            next += 1;
+        }
         self
     }
 

@@ -5,7 +5,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("bitcount", -2, &[F::Readonly], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("2.6.0", "O(N)", "Counts the number of set bits (population counting) in a string.")
         .history(&[("7.0.0", "Added the `BYTE|BIT` option.")])
@@ -24,7 +23,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("bitfield", -2, &[F::Write, F::Denyoom], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update, K::VariableFlags])
             .notes("This command allows both access and modification of the key")])
         .docs(
@@ -78,7 +76,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .multiple(),
         ]),
     row("bitfield_ro", -2, &[F::Readonly, F::Fast], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.0.0",
@@ -94,7 +91,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .repeats_token(),
         ]),
     row("bitop", -4, &[F::Write, F::Denyoom], &[C::Bitmap])
-        .range(2, -1, 1)
         .keys(&[at(2, ONE, &[K::Ow, K::Update]), at(3, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "2.6.0",
@@ -110,7 +106,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("key", 1).multiple(),
         ]),
     row("bitpos", -3, &[F::Readonly], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("2.8.7", "O(N)", "Finds the first set (1) or clear (0) bit in a string.")
         .history(&[("7.0.0", "Added the `BYTE|BIT` option.")])
@@ -136,12 +131,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("getbit", 3, &[F::Readonly, F::Fast], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("2.2.0", "O(1)", "Returns a bit value by offset.")
         .arguments(&[key("key", 0), integer("offset")]),
     row("setbit", 4, &[F::Write, F::Denyoom], &[C::Bitmap])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "2.2.0",

@@ -8,7 +8,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("copy", -3, &[F::Write, F::Denyoom], &[C::Keyspace])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access]), at(2, ONE, &[K::Ow, K::Update])])
         .docs(
             "6.2.0",
@@ -23,7 +22,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("replace", "REPLACE").optional(),
         ]),
     row("del", -2, &[F::Write], &[C::Keyspace])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rm, K::Delete])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -36,7 +34,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("dump", 2, &[F::Readonly], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -49,7 +46,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("exists", -2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -60,7 +56,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("3.0.3", "Accepts multiple `key` arguments.")])
         .arguments(&[key("key", 0).multiple()]),
     row("expire", -3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("1.0.0", "O(1)", "Sets the expiration time of a key in seconds.")
@@ -76,7 +71,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("expireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("1.2.0", "O(1)", "Sets the expiration time of a key to a Unix timestamp.")
@@ -92,7 +86,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("expiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("7.0.0", "O(1)", "Returns the expiration time of a key as a Unix timestamp.")
         .arguments(&[key("key", 0)]),
@@ -107,7 +100,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[pattern("pattern")]),
     row("migrate", -6, &[F::Write, F::MovableKeys], &[C::Keyspace, C::Dangerous])
-        .range(3, 3, 1)
         .keys(&[
             at(3, ONE, &[K::Rw, K::Access, K::Delete]),
             behind("KEYS", -2, up_to(-1, 1, 0), &[K::Rw, K::Access, K::Delete, K::Incomplete]),
@@ -148,7 +140,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("keys", 1).token("KEYS").display("key").since("3.0.6").optional().multiple(),
         ]),
     row("move", 3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs("1.0.0", "O(1)", "Moves a key to another database.")
         .arguments(&[key("key", 0), integer("db")]),
@@ -158,13 +149,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "A container for object introspection commands.",
     ),
     row("object|encoding", 3, &[F::Readonly], &[C::Keyspace])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
         .docs("2.2.3", "O(1)", "Returns the internal encoding of a Redis object.")
         .arguments(&[key("key", 0)]),
     row("object|freq", 3, &[F::Readonly], &[C::Keyspace])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -179,24 +168,20 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Returns helpful text about the different subcommands.",
     ),
     row("object|idletime", 3, &[F::Readonly], &[C::Keyspace])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
         .docs("2.2.3", "O(1)", "Returns the time since the last access to a Redis object.")
         .arguments(&[key("key", 0)]),
     row("object|refcount", 3, &[F::Readonly], &[C::Keyspace])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro])])
         .tips(&["nondeterministic_output"])
         .docs("2.2.3", "O(1)", "Returns the reference count of a value of a key.")
         .arguments(&[key("key", 0)]),
     row("persist", 2, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("2.2.0", "O(1)", "Removes the expiration time of a key.")
         .arguments(&[key("key", 0)]),
     row("pexpire", -3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("2.6.0", "O(1)", "Sets the expiration time of a key in milliseconds.")
@@ -212,7 +197,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("pexpireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
@@ -232,7 +216,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("pexpiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "7.0.0",
@@ -241,7 +224,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("pttl", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs("2.6.0", "O(1)", "Returns the expiration time in milliseconds of a key.")
@@ -251,12 +233,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
         .docs("1.0.0", "O(1)", "Returns a random key name from the database."),
     row("rename", 3, &[F::Write], &[C::Keyspace])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Ow, K::Update])])
         .docs("1.0.0", "O(1)", "Renames a key and overwrites the destination.")
         .arguments(&[key("key", 0), key("newkey", 1)]),
     row("renamenx", 3, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Ow, K::Insert])])
         .docs("1.0.0", "O(1)", "Renames a key only when the target key name doesn't exist.")
         .history(&[(
@@ -266,7 +246,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )])
         .arguments(&[key("key", 0), key("newkey", 1)]),
     row("restore", -4, &[F::Write, F::Denyoom], &[C::Keyspace, C::Dangerous])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
             "2.6.0",
@@ -314,7 +293,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Write, F::Denyoom, F::MovableKeys],
         &[C::Set, C::SortedSet, C::List, C::Dangerous],
     )
-    .range(1, 1, 1)
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
         somewhere(&[K::Ro, K::Access]).notes(
@@ -355,7 +333,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Readonly, F::MovableKeys],
         &[C::Set, C::SortedSet, C::List, C::Dangerous],
     )
-    .range(1, 1, 1)
     .keys(&[
         at(1, ONE, &[K::Ro, K::Access]),
         somewhere(&[K::Ro, K::Access]).notes(
@@ -385,7 +362,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         token("sorting", "ALPHA").optional(),
     ]),
     row("touch", -2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(
@@ -396,19 +372,16 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("ttl", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs("1.0.0", "O(1)", "Returns the expiration time in seconds of a key.")
         .history(&[("2.8.0", "Added the -2 reply.")])
         .arguments(&[key("key", 0)]),
     row("type", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("1.0.0", "O(1)", "Determines the type of value stored at a key.")
         .arguments(&[key("key", 0)]),
     row("unlink", -2, &[F::Write, F::Fast], &[C::Keyspace])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rm, K::Delete])])
         .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
         .docs(

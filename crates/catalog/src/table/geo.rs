@@ -5,7 +5,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("geoadd", -5, &[F::Write, F::Denyoom], &[C::Geo])
-        .range(1, 1, 1)
         .elements(4, 3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
@@ -23,7 +22,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("data", &[double("longitude"), double("latitude"), string("member")]).multiple(),
         ]),
     row("geodist", -4, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("3.2.0", "O(1)", "Returns the distance between two members of a geospatial index.")
@@ -38,7 +36,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("geohash", -2, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -48,7 +45,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("member").optional().multiple()]),
     row("geopos", -2, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -58,7 +54,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("member").optional().multiple()]),
     row("georadius", -6, &[F::Write, F::Denyoom, F::MovableKeys], &[C::Geo])
-        .range(1, 1, 1)
         .keys(&[
             at(1, ONE, &[K::Ro, K::Access]),
             behind("STORE", 6, ONE, &[K::Ow, K::Update]),
@@ -105,7 +100,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("georadius_ro", -6, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
@@ -137,7 +131,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
         ]),
     row("georadiusbymember", -5, &[F::Write, F::Denyoom, F::MovableKeys], &[C::Geo])
-        .range(1, 1, 1)
         .keys(&[
             at(1, ONE, &[K::Ro, K::Access]),
             behind("STORE", 5, ONE, &[K::Ow, K::Update]),
@@ -183,7 +176,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("georadiusbymember_ro", -5, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
@@ -213,7 +205,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
         ]),
     row("geosearch", -7, &[F::Readonly], &[C::Geo])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
@@ -280,7 +271,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withhash", "WITHHASH").optional(),
         ]),
     row("geosearchstore", -8, &[F::Write, F::Denyoom], &[C::Geo])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.2.0",

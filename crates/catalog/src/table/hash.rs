@@ -14,7 +14,6 @@ const FIELDS: Argument =
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("hdel", -3, &[F::Write, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
@@ -26,34 +25,28 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple `field` arguments.")])
         .arguments(&[key("key", 0), string("field").multiple()]),
     row("hexists", 3, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("2.0.0", "O(1)", "Determines whether a field exists in a hash.")
         .arguments(&[key("key", 0), string("field")]),
     row("hexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("7.4.0", PER_FIELD, "Let fields of a hash expire after seconds")
         .arguments(&[key("key", 0), integer("seconds"), CONDITION, FIELDS]),
     row("hexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("7.4.0", PER_FIELD, "Let fields of a hash expire at a Unix time in seconds")
         .arguments(&[key("key", 0), integer("unix-time-seconds"), CONDITION, FIELDS]),
     row("hexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("7.4.0", PER_FIELD, "Tell when fields of a hash expire, as a Unix time in seconds")
         .arguments(&[key("key", 0), FIELDS]),
     row("hget", 3, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("2.0.0", "O(1)", "Returns the value of a field in a hash.")
         .arguments(&[key("key", 0), string("field")]),
     row("hgetall", 2, &[F::Readonly], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -63,7 +56,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("hincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
@@ -74,7 +66,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("field"), integer("increment")]),
     row("hincrbyfloat", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
@@ -85,18 +76,15 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("field"), double("increment")]),
     row("hkeys", 2, &[F::Readonly], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all fields in a hash.")
         .arguments(&[key("key", 0)]),
     row("hlen", 2, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("2.0.0", "O(1)", "Returns the number of fields in a hash.")
         .arguments(&[key("key", 0)]),
     row("hmget", -3, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -106,7 +94,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("field").multiple()]),
     row("hmset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
@@ -117,22 +104,18 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("4.0.0", "`HSET` with multiple field-value pairs")
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hpersist", -5, &[F::Write, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("7.4.0", PER_FIELD, "Let fields of a hash expire no more")
         .arguments(&[key("key", 0), FIELDS]),
     row("hpexpire", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("7.4.0", PER_FIELD, "Let fields of a hash expire after milliseconds")
         .arguments(&[key("key", 0), integer("milliseconds"), CONDITION, FIELDS]),
     row("hpexpireat", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("7.4.0", PER_FIELD, "Let fields of a hash expire at a Unix time in milliseconds")
         .arguments(&[key("key", 0), integer("unix-time-milliseconds"), CONDITION, FIELDS]),
     row("hpexpiretime", -5, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "7.4.0",
@@ -141,12 +124,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), FIELDS]),
     row("hpttl", -5, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("7.4.0", PER_FIELD, "Tell how many milliseconds fields of a hash have left")
         .arguments(&[key("key", 0), FIELDS]),
     row("hrandfield", -2, &[F::Readonly], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -160,7 +141,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .optional(),
         ]),
     row("hscan", -3, &[F::Readonly], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -177,7 +157,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("hset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
@@ -189,7 +168,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("4.0.0", "Accepts multiple `field` and `value` arguments.")])
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
     row("hsetnx", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
@@ -199,18 +177,15 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("field"), string("value")]),
     row("hstrlen", 3, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("3.2.0", "O(1)", "Returns the length of the value of a field.")
         .arguments(&[key("key", 0), string("field")]),
     row("httl", -5, &[F::Readonly, F::Fast], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("7.4.0", PER_FIELD, "Tell how many seconds fields of a hash have left")
         .arguments(&[key("key", 0), FIELDS]),
     row("hvals", 2, &[F::Readonly], &[C::Hash])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("2.0.0", "O(N) where N is the size of the hash.", "Returns all values in a hash.")

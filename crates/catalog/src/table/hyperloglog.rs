@@ -5,7 +5,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("pfadd", -2, &[F::Write, F::Denyoom, F::Fast], &[C::Hyperloglog])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.8.9",
@@ -14,7 +13,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("element").optional().multiple()]),
     row("pfcount", -2, &[F::Readonly], &[C::Hyperloglog])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Rw, K::Access]).notes(
             "RW because it may change the internal representation of the key, and \
              propagate to replicas",
@@ -29,13 +27,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("pfdebug", 3, &[F::Write, F::Denyoom, F::Admin], &[C::Hyperloglog])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Access])])
         .docs("2.8.9", "N/A", "Internal commands for debugging HyperLogLog values.")
         .system()
         .arguments(&[string("subcommand"), key("key", 0)]),
     row("pfmerge", -2, &[F::Write, F::Denyoom], &[C::Hyperloglog])
-        .range(1, -1, 1)
         .keys(&[
             at(1, ONE, &[K::Rw, K::Access, K::Insert]),
             at(2, up_to(-1, 1, 0), &[K::Ro, K::Access]),

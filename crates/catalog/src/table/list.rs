@@ -5,7 +5,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("blmove", 6, &[F::Write, F::Denyoom, F::Blocking], &[C::List])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "6.2.0",
@@ -38,7 +37,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("blpop", -3, &[F::Write, F::Blocking], &[C::List])
-        .range(1, -2, 1)
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "2.0.0",
@@ -49,7 +47,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("brpop", -3, &[F::Write, F::Blocking], &[C::List])
-        .range(1, -2, 1)
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "2.0.0",
@@ -60,7 +57,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("brpoplpush", 4, &[F::Write, F::Denyoom, F::Blocking], &[C::List])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",
@@ -73,7 +69,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`BLMOVE` with the `RIGHT` and `LEFT` arguments")
         .arguments(&[key("source", 0), key("destination", 1), double("timeout")]),
     row("lindex", 3, &[F::Readonly], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
@@ -83,7 +78,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("index")]),
     row("linsert", 5, &[F::Write, F::Denyoom], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",
@@ -100,12 +94,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             string("element"),
         ]),
     row("llen", 2, &[F::Readonly, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("1.0.0", "O(1)", "Returns the length of a list.")
         .arguments(&[key("key", 0)]),
     row("lmove", 5, &[F::Write, F::Denyoom], &[C::List])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "6.2.0",
@@ -135,7 +127,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("lpop", -2, &[F::Write, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "1.0.0",
@@ -146,7 +137,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.2.0", "Added the `count` argument.")])
         .arguments(&[key("key", 0), integer("count").since("6.2.0").optional()]),
     row("lpos", -3, &[F::Readonly], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.0.6",
@@ -163,7 +153,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("len").token("MAXLEN").optional(),
         ]),
     row("lpush", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
@@ -174,7 +163,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("lpushx", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",
@@ -185,7 +173,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("4.0.0", "Accepts multiple `element` arguments.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("lrange", 4, &[F::Readonly], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
@@ -196,7 +183,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("lrem", 4, &[F::Write], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.0.0",
@@ -206,7 +192,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("count"), string("element")]),
     row("lset", 4, &[F::Write, F::Denyoom], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "1.0.0",
@@ -216,7 +201,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("index"), string("element")]),
     row("ltrim", 4, &[F::Write], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.0.0",
@@ -226,7 +210,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("rpop", -2, &[F::Write, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "1.0.0",
@@ -237,7 +220,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.2.0", "Added the `count` argument.")])
         .arguments(&[key("key", 0), integer("count").since("6.2.0").optional()]),
     row("rpoplpush", 3, &[F::Write, F::Denyoom], &[C::List])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.2.0",
@@ -248,7 +230,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments")
         .arguments(&[key("source", 0), key("destination", 1)]),
     row("rpush", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
@@ -259,7 +240,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("rpushx", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",

@@ -74,7 +74,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[pattern("pattern").optional().multiple()]),
     row("spublish", 3, &[F::Pubsub, F::Loading, F::Stale, F::Fast], &[])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::NotKey])])
         .docs(
             "7.0.0",
@@ -83,7 +82,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("shardchannel"), string("message")]),
     row("ssubscribe", -2, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::NotKey])])
         .docs(
             "7.0.0",
@@ -99,7 +97,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[string("channel").multiple()]),
     row("sunsubscribe", -1, &[F::Pubsub, F::Noscript, F::Loading, F::Stale], &[])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::NotKey])])
         .docs(
             "7.0.0",

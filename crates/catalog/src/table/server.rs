@@ -343,7 +343,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .docs("4.0.0", "O(1)", "Returns details about memory usage."),
     row("memory|usage", -3, &[F::Readonly], &[])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro])])
         .docs(
             "4.0.0",
@@ -410,7 +409,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             ],
         )]),
     row("restore-asking", -4, &[F::Write, F::Denyoom, F::Asking], &[C::Keyspace, C::Dangerous])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
             "3.0.0",

@@ -5,7 +5,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("sadd", -3, &[F::Write, F::Denyoom, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
@@ -17,12 +16,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple `member` arguments.")])
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("scard", 2, &[F::Readonly, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("1.0.0", "O(1)", "Returns the number of members in a set.")
         .arguments(&[key("key", 0)]),
     row("sdiff", -2, &[F::Readonly], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -32,7 +29,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("sdiffstore", -3, &[F::Write, F::Denyoom], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
@@ -41,7 +37,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("destination", 0), key("key", 1).multiple()]),
     row("sinter", -2, &[F::Readonly], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -65,7 +60,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("limit").token("LIMIT").optional(),
         ]),
     row("sinterstore", -3, &[F::Write, F::Denyoom], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update]), at(2, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "1.0.0",
@@ -75,19 +69,16 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("destination", 0), key("key", 1).multiple()]),
     row("sismember", 3, &[F::Readonly, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("1.0.0", "O(1)", "Determines whether a member belongs to a set.")
         .arguments(&[key("key", 0), string("member")]),
     row("smembers", 2, &[F::Readonly], &[C::Set])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs("1.0.0", "O(N) where N is the set cardinality.", "Returns all members of a set.")
         .arguments(&[key("key", 0)]),
     row("smismember", -3, &[F::Readonly, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -97,13 +88,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("smove", 4, &[F::Write, F::Fast], &[C::Set])
-        .range(1, 2, 1)
         .elements(3, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
         .docs("1.0.0", "O(1)", "Moves a member from one set to another.")
         .arguments(&[key("source", 0), key("destination", 1), string("member")]),
     row("spop", -2, &[F::Write, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -116,7 +105,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("3.2.0", "Added the `count` argument.")])
         .arguments(&[key("key", 0), integer("count").since("3.2.0").optional()]),
     row("srandmember", -2, &[F::Readonly], &[C::Set])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -128,7 +116,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.6.0", "Added the optional `count` argument.")])
         .arguments(&[key("key", 0), integer("count").since("2.6.0").optional()]),
     row("srem", -3, &[F::Write, F::Fast], &[C::Set])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
@@ -140,7 +127,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple `member` arguments.")])
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("sscan", -3, &[F::Readonly], &[C::Set])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -157,7 +143,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("sunion", -2, &[F::Readonly], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])
         .docs(
@@ -167,7 +152,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("sunionstore", -3, &[F::Write, F::Denyoom], &[C::Set])
-        .range(1, -1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "1.0.0",

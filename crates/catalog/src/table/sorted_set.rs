@@ -25,7 +25,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("bzpopmax", -3, &[F::Write, F::Blocking, F::Fast], &[C::SortedSet])
-        .range(1, -2, 1)
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
@@ -37,7 +36,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("bzpopmin", -3, &[F::Write, F::Blocking, F::Fast], &[C::SortedSet])
-        .range(1, -2, 1)
         .keys(&[at(1, up_to(-2, 1, 0), &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
@@ -49,7 +47,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("6.0.0", "`timeout` is interpreted as a double instead of an integer.")])
         .arguments(&[key("key", 0).multiple(), double("timeout")]),
     row("zadd", -4, &[F::Write, F::Denyoom, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(3, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
@@ -73,12 +70,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("data", &[double("score"), string("member")]).multiple(),
         ]),
     row("zcard", 2, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("1.2.0", "O(1)", "Returns the number of members in a sorted set.")
         .arguments(&[key("key", 0)]),
     row("zcount", 4, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.0.0",
@@ -101,7 +96,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withscores", "WITHSCORES").optional(),
         ]),
     row("zdiffstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
@@ -112,7 +106,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("destination", 0), integer("numkeys"), key("key", 1).multiple()]),
     row("zincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(3, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
@@ -153,7 +146,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("limit").token("LIMIT").optional(),
         ]),
     row("zinterstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "2.0.0",
@@ -172,7 +164,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .optional(),
         ]),
     row("zlexcount", 4, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
@@ -197,7 +188,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("zmscore", -3, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -207,7 +197,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("zpopmax", -2, &[F::Write, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
@@ -218,7 +207,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("count").optional()]),
     row("zpopmin", -2, &[F::Write, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs(
             "5.0.0",
@@ -229,7 +217,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("count").optional()]),
     row("zrandmember", -2, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -243,7 +230,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
                 .optional(),
         ]),
     row("zrange", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.2.0",
@@ -267,7 +253,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withscores", "WITHSCORES").optional(),
         ]),
     row("zrangebylex", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
@@ -284,7 +269,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("limit", &[integer("offset"), integer("count")]).token("LIMIT").optional(),
         ]),
     row("zrangebyscore", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.5",
@@ -303,7 +287,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("limit", &[integer("offset"), integer("count")]).token("LIMIT").optional(),
         ]),
     row("zrangestore", -5, &[F::Write, F::Denyoom], &[C::SortedSet])
-        .range(1, 2, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, ONE, &[K::Ro, K::Access])])
         .docs(
             "6.2.0",
@@ -321,7 +304,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("limit", &[integer("offset"), integer("count")]).token("LIMIT").optional(),
         ]),
     row("zrank", -3, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -332,7 +314,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("7.2.0", "Added the optional `WITHSCORE` argument.")])
         .arguments(&[key("key", 0), string("member"), token("withscore", "WITHSCORE").optional()]),
     row("zrem", -3, &[F::Write, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
@@ -345,7 +326,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("2.4.0", "Accepts multiple elements.")])
         .arguments(&[key("key", 0), string("member").multiple()]),
     row("zremrangebylex", 4, &[F::Write], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "2.8.9",
@@ -356,7 +336,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("min"), string("max")]),
     row("zremrangebyrank", 4, &[F::Write], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "2.0.0",
@@ -367,7 +346,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("start"), integer("stop")]),
     row("zremrangebyscore", 4, &[F::Write], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "1.2.0",
@@ -378,7 +356,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), double("min"), double("max")]),
     row("zrevrange", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.2.0",
@@ -394,7 +371,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withscores", "WITHSCORES").optional(),
         ]),
     row("zrevrangebylex", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
@@ -411,7 +387,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("limit", &[integer("offset"), integer("count")]).token("LIMIT").optional(),
         ]),
     row("zrevrangebyscore", -4, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.2.0",
@@ -430,7 +405,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("limit", &[integer("offset"), integer("count")]).token("LIMIT").optional(),
         ]),
     row("zrevrank", -3, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -441,7 +415,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("7.2.0", "Added the optional `WITHSCORE` argument.")])
         .arguments(&[key("key", 0), string("member"), token("withscore", "WITHSCORE").optional()]),
     row("zscan", -3, &[F::Readonly], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -458,7 +431,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("zscore", 3, &[F::Readonly, F::Fast], &[C::SortedSet])
-        .range(1, 1, 1)
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("1.2.0", "O(1)", "Returns the score of a member in a sorted set.")
@@ -481,7 +453,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withscores", "WITHSCORES").optional(),
         ]),
     row("zunionstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
             "2.0.0",

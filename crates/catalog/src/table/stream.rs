@@ -7,7 +7,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("xack", -4, &[F::Write, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "5.0.0",
@@ -17,7 +16,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("group"), string("id").multiple()]),
     row("xadd", -5, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])
             .notes("UPDATE instead of INSERT because of the optional trimming feature")])
         .tips(&["nondeterministic_output"])
@@ -55,7 +53,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("data", &[string("field"), string("value")]).multiple(),
         ]),
     row("xautoclaim", -6, &[F::Write, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -79,7 +76,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("justid", "JUSTID").optional(),
         ]),
     row("xclaim", -6, &[F::Write, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -102,7 +98,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             string("lastid").token("LASTID").optional(),
         ]),
     row("xdel", -3, &[F::Write, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .docs(
             "5.0.0",
@@ -117,7 +112,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "A container for consumer groups commands.",
     ),
     row("xgroup|create", -5, &[F::Write, F::Denyoom], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Insert])])
         .docs("5.0.0", "O(1)", "Creates a consumer group.")
         .history(&[("7.0.0", "Added the `entries_read` named argument.")])
@@ -129,17 +123,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("entries-read").token("ENTRIESREAD").optional(),
         ]),
     row("xgroup|createconsumer", 5, &[F::Write, F::Denyoom], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Insert])])
         .docs("6.2.0", "O(1)", "Creates a consumer in a consumer group.")
         .arguments(&[key("key", 0), string("group"), string("consumer")]),
     row("xgroup|delconsumer", 5, &[F::Write], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Delete])])
         .docs("5.0.0", "O(1)", "Deletes a consumer from a consumer group.")
         .arguments(&[key("key", 0), string("group"), string("consumer")]),
     row("xgroup|destroy", 4, &[F::Write], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Delete])])
         .docs(
             "5.0.0",
@@ -153,7 +144,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Returns helpful text about the different subcommands.",
     ),
     row("xgroup|setid", -5, &[F::Write], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Rw, K::Update])])
         .docs("5.0.0", "O(1)", "Sets the last-delivered ID of a consumer group.")
         .history(&[("7.0.0", "Added the optional `entries_read` argument.")])
@@ -169,14 +159,12 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "A container for stream introspection commands.",
     ),
     row("xinfo|consumers", 4, &[F::Readonly], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs("5.0.0", "O(1)", "Returns a list of the consumers in a consumer group.")
         .history(&[("7.2.0", "Added the `inactive` field.")])
         .arguments(&[key("key", 0), string("group")]),
     row("xinfo|groups", 3, &[F::Readonly], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
         .docs("5.0.0", "O(1)", "Returns a list of the consumer groups of a stream.")
         .history(&[("7.0.0", "Added the `entries-read` and `lag` fields")])
@@ -187,7 +175,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Returns helpful text about the different subcommands.",
     ),
     row("xinfo|stream", -3, &[F::Readonly], &[C::Stream])
-        .range(2, 2, 1)
         .keys(&[at(2, ONE, &[K::Ro, K::Access])])
         .docs("5.0.0", "O(1)", "Returns information about a stream.")
         .history(&[
@@ -208,12 +195,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("xlen", 2, &[F::Readonly, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("5.0.0", "O(1)", "Return the number of messages in a stream.")
         .arguments(&[key("key", 0)]),
     row("xpending", -3, &[F::Readonly], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs(
@@ -243,7 +228,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("xrange", -4, &[F::Readonly], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
@@ -292,7 +276,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("streams", &[key("key", 0).multiple(), string("id").multiple()]).token("STREAMS"),
         ]),
     row("xrevrange", -4, &[F::Readonly], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "5.0.0",
@@ -309,7 +292,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             integer("count").token("COUNT").optional(),
         ]),
     row("xsetid", -3, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("5.0.0", "O(1)", "An internal command for replicating stream values.")
         .history(&[("7.0.0", "Added the `entries_added` and `max_deleted_entry_id` arguments.")])
@@ -320,7 +302,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             string("max-deleted-id").token("MAXDELETEDID").since("7.0.0").optional(),
         ]),
     row("xtrim", -4, &[F::Write], &[C::Stream])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
         .tips(&["nondeterministic_output"])
         .docs(

@@ -7,7 +7,6 @@ use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("append", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.0.0",
@@ -19,7 +18,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), string("value")]),
     row("decr", 2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.0.0",
@@ -29,7 +27,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("decrby", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.0.0",
@@ -39,17 +36,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("decrement")]),
     row("get", 2, &[F::Readonly, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("1.0.0", "O(1)", "Returns the string value of a key.")
         .arguments(&[key("key", 0)]),
     row("getdel", 2, &[F::Write, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
         .docs("6.2.0", "O(1)", "Returns the string value of a key after deleting the key.")
         .arguments(&[key("key", 0)]),
     row("getex", -2, &[F::Write, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])
             .notes("RW and UPDATE because it changes the TTL")])
         .docs(
@@ -72,7 +66,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("getrange", 4, &[F::Readonly], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.4.0",
@@ -84,7 +77,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("start"), integer("end")]),
     row("getset", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.0.0",
@@ -94,7 +86,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("6.2.0", "`SET` with the `!GET` argument")
         .arguments(&[key("key", 0), string("value")]),
     row("incr", 2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.0.0",
@@ -104,7 +95,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0)]),
     row("incrby", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "1.0.0",
@@ -114,7 +104,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("increment")]),
     row("incrbyfloat", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
         .docs(
             "2.6.0",
@@ -124,7 +113,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), double("increment")]),
     row("lcs", -3, &[F::Readonly], &[C::String])
-        .range(1, 2, 1)
         .keys(&[at(1, up_to(1, 1, 0), &[K::Ro, K::Access])])
         .docs(
             "7.0.0",
@@ -140,7 +128,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withmatchlen", "WITHMATCHLEN").optional(),
         ]),
     row("mget", -2, &[F::Readonly, F::Fast], &[C::String])
-        .range(1, -1, 1)
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["request_policy:multi_shard"])
         .docs(
@@ -150,7 +137,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0).multiple()]),
     row("mset", -3, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, -1, 2)
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .docs(
@@ -160,7 +146,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
     row("msetnx", -3, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, -1, 2)
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Insert])])
         .docs(
             "1.0.1",
@@ -170,7 +155,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
     row("psetex", 4, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, 1, 1)
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
@@ -182,7 +166,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("2.6.12", "`SET` with the `PX` argument")
         .arguments(&[key("key", 0), integer("milliseconds"), string("value")]),
     row("set", -3, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, 1, 1)
         .expiry_from(5)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update, K::VariableFlags])
             .notes("RW and ACCESS due to the optional `GET` argument")])
@@ -216,7 +199,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
             .optional(),
         ]),
     row("setex", 4, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, 1, 1)
         .expiry_from(4)
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
@@ -228,13 +210,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .deprecated("2.6.12", "`SET` with the `EX` argument")
         .arguments(&[key("key", 0), integer("seconds"), string("value")]),
     row("setnx", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ow, K::Insert])])
         .docs("1.0.0", "O(1)", "Set the string value of a key only when the key doesn't exist.")
         .deprecated("2.6.12", "`SET` with the `NX` argument")
         .arguments(&[key("key", 0), string("value")]),
     row("setrange", 4, &[F::Write, F::Denyoom], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs(
             "2.2.0",
@@ -246,12 +226,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .arguments(&[key("key", 0), integer("offset"), string("value")]),
     row("strlen", 2, &[F::Readonly, F::Fast], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("2.2.0", "O(1)", "Returns the length of a string value.")
         .arguments(&[key("key", 0)]),
     row("substr", 4, &[F::Readonly], &[C::String])
-        .range(1, 1, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.0",

@@ -31,7 +31,6 @@ pub(super) const ROWS: &[CommandSpec] = &[
         &[F::Noscript, F::Loading, F::Stale, F::Fast, F::AllowBusy],
         &[C::Transaction],
     )
-    .range(1, -1, 1)
     .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro])])
     .docs(
         "2.2.0",
