@@ -4,7 +4,35 @@ use crate::row::{
     ONE, at, behind, block, integer, key, one_of, pattern, row, somewhere, string, token,
     unix_time, up_to,
 };
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const CONDITION: Argument = one_of(
+    "condition",
+    &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
+);
+pub(super) const RESTORE_ARGUMENTS: &[Argument] = &[
+    key("key", 0),
+    integer("ttl"),
+    string("serialized-value"),
+    token("replace", "REPLACE").since("3.0.0").optional(),
+    token("absttl", "ABSTTL").since("5.0.0").optional(),
+    integer("seconds").token("IDLETIME").since("5.0.0").optional(),
+    integer("frequency").token("FREQ").since("5.0.0").optional(),
+];
+pub(super) const RESTORE_COMPLEXITY: &str = "O(1) to create the new key and additional O(N*M) to reconstruct the \
+    serialized value, where N is the number of Redis objects composing the value \
+    and M their average size. For small string values the time complexity is \
+    thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set \
+    values the complexity is O(N*M*log(N)) because inserting values into sorted \
+    sets is O(log(N)).";
+pub(super) const RESTORE_HISTORY: &[(&str, &str)] = &[
+    ("3.0.0", "Added the `REPLACE` modifier."),
+    ("5.0.0", "Added the `ABSTTL` modifier."),
+    ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
+];
+pub(super) const SCAN_COMPLEXITY: &str = "O(1) for every call. O(N) for a complete iteration, including enough command \
+    calls for the cursor to return back to 0. N is the number of elements inside \
+    the collection.";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("copy", -3, &[F::Write, F::Denyoom], &[C::Keyspace])
@@ -60,16 +88,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("1.0.0", "O(1)", "Sets the expiration time of a key in seconds.")
         .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
-        .arguments(&[
-            key("key", 0),
-            integer("seconds"),
-            one_of(
-                "condition",
-                &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
-            )
-            .since("7.0.0")
-            .optional(),
-        ]),
+        .arguments(&[key("key", 0), integer("seconds"), CONDITION.since("7.0.0").optional()]),
     row("expireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -78,12 +97,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("key", 0),
             unix_time("unix-time-seconds"),
-            one_of(
-                "condition",
-                &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
-            )
-            .since("7.0.0")
-            .optional(),
+            CONDITION.since("7.0.0").optional(),
         ]),
     row("expiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -186,16 +200,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
         .docs("2.6.0", "O(1)", "Sets the expiration time of a key in milliseconds.")
         .history(&[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")])
-        .arguments(&[
-            key("key", 0),
-            integer("milliseconds"),
-            one_of(
-                "condition",
-                &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
-            )
-            .since("7.0.0")
-            .optional(),
-        ]),
+        .arguments(&[key("key", 0), integer("milliseconds"), CONDITION.since("7.0.0").optional()]),
     row("pexpireat", -3, &[F::Write, F::Fast], &[C::Keyspace])
         .expiry_from(3)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -208,12 +213,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("key", 0),
             unix_time("unix-time-milliseconds"),
-            one_of(
-                "condition",
-                &[token("nx", "NX"), token("xx", "XX"), token("gt", "GT"), token("lt", "LT")],
-            )
-            .since("7.0.0")
-            .optional(),
+            CONDITION.since("7.0.0").optional(),
         ]),
     row("pexpiretime", 2, &[F::Readonly, F::Fast], &[C::Keyspace])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -249,37 +249,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
         .docs(
             "2.6.0",
-            "O(1) to create the new key and additional O(N*M) to reconstruct the \
-             serialized value, where N is the number of Redis objects composing the value \
-             and M their average size. For small string values the time complexity is \
-             thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set \
-             values the complexity is O(N*M*log(N)) because inserting values into sorted \
-             sets is O(log(N)).",
+            RESTORE_COMPLEXITY,
             "Creates a key from the serialized representation of a value.",
         )
-        .history(&[
-            ("3.0.0", "Added the `REPLACE` modifier."),
-            ("5.0.0", "Added the `ABSTTL` modifier."),
-            ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
-        ])
-        .arguments(&[
-            key("key", 0),
-            integer("ttl"),
-            string("serialized-value"),
-            token("replace", "REPLACE").since("3.0.0").optional(),
-            token("absttl", "ABSTTL").since("5.0.0").optional(),
-            integer("seconds").token("IDLETIME").since("5.0.0").optional(),
-            integer("frequency").token("FREQ").since("5.0.0").optional(),
-        ]),
+        .history(RESTORE_HISTORY)
+        .arguments(RESTORE_ARGUMENTS),
     row("scan", -2, &[F::Readonly], &[C::Keyspace])
         .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
-        .docs(
-            "2.8.0",
-            "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside \
-             the collection.",
-            "Iterates over the key names in the database.",
-        )
+        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over the key names in the database.")
         .history(&[("6.0.0", "Added the `TYPE` subcommand.")])
         .arguments(&[
             integer("cursor"),

@@ -1,7 +1,36 @@
 //! table: the commands of the group "geo".
 
 use crate::row::{ONE, at, behind, block, double, integer, key, one_of, row, string, token};
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const UNIT: Argument =
+    one_of("unit", &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")]);
+const CENTER: Argument = one_of(
+    "from",
+    &[
+        string("member").token("FROMMEMBER"),
+        block("fromlonlat", &[double("longitude"), double("latitude")]).token("FROMLONLAT"),
+    ],
+);
+const SHAPE: Argument = one_of(
+    "by",
+    &[
+        block("circle", &[double("radius").token("BYRADIUS"), UNIT]),
+        block("box", &[double("width").token("BYBOX"), double("height"), UNIT]),
+    ],
+);
+const STORE: Argument = one_of(
+    "store",
+    &[
+        key("storekey", 1).token("STORE").display("key"),
+        key("storedistkey", 2).token("STOREDIST").display("key"),
+    ],
+);
+const COUNT: Argument =
+    block("count-block", &[integer("count").token("COUNT"), token("any", "ANY").optional()]);
+const RADIUS_COMPLEXITY: &str = "O(N+log(M)) where N is the number of elements inside the bounding box of the \
+    circular area delimited by center and radius and M is the number of items \
+    inside the index.";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("geoadd", -5, &[F::Write, F::Denyoom], &[C::Geo])
@@ -25,16 +54,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("3.2.0", "O(1)", "Returns the distance between two members of a geospatial index.")
-        .arguments(&[
-            key("key", 0),
-            string("member1"),
-            string("member2"),
-            one_of(
-                "unit",
-                &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")],
-            )
-            .optional(),
-        ]),
+        .arguments(&[key("key", 0), string("member1"), string("member2"), UNIT.optional()]),
     row("geohash", -2, &[F::Readonly], &[C::Geo])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -61,9 +81,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ])
         .docs(
             "3.2.0",
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the \
-             circular area delimited by center and radius and M is the number of items \
-             inside the index.",
+            RADIUS_COMPLEXITY,
             "Queries a geospatial index for members within a distance from a coordinate, \
              optionally stores the result.",
         )
@@ -77,10 +95,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             double("longitude"),
             double("latitude"),
             double("radius"),
-            one_of(
-                "unit",
-                &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")],
-            ),
+            UNIT,
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
@@ -90,22 +105,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
             )
             .optional(),
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
-            one_of(
-                "store",
-                &[
-                    key("storekey", 1).token("STORE").display("key"),
-                    key("storedistkey", 2).token("STOREDIST").display("key"),
-                ],
-            )
-            .optional(),
+            STORE.optional(),
         ]),
     row("georadius_ro", -6, &[F::Readonly], &[C::Geo])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the \
-             circular area delimited by center and radius and M is the number of items \
-             inside the index.",
+            RADIUS_COMPLEXITY,
             "Returns members from a geospatial index that are within a distance from a \
              coordinate.",
         )
@@ -116,10 +122,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             double("longitude"),
             double("latitude"),
             double("radius"),
-            one_of(
-                "unit",
-                &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")],
-            ),
+            UNIT,
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
@@ -138,9 +141,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ])
         .docs(
             "3.2.0",
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the \
-             circular area delimited by center and radius and M is the number of items \
-             inside the index.",
+            RADIUS_COMPLEXITY,
             "Queries a geospatial index for members within a distance from a member, \
              optionally stores the result.",
         )
@@ -153,35 +154,19 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("key", 0),
             string("member"),
             double("radius"),
-            one_of(
-                "unit",
-                &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")],
-            ),
+            UNIT,
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").optional()],
-            )
-            .optional(),
+            COUNT.optional(),
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
-            one_of(
-                "store",
-                &[
-                    key("storekey", 1).token("STORE").display("key"),
-                    key("storedistkey", 2).token("STOREDIST").display("key"),
-                ],
-            )
-            .optional(),
+            STORE.optional(),
         ]),
     row("georadiusbymember_ro", -5, &[F::Readonly], &[C::Geo])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "3.2.10",
-            "O(N+log(M)) where N is the number of elements inside the bounding box of the \
-             circular area delimited by center and radius and M is the number of items \
-             inside the index.",
+            RADIUS_COMPLEXITY,
             "Returns members from a geospatial index that are within a distance from a \
              member.",
         )
@@ -190,18 +175,11 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("key", 0),
             string("member"),
             double("radius"),
-            one_of(
-                "unit",
-                &[token("m", "M"), token("km", "KM"), token("ft", "FT"), token("mi", "MI")],
-            ),
+            UNIT,
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").optional()],
-            )
-            .optional(),
+            COUNT.optional(),
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
         ]),
     row("geosearch", -7, &[F::Readonly], &[C::Geo])
@@ -216,56 +194,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .history(&[("7.0.0", "Added support for uppercase unit names.")])
         .arguments(&[
             key("key", 0),
-            one_of(
-                "from",
-                &[
-                    string("member").token("FROMMEMBER"),
-                    block("fromlonlat", &[double("longitude"), double("latitude")])
-                        .token("FROMLONLAT"),
-                ],
-            ),
-            one_of(
-                "by",
-                &[
-                    block(
-                        "circle",
-                        &[
-                            double("radius").token("BYRADIUS"),
-                            one_of(
-                                "unit",
-                                &[
-                                    token("m", "M"),
-                                    token("km", "KM"),
-                                    token("ft", "FT"),
-                                    token("mi", "MI"),
-                                ],
-                            ),
-                        ],
-                    ),
-                    block(
-                        "box",
-                        &[
-                            double("width").token("BYBOX"),
-                            double("height"),
-                            one_of(
-                                "unit",
-                                &[
-                                    token("m", "M"),
-                                    token("km", "KM"),
-                                    token("ft", "FT"),
-                                    token("mi", "MI"),
-                                ],
-                            ),
-                        ],
-                    ),
-                ],
-            ),
+            CENTER,
+            SHAPE,
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").optional()],
-            )
-            .optional(),
+            COUNT.optional(),
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
@@ -284,56 +216,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("destination", 0),
             key("source", 1),
-            one_of(
-                "from",
-                &[
-                    string("member").token("FROMMEMBER"),
-                    block("fromlonlat", &[double("longitude"), double("latitude")])
-                        .token("FROMLONLAT"),
-                ],
-            ),
-            one_of(
-                "by",
-                &[
-                    block(
-                        "circle",
-                        &[
-                            double("radius").token("BYRADIUS"),
-                            one_of(
-                                "unit",
-                                &[
-                                    token("m", "M"),
-                                    token("km", "KM"),
-                                    token("ft", "FT"),
-                                    token("mi", "MI"),
-                                ],
-                            ),
-                        ],
-                    ),
-                    block(
-                        "box",
-                        &[
-                            double("width").token("BYBOX"),
-                            double("height"),
-                            one_of(
-                                "unit",
-                                &[
-                                    token("m", "M"),
-                                    token("km", "KM"),
-                                    token("ft", "FT"),
-                                    token("mi", "MI"),
-                                ],
-                            ),
-                        ],
-                    ),
-                ],
-            ),
+            CENTER,
+            SHAPE,
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").optional()],
-            )
-            .optional(),
+            COUNT.optional(),
             token("storedist", "STOREDIST").optional(),
         ]),
 ];

@@ -1,5 +1,6 @@
 //! table: the commands of the group "hash".
 
+use super::generic::SCAN_COMPLEXITY;
 use crate::row::{ONE, at, block, double, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -11,6 +12,12 @@ const CONDITION: Argument = one_of(
 .optional();
 const FIELDS: Argument =
     block("fields", &[integer("numfields"), string("field").multiple()]).token("FIELDS");
+pub(super) const SCAN_ARGUMENTS: &[Argument] = &[
+    key("key", 0),
+    integer("cursor"),
+    pattern("pattern").token("MATCH").optional(),
+    integer("count").token("COUNT").optional(),
+];
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("hdel", -3, &[F::Write, F::Fast], &[C::Hash])
@@ -143,19 +150,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("hscan", -3, &[F::Readonly], &[C::Hash])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "2.8.0",
-            "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside \
-             the collection.",
-            "Iterates over fields and values of a hash.",
-        )
-        .arguments(&[
-            key("key", 0),
-            integer("cursor"),
-            pattern("pattern").token("MATCH").optional(),
-            integer("count").token("COUNT").optional(),
-        ]),
+        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over fields and values of a hash.")
+        .arguments(SCAN_ARGUMENTS),
     row("hset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])

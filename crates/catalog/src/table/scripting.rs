@@ -1,7 +1,26 @@
 //! table: the commands of the group "scripting".
 
 use crate::row::{at, counted, integer, key, one_of, row, string, token};
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const EVAL_ARGUMENTS: &[Argument] = &[
+    string("script"),
+    integer("numkeys"),
+    key("key", 0).optional().multiple(),
+    string("arg").optional().multiple(),
+];
+const EVALSHA_ARGUMENTS: &[Argument] = &[
+    string("sha1"),
+    integer("numkeys"),
+    key("key", 0).optional().multiple(),
+    string("arg").optional().multiple(),
+];
+const FCALL_ARGUMENTS: &[Argument] = &[
+    string("function"),
+    integer("numkeys"),
+    key("key", 0).optional().multiple(),
+    string("arg").optional().multiple(),
+];
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row(
@@ -15,12 +34,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              UPDATE",
     )])
     .docs("2.6.0", "Depends on the script that is executed.", "Executes a server-side Lua script.")
-    .arguments(&[
-        string("script"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(EVAL_ARGUMENTS),
     row(
         "eval_ro",
         -3,
@@ -36,12 +50,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Depends on the script that is executed.",
         "Executes a read-only server-side Lua script.",
     )
-    .arguments(&[
-        string("script"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(EVAL_ARGUMENTS),
     row(
         "evalsha",
         -3,
@@ -54,12 +63,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Depends on the script that is executed.",
         "Executes a server-side Lua script by SHA1 digest.",
     )
-    .arguments(&[
-        string("sha1"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(EVALSHA_ARGUMENTS),
     row(
         "evalsha_ro",
         -3,
@@ -72,12 +76,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "Depends on the script that is executed.",
         "Executes a read-only server-side Lua script by SHA1 digest.",
     )
-    .arguments(&[
-        string("sha1"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(EVALSHA_ARGUMENTS),
     row(
         "fcall",
         -3,
@@ -89,12 +88,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              UPDATE",
     )])
     .docs("7.0.0", "Depends on the function that is executed.", "Invokes a function.")
-    .arguments(&[
-        string("function"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(FCALL_ARGUMENTS),
     row(
         "fcall_ro",
         -3,
@@ -106,12 +100,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              ACCESS",
     )])
     .docs("7.0.0", "Depends on the function that is executed.", "Invokes a read-only function.")
-    .arguments(&[
-        string("function"),
-        integer("numkeys"),
-        key("key", 0).optional().multiple(),
-        string("arg").optional().multiple(),
-    ]),
+    .arguments(FCALL_ARGUMENTS),
     row("function", -2, &[], &[]).docs(
         "7.0.0",
         "Depends on subcommand.",

@@ -1,7 +1,21 @@
 //! table: the commands of the group "server".
 
+use super::generic::{RESTORE_ARGUMENTS, RESTORE_COMPLEXITY, RESTORE_HISTORY};
 use crate::row::{ONE, at, block, integer, key, one_of, pattern, row, string, token};
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const MASTER_ARGUMENTS: &[Argument] = &[one_of(
+    "args",
+    &[
+        block("host-port", &[string("host"), integer("port")]),
+        block("no-one", &[token("no", "NO"), token("one", "ONE")]),
+    ],
+)];
+const FLUSH_ARGUMENTS: &[Argument] = &[one_of(
+    "flush-type",
+    &[token("async", "ASYNC").since("4.0.0"), token("sync", "SYNC").since("6.2.0")],
+)
+.optional()];
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("acl", -2, &[], &[]).docs(
@@ -244,11 +258,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
             ("6.2.0", "Added the `SYNC` flushing mode modifier."),
         ])
-        .arguments(&[one_of(
-            "flush-type",
-            &[token("async", "ASYNC").since("4.0.0"), token("sync", "SYNC").since("6.2.0")],
-        )
-        .optional()]),
+        .arguments(FLUSH_ARGUMENTS),
     row("flushdb", -1, &[F::Write], &[C::Keyspace, C::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .docs(
@@ -260,11 +270,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
             ("6.2.0", "Added the `SYNC` flushing mode modifier."),
         ])
-        .arguments(&[one_of(
-            "flush-type",
-            &[token("async", "ASYNC").since("4.0.0"), token("sync", "SYNC").since("6.2.0")],
-        )
-        .optional()]),
+        .arguments(FLUSH_ARGUMENTS),
     row("info", -1, &[F::Loading, F::Stale], &[C::Dangerous])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .docs("1.0.0", "O(1)", "Returns information and statistics about the server.")
@@ -401,40 +407,13 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "O(1)",
             "Configures a server as replica of another, or promotes it to a master.",
         )
-        .arguments(&[one_of(
-            "args",
-            &[
-                block("host-port", &[string("host"), integer("port")]),
-                block("no-one", &[token("no", "NO"), token("one", "ONE")]),
-            ],
-        )]),
+        .arguments(MASTER_ARGUMENTS),
     row("restore-asking", -4, &[F::Write, F::Denyoom, F::Asking], &[C::Keyspace, C::Dangerous])
         .keys(&[at(1, ONE, &[K::Ow, K::Update])])
-        .docs(
-            "3.0.0",
-            "O(1) to create the new key and additional O(N*M) to reconstruct the \
-             serialized value, where N is the number of Redis objects composing the value \
-             and M their average size. For small string values the time complexity is \
-             thus O(1)+O(1*M) where M is small, so simply O(1). However for sorted set \
-             values the complexity is O(N*M*log(N)) because inserting values into sorted \
-             sets is O(log(N)).",
-            "An internal command for migrating keys in a cluster.",
-        )
-        .history(&[
-            ("3.0.0", "Added the `REPLACE` modifier."),
-            ("5.0.0", "Added the `ABSTTL` modifier."),
-            ("5.0.0", "Added the `IDLETIME` and `FREQ` options."),
-        ])
+        .docs("3.0.0", RESTORE_COMPLEXITY, "An internal command for migrating keys in a cluster.")
+        .history(RESTORE_HISTORY)
         .system()
-        .arguments(&[
-            key("key", 0),
-            integer("ttl"),
-            string("serialized-value"),
-            token("replace", "REPLACE").since("3.0.0").optional(),
-            token("absttl", "ABSTTL").since("5.0.0").optional(),
-            integer("seconds").token("IDLETIME").since("5.0.0").optional(),
-            integer("frequency").token("FREQ").since("5.0.0").optional(),
-        ]),
+        .arguments(RESTORE_ARGUMENTS),
     row("role", 1, &[F::Noscript, F::Loading, F::Stale, F::Fast], &[C::Admin, C::Dangerous]).docs(
         "2.8.12",
         "O(1)",
@@ -471,13 +450,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Sets a Redis server as a replica of another, or promotes it to being a master.",
         )
         .deprecated("5.0.0", "`REPLICAOF`")
-        .arguments(&[one_of(
-            "args",
-            &[
-                block("host-port", &[string("host"), integer("port")]),
-                block("no-one", &[token("no", "NO"), token("one", "ONE")]),
-            ],
-        )]),
+        .arguments(MASTER_ARGUMENTS),
     row("slowlog", -2, &[], &[]).docs(
         "2.2.12",
         "Depends on subcommand.",

@@ -1,6 +1,8 @@
 //! table: the commands of the group "set".
 
-use crate::row::{ONE, at, counted, integer, key, pattern, row, string, up_to};
+use super::generic::SCAN_COMPLEXITY;
+use super::hash::SCAN_ARGUMENTS;
+use crate::row::{ONE, at, counted, integer, key, row, string, up_to};
 use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
@@ -129,19 +131,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("sscan", -3, &[F::Readonly], &[C::Set])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "2.8.0",
-            "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside \
-             the collection.",
-            "Iterates over members of a set.",
-        )
-        .arguments(&[
-            key("key", 0),
-            integer("cursor"),
-            pattern("pattern").token("MATCH").optional(),
-            integer("count").token("COUNT").optional(),
-        ]),
+        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over members of a set.")
+        .arguments(SCAN_ARGUMENTS),
     row("sunion", -2, &[F::Readonly], &[C::Set])
         .keys(&[at(1, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output_order"])

@@ -1,9 +1,33 @@
 //! table: the commands of the group "sorted-set".
 
+use super::generic::SCAN_COMPLEXITY;
+use super::hash::SCAN_ARGUMENTS;
 use crate::row::{
-    ONE, at, block, counted, double, integer, key, one_of, pattern, row, string, token, up_to,
+    ONE, at, block, counted, double, integer, key, one_of, row, string, token, up_to,
 };
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const COMBINE_ARGUMENTS: &[Argument] = &[
+    integer("numkeys"),
+    key("key", 0).multiple(),
+    integer("weight").token("WEIGHTS").optional().multiple(),
+    one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
+        .token("AGGREGATE")
+        .optional(),
+    token("withscores", "WITHSCORES").optional(),
+];
+const COMBINE_STORE_ARGUMENTS: &[Argument] = &[
+    key("destination", 0),
+    integer("numkeys"),
+    key("key", 1).multiple(),
+    integer("weight").token("WEIGHTS").optional().multiple(),
+    one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
+        .token("AGGREGATE")
+        .optional(),
+];
+const LIMITED_RANGE_COMPLEXITY: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the \
+    number of elements being returned. If M is constant (e.g. always asking for \
+    the first 10 elements with LIMIT), you can consider it O(log(N)).";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("bzmpop", -5, &[F::Write, F::Blocking, F::MovableKeys], &[C::SortedSet])
@@ -123,15 +147,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              the resulting sorted set.",
             "Returns the intersect of multiple sorted sets.",
         )
-        .arguments(&[
-            integer("numkeys"),
-            key("key", 0).multiple(),
-            integer("weight").token("WEIGHTS").optional().multiple(),
-            one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-                .token("AGGREGATE")
-                .optional(),
-            token("withscores", "WITHSCORES").optional(),
-        ]),
+        .arguments(COMBINE_ARGUMENTS),
     row("zintercard", -3, &[F::Readonly, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
@@ -154,15 +170,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              the resulting sorted set.",
             "Stores the intersect of multiple sorted sets in a key.",
         )
-        .arguments(&[
-            key("destination", 0),
-            integer("numkeys"),
-            key("key", 1).multiple(),
-            integer("weight").token("WEIGHTS").optional().multiple(),
-            one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-                .token("AGGREGATE")
-                .optional(),
-        ]),
+        .arguments(COMBINE_STORE_ARGUMENTS),
     row("zlexcount", 4, &[F::Readonly, F::Fast], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
@@ -256,9 +264,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements being returned. If M is constant (e.g. always asking for \
-             the first 10 elements with LIMIT), you can consider it O(log(N)).",
+            LIMITED_RANGE_COMPLEXITY,
             "Returns members in a sorted set within a lexicographical range.",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `BYLEX` argument")
@@ -272,9 +278,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "1.0.5",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements being returned. If M is constant (e.g. always asking for \
-             the first 10 elements with LIMIT), you can consider it O(log(N)).",
+            LIMITED_RANGE_COMPLEXITY,
             "Returns members in a sorted set within a range of scores.",
         )
         .history(&[("2.0.0", "Added the `WITHSCORES` modifier.")])
@@ -374,9 +378,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.8.9",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements being returned. If M is constant (e.g. always asking for \
-             the first 10 elements with LIMIT), you can consider it O(log(N)).",
+            LIMITED_RANGE_COMPLEXITY,
             "Returns members in a sorted set within a lexicographical range in reverse order.",
         )
         .deprecated("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments")
@@ -390,9 +392,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs(
             "2.2.0",
-            "O(log(N)+M) with N being the number of elements in the sorted set and M the \
-             number of elements being returned. If M is constant (e.g. always asking for \
-             the first 10 elements with LIMIT), you can consider it O(log(N)).",
+            LIMITED_RANGE_COMPLEXITY,
             "Returns members in a sorted set within a range of scores in reverse order.",
         )
         .history(&[("2.1.6", "`min` and `max` can be exclusive.")])
@@ -417,19 +417,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
     row("zscan", -3, &[F::Readonly], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
-        .docs(
-            "2.8.0",
-            "O(1) for every call. O(N) for a complete iteration, including enough command \
-             calls for the cursor to return back to 0. N is the number of elements inside \
-             the collection.",
-            "Iterates over members and scores of a sorted set.",
-        )
-        .arguments(&[
-            key("key", 0),
-            integer("cursor"),
-            pattern("pattern").token("MATCH").optional(),
-            integer("count").token("COUNT").optional(),
-        ]),
+        .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over members and scores of a sorted set.")
+        .arguments(SCAN_ARGUMENTS),
     row("zscore", 3, &[F::Readonly, F::Fast], &[C::SortedSet])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
@@ -443,15 +432,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              and M being the number of elements in the resulting sorted set.",
             "Returns the union of multiple sorted sets.",
         )
-        .arguments(&[
-            integer("numkeys"),
-            key("key", 0).multiple(),
-            integer("weight").token("WEIGHTS").optional().multiple(),
-            one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-                .token("AGGREGATE")
-                .optional(),
-            token("withscores", "WITHSCORES").optional(),
-        ]),
+        .arguments(COMBINE_ARGUMENTS),
     row("zunionstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(
@@ -460,13 +441,5 @@ pub(super) const ROWS: &[CommandSpec] = &[
              and M being the number of elements in the resulting sorted set.",
             "Stores the union of multiple sorted sets in a key.",
         )
-        .arguments(&[
-            key("destination", 0),
-            integer("numkeys"),
-            key("key", 1).multiple(),
-            integer("weight").token("WEIGHTS").optional().multiple(),
-            one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-                .token("AGGREGATE")
-                .optional(),
-        ]),
+        .arguments(COMBINE_STORE_ARGUMENTS),
 ];

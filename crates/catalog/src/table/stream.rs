@@ -3,7 +3,17 @@
 use crate::row::{
     ONE, at, behind, block, integer, key, one_of, row, string, token, unix_time, up_to,
 };
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+const TRIM: Argument = block(
+    "trim",
+    &[
+        one_of("strategy", &[token("maxlen", "MAXLEN"), token("minid", "MINID").since("6.2.0")]),
+        one_of("operator", &[token("equal", "="), token("approximately", "~")]).optional(),
+        string("threshold"),
+        integer("count").token("LIMIT").since("6.2.0").optional(),
+    ],
+);
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("xack", -4, &[F::Write, F::Fast], &[C::Stream])
@@ -35,20 +45,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("key", 0),
             token("nomkstream", "NOMKSTREAM").since("6.2.0").optional(),
-            block(
-                "trim",
-                &[
-                    one_of(
-                        "strategy",
-                        &[token("maxlen", "MAXLEN"), token("minid", "MINID").since("6.2.0")],
-                    ),
-                    one_of("operator", &[token("equal", "="), token("approximately", "~")])
-                        .optional(),
-                    string("threshold"),
-                    integer("count").token("LIMIT").since("6.2.0").optional(),
-                ],
-            )
-            .optional(),
+            TRIM.optional(),
             one_of("id-selector", &[token("auto-id", "*"), string("id")]),
             block("data", &[string("field"), string("value")]).multiple(),
         ]),
@@ -312,20 +309,5 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Deletes messages from the beginning of a stream.",
         )
         .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option.")])
-        .arguments(&[
-            key("key", 0),
-            block(
-                "trim",
-                &[
-                    one_of(
-                        "strategy",
-                        &[token("maxlen", "MAXLEN"), token("minid", "MINID").since("6.2.0")],
-                    ),
-                    one_of("operator", &[token("equal", "="), token("approximately", "~")])
-                        .optional(),
-                    string("threshold"),
-                    integer("count").token("LIMIT").since("6.2.0").optional(),
-                ],
-            ),
-        ]),
+        .arguments(&[key("key", 0), TRIM]),
 ];
