@@ -37,7 +37,7 @@ pub use keys::{Arguments, KeysError, keys};
 pub use patterns::pattern_slots;
 pub use spec::{
     Argument, ArgumentKind, Begin, Categories, Category, CommandId, CommandSpec, Docs, Find, Flag,
-    Flags, Group, KeyFlag, KeyFlags, KeySpec, ReplyClass,
+    Flags, Group, KeyFlag, KeyFlags, KeySpec,
 };
 pub use states::{NO_DEBUGGER, NOT_DEBUGGED, debug_scripts, is_never_queued, refuse_subscriber};
 pub use syntax::Syntax;

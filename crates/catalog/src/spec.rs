@@ -119,19 +119,6 @@ impl CommandSpec {
             Class::Other
         }
     }
-
-    /// When the reply may leave.
-    pub fn reply_class(&self) -> ReplyClass {
-        if self.has(Flag::Write) {
-            ReplyClass::AfterOwnEffects
-        } else if self.categories.contains(Category::Scripting)
-            || self.categories.contains(Category::Transaction)
-        {
-            ReplyClass::AfterOwnEffectsIfAny
-        } else {
-            ReplyClass::AtOnce
-        }
-    }
 }
 
 /// `first`, `first + step` and so on, below `end`; none if `first` is 0.
@@ -139,17 +126,6 @@ impl CommandSpec {
 fn positions(first: usize, step: usize, end: usize) -> impl Iterator<Item = usize> {
     let first = Some(first).filter(|first| (1..end).contains(first));
     std::iter::successors(first, move |at| Some(at + step).filter(|next| *next < end))
-}
-
-/// When the reply to a command may leave (the barrier is that of the instance's durability class).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ReplyClass {
-    /// Changes nothing that the log knows.
-    AtOnce,
-    /// Waits for the barrier of the last effect it appended.
-    AfterOwnEffects,
-    /// What it runs decides: EXEC, EVAL, FCALL.
-    AfterOwnEffectsIfAny,
 }
 
 /// An enum whose values are bits of a set, in the order and with the names of redis-server.

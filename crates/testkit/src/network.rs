@@ -122,11 +122,6 @@ impl Network {
         self.spaces.len()
     }
 
-    /// Name of the namespace: `ip netns exec NAME sh` is a shell on that host.
-    pub fn space(&self, host: usize) -> &str {
-        &self.spaces[host]
-    }
-
     /// What `from` sends to `to` is lost from now on; the other direction is not touched.
     pub fn cut(&self, from: usize, to: usize) {
         self.lead(from, to, "02:00:00:ff:ff:ff");
