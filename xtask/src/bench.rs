@@ -68,7 +68,7 @@ pub(crate) struct Options {
     #[arg(long)]
     quick: bool,
     /// Measure a proxy beside nutcracker instead, and two shards beside one
-    #[arg(long, conflicts_with_all = ["table", "quick", "only", "third", "before", "json", "write"])]
+    #[arg(long, conflicts_with_all = ["table", "quick", "only", "third", "before", "plot"])]
     proxy: bool,
     /// Only rows whose name contains this word: GET, TLS, "pipeline 64"
     #[arg(long)]
@@ -94,12 +94,9 @@ pub(crate) struct Options {
     /// What makes the load [default: redis-benchmark where it keeps Pollux busy]
     #[arg(long)]
     generator: Option<Generator>,
-    /// Print JSON instead of tables
+    /// Also write the plot of the throughput into this SVG file
     #[arg(long)]
-    json: bool,
-    /// Also write bench.md, its plots and bench.json into this directory
-    #[arg(long)]
-    write: Option<PathBuf>,
+    plot: Option<PathBuf>,
     #[command(flatten)]
     bin: Binary,
 }
@@ -134,30 +131,12 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     ensure!(!wanted.is_empty(), "no row has such a name");
     let programs =
         Programs { pollux, third: options.third.clone(), before: options.before.clone() };
-    let report = Report { command: repeatable(), ..measure_all(&bench, &programs, &wanted)? };
-    if let Some(folder) = &options.write {
-        fs::create_dir_all(folder)?;
-        report.write(folder)?;
+    let report = measure_all(&bench, &programs, &wanted)?;
+    println!("{}", report.table());
+    if let Some(file) = &options.plot {
+        fs::write(file, report.plot())?;
     }
-    println!("{}", if options.json { report.json() } else { report.table() });
     report.check_bounds()
-}
-
-/// The command as others can repeat it: without places on this machine.
-fn repeatable() -> String {
-    let mut command = "cargo xtask bench".to_owned();
-    let mut args = std::env::args().skip(2);
-    while let Some(arg) = args.next() {
-        if matches!(arg.as_str(), "--write" | "--bin") {
-            args.next();
-        } else if matches!(arg.as_str(), "--third" | "--before") {
-            args.next();
-            command += &format!(" {arg} PATH");
-        } else {
-            command += &format!(" {arg}");
-        }
-    }
-    command
 }
 
 impl Bench {

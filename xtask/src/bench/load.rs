@@ -22,15 +22,6 @@ pub(super) enum Generator {
     RedisBenchmark,
 }
 
-impl Generator {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Generator::Own => "own",
-            Generator::RedisBenchmark => "redis-benchmark",
-        }
-    }
-}
-
 /// What is asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Load {

@@ -1,11 +1,6 @@
-//! What was measured, as a table, as JSON, and as a page with plots. Rows in which Pollux is behind come first.
-
-use std::fs;
-use std::path::Path;
+//! What was measured, as tables and as a plot. Rows in which Pollux is behind come first.
 
 use anyhow::Result;
-use base::calendar::DateTime;
-use serde_json::{Value, json};
 
 use super::cases::{Case, VALUE_BYTES};
 use super::load::Generator;
@@ -19,7 +14,7 @@ const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
 /// Names of the latencies.
 const SHARES: [&str; 3] = ["p50", "p99", "p99.9"];
 
-/// What a plot or a ratio takes of a sample.
+/// What a ratio takes of a sample.
 type Figure = fn(&Sample) -> f64;
 
 /// One measurement of one server, or medians of several.
@@ -44,8 +39,6 @@ pub(super) struct Row {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report {
-    /// The command that measures it again.
-    pub(super) command: String,
     pub(super) keys: u64,
     pub(super) rounds: usize,
     /// Names of the servers; ours is the last.
@@ -176,77 +169,13 @@ impl Report {
         text
     }
 
-    pub(super) fn json(&self) -> String {
-        let rows: Vec<Value> = self.sorted().into_iter().map(|row| self.row_as_json(row)).collect();
-        let report = json!({
-            "command": self.command,
-            "date": today(),
-            "keys": self.keys,
-            "rounds": self.rounds,
-            "rows": rows,
-        });
-        format!("{report:#}")
+    /// The throughput as SVG.
+    pub(super) fn plot(&self) -> String {
+        let rates = |row: &Row| row.medians().iter().map(|seen| seen.ops_per_second).collect();
+        let rows: Vec<(String, Vec<f64>)> =
+            self.rows.iter().map(|row| (row.case.to_string(), rates(row))).collect();
+        chart::bars("Requests a second (more is better)", &self.subjects, &rows)
     }
-
-    fn row_as_json(&self, row: &Row) -> Value {
-        let medians = row.medians();
-        let servers = self.subjects.iter().zip(&medians).map(|(name, seen)| {
-            let [p50, p99, p999] = seen.latencies;
-            json!({
-                "name": name,
-                "cpu_us": seen.cpu_us,
-                "ops_per_second": seen.ops_per_second,
-                "busy": seen.busy,
-                "p50_ms": p50,
-                "p99_ms": p99,
-                "p99_9_ms": p999,
-            })
-        });
-        let servers: Vec<Value> = servers.collect();
-        let case = &row.case;
-        json!({
-            "name": case.to_string(),
-            "command": case.family.name,
-            "pipeline": case.pipeline,
-            "connections": case.connections,
-            "value_bytes": case.value_bytes,
-            "resp3": case.is_resp3,
-            "setup": case.setup.name(),
-            "load": row.generator.name(),
-            "behind": self.is_behind(row),
-            "servers": servers,
-        })
-    }
-
-    /// Writes everything to a folder: the section of a page, the plots that it shows, and the figures.
-    pub(super) fn write(&self, folder: &Path) -> Result<()> {
-        let mut page = format!("`{}`, {}.\n{}", self.command, today(), self.circumstances());
-        let figures: [(&str, &str, Figure); 3] = [
-            ("cpu", "CPU time of a request (less is better)", |seen| seen.cpu_us),
-            ("throughput", "Requests a second (more is better)", |seen| seen.ops_per_second),
-            ("p99", "p99 of the time to the answer (less is better)", |seen| seen.latencies[1]),
-        ];
-        for (name, title, figure) in figures {
-            let values = |row: &Row| row.medians().iter().map(figure).collect();
-            let rows: Vec<(String, Vec<f64>)> =
-                self.rows.iter().map(|row| (row.case.to_string(), values(row))).collect();
-            let file = format!("bench-{name}.svg");
-            fs::write(folder.join(&file), chart::bars(title, &self.subjects, &rows))?;
-            page += &format!("\n![{title}]({file})\n");
-        }
-        let table = self.table();
-        let (_, table) = table.split_once("\n\n").expect("a line between text and table");
-        page += &format!("\n{table}");
-        fs::write(folder.join("bench.md"), page)?;
-        fs::write(folder.join("bench.json"), self.json() + "\n")?;
-        Ok(())
-    }
-}
-
-/// `2026-12-21`
-fn today() -> String {
-    let DateTime { year, month, day, .. } = DateTime::of(base::clock::unix_ms());
-    format!("{year}-{month:02}-{day:02}")
 }
 
 #[cfg(test)]
@@ -303,17 +232,5 @@ mod tests {
     fn a_row_beyond_its_bound_fails_the_task() {
         let error = report().check_bounds().unwrap_err().to_string();
         assert!(error.contains("SET, pipeline 1") && !error.contains("GET"), "{error}");
-    }
-
-    #[test]
-    fn a_folder_gets_everything() {
-        let folder = tempfile::tempdir().unwrap();
-        report().write(folder.path()).unwrap();
-        let text = |name: &str| fs::read_to_string(folder.path().join(name)).unwrap();
-        let page = text("bench.md");
-        assert!(page.contains("(bench-cpu.svg)") && page.contains("| SET, pipeline 1 |"), "{page}");
-        assert!(text("bench-cpu.svg").ends_with("</svg>\n"));
-        let figures: Value = serde_json::from_str(&text("bench.json")).unwrap();
-        assert_eq!(figures["rows"][0]["servers"][1]["cpu_us"], 11.0);
     }
 }
