@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use cases::{Case, Count, Preset, Setup, Step, by_data, cases};
+use cases::{Case, Count, Preset, Step, by_data, cases};
 use load::{Figures, Generator, Load};
 use report::{Report, Row, Sample};
 use subjects::{Programs, Subject};
@@ -56,8 +56,7 @@ struct Bench {
 /// Measure CPU time, throughput and latency, beside redis-server
 ///
 /// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
-/// All rows take about an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with values of 16 B to 64 KiB, with 1 to
-/// 5000 connections, in RESP3, without persistence, with an fsync for each reply, with a replica, and with TLS.
+/// All rows take up to an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
 /// Needs redis-server and redis-benchmark.
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -85,7 +84,7 @@ pub(crate) struct Options {
     /// Length of a measurement; in rows that write, for a server of average speed
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Number of keys with values of 64 bytes; rows with larger values have fewer keys
+    /// Number of keys with values of 64 bytes
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
     /// Requests of a measurement at pipeline 1, instead of --seconds; 4 times as many at 16 and 64
@@ -182,13 +181,13 @@ fn measure_all(bench: &Bench, programs: &Programs, cases: &[Case]) -> Result<Rep
     let has_before = programs.before.is_some();
     let mut report =
         Report { keys: bench.keys, rounds: bench.rounds, has_before, ..Report::default() };
-    for setup in Setup::ALL {
-        let cases: Vec<Case> = cases.iter().copied().filter(|case| case.setup == setup).collect();
+    for is_tls in [false, true] {
+        let cases: Vec<Case> = cases.iter().copied().filter(|case| case.is_tls == is_tls).collect();
         if cases.is_empty() {
             continue;
         }
-        let folder = scratch.path().join(format!("{setup:?}"));
-        let mut subjects = programs.start(setup, &folder)?;
+        let folder = scratch.path().join(if is_tls { "tls" } else { "plain" });
+        let mut subjects = programs.start(is_tls, &folder)?;
         report.subjects = subjects.iter().map(|subject| subject.name.clone()).collect();
         // Data of other rows would make each compaction longer, and come later.
         for cases in by_data(&cases) {
@@ -241,7 +240,7 @@ fn begin(bench: &Bench, subjects: &mut [Subject], case: &Case) -> Result<(Genera
     let mut rates = Vec::new();
     for subject in subjects.iter_mut() {
         if let Some(data) = &case.family.data
-            && subject.data.insert(case.words_of(data).join(" "))
+            && subject.data.insert(data.request().join(" "))
         {
             prepare(bench, subject, case, data, 0)?;
         }
@@ -280,7 +279,7 @@ fn prepare(
         Count::Numbers => numbers,
         Count::Requests => requests,
     };
-    let words = case.words_of(step);
+    let words = step.request();
     let bytes: usize = words.iter().map(String::len).sum();
     let pipeline = (FILL_BYTES_MAX / bytes).clamp(1, FILL_PIPELINE);
     let is_short = count <= pipeline as u64;
@@ -292,7 +291,6 @@ fn prepare(
         time: Duration::from_secs(3600),
         numbers,
         in_order: true,
-        is_resp3: false,
         authority: None,
     };
     load::run(Generator::Own, &bench.own, subject.port, &load, || Ok(()))?;
@@ -341,7 +339,6 @@ fn sample(
         time,
         numbers: case.numbers(bench.keys),
         in_order: false,
-        is_resp3: case.is_resp3,
         authority,
     };
     let (before, Figures { requests, seconds, latencies }) =

@@ -8,7 +8,7 @@
 //! replies. That is what the server does for them, so this side is not the slower one. redis-benchmark needs five calls more for each
 //! batch.
 //!
-//! `load_generator --port N [--connections N] [--pipeline N] [--seconds S] [--requests N] [--keys N] [--in-order yes] [--resp3 yes]
+//! `load_generator --port N [--connections N] [--pipeline N] [--seconds S] [--requests N] [--keys N] [--in-order yes]
 //! [--ca FILE] -- WORD ...`: the words of one request. `;` between them begins another command of the same request, and `__rand_int__`
 //! is a number of 12 digits below `--keys`, another one each time.
 
@@ -46,7 +46,6 @@ struct Options {
     keys: u64,
     /// Numbers come one after the other, not at random.
     in_order: bool,
-    is_resp3: bool,
     /// Vouches for the server, which then speaks TLS.
     authority: Option<PathBuf>,
     words: Vec<String>,
@@ -62,7 +61,6 @@ impl Options {
             requests: u64::MAX,
             keys: 1,
             in_order: false,
-            is_resp3: false,
             authority: None,
             words: Vec::new(),
         };
@@ -76,7 +74,6 @@ impl Options {
                 "--requests" => options.requests = number(&name, &value)?,
                 "--keys" => options.keys = number(&name, &value)?,
                 "--in-order" => options.in_order = value == "yes",
-                "--resp3" => options.is_resp3 = value == "yes",
                 "--ca" => options.authority = Some(value.into()),
                 _ => return Err(io::Error::other(format!("unknown option {name}"))),
             }
@@ -190,9 +187,7 @@ impl Load {
             TlsConnector::load(&options).map_err(io::Error::other)
         });
         let connector = connector.transpose()?;
-        let greeting: &[&str] = if options.is_resp3 { &["HELLO", "3"] } else { &["PING"] };
-        let greeting: Vec<String> = greeting.iter().map(|word| (*word).to_owned()).collect();
-        let greeting = Batch::new(&greeting, 1);
+        let greeting = Batch::new(&["PING".to_owned()], 1);
         let mut answered = Vec::new();
         while load.links.len() < options.connections {
             let end = options.connections.min(load.links.len() + CONNECTING_MAX);

@@ -2,19 +2,17 @@
 //!
 //! ```text
 //!   Family   the words of a request, and what must be there for it
-//!   Case     a family; size of values, connections, pipeline; how the servers run       = a row of the table
+//!   Case     a family; connections, pipeline, TLS       = a row of the table
 //! ```
 
 use std::fmt;
 
 /// Stands for a random number in the words of a request, as in redis-benchmark.
 const NUMBER: &str = "__rand_int__";
-/// Stands for the value, and for its length.
+/// Stands for the value.
 const VALUE: &str = "{value}";
-const SIZE: &str = "{size}";
 
-/// A key with a string of the size that is measured.
-const STRING: &str = "key:{size}:__rand_int__";
+const STRING: &str = "key:64:__rand_int__";
 const SET_STRING: &[&str] = &["SET", STRING, VALUE];
 
 /// Circumstances of the usual row.
@@ -22,8 +20,7 @@ const CONNECTIONS: usize = 50;
 pub(super) const VALUE_BYTES: usize = 64;
 const PIPELINES: [usize; 3] = [1, 16, 64];
 
-/// What the rows have in common whose circumstances differ from the usual ones.
-const SIZES: [usize; 5] = [16, 1 << 10, 4 << 10, 16 << 10, 64 << 10];
+/// Numbers of connections in the other rows of GET and SET.
 const MANY_CONNECTIONS: [usize; 3] = [1, 500, 5000];
 
 /// Requests that prepare a measurement, or clean up after it.
@@ -166,45 +163,13 @@ static FAMILIES: [Family; 17] = [
     },
 ];
 
-/// How the servers run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Setup {
-    /// The log is fsynced every second.
-    Usual,
-    /// Nothing is written to disk.
-    Volatile,
-    /// Replies wait for the fsync.
-    Always,
-    /// A replica follows.
-    Replica,
-    Tls,
-}
-
-impl Setup {
-    pub(super) const ALL: [Setup; 5] =
-        [Setup::Usual, Setup::Volatile, Setup::Always, Setup::Replica, Setup::Tls];
-
-    /// What the column of circumstances says.
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Setup::Usual => "",
-            Setup::Volatile => "no persistence",
-            Setup::Always => "fsync always",
-            Setup::Replica => "a replica",
-            Setup::Tls => "TLS",
-        }
-    }
-}
-
 /// A row of the table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Case {
     pub(super) family: &'static Family,
     pub(super) pipeline: usize,
     pub(super) connections: usize,
-    pub(super) value_bytes: usize,
-    pub(super) is_resp3: bool,
-    pub(super) setup: Setup,
+    pub(super) is_tls: bool,
 }
 
 /// Which rows are wanted.
@@ -217,67 +182,48 @@ pub(super) enum Preset {
     Quick,
 }
 
+fn filled(word: &str) -> String {
+    if word == VALUE { "v".repeat(VALUE_BYTES) } else { word.to_owned() }
+}
+
+impl Step {
+    pub(super) fn request(&self) -> Vec<String> {
+        self.words.iter().copied().map(filled).collect()
+    }
+}
+
 impl Case {
     fn usual(family: &'static Family, pipeline: usize) -> Case {
-        Case {
-            family,
-            pipeline,
-            connections: CONNECTIONS,
-            value_bytes: VALUE_BYTES,
-            is_resp3: false,
-            setup: Setup::Usual,
-        }
+        Case { family, pipeline, connections: CONNECTIONS, is_tls: false }
     }
 
     /// The words of a request.
     pub(super) fn words(&self) -> Vec<String> {
         let Family { words, ten_times, end, .. } = self.family;
         let all = words.iter().chain(ten_times.iter().cycle().take(10 * ten_times.len()));
-        all.chain(end.iter()).map(|word| self.filled(word)).collect()
+        all.chain(end.iter()).copied().map(filled).collect()
     }
 
-    /// Those of a request that belongs to it.
-    pub(super) fn words_of(&self, step: &Step) -> Vec<String> {
-        step.words.iter().map(|word| self.filled(word)).collect()
-    }
-
-    fn filled(&self, word: &str) -> String {
-        if word == VALUE {
-            return "v".repeat(self.value_bytes);
-        }
-        word.replace(SIZE, &self.value_bytes.to_string())
-    }
-
-    /// How many different numbers the requests have, where `keys` are wanted: larger values are fewer.
+    /// How many different numbers the requests have, where `keys` are wanted.
     pub(super) fn numbers(&self, keys: u64) -> u64 {
-        let fewer = keys * VALUE_BYTES as u64 / self.value_bytes.max(VALUE_BYTES) as u64;
-        fewer.clamp(1, self.family.numbers_max)
+        keys.min(self.family.numbers_max)
     }
 
     /// Whether redis-benchmark can do it, and is not busy with other things than requests.
     pub(super) fn fits_redis_benchmark(&self) -> bool {
         let is_one_command = self.family.end.is_empty();
-        is_one_command && !self.is_resp3 && self.setup != Setup::Tls && self.connections <= 500
+        is_one_command && !self.is_tls && self.connections <= 500
     }
 
     /// What is not as usual.
     pub(super) fn circumstances(&self) -> String {
         let mut parts = Vec::new();
-        if self.value_bytes != VALUE_BYTES {
-            parts.push(match self.value_bytes {
-                bytes if bytes < 1024 => format!("values of {bytes} B"),
-                bytes => format!("values of {} KiB", bytes >> 10),
-            });
-        }
         if self.connections != CONNECTIONS {
             let plural = if self.connections == 1 { "" } else { "s" };
             parts.push(format!("{} connection{plural}", self.connections));
         }
-        if self.is_resp3 {
-            parts.push("RESP3".to_owned());
-        }
-        if self.setup != Setup::Usual {
-            parts.push(self.setup.name().to_owned());
+        if self.is_tls {
+            parts.push("TLS".to_owned());
         }
         parts.join(", ")
     }
@@ -291,9 +237,7 @@ impl Case {
             Preset::Table if is_plain => {
                 is_simple || self.pipeline == 16 || is_long && self.pipeline == 1
             }
-            Preset::Table => {
-                self.connections == 500 || self.setup == Setup::Tls && self.pipeline == 1
-            }
+            Preset::Table => self.connections == 500 || self.is_tls && self.pipeline == 1,
             Preset::Quick if is_plain => {
                 is_simple && self.pipeline < 64
                     || matches!(self.family.name, "INCR" | "LPUSH" | "HSET" | "ZADD")
@@ -325,7 +269,7 @@ pub(super) fn cases(preset: Preset, only: Option<&str>) -> Vec<Case> {
 
 /// The same cases, those together that need the same data.
 pub(super) fn by_data(cases: &[Case]) -> Vec<Vec<Case>> {
-    let data = |case: &Case| case.family.data.as_ref().map(|step| case.words_of(step));
+    let data = |case: &Case| case.family.data.as_ref().map(Step::request);
     let mut groups: Vec<Vec<Case>> = Vec::new();
     for case in cases {
         match groups.iter_mut().find(|group| data(&group[0]) == data(case)) {
@@ -347,18 +291,10 @@ fn all() -> Vec<Case> {
         .iter()
         .flat_map(|family| PIPELINES.map(|pipeline| Case::usual(family, pipeline)))
         .collect();
-    let plain = simple(&[1]);
-    for case in &plain {
-        cases.extend(SIZES.map(|value_bytes| Case { value_bytes, ..*case }));
+    for case in simple(&[1]) {
+        cases.extend(MANY_CONNECTIONS.map(|connections| Case { connections, ..case }));
     }
-    for case in &plain {
-        cases.extend(MANY_CONNECTIONS.map(|connections| Case { connections, ..*case }));
-    }
-    let both = simple(&[1, 16]);
-    cases.extend(both.iter().map(|case| Case { is_resp3: true, ..*case }));
-    for setup in Setup::ALL.into_iter().filter(|setup| *setup != Setup::Usual) {
-        cases.extend(both.iter().map(|case| Case { setup, ..*case }));
-    }
+    cases.extend(simple(&[1, 16]).into_iter().map(|case| Case { is_tls: true, ..case }));
     cases
 }
 
@@ -389,9 +325,9 @@ mod tests {
     fn requests_have_their_values() {
         let case = |name: &str| {
             let family = FAMILIES.iter().find(|family| family.name == name).unwrap();
-            Case { value_bytes: 3, ..Case::usual(family, 1) }
+            Case::usual(family, 1)
         };
-        assert_eq!(case("SET").words(), ["SET", "key:3:__rand_int__", "vvv"]);
+        assert_eq!(case("SET").words(), ["SET", STRING, "v".repeat(VALUE_BYTES).as_str()]);
         assert_eq!(case("MGET").words().len(), 11);
         assert_eq!(case("MULTI").words().iter().filter(|word| *word == ";").count(), 11);
         assert!(case("MSET").fits_redis_benchmark() && !case("MULTI").fits_redis_benchmark());
@@ -405,11 +341,5 @@ mod tests {
         };
         let groups: Vec<String> = groups.iter().map(names).collect();
         assert_eq!(groups, ["GET GET SET SET GET", "INCR", "LPUSH", "HSET", "ZADD"]);
-    }
-
-    #[test]
-    fn large_values_are_fewer() {
-        let numbers = |value_bytes| Case { value_bytes, ..simple(&[1])[0] }.numbers(1_000_000);
-        assert_eq!([16, 64, 64 << 10].map(numbers), [1_000_000, 1_000_000, 976]);
     }
 }

@@ -36,7 +36,6 @@ pub(super) struct Load {
     pub(super) numbers: u64,
     /// All numbers in their order, not random ones.
     pub(super) in_order: bool,
-    pub(super) is_resp3: bool,
     /// The server speaks TLS, and this file vouches for it.
     pub(super) authority: Option<PathBuf>,
 }
@@ -73,7 +72,6 @@ fn run_own<T>(
     load: &Load,
     begin: impl FnOnce() -> Result<T>,
 ) -> Result<(T, Figures)> {
-    let yes = |is_it: bool| if is_it { "yes" } else { "no" };
     let mut command = Command::new("taskset");
     command.args(["-c", CORE]).arg(program).args([
         "--port",
@@ -89,9 +87,7 @@ fn run_own<T>(
         "--keys",
         &load.numbers.to_string(),
         "--in-order",
-        yes(load.in_order),
-        "--resp3",
-        yes(load.is_resp3),
+        if load.in_order { "yes" } else { "no" },
     ]);
     if let Some(authority) = &load.authority {
         command.arg("--ca").arg(authority);

@@ -9,16 +9,12 @@ use anyhow::{Context as _, Result, bail};
 use testkit::certificates::Authority;
 use testkit::client::{Client, Response};
 use testkit::ports::free_address;
-use testkit::site::{Site, master, pid};
 use testkit::wait::try_within;
 
-use super::cases::Setup;
-use crate::servers::{Program, Server, cpu_seconds, pin, start_on};
+use crate::servers::{Program, Server, cpu_seconds, start_on};
 use crate::stalls::settle;
 
 const SERVER_CORE: &str = "0";
-/// The core of everything else.
-const OTHER_CORE: &str = "1";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server, or a proxy: where clients reach it, and the processes whose CPU time counts.
@@ -34,9 +30,8 @@ pub(super) struct Subject {
     has_log: bool,
     /// Something was written since that was last done.
     has_written: Cell<bool>,
-    /// Processes that end with it.
-    _servers: Vec<Server>,
-    _site: Option<Site>,
+    /// Ends when the subject is dropped.
+    _server: Option<Server>,
 }
 
 /// The programs to compare.
@@ -60,15 +55,8 @@ impl Subject {
             data: BTreeSet::new(),
             has_log: false,
             has_written: Cell::new(false),
-            _servers: Vec::new(),
-            _site: None,
+            _server: None,
         }
-    }
-
-    /// The first of these servers.
-    fn holding(name: &str, servers: Vec<Server>) -> Subject {
-        let (port, pid) = (servers[0].port, servers[0].child.id());
-        Subject { has_log: true, _servers: servers, ..Subject::new(name, port, vec![pid]) }
     }
 
     fn call(&self, words: &[&[u8]]) -> Result<Response> {
@@ -112,43 +100,27 @@ impl Subject {
 
 impl Programs {
     /// Starts all of them, Pollux last.
-    pub(super) fn start(&self, setup: Setup, scratch: &Path) -> Result<Vec<Subject>> {
-        let mut subjects = vec![like_redis(Path::new("redis-server"), setup, scratch)?];
+    pub(super) fn start(&self, is_tls: bool, scratch: &Path) -> Result<Vec<Subject>> {
+        let redis = Program::Redis(Path::new("redis-server"));
+        let mut subjects = vec![start("redis-server", redis, is_tls, scratch)?];
         if let Some(third) = &self.third {
-            subjects.push(like_redis(third, setup, &scratch.join("third"))?);
+            let name = third.file_name().context("a server is a file")?.to_string_lossy();
+            subjects.push(start(&name, Program::Redis(third), is_tls, &scratch.join("third"))?);
         }
         let before = self.before.iter().map(|before| ("before", before));
         for (name, pollux) in before.chain([("Pollux", &self.pollux)]) {
-            subjects.push(match setup {
-                Setup::Replica => instance(name, pollux)?,
-                _ => alone(name, Program::Pollux(pollux), setup, &scratch.join(name))?,
-            });
+            subjects.push(start(name, Program::Pollux(pollux), is_tls, &scratch.join(name))?);
         }
         Ok(subjects)
     }
 }
 
-fn like_redis(program: &Path, setup: Setup, scratch: &Path) -> Result<Subject> {
-    let name = program.file_name().context("a server is a file")?.to_string_lossy().into_owned();
-    if setup != Setup::Replica {
-        return alone(&name, Program::Redis(program), setup, scratch);
-    }
-    let server = start_on(SERVER_CORE, Program::Redis(program), scratch, &[])?;
-    let follow = ["--replicaof", "127.0.0.1", &server.port.to_string()].map(str::to_owned);
-    let replica = start_on(OTHER_CORE, Program::Redis(program), &scratch.join("replica"), &follow)?;
-    wait_for_link(replica.port)?;
-    Ok(Subject::holding(&name, vec![server, replica]))
-}
-
-fn alone(name: &str, program: Program<'_>, setup: Setup, scratch: &Path) -> Result<Subject> {
-    let mut more: Vec<String> = match setup {
-        Setup::Usual | Setup::Replica | Setup::Tls => Vec::new(),
-        Setup::Volatile => ["--appendonly", "no"].map(str::to_owned).into(),
-        Setup::Always => ["--appendfsync", "always"].map(str::to_owned).into(),
-    };
-    let tls = if setup == Setup::Tls { Some(encrypt(name, scratch, &mut more)?) } else { None };
+fn start(name: &str, program: Program<'_>, is_tls: bool, scratch: &Path) -> Result<Subject> {
+    let mut more = Vec::new();
+    let tls = if is_tls { Some(encrypt(name, scratch, &mut more)?) } else { None };
     let server = start_on(SERVER_CORE, program, scratch, &more)?;
-    Ok(Subject { tls, ..Subject::holding(name, vec![server]) })
+    let subject = Subject::new(name, server.port, vec![server.child.id()]);
+    Ok(Subject { tls, has_log: true, _server: Some(server), ..subject })
 }
 
 /// Adds the arguments of a server that speaks TLS at another port. Returns that port, and the file of its authority.
@@ -168,29 +140,4 @@ fn encrypt(name: &str, scratch: &Path, arguments: &mut Vec<String>) -> Result<(u
         arguments.extend([name.to_owned(), value]);
     }
     Ok((port, file))
-}
-
-/// The master of an instance with a replica. Of its processes only the master has the first core.
-fn instance(name: &str, bin: &Path) -> Result<Subject> {
-    let site = Site::running(&bin.to_string_lossy(), &[]);
-    let master = pid(master(&site.wait_ready()));
-    for pid in site.pids() {
-        pin(pid, if pid == master { SERVER_CORE } else { OTHER_CORE })?;
-    }
-    let port = site.port();
-    Ok(Subject { has_log: true, _site: Some(site), ..Subject::new(name, port, vec![master]) })
-}
-
-/// Waits until a replica has everything of its master.
-fn wait_for_link(port: u16) -> Result<()> {
-    let mut replica = Client::connect(&format!("127.0.0.1:{port}"))?;
-    try_within(PATIENCE, Duration::from_millis(50), "a replica in sync", || {
-        match replica.call(&[b"INFO", b"replication"])? {
-            Response::Bulk(text) => {
-                let text = String::from_utf8_lossy(&text);
-                Ok(text.contains("master_link_status:up").then_some(()))
-            }
-            other => bail!("INFO answers {other:?}"),
-        }
-    })
 }
