@@ -56,8 +56,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 const HEADER: &str = "\
 | edition | connect, open | with 100,000 networks | 50 clients alone | with strangers | kept | p99 of a new client, alone | with strangers | \
-strangers/s | told why | reset | unanswered after 1 s | failed |
-|---|---|---|---|---|---|---|---|---|---|---|---|---|";
+strangers/s |
+|---|---|---|---|---|---|---|---|---|";
 
 /// Those who may not connect.
 #[derive(Clone, Copy)]
@@ -68,15 +68,6 @@ struct Strangers {
     time: Duration,
     /// So many have a socket at the same time.
     at_once: usize,
-}
-
-/// What became of their connections.
-#[derive(Default)]
-struct Outcome {
-    told: u64,
-    closed: u64,
-    unanswered: u64,
-    failed: u64,
 }
 
 /// Flood an instance from refused addresses, and measure what allowed clients notice
@@ -179,7 +170,7 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
     Client::connect(&site.endpoint())?.call(&elements.map(str::as_bytes).collect::<Vec<_>>())?;
     let mut load =
         FullLoad::begin(&["taskset", "-c", "1"], strangers.address, &["LPOS", "list", "x"])?;
-    let (mut alone, mut flooded, mut outcome) = (Vec::new(), Vec::new(), Outcome::default());
+    let (mut alone, mut flooded, mut attempts) = (Vec::new(), Vec::new(), 0_u64);
     let (mut new_alone, mut new_flooded) = (Vec::new(), Vec::new());
     let newcomers = || newcomers(&strangers.address.to_string(), strangers.time);
     for _ in 0..ROUNDS {
@@ -193,21 +184,20 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
         let (rate, waits) = measured?;
         flooded.push(rate);
         new_flooded.extend(waits?);
-        outcome.add(&came);
+        attempts += came;
         // The queue of the listener runs empty.
         thread::sleep(PATIENCE);
     }
-    let Outcome { told, closed, unanswered, failed } = outcome;
     // Within a round: the speed of a machine may change between them.
     let kept: Vec<f64> = iter::zip(&flooded, &alone).map(|(with, alone)| with / alone).collect();
     let (alone, flooded, kept) = (median(alone), median(flooded), 100.0 * median(kept));
-    let rate = (told + closed + unanswered) as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
+    let rate = attempts as f64 / strangers.time.as_secs_f64() / ROUNDS as f64;
     let [open, listed] = [open, listed].map(|time| time.as_micros());
     let [new_alone, new_flooded] =
         [new_alone, new_flooded].map(|waits| percentile(waits, 99).as_secs_f64() * 1e3);
     println!(
         "| {name} | {open} µs | {listed} µs | {alone:.0}/s | {flooded:.0}/s | {kept:.0} % | {new_alone:.1} ms | {new_flooded:.1} ms | \
-         {rate:.0} | {told} | {closed} | {unanswered} | {failed} |"
+         {rate:.0} |"
     );
     Ok(kept >= KEPT_MIN && rate >= 0.9 * strangers.rate as f64)
 }
@@ -241,27 +231,25 @@ fn percentile(mut times: Vec<Duration>, percent: usize) -> Duration {
 }
 
 impl Strangers {
-    fn run(self) -> Outcome {
-        let outcomes: Vec<Outcome> = thread::scope(|scope| {
+    /// Returns the number of connections that were begun.
+    fn run(self) -> u64 {
+        thread::scope(|scope| {
             let start = |thread| scope.spawn(move || self.come(thread));
             let threads: Vec<_> = (0..THREADS).map(start).collect();
-            threads.into_iter().map(|thread| thread.join().expect("it does not panic")).collect()
-        });
-        let mut all = Outcome::default();
-        outcomes.iter().for_each(|outcome| all.add(outcome));
-        all
+            threads.into_iter().map(|thread| thread.join().expect("it does not panic")).sum()
+        })
     }
 
     /// The share of one thread.
-    fn come(self, thread: u64) -> Outcome {
+    fn come(self, thread: u64) -> u64 {
         let at_once = (self.at_once / 2).max(1);
-        let (begun, mut outcome) = (Instant::now(), Outcome::default());
+        let (begun, mut attempts) = (Instant::now(), 0);
         let mut open: VecDeque<(Instant, Socket)> = VecDeque::new();
         let mut count = 0;
         loop {
             let is_over = begun.elapsed() >= self.time;
             if is_over && open.is_empty() {
-                return outcome;
+                return attempts;
             }
             let ms = u64::try_from(begun.elapsed().as_millis()).expect("a minute at most");
             let due = if is_over { count } else { ms * self.rate / THREADS / 1_000 };
@@ -269,14 +257,15 @@ impl Strangers {
                 if count >= due || open.len() >= at_once {
                     break;
                 }
-                match begin(self.address, count * THREADS + thread) {
-                    Ok(socket) => open.push_back((Instant::now(), socket)),
-                    Err(_) => outcome.failed += 1,
+                if let Ok(socket) = begin(self.address, count * THREADS + thread) {
+                    open.push_back((Instant::now(), socket));
+                    attempts += 1;
                 }
                 count += 1;
             }
             while let Some((since, socket)) = open.front_mut() {
-                if !outcome.note(socket.read(&mut [0; 256]), since.elapsed()) {
+                let answer = socket.read(&mut [0; 256]).map_err(|error| error.kind());
+                if answer == Err(ErrorKind::WouldBlock) && since.elapsed() < PATIENCE {
                     break;
                 }
                 open.pop_front();
@@ -285,26 +274,5 @@ impl Strangers {
                 thread::sleep(PAUSE);
             }
         }
-    }
-}
-
-impl Outcome {
-    fn add(&mut self, other: &Outcome) {
-        self.told += other.told;
-        self.closed += other.closed;
-        self.unanswered += other.unanswered;
-        self.failed += other.failed;
-    }
-
-    /// Counts what a connection has heard. `false`: nothing yet, and it waits on.
-    fn note(&mut self, heard: io::Result<usize>, waited: Duration) -> bool {
-        match heard {
-            Ok(0) => self.closed += 1,
-            Ok(_) => self.told += 1,
-            Err(error) if error.kind() != ErrorKind::WouldBlock => self.closed += 1,
-            Err(_) if waited < PATIENCE => return false,
-            Err(_) => self.unanswered += 1,
-        }
-        true
     }
 }

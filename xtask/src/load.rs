@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
+use testkit::random::Random;
 use testkit::wait::try_within;
 use wire::rdb::save::{Head, Usage, Writer};
 
 use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, cpu_seconds, resident_bytes, scratch};
 
-const VALUE_BYTES_PROMISED: usize = 64;
+const VALUE_BYTES: usize = 64;
 /// Loading takes at most this share of the time of redis-server.
 const TIME_SHARE_MAX: f64 = 1.0 / 3.0;
 
@@ -37,18 +38,9 @@ pub(crate) struct Options {
     /// Number of strings
     #[arg(long, default_value_t = KEYS_PROMISED)]
     keys: u64,
-    /// Bytes of each value
-    #[arg(long = "value", default_value_t = VALUE_BYTES_PROMISED)]
-    value_bytes: usize,
     /// Loads by each server
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Use values that compress well, instead of noise
-    #[arg(long = "compressible", action = clap::ArgAction::Set, default_value_t = false)]
-    is_compressible: bool,
-    /// The server to compare with
-    #[arg(long, default_value = "redis-server")]
-    redis: PathBuf,
     #[command(flatten)]
     bin: Binary,
 }
@@ -73,7 +65,7 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     let (mut by_redis, mut taken_over, mut own) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..options.rounds {
         let dir = place(scratch, &image)?;
-        by_redis.push(time(options, redis_server(&options.redis, &dir))?);
+        by_redis.push(time(options, redis_server(&dir))?);
         fs::remove_dir_all(&dir)?;
         let dir = place(scratch, &image)?;
         taken_over.push(time(options, pollux_server(bin, &dir))?);
@@ -81,17 +73,14 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
         fs::remove_dir_all(&dir)?;
     }
     println!(
-        "{} keys of {} bytes, a file of {bytes} bytes, {} rounds",
-        options.keys, options.value_bytes, options.rounds
+        "{} keys of {VALUE_BYTES} bytes, a file of {bytes} bytes, {} rounds",
+        options.keys, options.rounds
     );
     println!("| | s | of redis-server | CPU s | resident MB |");
     println!("|---|---|---|---|---|");
     let redis_seconds = median(by_redis.iter().map(|start| start.seconds));
     let rows =
         [("redis-server", by_redis), ("Pollux, taking it over", taken_over), ("Pollux", own)];
-    let is_promised = options.keys >= KEYS_PROMISED
-        && options.value_bytes == VALUE_BYTES_PROMISED
-        && !options.is_compressible;
     let mut bounds = Bounds::default();
     for (name, starts) in rows {
         let seconds = median(starts.iter().map(|start| start.seconds));
@@ -101,7 +90,7 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
             "| {name} | {seconds:.2} | 1/{:.1} | {cpu:.2} | {resident:.0} |",
             redis_seconds / seconds
         );
-        if is_promised && name != "redis-server" {
+        if options.keys >= KEYS_PROMISED && name != "redis-server" {
             let what = format!("{name}: time relative to redis-server");
             bounds.at_most(&what, seconds / redis_seconds, TIME_SHARE_MAX);
         }
@@ -118,8 +107,8 @@ fn place(scratch: &Path, image: &Path) -> Result<PathBuf> {
     Ok(dir)
 }
 
-fn redis_server(program: &Path, dir: &Path) -> Command {
-    let mut command = Command::new(program);
+fn redis_server(dir: &Path) -> Command {
+    let mut command = Command::new("redis-server");
     command.arg("--dir").arg(dir).args(["--save", "", "--appendonly", "no"]);
     command
 }
@@ -176,15 +165,15 @@ fn time(options: &Options, mut command: Command) -> Result<Start> {
 
 fn write_image(options: &Options, path: &Path) -> Result<()> {
     let mut file = File::create(path)?;
-    let mut writer = Writer::new(options.is_compressible);
+    let mut writer = Writer::new(false);
     writer.aux("redis-ver", b"7.0.15");
     writer.select(0);
     writer.sizes(options.keys, 0);
-    let mut value = vec![0; options.value_bytes];
+    let (mut value, mut random) = ([0_u8; VALUE_BYTES], Random::new(1));
     for number in 0..options.keys {
         // The order of a file of redis-server, that of its hash table, is none.
         let key = format!("key:{:012}", number.wrapping_mul(0x9e37_79b1) % (1 << 36));
-        fill(&mut value, number, options.is_compressible);
+        value.fill_with(|| random.next_u64().to_le_bytes()[0]);
         let head = Head { key: key.as_bytes(), expire: None, usage: Usage::Unknown };
         writer.string(&head, &value);
         if writer.pending_bytes() >= CHUNK_BYTES {
@@ -193,15 +182,4 @@ fn write_image(options: &Options, path: &Path) -> Result<()> {
     }
     file.write_all(&writer.finish())?;
     Ok(())
-}
-
-fn fill(value: &mut [u8], number: u64, is_compressible: bool) {
-    let text = b"a value that says the same again and again, ";
-    let mut state = number;
-    for (at, byte) in value.iter_mut().enumerate() {
-        // A generator of Knuth: its upper bits are good noise.
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        *byte = if is_compressible { text[at % text.len()] } else { state.to_le_bytes()[7] };
-    }
 }

@@ -3,7 +3,6 @@
 //! ```text
 //!   connection 1   due--------due--------due          a batch is sent when it is due, or as soon as the one before is answered
 //!   connection 2      due--------due--------due       latency = answered - due
-//!   PING           one after the other, a millisecond apart
 //! ```
 //!
 //! A client that has no core when its batch is due sends it late, and the server does not know of it. So each says how late it woke,
@@ -61,12 +60,6 @@ impl Waits {
             length.saturating_sub(standstills.within(begun, wait.answered))
         }))
     }
-
-    /// How late a client woke at most.
-    fn longest_sleep(&self) -> Duration {
-        let late = self.0.iter().map(|wait| wait.awake.saturating_duration_since(wait.due));
-        late.max().unwrap_or_default()
-    }
 }
 
 fn sorted(lengths: impl Iterator<Item = Duration>) -> Vec<Duration> {
@@ -81,15 +74,10 @@ pub(super) struct Outcome {
     pub(super) took: Duration,
     /// Of each batch, ascending.
     latencies: Vec<Duration>,
-    pub(super) longest_ping: Duration,
     /// The same without the time in which the client slept or the machine stood still.
     own_latencies: Vec<Duration>,
-    pub(super) longest_own_ping: Duration,
-    /// How late a client woke at most for a batch that was due.
-    pub(super) longest_sleep: Duration,
-    /// Share of the time in which the machine stood still, and the longest time in which one of its cores did.
+    /// Share of the time in which the machine stood still.
     pub(super) still: f64,
-    pub(super) longest_core: Duration,
     pub(super) more_memory: u64,
 }
 
@@ -143,7 +131,6 @@ pub(super) fn run(
         let clients: Vec<_> = (0..CONNECTIONS)
             .map(|number| scope.spawn(move || client(address, data, number, rate, is_over)))
             .collect();
-        let ping = scope.spawn(move || pings(address, is_over));
         let standstills = scope.spawn(move || Standstills::watch(is_over));
         let watch = scope.spawn(move || {
             while !is_over.load(Ordering::Relaxed) {
@@ -167,21 +154,15 @@ pub(super) fn run(
         for client in clients {
             batches.0.extend(client.join().expect("a client does not panic")?.0);
         }
-        let pings = ping.join().expect("a client does not panic")?;
-        let (standstills, longest_core) = standstills.join().expect("it only watches")?;
+        let standstills = standstills.join().expect("it only watches")?;
         watch.join().expect("it only looks");
         waited?;
-        let longest = |lengths: Vec<Duration>| lengths.last().copied().unwrap_or_default();
         let more_memory = memory.load(Ordering::Relaxed).saturating_sub(before);
         Ok(Outcome {
             took,
             latencies: batches.lengths(),
-            longest_ping: longest(pings.lengths()),
             own_latencies: batches.own_lengths(&standstills),
-            longest_own_ping: longest(pings.own_lengths(&standstills)),
-            longest_sleep: batches.longest_sleep(),
             still: standstills.within(start, start + took).as_secs_f64() / took.as_secs_f64(),
-            longest_core,
             more_memory,
         })
     })
@@ -234,20 +215,6 @@ fn client(
     Ok(waits)
 }
 
-/// Sends PING after PING, a millisecond apart.
-fn pings(address: &str, is_over: &AtomicBool) -> Result<Waits> {
-    come_first();
-    let mut client = Client::connect_within(address, PATIENCE)?;
-    let mut waits = Waits::default();
-    while !is_over.load(Ordering::Relaxed) {
-        let start = Instant::now();
-        client.call(&[b"PING"])?;
-        waits.0.push(Wait { due: start, awake: start, answered: Instant::now() });
-        thread::sleep(BEAT);
-    }
-    Ok(waits)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -267,6 +234,5 @@ mod tests {
         };
         assert_eq!(ms(waits.lengths()), [2, 99, 101]);
         assert_eq!(ms(waits.own_lengths(&Standstills::default())), [1, 2, 2]);
-        assert_eq!(waits.longest_sleep(), Duration::from_millis(100));
     }
 }

@@ -40,21 +40,15 @@ const SYNC_SHARE_MAX: f64 = 0.5;
 const P99_GROWTH_MAX: f64 = 2.0;
 
 /// What [`cells`] fills.
-const COLUMNS: [&str; 15] = [
+const COLUMNS: [&str; 9] = [
     "s",
     "ops/s",
     "p50 ms",
     "p99 ms",
     "p99.9 ms",
     "longest ms",
-    "PING ms",
     "still %",
-    "core still ms",
-    "client late ms",
     "own p99 ms",
-    "own p99.9 ms",
-    "own longest ms",
-    "own PING ms",
     "more memory MB",
 ];
 
@@ -230,25 +224,16 @@ fn cells(rounds: &[Outcome]) -> String {
     let ms = |time: Duration| time.as_secs_f64() * 1e3;
     let median = |of: &dyn Fn(&Outcome) -> f64| median(rounds.iter().map(of));
     let share = |share: f64| format!("{:.2}", median(&|outcome| ms(outcome.share(share))));
-    let own_share = |share: f64| format!("{:.2}", median(&|outcome| ms(outcome.own_share(share))));
-    let longest = |of: fn(&Outcome) -> Duration| {
-        format!("{:.1}", ms(rounds.iter().map(of).max().unwrap_or_default()))
-    };
+    let longest = rounds.iter().map(|outcome| outcome.share(1.0)).max().unwrap_or_default();
     let cells: [String; COLUMNS.len()] = [
         format!("{:.1}", median(&|outcome| outcome.took.as_secs_f64())),
         format!("{:.0}", median(&Outcome::rate)),
         share(0.5),
         share(0.99),
         share(0.999),
-        longest(|outcome| outcome.share(1.0)),
-        longest(|outcome| outcome.longest_ping),
+        format!("{:.1}", ms(longest)),
         format!("{:.1}", median(&|outcome| outcome.still * 100.0)),
-        longest(|outcome| outcome.longest_core),
-        longest(|outcome| outcome.longest_sleep),
-        own_share(0.99),
-        own_share(0.999),
-        longest(|outcome| outcome.own_share(1.0)),
-        longest(|outcome| outcome.longest_own_ping),
+        format!("{:.2}", median(&|outcome| ms(outcome.own_share(0.99)))),
         format!("{}", rounds.iter().map(|outcome| outcome.more_memory >> 20).max().unwrap_or(0)),
     ];
     cells.join(" | ")

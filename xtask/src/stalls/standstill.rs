@@ -26,25 +26,19 @@ const LATE: Duration = Duration::from_millis(1);
 pub(super) struct Standstills(Vec<(Instant, Instant)>);
 
 impl Standstills {
-    /// Watches all cores until `is_over`. Returns when none did anything, and for how long one of them did nothing at most: threads
-    /// that sleep there wake late. Only root can.
-    pub(super) fn watch(is_over: &AtomicBool) -> Result<(Standstills, Duration)> {
+    /// Watches all cores until `is_over`, and returns the times in which no core ran. Needs root.
+    pub(super) fn watch(is_over: &AtomicBool) -> Result<Standstills> {
         let cores = thread::available_parallelism()?.get();
         thread::scope(|scope| {
             let watches: Vec<_> =
                 (0..cores).map(|core| scope.spawn(move || watch_core(core, is_over))).collect();
-            let (mut all, mut longest) = (None::<Standstills>, Duration::ZERO);
+            let mut all = None::<Standstills>;
             for watch in watches {
                 let late = watch.join().expect("it only sleeps")?;
-                longest = longest.max(late.longest());
                 all = Some(all.map_or(late.clone(), |all| all.shared_with(&late)));
             }
-            Ok((all.unwrap_or_default(), longest))
+            Ok(all.unwrap_or_default())
         })
-    }
-
-    fn longest(&self) -> Duration {
-        self.0.iter().map(|(from, to)| *to - *from).max().unwrap_or_default()
     }
 
     /// What both have in common.
