@@ -410,18 +410,11 @@ impl Keeper {
     /// Without what the node says of itself.
     fn bare_report(&self) -> NodeReport {
         NodeReport {
-            node: self.node,
-            revision: 0,
             process: self.life.state(),
-            address: None,
-            state: None,
             silent_ms: self.life.silent_ms(),
             error: self.life.error.clone(),
             last_exit: self.life.last_exit.clone(),
-            lost_data: false,
-            damage: None,
-            instance: None,
-            seeding: None,
+            ..NodeReport::absent(self.node)
         }
     }
 

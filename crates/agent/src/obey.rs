@@ -289,26 +289,10 @@ mod tests {
 
     fn order(epoch: u64, role: Role) -> NodeOrder {
         NodeOrder {
-            node: NodeId(1),
-            shard: ShardId(0),
             instance: "default".into(),
             incarnation: Incarnation(1),
             epoch: Epoch(epoch),
-            role,
-            params: Default::default(),
-            users: Default::default(),
-            settings: None,
-            hash_seed: 0,
-            had_data: false,
-            verify: 0,
-            readers: None,
-            client: None,
-            endpoint: None,
-            source: None,
-            moves: Vec::new(),
-            hurried: false,
-            archive: None,
-            seed: None,
+            ..NodeOrder::bare(NodeId(1), role)
         }
     }
 

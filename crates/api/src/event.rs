@@ -132,6 +132,24 @@ pub struct MoveRecord {
     pub discarded_ops: Option<u64>,
 }
 
+impl MoveRecord {
+    /// A record that names no nodes yet.
+    pub fn new(cause: Cause, decision: String) -> MoveRecord {
+        MoveRecord {
+            cause,
+            from: None,
+            from_epoch: Epoch(0),
+            to: None,
+            to_epoch: None,
+            decision,
+            samples: Vec::new(),
+            candidates: Vec::new(),
+            timings: Vec::new(),
+            discarded_ops: None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {

@@ -101,6 +101,29 @@ pub struct HostReport {
     pub held_access: BTreeMap<String, u64>,
 }
 
+impl HostReport {
+    /// The report of a host that runs nothing and has no orders.
+    pub fn new(cluster: ClusterId, host: &str, agent: Agent) -> HostReport {
+        HostReport {
+            cluster,
+            host: host.to_owned(),
+            agent,
+            place: Place::default(),
+            revision: 0,
+            nodes: Vec::new(),
+            proxies: Vec::new(),
+            certificates: Vec::new(),
+            vips: None,
+            listeners: Vec::new(),
+            time: None,
+            isolation: None,
+            routes: BTreeMap::new(),
+            held_routes: BTreeMap::new(),
+            held_access: BTreeMap::new(),
+        }
+    }
+}
+
 /// What an agent knows about one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeReport {
@@ -139,6 +162,26 @@ pub struct NodeReport {
     /// The node does not run yet, because its first data is being laid out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeding: Option<SeedProgress>,
+}
+
+impl NodeReport {
+    /// The report of a node without a process.
+    pub fn absent(node: NodeId) -> NodeReport {
+        NodeReport {
+            node,
+            revision: 0,
+            process: ProcessState::Absent,
+            address: None,
+            state: None,
+            silent_ms: 0,
+            error: None,
+            last_exit: None,
+            lost_data: false,
+            damage: None,
+            instance: None,
+            seeding: None,
+        }
+    }
 }
 
 /// The end of a process; waited for, so this is certain.
@@ -299,6 +342,33 @@ pub struct HostOrders {
     pub capabilities: Capabilities,
 }
 
+impl HostOrders {
+    /// Orders to run nothing.
+    pub fn new(cluster: ClusterId, revision: u64) -> HostOrders {
+        HostOrders {
+            revision,
+            cluster,
+            secret: String::new(),
+            nodes: Vec::new(),
+            proxies: Vec::new(),
+            routes: BTreeMap::new(),
+            same_routes: BTreeMap::new(),
+            access: BTreeMap::new(),
+            same_access: BTreeMap::new(),
+            config_servers: Vec::new(),
+            trust: None,
+            leases: Vec::new(),
+            drill: None,
+            top_keys: BTreeMap::new(),
+            unknown_nodes: None,
+            jobs: Vec::new(),
+            archived: BTreeMap::new(),
+            unsure: BTreeSet::new(),
+            capabilities: Capabilities::NONE,
+        }
+    }
+}
+
 /// Whom the processes of a host are to believe, and whose certificates they are to have.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TrustOrder {
@@ -373,6 +443,34 @@ pub struct NodeOrder {
     /// What it begins with, if it has no data yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<Seed>,
+}
+
+impl NodeOrder {
+    /// An order with a role only, which is enough for a node without a process.
+    pub fn bare(node: NodeId, role: Role) -> NodeOrder {
+        NodeOrder {
+            node,
+            role,
+            shard: ShardId(0),
+            instance: String::new(),
+            incarnation: Incarnation(0),
+            epoch: Epoch(0),
+            params: BTreeMap::new(),
+            users: BTreeMap::new(),
+            settings: None,
+            hash_seed: 0,
+            had_data: false,
+            verify: 0,
+            readers: None,
+            client: None,
+            endpoint: None,
+            source: None,
+            moves: Vec::new(),
+            hurried: false,
+            archive: None,
+            seed: None,
+        }
+    }
 }
 
 /// The role of a node. The agent brings the node there step by step and says so in its next report.

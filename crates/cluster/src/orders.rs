@@ -1,11 +1,9 @@
 //! Turns the desired state into the orders for one host. Pure: orders depend on nothing but the state, so that
 //! equal revisions mean equal orders. The slot maps that belong to them are made in [`routes`](crate::resharding::routes).
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder};
-use base::{Epoch, Incarnation, NodeId, ShardId};
 
 use crate::backups;
 use crate::edition::model::Conversion;
@@ -74,7 +72,7 @@ fn at_rest<'a>(desired: &'a State, host: &'a str) -> impl Iterator<Item = NodeOr
             instance: gone.instance.name.clone(),
             incarnation: node.incarnation,
             had_data: node.had_data,
-            ..bare(node.id, Role::Stopped)
+            ..NodeOrder::bare(node.id, Role::Stopped)
         })
     })
 }
@@ -138,34 +136,8 @@ pub fn removals(desired: &State, report: &HostReport) -> Vec<NodeOrder> {
         desired.deleted_nodes.get(&told.node) == Some(&report.host)
             && told.process != ProcessState::Removed
     };
-    let removed = |told: &NodeReport| bare(told.node, Role::Removed);
+    let removed = |told: &NodeReport| NodeOrder::bare(told.node, Role::Removed);
     report.nodes.iter().filter(is_left).map(removed).collect()
-}
-
-/// Of a node without a process the agent looks at little more than this.
-fn bare(node: NodeId, role: Role) -> NodeOrder {
-    NodeOrder {
-        node,
-        role,
-        shard: ShardId(0),
-        instance: String::new(),
-        incarnation: Incarnation(0),
-        epoch: Epoch(0),
-        params: BTreeMap::new(),
-        users: BTreeMap::new(),
-        settings: None,
-        hash_seed: 0,
-        had_data: false,
-        verify: 0,
-        readers: None,
-        client: None,
-        endpoint: None,
-        source: None,
-        moves: Vec::new(),
-        hurried: false,
-        archive: None,
-        seed: None,
-    }
 }
 
 /// By whom the processes of all hosts know each other; `None` until that is decided.

@@ -350,18 +350,7 @@ mod tests {
 
     /// The first master of a shard.
     fn promote(shard: u32, node: u32) -> Command {
-        let record = MoveRecord {
-            cause: Cause::First,
-            from: None,
-            from_epoch: base::Epoch(0),
-            to: None,
-            to_epoch: None,
-            decision: String::new(),
-            samples: Vec::new(),
-            candidates: Vec::new(),
-            timings: Vec::new(),
-            discarded_ops: None,
-        };
+        let record = MoveRecord::new(Cause::First, String::new());
         Command::Promote {
             shard: ShardId(shard),
             from_epoch: base::Epoch(0),

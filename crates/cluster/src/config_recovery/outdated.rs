@@ -60,30 +60,15 @@ pub fn may_name(desired: &State, observed: &Observed, start: Tick, now: Tick) ->
 
 #[cfg(test)]
 mod tests {
-    use api::{Agent, Place};
+    use api::Agent;
     use base::{ClusterId, UnixMs};
 
     use super::*;
     use crate::state::{Command, Proposal};
 
     fn report(revision: u64) -> HostReport {
-        HostReport {
-            cluster: ClusterId(1),
-            host: "b".into(),
-            agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
-            place: Place::default(),
-            revision,
-            nodes: Vec::new(),
-            proxies: Vec::new(),
-            certificates: Vec::new(),
-            vips: None,
-            listeners: Vec::new(),
-            time: None,
-            routes: Default::default(),
-            held_routes: Default::default(),
-            isolation: None,
-            held_access: Default::default(),
-        }
+        let agent = Agent { start: 1, pid: 1, seq: 1, ..Agent::default() };
+        HostReport { revision, ..HostReport::new(ClusterId(1), "b", agent) }
     }
 
     #[test]

@@ -260,16 +260,10 @@ pub fn record(
     now: Tick,
 ) -> MoveRecord {
     MoveRecord {
-        cause,
         from: shard.mastership.holder().map(|(node, _)| node),
         from_epoch: shard.epoch,
-        to: None,
-        to_epoch: None,
-        decision,
         samples: samples(observed, shard, now),
-        candidates: Vec::new(),
-        timings: Vec::new(),
-        discarded_ops: None,
+        ..MoveRecord::new(cause, decision)
     }
 }
 

@@ -45,13 +45,10 @@ struct Scene {
 /// How a shard got its master again when nobody had followed the old one to its end.
 fn restart() -> MoveRecord {
     MoveRecord {
-        cause: Cause::ProcessDied,
         from: Some(NodeId(1)),
         from_epoch: Epoch(3),
         to: Some(NodeId(2)),
         to_epoch: Some(Epoch(4)),
-        decision: String::new(),
-        samples: Vec::new(),
         candidates: vec![Candidate {
             node: NodeId(2),
             host: "b".to_owned(),
@@ -61,8 +58,7 @@ fn restart() -> MoveRecord {
             eligible: true,
             reason: "waits for a role".to_owned(),
         }],
-        timings: Vec::new(),
-        discarded_ops: None,
+        ..MoveRecord::new(Cause::ProcessDied, String::new())
     }
 }
 

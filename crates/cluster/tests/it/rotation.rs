@@ -30,23 +30,9 @@ fn see(state: &State, issuer: &Authority, believed: &[&Authority]) -> Observed {
     let mut observed = Observed::new(NOW);
     let server = shown(Name::config(CLUSTER, 1), issuer, believed);
     observed.servers = BTreeMap::from([(1, Some(server))]);
-    let report = HostReport {
-        vips: None,
-        listeners: Vec::new(),
-        time: None,
-        routes: Default::default(),
-        held_routes: Default::default(),
-        isolation: None,
-        held_access: Default::default(),
-        cluster: CLUSTER,
-        host: "h".to_owned(),
-        agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
-        place: Place::default(),
-        revision: 0,
-        nodes: Vec::new(),
-        proxies: Vec::new(),
-        certificates: vec![shown(Name::agent(CLUSTER, "h"), issuer, believed)],
-    };
+    let agent = Agent { start: 1, pid: 1, seq: 1, ..Agent::default() };
+    let certificates = vec![shown(Name::agent(CLUSTER, "h"), issuer, believed)];
+    let report = HostReport { certificates, ..HostReport::new(CLUSTER, "h", agent) };
     observed.accept(CLUSTER, state, &report, NOW).expect("a good report");
     observed
 }

@@ -32,18 +32,7 @@ pub(crate) fn create(name: &str, replicas: u8, endpoint: &str) -> Command {
 }
 
 pub(crate) fn record(cause: Cause) -> MoveRecord {
-    MoveRecord {
-        cause,
-        from: None,
-        from_epoch: Epoch(0),
-        to: None,
-        to_epoch: None,
-        decision: "because".into(),
-        samples: Vec::new(),
-        candidates: Vec::new(),
-        timings: Vec::new(),
-        discarded_ops: None,
-    }
+    MoveRecord::new(cause, "because".into())
 }
 
 fn promote(from_epoch: u64, node: u32, cause: Cause) -> Command {
@@ -396,35 +385,13 @@ fn orders_follow_the_mastership() {
 /// A host that has directories of these nodes.
 fn returned(host: &str, nodes: &[(u32, ProcessState)]) -> HostReport {
     let told = |(node, process): &(u32, ProcessState)| NodeReport {
-        node: NodeId(*node),
-        revision: 0,
         process: process.clone(),
-        address: None,
-        state: None,
-        silent_ms: 0,
-        error: None,
-        last_exit: None,
-        lost_data: false,
-        damage: None,
-        instance: None,
-        seeding: None,
+        ..NodeReport::absent(NodeId(*node))
     };
+    let agent = Agent { start: 1, pid: 1, seq: 1, ..Agent::default() };
     HostReport {
-        cluster: ClusterId(1),
-        host: host.into(),
-        agent: Agent { start: 1, pid: 1, seq: 1, ..Agent::default() },
-        place: Place::default(),
-        revision: 0,
         nodes: nodes.iter().map(told).collect(),
-        proxies: Vec::new(),
-        certificates: Vec::new(),
-        vips: None,
-        listeners: Vec::new(),
-        time: None,
-        routes: Default::default(),
-        held_routes: Default::default(),
-        isolation: None,
-        held_access: Default::default(),
+        ..HostReport::new(ClusterId(1), host, agent)
     }
 }
 

@@ -307,20 +307,8 @@ fn last_exit(pid: &str, how: &str) -> LastExit {
 }
 
 fn absent(id: NodeId) -> NodeReport {
-    NodeReport {
-        node: id,
-        revision: 100,
-        process: ProcessState::Absent,
-        address: Some(format!("127.0.0.1:{}", 8000 + id.0)),
-        state: None,
-        silent_ms: 0,
-        error: None,
-        last_exit: None,
-        lost_data: false,
-        damage: None,
-        instance: None,
-        seeding: None,
-    }
+    let address = Some(format!("127.0.0.1:{}", 8000 + id.0));
+    NodeReport { revision: 100, address, ..NodeReport::absent(id) }
 }
 
 /// What a word says that a node reports of itself.
@@ -351,23 +339,8 @@ fn see_state<'a>(state: &mut NodeState, word: &str, mut next: impl FnMut() -> &'
 }
 
 fn host_report(host: &str, seq: u64, node: NodeReport) -> HostReport {
-    HostReport {
-        vips: None,
-        listeners: Vec::new(),
-        time: None,
-        routes: Default::default(),
-        held_routes: Default::default(),
-        isolation: None,
-        held_access: Default::default(),
-        certificates: Vec::new(),
-        cluster: CLUSTER,
-        host: host.to_owned(),
-        agent: Agent { start: 1, pid: 1, seq, ..Agent::default() },
-        place: Place::default(),
-        revision: 0,
-        nodes: vec![node],
-        proxies: Vec::new(),
-    }
+    let agent = Agent { start: 1, pid: 1, seq, ..Agent::default() };
+    HostReport { nodes: vec![node], ..HostReport::new(CLUSTER, host, agent) }
 }
 
 /// Feeds what the line says to `observed`, as the report of the node's agent.

@@ -11,8 +11,7 @@ use api::client::{Client, ClientError};
 use api::{
     Agent, ChangeInstance, CreateInstance, Edition, HostOrders, HostReport, InstanceStatus,
     LeaseGrant, LinkState, MoveOrder, MoveState, MoveTask, NodePhase, NodeReport, NodeRole,
-    NodeState, Place, ProcessId, ProcessState, ProxyOrder, ProxyReport, ProxyState, Role,
-    ShardStatus,
+    NodeState, ProcessId, ProcessState, ProxyOrder, ProxyReport, ProxyState, Role, ShardStatus,
 };
 use base::{ClusterId, NodeId, UnixMs};
 use control::{Members, Options, SentinelOptions, Server};
@@ -155,27 +154,7 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn new(name: &str) -> Host {
-        let orders = HostOrders {
-            revision: 0,
-            cluster: CLUSTER,
-            secret: String::new(),
-            nodes: Vec::new(),
-            proxies: Vec::new(),
-            routes: BTreeMap::new(),
-            same_routes: BTreeMap::new(),
-            access: BTreeMap::new(),
-            same_access: BTreeMap::new(),
-            config_servers: Vec::new(),
-            trust: None,
-            leases: Vec::new(),
-            drill: None,
-            top_keys: BTreeMap::new(),
-            unknown_nodes: None,
-            jobs: Vec::new(),
-            archived: BTreeMap::new(),
-            unsure: Default::default(),
-            capabilities: Default::default(),
-        };
+        let orders = HostOrders::new(CLUSTER, 0);
         Host {
             name: name.into(),
             start: 1,
@@ -192,28 +171,18 @@ impl Host {
 
     pub(crate) fn report(&mut self) -> HostReport {
         self.seq += 1;
+        let agent = Agent {
+            start: self.start,
+            pid: 1,
+            seq: self.seq,
+            version: env!("CARGO_PKG_VERSION").into(),
+            capabilities: api::Capabilities::ALL,
+        };
         HostReport {
-            vips: None,
-            listeners: Vec::new(),
-            time: None,
-            routes: Default::default(),
-            held_routes: Default::default(),
-            isolation: None,
-            held_access: Default::default(),
-            certificates: Vec::new(),
-            cluster: CLUSTER,
-            host: self.name.clone(),
-            agent: Agent {
-                start: self.start,
-                pid: 1,
-                seq: self.seq,
-                version: env!("CARGO_PKG_VERSION").into(),
-                capabilities: api::Capabilities::ALL,
-            },
-            place: Place::default(),
             revision: self.orders.revision,
             nodes: self.nodes.values().cloned().collect(),
             proxies: self.proxies(),
+            ..HostReport::new(CLUSTER, &self.name, agent)
         }
     }
 
@@ -362,20 +331,8 @@ impl Host {
 }
 
 pub(crate) fn absent(node: NodeId) -> NodeReport {
-    NodeReport {
-        node,
-        revision: 0,
-        process: ProcessState::Absent,
-        address: Some(format!("127.0.0.1:{}", 20_000 + node.0)),
-        state: None,
-        silent_ms: 0,
-        error: None,
-        last_exit: None,
-        lost_data: false,
-        damage: None,
-        instance: None,
-        seeding: None,
-    }
+    let address = Some(format!("127.0.0.1:{}", 20_000 + node.0));
+    NodeReport { address, ..NodeReport::absent(node) }
 }
 
 /// There is nothing to move, so each part of a move is done at once.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use api::client::Client;
-use api::{Agent, HostReport, Place};
+use api::{Agent, HostReport};
 use base::ClusterId;
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::wait::eventually;
@@ -93,23 +93,8 @@ impl Servers {
     fn join(&mut self, host: &str) {
         eventually("the host in the status", || {
             self.reports += 1;
-            let report = HostReport {
-                vips: None,
-                listeners: Vec::new(),
-                time: None,
-                routes: Default::default(),
-                held_routes: Default::default(),
-                isolation: None,
-                held_access: Default::default(),
-                cluster: CLUSTER,
-                host: host.to_owned(),
-                agent: Agent { start: 1, pid: 1, seq: self.reports, ..Agent::default() },
-                place: Place::default(),
-                revision: 0,
-                nodes: Vec::new(),
-                proxies: Vec::new(),
-                certificates: Vec::new(),
-            };
+            let agent = Agent { start: 1, pid: 1, seq: self.reports, ..Agent::default() };
+            let report = HostReport::new(CLUSTER, host, agent);
             self.runtime.block_on(self.client.sync(&report)).ok()?;
             self.hosts().contains(&host.to_owned()).then_some(())
         });

@@ -222,25 +222,10 @@ impl Fleet {
         }
         let nodes = orders(&self.state, &report.host).into_iter();
         let answer = HostOrders {
-            revision: self.state.revision,
-            cluster: CLUSTER,
-            secret: String::new(),
             nodes: nodes.chain(removals(&self.state, report)).collect(),
-            proxies: Vec::new(),
             routes: routes(&self.state, &report.host),
-            same_routes: BTreeMap::new(),
-            access: BTreeMap::new(),
-            same_access: BTreeMap::new(),
-            config_servers: Vec::new(),
-            trust: None,
             leases,
-            drill: None,
-            top_keys: BTreeMap::new(),
-            unknown_nodes: None,
-            jobs: Vec::new(),
-            archived: BTreeMap::new(),
-            unsure: Default::default(),
-            capabilities: Default::default(),
+            ..HostOrders::new(CLUSTER, self.state.revision)
         };
         self.send(host, Message::Orders(answer));
     }

@@ -1,8 +1,6 @@
 //! An agent as its contract describes it: looks at its node, reports, and makes it as ordered.
 
-use api::{
-    Agent, HostOrders, HostReport, NodeOrder, NodeReport, Place, ProcessId, ProcessState, Role,
-};
+use api::{Agent, HostOrders, HostReport, NodeOrder, NodeReport, ProcessId, ProcessState, Role};
 use base::NodeId;
 
 use super::Chance;
@@ -132,20 +130,8 @@ impl Host {
             self.start += 1;
             self.seq = 0;
             self.looked_at = now;
-            self.told = Some(NodeReport {
-                node: disk.id,
-                revision: 0,
-                process: ProcessState::Absent,
-                address: Some(format!("127.0.0.1:{}", 8000 + disk.id.0)),
-                state: None,
-                silent_ms: 0,
-                error: None,
-                last_exit: None,
-                lost_data: false,
-                damage: None,
-                instance: None,
-                seeding: None,
-            });
+            let address = Some(format!("127.0.0.1:{}", 8000 + disk.id.0));
+            self.told = Some(NodeReport { address, ..NodeReport::absent(disk.id) });
         }
         let died = self.watch(disk, pids, chance, now);
         let holds_writes = self
@@ -159,22 +145,11 @@ impl Host {
         self.look(disk, now);
         self.looked_at = now;
         self.seq += 1;
+        let agent = Agent { start: self.start, pid: 1, seq: self.seq, ..Agent::default() };
         Some(HostReport {
-            vips: None,
-            listeners: Vec::new(),
-            time: None,
-            routes: Default::default(),
-            held_routes: Default::default(),
-            isolation: None,
-            held_access: Default::default(),
-            certificates: Vec::new(),
-            cluster: CLUSTER,
-            host: self.name.clone(),
-            agent: Agent { start: self.start, pid: 1, seq: self.seq, ..Agent::default() },
-            place: Place::default(),
             revision: self.orders.as_ref().map_or(0, |orders| orders.revision),
             nodes: self.told.iter().filter(|told| told.node != NOBODY).cloned().collect(),
-            proxies: Vec::new(),
+            ..HostReport::new(CLUSTER, &self.name, agent)
         })
     }
 

@@ -487,28 +487,7 @@ impl Site {
             leader.observed.leases.note(SHARD, grant.epoch, now);
         }
         let nodes = orders(&self.state, &report.host);
-        let (revision, secret) = (self.state.revision, String::new());
-        let answer = HostOrders {
-            revision,
-            cluster: CLUSTER,
-            secret,
-            nodes,
-            proxies: Vec::new(),
-            routes: BTreeMap::new(),
-            same_routes: BTreeMap::new(),
-            access: BTreeMap::new(),
-            same_access: BTreeMap::new(),
-            config_servers: Vec::new(),
-            trust: None,
-            leases,
-            drill: None,
-            top_keys: BTreeMap::new(),
-            unknown_nodes: None,
-            jobs: Vec::new(),
-            archived: BTreeMap::new(),
-            unsure: Default::default(),
-            capabilities: Default::default(),
-        };
+        let answer = HostOrders { nodes, leases, ..HostOrders::new(CLUSTER, self.state.revision) };
         self.send(host, Message::Orders(answer));
     }
 
