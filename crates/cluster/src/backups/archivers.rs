@@ -102,23 +102,12 @@ mod tests {
         }
         let process = ProcessId { pid: 1, started: 1 };
         let shard = Shard {
-            id: ShardId(0),
-            instance: "shop".into(),
-            slots: SlotSet::all(),
             epoch: Epoch(1),
             mastership: Mastership::Held { node: NodeId(1), process },
             in_sync: in_sync.iter().copied().map(NodeId).collect(),
-            joining: BTreeMap::new(),
-            set_version: 1,
-            switchover: None,
             nodes: vec![NodeId(1), NodeId(2), NodeId(3)],
             wanted: 3,
-            hash_seed: 0,
-            problem: None,
-            unsettled: false,
-            epochs_skipped: 0,
-            verify_order: 0,
-            is_verifying: false,
+            ..Shard::new(ShardId(0), "shop", SlotSet::all(), 0)
         };
         for (id, host) in [(1, "a"), (2, "a"), (3, "b")] {
             let node = json!({

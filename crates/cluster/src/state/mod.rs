@@ -334,6 +334,29 @@ impl Mastership {
 }
 
 impl Shard {
+    /// A shard without nodes.
+    pub fn new(id: ShardId, instance: &str, slots: SlotSet, hash_seed: u64) -> Shard {
+        Shard {
+            id,
+            instance: instance.to_owned(),
+            slots,
+            epoch: Epoch(0),
+            mastership: Mastership::Vacant,
+            in_sync: BTreeSet::new(),
+            joining: BTreeMap::new(),
+            set_version: 1,
+            switchover: None,
+            nodes: Vec::new(),
+            wanted: 0,
+            hash_seed,
+            problem: None,
+            unsettled: false,
+            epochs_skipped: 0,
+            verify_order: 0,
+            is_verifying: false,
+        }
+    }
+
     /// Whom the master counts with.
     pub fn set(&self, durability: Durability) -> InSyncSet {
         InSyncSet {

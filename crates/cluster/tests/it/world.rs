@@ -209,25 +209,7 @@ fn instance() -> Instance {
 }
 
 fn read_shard<'a>(mut words: impl Iterator<Item = &'a str>) -> (Shard, Option<Tick>) {
-    let mut shard = Shard {
-        id: SHARD,
-        instance: "a".into(),
-        slots: SlotSet::all(),
-        epoch: Epoch(0),
-        mastership: Mastership::Vacant,
-        in_sync: Default::default(),
-        joining: BTreeMap::new(),
-        set_version: 5,
-        switchover: None,
-        nodes: Vec::new(),
-        wanted: 0,
-        hash_seed: 1,
-        problem: None,
-        unsettled: false,
-        epochs_skipped: 0,
-        verify_order: 0,
-        is_verifying: false,
-    };
+    let mut shard = Shard { set_version: 5, ..Shard::new(SHARD, "a", SlotSet::all(), 1) };
     let mut since = None;
     while let Some(word) = words.next() {
         let mut next = || words.next().expect("a value");

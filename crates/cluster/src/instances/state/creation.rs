@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use api::{Edition, EventKind, size_text};
-use base::{Epoch, NodeId, ShardId, SlotSet, UnixMs};
+use base::{NodeId, ShardId, SlotSet, UnixMs};
 
 use crate::instances::model::Settings;
 use crate::placement::addresses::is_same_place;
 use crate::placement::choice::{Spot, best_for_proxy, region, spread, spread_shards};
-use crate::state::{Command, Instance, Mastership, Node, Rejected, Shard, State};
+use crate::state::{Command, Instance, Node, Rejected, Shard, State};
 
 /// The first node of an instance has a port so far above that of the endpoint, or so far below it where there is none above.
 const PORTS_APART: u16 = 10_000;
@@ -160,29 +160,10 @@ impl State {
         let wanted = u8::try_from(seats.len()).unwrap_or(u8::MAX);
         let nodes: Vec<NodeId> =
             seats.into_iter().map(|(host, client)| self.add_node(shard, host, client)).collect();
-        self.shards.insert(
-            shard,
-            Shard {
-                id: shard,
-                instance: instance.to_owned(),
-                slots,
-                epoch: Epoch(0),
-                mastership: Mastership::Vacant,
-                // Only one may become the first master; the others join the set when they have synced from it.
-                in_sync: nodes.first().copied().into_iter().collect(),
-                joining: BTreeMap::new(),
-                set_version: 1,
-                switchover: None,
-                nodes,
-                wanted,
-                hash_seed,
-                problem: None,
-                unsettled: false,
-                epochs_skipped: 0,
-                verify_order: 0,
-                is_verifying: false,
-            },
-        );
+        // Only one may become the first master; the others join the set when they have synced from it.
+        let in_sync = nodes.first().copied().into_iter().collect();
+        let empty = Shard::new(shard, instance, slots, hash_seed);
+        self.shards.insert(shard, Shard { in_sync, nodes, wanted, ..empty });
         shard
     }
 
