@@ -51,9 +51,9 @@ pub struct CommandStats {
 }
 
 /// All counters of a node. Those that are public are added to where things happen.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Stats {
-    by_command: Vec<CommandStats>,
+    by_command: ByCommand,
     /// Since the process began, CONFIG RESETSTAT or not.
     pub(crate) latencies: Latencies,
     errors: BTreeMap<String, u64>,
@@ -96,39 +96,13 @@ pub struct Stats {
     rates: Rates,
 }
 
-impl Default for Stats {
-    fn default() -> Stats {
-        Stats {
-            by_command: vec![CommandStats::default(); COMMAND_COUNT],
-            latencies: Latencies::default(),
-            errors: BTreeMap::new(),
-            accepted_connections: 0,
-            rejected_connections: 0,
-            denied_connections: 0,
-            commands: 0,
-            reads_processed: 0,
-            waited_ns: 0,
-            writes_processed: 0,
-            bytes_in: 0,
-            bytes_out: 0,
-            repl_bytes_in: 0,
-            unexpected_error_replies: 0,
-            repl_bytes_out: 0,
-            error_replies: 0,
-            expired_stale_percent: 0.0,
-            expired_time_cap_reached: 0,
-            evicted_clients: 0,
-            defrag: Tally::default(),
-            defrag_time: Duration::ZERO,
-            sync_full: 0,
-            sync_partial_ok: 0,
-            sync_partial_refused: 0,
-            query_limit_closed: 0,
-            output_limit_closed: 0,
-            turns: 0,
-            memory_peak_bytes: 0,
-            rates: Rates::default(),
-        }
+/// The counters of all commands, indexed by `CommandId`.
+#[derive(Debug)]
+struct ByCommand(Vec<CommandStats>);
+
+impl Default for ByCommand {
+    fn default() -> ByCommand {
+        ByCommand(vec![CommandStats::default(); COMMAND_COUNT])
     }
 }
 
@@ -136,7 +110,7 @@ impl Stats {
     /// Counts a call that ran; `track_latency` as configured.
     #[inline]
     pub fn record(&mut self, id: CommandId, ns: u64, ended: Ended, track_latency: bool) {
-        let command = &mut self.by_command[id.index()];
+        let command = &mut self.by_command.0[id.index()];
         command.calls += 1;
         command.ns_total += ns;
         command.failed += u64::from(ended == Ended::Failed);
@@ -148,7 +122,7 @@ impl Stats {
 
     /// Counts a call that was refused before it ran.
     pub fn reject(&mut self, id: CommandId) {
-        self.by_command[id.index()].rejected += 1;
+        self.by_command.0[id.index()].rejected += 1;
     }
 
     /// Counts an error reply by its code, the first word of `text`.
@@ -165,20 +139,20 @@ impl Stats {
     }
 
     pub fn command(&self, id: CommandId) -> &CommandStats {
-        &self.by_command[id.index()]
+        &self.by_command.0[id.index()]
     }
 
     /// Commands that were called or refused, in the order of the catalog.
     pub fn commands(&self) -> impl Iterator<Item = (&'static CommandSpec, &CommandStats)> {
         COMMANDS
             .iter()
-            .zip(&self.by_command)
+            .zip(&self.by_command.0)
             .filter(|(_, stats)| stats.calls > 0 || stats.rejected > 0 || stats.failed > 0)
     }
 
     /// Execution time of all commands, nanoseconds.
     pub fn command_ns_total(&self) -> u64 {
-        self.by_command.iter().map(|command| command.ns_total).sum()
+        self.by_command.0.iter().map(|command| command.ns_total).sum()
     }
 
     /// Calls by class, in the order of [`Class::ALL`](base::metric::Class::ALL).

@@ -38,8 +38,9 @@ const WINDOW_MAX: u32 = 1024;
 const WINDOW_BYTES: usize = 16 << 20;
 
 /// The progress of the script lookup for a client's deferred EVALSHA.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Search {
+    #[default]
     None,
     Running,
     Done,
@@ -76,7 +77,7 @@ pub(crate) struct Client {
 }
 
 /// Flow control: whether the next request of a client may be processed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Flow {
     /// How many requests may be in flight at once.
     window: u32,
@@ -154,27 +155,7 @@ pub(crate) enum ReplyMode {
 
 impl Flow {
     pub(crate) fn new(map_epoch: u64) -> Flow {
-        Flow {
-            window: WINDOW_FIRST,
-            map_epoch,
-            must_settle: false,
-            is_blocked: false,
-            waits_until_ms: None,
-            waits_since_ms: 0,
-            search: Search::None,
-            reach: None,
-            waits_for_link: false,
-            is_unread: false,
-            last_read: (0, 0),
-            reads_later: false,
-            is_mute: false,
-            read_us: 0,
-            is_stopped: false,
-            is_listed: false,
-            has_ended: false,
-            leaving_ms: None,
-            over_soft_limit_ms: None,
-        }
+        Flow { window: WINDOW_FIRST, map_epoch, ..Flow::default() }
     }
 
     /// Adjusts the number of requests that may be in flight to the size of a reply.

@@ -22,6 +22,7 @@ use crate::keyspace::{Class, Keyspace, in_parts};
 const NEW: StreamId = StreamId::MAX;
 
 /// Arguments of both commands.
+#[derive(Default)]
 struct Read<'a> {
     /// Entries of each stream; `None`: all.
     count: Option<usize>,
@@ -36,14 +37,7 @@ struct Read<'a> {
 
 impl<'a> Read<'a> {
     fn parse(args: &Args<'a>, is_group: bool, now: UnixMs) -> Result<Read<'a>, Stop> {
-        let mut read = Read {
-            count: None,
-            blocks: None,
-            group: None,
-            is_noack: false,
-            keys: Vec::new(),
-            ids_at: 0,
-        };
+        let mut read = Read::default();
         let mut at = 1;
         while at < args.len() {
             let more = args.len() - 1 - at;
