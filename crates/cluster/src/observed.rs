@@ -58,7 +58,7 @@ pub struct Lag {
     pub ms: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// When this config server became leader.
     pub leading_since: Tick,
@@ -214,28 +214,7 @@ pub enum ReportRefused {
 
 impl Observed {
     pub fn new(now: Tick) -> Observed {
-        Observed {
-            leading_since: now,
-            hosts: BTreeMap::new(),
-            nodes: BTreeMap::new(),
-            proxies: BTreeMap::new(),
-            shards: BTreeMap::new(),
-            leases: Leases::new(now),
-            strays: BTreeMap::new(),
-            drill: None,
-            servers: BTreeMap::new(),
-            server_capabilities: BTreeMap::new(),
-            top_keys: Questions::default(),
-            backups: SeenBackups::default(),
-            work: LeaderWork::default(),
-            at_rest: BTreeMap::new(),
-            slot_maps: SlotMaps::default(),
-            resharding: SeenMoves::default(),
-            stalls: Stalls::default(),
-            resources: Resources::default(),
-            recall: Recall::default(),
-            answers: BTreeMap::new(),
-        }
+        Observed { leading_since: now, leases: Leases::new(now), ..Observed::default() }
     }
 
     /// Takes in a report. The host need not have joined yet; nodes that are not this host's are ignored.

@@ -7,7 +7,7 @@ use base::{Epoch, ShardId, Tick};
 /// Allowance for clocks that run at different speeds: 1 % of a lease of 10 s, far more than real clocks drift.
 pub const MARGIN_MS: u64 = 100;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Leases {
     leading_since: Tick,
     granted: BTreeMap<ShardId, (Epoch, Tick)>,

@@ -64,7 +64,7 @@ const DEEDS: [Deed; 9] = [
     Deed::LoseLeader,
 ];
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Fleet {
     seed: u64,
     chance: Chance,
@@ -102,21 +102,11 @@ impl Fleet {
         let mut fleet = Fleet {
             seed,
             chance,
-            now: 0,
-            state: State::default(),
-            leader: None,
-            next_leader_at: 0,
             hosts: (1..=HOSTS).map(|id| Host::new(format!("h{id}"))).collect(),
             disks,
-            network: Vec::new(),
-            pids: 0,
-            has_clients: false,
-            writes: 0,
             acknowledged: (0..SLOTS).map(|_| BTreeSet::new()).collect(),
             servers: (0..SLOTS).map(|_| None).collect(),
-            pair: None,
-            committed: 0,
-            given_up: 0,
+            ..Fleet::default()
         };
         for id in 1..=HOSTS {
             let join = Command::JoinHost { host: format!("h{id}"), place: Place::default() };

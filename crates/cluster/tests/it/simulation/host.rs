@@ -13,7 +13,7 @@ const LOOK_MS: u64 = 100;
 const LOOK_HURRIED_MS: u64 = 10;
 
 /// A host with its agent, and one node or none.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Host {
     pub(super) name: String,
     /// Its agent runs again from then on.
@@ -39,22 +39,7 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(name: String) -> Host {
-        Host {
-            name,
-            agent_down_until: 0,
-            cut_off_until: 0,
-            isolated_until: 0,
-            deaf_until: 0,
-            mute_until: 0,
-            slow_until: 0,
-            start: 0,
-            seq: 0,
-            orders: None,
-            told: None,
-            looked_at: 0,
-            has_news: false,
-            restart_at: 0,
-        }
+        Host { name, ..Host::default() }
     }
 
     /// The agent dies; the next one knows the saved orders and nothing else.

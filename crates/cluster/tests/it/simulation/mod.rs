@@ -46,7 +46,7 @@ const REPEAT: &str = "cargo nextest run --workspace -E 'test(masters_come_and_go
 const HEALING_MS: u64 = 40_000;
 
 /// SplitMix64: small, and the same everywhere.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Chance(u64);
 
 impl Chance {

@@ -95,7 +95,7 @@ struct Leader {
     ran_at: u64,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Site {
     seed: u64,
     chance: Chance,
@@ -150,31 +150,15 @@ impl Site {
         let durability = pick(&mut chance);
         let mut site = Site {
             seed,
-            now: 0,
-            state: State::default(),
-            leader: None,
-            next_leader_at: 0,
             hosts: (1..=count + SPARE_HOSTS).map(|id| Host::new(format!("h{id}"))).collect(),
             disks: (1..=count)
                 .chain((0..SPARE_HOSTS).map(|_| NOBODY.0))
                 .map(|id| disk(id, &mut chance))
                 .collect(),
             hosts_made: count + SPARE_HOSTS,
-            lost: Vec::new(),
-            lost_at: 0,
             chance,
-            network: Vec::new(),
-            pids: 0,
-            masters: BTreeMap::new(),
-            named: BTreeMap::new(),
-            written_in: Epoch(0),
-            acknowledged: BTreeMap::new(),
-            replied_at: 0,
-            served: 0,
-            is_healed: false,
-            calm_until: 0,
             has_clients: true,
-            story: Story::default(),
+            ..Site::default()
         };
         if site.chance.once_in(2) {
             // By default a hung master is given up when any lease is over. Here nothing but the lease itself keeps a second one
