@@ -9,7 +9,7 @@ pub const RECORDS_COUNT_MAX: usize = 1000;
 
 /// Somebody has changed something, or was refused to: people, programs with a token, and the command line. Config servers keep entries for
 /// 90 days. More than 64 MiB of them are kept no longer than there is room. If one person adds too many, the rest are only counted.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     /// Grows by one with each entry. After a restore of the config servers many numbers are left out.
     pub number: u64,

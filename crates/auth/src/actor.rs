@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use api::routes::Rule;
 use api::{ApiError, AuditEntry, CSRF_HEADER, ErrorCode, PersonRole, SECRET_HEADER};
-use base::UnixMs;
 
 /// Longest path below which a reverse proxy may serve the config server.
 const PREFIX_BYTES_MAX: usize = 128;
@@ -108,14 +107,9 @@ impl Actor {
     /// An audit entry that names only this caller. The entry gets its number and its time when it is applied.
     pub fn audit_entry(&self) -> AuditEntry {
         AuditEntry {
-            number: 0,
-            at_ms: UnixMs(0),
             who: self.who.clone(),
             from: self.from.map_or(String::new(), |from| from.to_string()),
-            what: String::new(),
-            instance: None,
-            details: String::new(),
-            result: String::new(),
+            ..AuditEntry::default()
         }
     }
 

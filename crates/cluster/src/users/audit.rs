@@ -24,14 +24,12 @@ mod tests {
     fn entries_get_numbers_and_times_and_change_no_order() {
         let mut state = State::default();
         let entry = AuditEntry {
-            number: 0,
-            at_ms: UnixMs(0),
             who: "alice".into(),
             from: "10.0.0.9".into(),
             what: "DELETE /v1/instances/shop".into(),
             instance: Some("shop".into()),
-            details: String::new(),
             result: "ok".into(),
+            ..AuditEntry::default()
         };
         let command = Command::ChangeAdministration(AdministrationChange::Audit(Box::new(entry)));
         for at in 1..=300 {

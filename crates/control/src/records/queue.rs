@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use api::AuditEntry;
+use base::clock;
 use base::text::shortened;
-use base::{UnixMs, clock};
 use cluster::state::{AdministrationChange, Command};
 use perimeter::throttle::ThrottledWarning;
 use reqwest::Response;
@@ -100,14 +100,10 @@ impl Queue {
 fn loss(controller: &Controller, count: u64) -> AuditEntry {
     let server = controller.consensus.servers().own_id;
     AuditEntry {
-        number: 0,
-        at_ms: UnixMs(0),
         who: format!("config server {server}"),
-        from: String::new(),
         what: "write to the audit log".to_owned(),
-        instance: None,
-        details: String::new(),
         result: format!("{count} entries before this one could not be written"),
+        ..AuditEntry::default()
     }
 }
 

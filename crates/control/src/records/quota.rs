@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use api::AuditEntry;
-use base::{Tick, UnixMs};
+use base::Tick;
 
 use super::file::{AGE_MS_MAX, BYTES_MAX, length};
 
@@ -77,14 +77,11 @@ impl Quotas {
 /// Says of whoever made the entry that the log does not have all of theirs.
 fn note(entry: &AuditEntry, result: String) -> AuditEntry {
     AuditEntry {
-        number: 0,
-        at_ms: UnixMs(0),
         who: entry.who.clone(),
         from: entry.from.clone(),
         what: "write to the audit log".to_owned(),
-        instance: None,
-        details: String::new(),
         result,
+        ..AuditEntry::default()
     }
 }
 
@@ -96,14 +93,12 @@ mod tests {
 
     fn entry(who: &str, result: &str, bytes: usize) -> AuditEntry {
         AuditEntry {
-            number: 0,
-            at_ms: UnixMs(0),
             who: who.to_owned(),
             from: "10.0.0.9".to_owned(),
             what: "PATCH /v1/settings".to_owned(),
-            instance: None,
             details: "x".repeat(bytes),
             result: result.to_owned(),
+            ..AuditEntry::default()
         }
     }
 

@@ -272,11 +272,10 @@ mod tests {
             number: 1,
             at_ms: base::UnixMs(1),
             who: who.into(),
-            from: String::new(),
             what: "DEL a".into(),
             instance: instance.map(str::to_owned),
-            details: String::new(),
             result: "ok".into(),
+            ..AuditEntry::default()
         }
     }
 

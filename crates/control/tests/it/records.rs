@@ -31,14 +31,12 @@ impl Teller {
 
     async fn tell(&self, who: &str, what: &str, instance: &str) {
         let entry = AuditEntry {
-            number: 0,
-            at_ms: UnixMs(0),
             who: who.into(),
             from: "10.0.0.9".into(),
             what: what.into(),
             instance: Some(instance.into()),
-            details: String::new(),
             result: "ok".into(),
+            ..AuditEntry::default()
         };
         let request = self.http.post(&self.url).json(&entry);
         let request = request.header("x-pollux-cluster", CLUSTER.to_string());

@@ -138,11 +138,9 @@ fn the_file_follows_the_state() {
         number: 1,
         at_ms: UnixMs(9),
         who: "alice".into(),
-        from: String::new(),
         what: "DEL a".into(),
-        instance: None,
-        details: String::new(),
         result: "ok".into(),
+        ..AuditEntry::default()
     };
     let state = |revision: u64, events: Vec<Event>, entries: Vec<AuditEntry>| {
         let made = u64::try_from(entries.len()).expect("few");
