@@ -56,9 +56,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
                 "kill" => signal(pid(master(&before)), Signal::KILL),
                 "stop" => signal(pid(master(&before)), Signal::STOP),
                 _ => {
-                    let moved = site.pollux(&["instance", "failover", "default"]);
-                    let text = String::from_utf8_lossy(&moved.stderr).into_owned();
-                    ensure!(moved.status.success(), "round {round}: {text}");
+                    site.run(&["instance", "failover", "default"]);
                 }
             }
             site.wait_shard("a new master", |shard| {

@@ -163,8 +163,7 @@ fn measure(name: &str, site: &Site, list: &Path, strangers: Strangers) -> Result
     site.pids().into_iter().try_for_each(|pid| pin(pid, "0"))?;
     pin(std::process::id(), "1")?;
     let open = time_to_connect(&site.endpoint())?;
-    let imported = site.pollux(&["access", "import", "default", &list.to_string_lossy()]);
-    ensure!(imported.status.success(), "{}", String::from_utf8_lossy(&imported.stderr));
+    site.run(&["access", "import", "default", &list.to_string_lossy()]);
     let listed = time_to_connect(&site.endpoint())?;
     let elements = ["RPUSH", "list"].into_iter().chain(iter::repeat_n("element", ELEMENTS));
     Client::connect(&site.endpoint())?.call(&elements.map(str::as_bytes).collect::<Vec<_>>())?;

@@ -63,8 +63,7 @@ impl Options {
         let oracle = Oracle::start(&site.endpoint(), self.writers);
         if self.durability.waits() {
             let durability = self.durability.to_string();
-            let set = site.pollux(&["instance", "set", "default", "--durability", &durability]);
-            ensure!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
+            site.run(&["instance", "set", "default", "--durability", &durability]);
         }
         Ok((site, oracle))
     }
@@ -139,13 +138,8 @@ pub(crate) fn switchover(root: &Path, options: &Options) -> Result<()> {
         let before = site.wait_ready();
         oracle.take_longest_gap();
         let begin = Instant::now();
-        let moved = site.pollux(&["instance", "failover", "default"]);
+        site.run_line("instance failover default");
         let command = begin.elapsed();
-        ensure!(
-            moved.status.success(),
-            "round {round}: {}",
-            String::from_utf8_lossy(&moved.stderr)
-        );
         let after = site.wait_ready();
         ensure!(after["master"] != before["master"], "round {round}: the master did not move");
         oracle.wait_for(options.writes);

@@ -67,8 +67,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let shape = ["--shards", "3", "--proxies", "2", "--config-servers", "3"];
     let site = running(&binary.to_string_lossy(), &shape);
     let durability = options.durability.to_string();
-    let set = site.pollux(&["instance", "set", "default", "--durability", &durability]);
-    ensure!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
+    site.run(&["instance", "set", "default", "--durability", &durability]);
     measure(&site, options, &cases)
 }
 

@@ -72,7 +72,7 @@ fn measure(site: &Site, dataset: Dataset, writers: usize) -> Result<()> {
     for (name, commands) in [("scaled", SIZES), ("converted", EDITIONS)] {
         let workload = Workload::start(&site.endpoint(), name, writers);
         for command in commands {
-            println!("{}", step(site, &workload, command)?);
+            println!("{}", step(site, &workload, command));
         }
         phases.push(workload.stop());
     }
@@ -93,28 +93,22 @@ fn measure(site: &Site, dataset: Dataset, writers: usize) -> Result<()> {
 }
 
 /// Carries out a command under load, and says what writers noticed.
-fn step(site: &Site, workload: &Workload, command: &str) -> Result<String> {
+fn step(site: &Site, workload: &Workload, command: &str) -> String {
     workload.go_on();
     let oracle = &workload.oracle;
     oracle.take_p99();
     oracle.take_longest_gap();
     let before = oracle.acknowledged();
     let begun = Instant::now();
-    let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
+    site.run_line(command);
     let seconds = begun.elapsed().as_secs_f64();
     let (writes, p99) = (oracle.acknowledged() - before, oracle.take_p99());
-    ensure!(
-        output.status.success(),
-        "pollux {command}: {}\n{}",
-        String::from_utf8_lossy(&output.stderr),
-        site.everything_printed()
-    );
     // A pause counts when it is over.
     workload.go_on();
     let pause = oracle.take_longest_gap();
-    Ok(format!(
+    format!(
         "{command:<41} {seconds:>6.1} s {writes:>9} {:>7.1} ms {:>10} ms",
         p99.as_secs_f64() * 1000.0,
         pause.as_millis()
-    ))
+    )
 }

@@ -112,6 +112,23 @@ impl Site {
         self.begin(args).wait_with_output().expect("pollux runs")
     }
 
+    /// As [`Site::pollux`], for a command that must succeed. Returns its standard output.
+    #[track_caller]
+    pub fn run(&self, args: &[&str]) -> String {
+        let output = self.pollux(args);
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let is_done = output.status.success();
+        assert!(is_done, "pollux {args:?}: {printed}{errors}\n{}", self.everything_printed());
+        printed
+    }
+
+    /// As [`Site::run`], with one space between the arguments.
+    #[track_caller]
+    pub fn run_line(&self, line: &str) -> String {
+        self.run(&line.split(' ').collect::<Vec<&str>>())
+    }
+
     /// Starts `pollux` with these arguments on the directory.
     pub fn begin(&self, args: &[&str]) -> Child {
         Command::new(&self.binary)

@@ -117,8 +117,7 @@ fn measure_shards(site: &Site, two: &Instance<'_>, bench: &Bench, cores: &str) -
     let port = free_address().port().to_string();
     let shape = ["--edition", "cluster", "--shards", "1", "--proxies", "1", "--replicas", "0"];
     let create = [&["instance", "create", "one", "--port", &port], shape.as_slice()].concat();
-    let created = site.pollux(&create);
-    ensure!(created.status.success(), "{}", String::from_utf8_lossy(&created.stderr));
+    site.run(&create);
     let one = Instance::ready(site, "one");
     let subjects = [subject("one shard", &one)?, subject("two shards", two)?];
     // redis-benchmark refuses a cluster of one node, and puts each key into all slots of a larger one.

@@ -112,8 +112,7 @@ impl Instance {
     pub(super) fn start(bin: &Path) -> Result<Instance> {
         let site = Site::running(&bin.to_string_lossy(), &[]);
         // There are backups only in the phase for them. The log is archived at any time, as everywhere.
-        let policy = site.pollux(&["backup", "policy", "default", "--schedule", "off"]);
-        ensure!(policy.status.success(), "{}", String::from_utf8_lossy(&policy.stderr));
+        site.run(&["backup", "policy", "default", "--schedule", "off"]);
         let shard = site.wait_ready();
         let (master, replica) = (site::pid(site::master(&shard)), site::replica(&shard).clone());
         let last = Cell::new(site::pid(&replica));

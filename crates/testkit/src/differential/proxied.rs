@@ -54,8 +54,7 @@ impl ThroughProxy {
         let site = running(binary, &["--shards", "3", "--replicas", "0", "--proxies", "1"]);
         let endpoint = Instance::ready(&site, "default").endpoint;
         // The scripts try wrong passwords, for which a proxy rightly closes connections.
-        let lifted = site.pollux(&["access", "limit", "default", "--failures", "0"]);
-        assert!(lifted.status.success(), "{}", String::from_utf8_lossy(&lifted.stderr));
+        site.run(&["access", "limit", "default", "--failures", "0"]);
         let pids = pids(&site);
         ThroughProxy { site, endpoint, pids }
     }

@@ -80,8 +80,7 @@ fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
         let members = servers["members"].as_array()?;
         (members.len() == 3 && members.iter().all(|one| one["voter"] == true)).then_some(())
     });
-    let moved = hosts.first.pollux(&["instance", "failover", "default"]);
-    assert!(moved.status.success(), "{}", String::from_utf8_lossy(&moved.stderr));
+    hosts.first.run(&["instance", "failover", "default"]);
     wait_master(&hosts, "b");
 
     let report = report(&hosts.first.pollux(&drill), || hosts.everything_printed());

@@ -10,9 +10,7 @@ use testkit::wait::eventually;
 use super::POLLUX;
 
 fn set(site: &Site, durability: &str) {
-    let changed = site.pollux(&["instance", "set", "default", "--durability", durability]);
-    let text = String::from_utf8_lossy(&changed.stderr).into_owned();
-    assert!(changed.status.success(), "{text}\n{}", site.everything_printed());
+    site.run(&["instance", "set", "default", "--durability", durability]);
 }
 
 #[test]

@@ -40,9 +40,7 @@ fn an_instance_begins_with_the_data_of_a_file() {
     assert!(why.contains("database 20") && why.contains("--set databases=21"), "{why}");
 
     fs::write(&file, IMAGE).unwrap();
-    let made = site.pollux(&create);
-    let said = String::from_utf8_lossy(&made.stdout).into_owned();
-    assert!(made.status.success(), "{said}{}", String::from_utf8_lossy(&made.stderr));
+    let said = site.run(&create);
     assert!(said.contains("shop has the data: 2 keys"), "{said}");
     assert_eq!(fs::read(&file).unwrap(), IMAGE, "it is only read");
 

@@ -67,8 +67,7 @@ fn a_name_follows_the_master() {
     };
     is_at("default.db.test", 1);
     is_at("replicas.default.db.test", 2);
-    let moved = hosts.first.pollux(&["instance", "failover", "default"]);
-    assert!(moved.status.success(), "{}", String::from_utf8_lossy(&moved.stderr));
+    hosts.first.run(&["instance", "failover", "default"]);
     on("b");
     is_at("default.db.test", 2);
     is_at("replicas.default.db.test", 1);

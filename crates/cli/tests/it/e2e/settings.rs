@@ -29,8 +29,7 @@ fn settings_made_at_the_endpoint_hold_on_replicas_and_after_a_failover() {
         assert!(say(&mut client, "CONFIG GET maxmemory").contains("49, 48, 55"), "1073741824");
     };
     is_closed(&readable);
-    let moved = site.pollux(&["instance", "failover", "default"]);
-    assert!(moved.status.success(), "{}", String::from_utf8_lossy(&moved.stderr));
+    site.run(&["instance", "failover", "default"]);
     site.wait_shard("the old master follows", |shard| {
         shard["master"] == replica(&before)["id"] && replica(shard)["readable"].is_string()
     });

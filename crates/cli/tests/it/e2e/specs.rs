@@ -10,14 +10,6 @@ use super::POLLUX;
 /// Room for the agent, the replica and those who look at the node.
 const CONNECTIONS: usize = 20;
 
-/// What a command prints, which must succeed.
-fn pollux(site: &Site, command: &str) -> String {
-    let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "pollux {command}: {errors}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// A client that is refused hears an error, or that the connection is closed.
 fn is_served(client: &mut Client) -> bool {
     matches!(client.call(&[b"PING"]), Ok(Simple(_)))
@@ -26,11 +18,11 @@ fn is_served(client: &mut Client) -> bool {
 #[test]
 fn an_instance_stays_within_the_limits_of_its_specification() {
     let site = Site::running(POLLUX, &[]);
-    assert!(pollux(&site, "spec list").contains("cluster-64g-8"));
+    assert!(site.run_line("spec list").contains("cluster-64g-8"));
     let set = format!("spec set tiny --memory 64mb --connections {CONNECTIONS}");
-    assert!(pollux(&site, &set).contains("tiny"));
-    pollux(&site, "instance set default --spec tiny");
-    assert!(pollux(&site, "instance show default").contains("specification tiny: 64 MiB of data"));
+    assert!(site.run_line(&set).contains("tiny"));
+    site.run_line("instance set default --spec tiny");
+    assert!(site.run_line("instance show default").contains("specification tiny: 64 MiB of data"));
 
     let mut client = site.client();
     let maxmemory = client.say("CONFIG GET maxmemory");
@@ -43,7 +35,7 @@ fn an_instance_stays_within_the_limits_of_its_specification() {
     assert!((1..CONNECTIONS).contains(&served), "{served} of {} are served", clients.len());
     drop(clients);
 
-    pollux(&site, "instance set default --spec none");
+    site.run_line("instance set default --spec none");
     eventually("more clients", || {
         let mut clients: Vec<Client> = (0..=CONNECTIONS).map(connect).collect();
         clients.iter_mut().all(is_served).then_some(())

@@ -12,9 +12,7 @@ fn a_switchover_under_load_loses_no_acknowledged_write() {
     for _ in 0..4 {
         oracle.wait_for(500);
         let before = site.wait_ready();
-        let moved = site.pollux(&["instance", "failover", "default"]);
-        let text = String::from_utf8_lossy(&moved.stderr).into_owned();
-        assert!(moved.status.success(), "{text}\n{}", site.everything_printed());
+        site.run(&["instance", "failover", "default"]);
         let after = site.wait_ready();
         assert_eq!(after["master"], replica(&before)["id"]);
         assert!(after["epoch"].as_u64() > before["epoch"].as_u64());

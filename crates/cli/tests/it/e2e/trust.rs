@@ -100,10 +100,7 @@ fn the_authority_is_replaced_under_load_and_nobody_notices() {
     }));
     let oracle = Oracle::start(&site.endpoint(), 4);
     oracle.wait_for(500);
-    let rotated = site.pollux(&["trust", "rotate"]);
-    let said = String::from_utf8_lossy(&rotated.stdout).into_owned();
-    let error = String::from_utf8_lossy(&rotated.stderr).into_owned();
-    assert!(rotated.status.success(), "{said}{error}{}", site.everything_printed());
+    let said = site.run_line("trust rotate");
     assert!(said.contains("the old authority counts no more"), "{said}");
     oracle.wait_for(500);
     let accounts = oracle.stop();
@@ -264,8 +261,7 @@ fn several_hosts_and_config_servers_are_certified_when_they_join() {
     };
     // Three config servers, two agents, two nodes.
     let old = issuers(&eventually("all certificates", || known(7)));
-    let rotated = hosts.first.pollux(&["trust", "rotate"]);
-    assert!(rotated.status.success(), "{}", String::from_utf8_lossy(&rotated.stderr));
+    hosts.first.run(&["trust", "rotate"]);
     let new = issuers(&eventually("all certificates", || known(7)));
     assert!(new.iter().all(|(_, issuer)| *issuer != old[0].1), "{new:?}");
     // The commands on the other host have learnt it, too.

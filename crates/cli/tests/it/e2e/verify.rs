@@ -38,9 +38,7 @@ fn link(site: &Site, shard: &Value, node: &Value) -> Client {
 fn a_flipped_bit_in_a_replicas_memory_is_found() {
     let site = Site::running(POLLUX, &[]);
     site.wait_ready();
-    let equal = site.pollux(&["instance", "verify", "default"]);
-    let said = String::from_utf8_lossy(&equal.stdout).into_owned();
-    assert!(equal.status.success(), "{said}{}", String::from_utf8_lossy(&equal.stderr));
+    let said = site.run_line("instance verify default");
     assert!(said.contains(" equal"), "{said}");
 
     let endpoint = testkit::ports::free_address();
@@ -81,8 +79,7 @@ fn a_flipped_bit_in_a_replicas_memory_is_found() {
 
     // The master's value is written once more, and the next comparison takes the word back.
     client.call(&[b"SET", b"key:77", b"value"]).unwrap();
-    let equal = site.pollux(&["instance", "verify", "spoiled"]);
-    assert!(equal.status.success(), "{}", String::from_utf8_lossy(&equal.stdout));
+    site.run(&["instance", "verify", "spoiled"]);
     let again = format!("{node} holds what its master holds again");
     eventually(&again, || told(&["events"]).contains(&again).then_some(()));
 }

@@ -8,7 +8,7 @@ use testkit::cluster::list;
 use testkit::differential::contents;
 use testkit::site::{Site, files_in};
 
-use super::{Own, fill, new_instance, ok, refused, run, told, wait};
+use super::{Own, fill, new_instance, ok, refused, told, wait};
 
 type Damage = fn(&Path, &[u8]);
 
@@ -25,7 +25,7 @@ const DAMAGES: [(&str, Damage); 3] = [
 
 pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
     let ledger = Own::create(site, "ledger", "single");
-    run(site, &["backup", "policy", "ledger", "--schedule", "off"]);
+    site.run(&["backup", "policy", "ledger", "--schedule", "off"]);
     let mut client = ledger.client();
     fill(&mut client);
     // So the set has an image, and the log since then.
@@ -35,7 +35,7 @@ pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
     let backup = told(site, &["backup", "create", "ledger"]);
     let id = backup["id"].as_str().unwrap();
     // An archive that goes on would write what is missing again.
-    run(site, &["backup", "policy", "ledger", "--recovery-window", "off"]);
+    site.run(&["backup", "policy", "ledger", "--recovery-window", "off"]);
     let files = files_of(site, id);
     assert!(files.len() >= 2, "{files:?}");
 
@@ -54,7 +54,7 @@ pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
         }
         fs::write(file, whole).unwrap();
     }
-    let sound = run(site, &["backup", "verify", id]);
+    let sound = site.run(&["backup", "verify", id]);
     assert!(sound.contains("has the data of its moment"), "{sound}");
     assert_ne!(told(site, &["backup", "show", id])["check"]["outcome"], "damaged");
     assert_eq!(client.say("SET later 2"), ok());

@@ -7,7 +7,7 @@ use testkit::ports::free_address;
 use testkit::site::Site;
 use testkit::wait::until;
 
-use super::{Own, connect, fill, new_instance, refused, run, told, wait_archived};
+use super::{Own, connect, fill, new_instance, refused, told, wait_archived};
 
 pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     let jobs = Own::create(site, "jobs", "single");
@@ -25,19 +25,19 @@ pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     let status = site.instance("jobs").unwrap();
     let node = status["shards"][0]["nodes"][0]["id"].as_str().unwrap();
     let directory = site.data().join("nodes").join(node);
-    let said = run(site, &["instance", "delete", "jobs", "--yes"]);
+    let said = site.run(&["instance", "delete", "jobs", "--yes"]);
     assert!(said.contains("`pollux instance undelete jobs`"), "{said}");
     assert!(Client::connect(&jobs.address).is_err() && site.instance("jobs").is_none());
     assert!(directory.is_dir(), "its data is kept");
     let deleted = told(site, &["instance", "list", "--deleted"]);
     assert!(list(&deleted).iter().any(|instance| instance["name"] == "jobs"), "{deleted}");
-    run(site, &["instance", "undelete", "jobs", "--as", "old-jobs", "--port", &port]);
+    site.run(&["instance", "undelete", "jobs", "--as", "old-jobs", "--port", &port]);
     let mut back = connect(site, &address.to_string());
     assert_eq!(contents(&mut back).unwrap(), before);
 
     // The archive knows its new name.
     wait_archived(site, "old-jobs");
-    run(site, &["instance", "delete", "old-jobs", "--now", "--yes"]);
+    site.run(&["instance", "delete", "old-jobs", "--now", "--yes"]);
     until("its data is removed", || !directory.exists());
     let mut restored = new_instance(site, &["restore", "old-jobs"]);
     assert_eq!(contents(&mut restored).unwrap(), before);

@@ -3,7 +3,7 @@
 use testkit::cluster::list;
 use testkit::site::Site;
 
-use super::{ok, run, told, wait};
+use super::{ok, told, wait};
 
 pub(super) fn the_first_backup_comes_by_itself(site: &Site) {
     assert_eq!(site.client().say("SET first 1"), ok());
@@ -15,8 +15,8 @@ pub(super) fn the_first_backup_comes_by_itself(site: &Site) {
     assert!(backup["is_complete"] == true && backup["keys"] == 1, "{backup}");
 
     let id = backup["id"].as_str().unwrap();
-    let shown = run(site, &["backup", "show", id]);
+    let shown = site.run(&["backup", "show", id]);
     assert!(shown.starts_with(&format!("backup {id} of default: verified")), "{shown}");
-    let policy = run(site, &["backup", "policy", "default"]);
+    let policy = site.run(&["backup", "policy", "default"]);
     assert!(policy.contains("newest verified backup: "), "{policy}");
 }

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use testkit::differential::contents;
 use testkit::site::{Site, master, pid, signal};
 
-use super::{Own, connect, fill, ok, run, wait, wait_archived};
+use super::{Own, connect, fill, ok, wait, wait_archived};
 
 pub(super) fn the_command_in_the_status_restores_a_lost_shard(site: &Site) {
     let stock = Own::create(site, "stock", "single");
@@ -26,7 +26,7 @@ pub(super) fn the_command_in_the_status_restores_a_lost_shard(site: &Site) {
         let command = commands.find(|command| command.starts_with("restore "))?;
         problem.contains("no node has usable data").then(|| command.to_owned())
     });
-    run(site, &command.split(' ').collect::<Vec<&str>>());
+    site.run(&command.split(' ').collect::<Vec<&str>>());
     let mut client = connect(site, &stock.address);
     assert_eq!(contents(&mut client).unwrap(), before);
     assert_eq!(client.say("SET after 1"), ok());

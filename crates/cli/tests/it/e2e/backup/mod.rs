@@ -80,7 +80,7 @@ impl<'s> Own<'s> {
     fn create(site: &'s Site, name: &str, edition: &str) -> Own<'s> {
         let address = free_address();
         let port = address.port().to_string();
-        run(site, &["instance", "create", name, "--port", &port, "--edition", edition]);
+        site.run(&["instance", "create", name, "--port", &port, "--edition", edition]);
         Own { site, address: address.to_string() }
     }
 
@@ -106,19 +106,10 @@ fn new_instance(site: &Site, words: &[&str]) -> Client {
     connect(site, &format!("127.0.0.1:{}", port.expect("a port").1))
 }
 
-/// Runs a command that must succeed; what it prints.
-#[track_caller]
-fn run(site: &Site, words: &[&str]) -> String {
-    let output = site.pollux(words);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "pollux {}: {errors}", words.join(" "));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// The same as JSON.
+/// Runs a command that must succeed, and parses its output as JSON.
 #[track_caller]
 fn told(site: &Site, words: &[&str]) -> Value {
-    let printed = run(site, &[words, &["--json"]].concat());
+    let printed = site.run(&[words, &["--json"]].concat());
     serde_json::from_str(&printed).expect("JSON")
 }
 

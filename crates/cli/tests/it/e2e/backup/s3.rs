@@ -10,7 +10,7 @@ use testkit::site::Site;
 use testkit::strait::{Fate, Strait};
 use testkit::wait::listening;
 
-use super::{Own, new_instance, run, told, wait, wait_archived};
+use super::{Own, new_instance, told, wait, wait_archived};
 
 const STORE: &str = "s3://backups/pollux";
 const SECRET: &str = "wJalrXUtnFEMIK7MDENGbPxRfiCYEXAMPLEKEY";
@@ -78,7 +78,7 @@ fn lag_ms(site: &Site) -> Option<u64> {
 pub(super) fn what_was_away_gets_all_later(site: &Site, store: &S3) {
     let far = Own::create(site, "far", "single");
     drop(far.client());
-    run(site, &["backup", "policy", "far", "--store", STORE]);
+    site.run(&["backup", "policy", "far", "--store", STORE]);
     let writers = Oracle::start(&far.address, 2);
     writers.wait_for(100);
     wait_archived(site, "far");

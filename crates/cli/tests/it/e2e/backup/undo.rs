@@ -5,7 +5,7 @@ use testkit::differential::contents;
 use testkit::site::Site;
 use testkit::wait::eventually;
 
-use super::{Own, connect, fill, moment, ok, refused, run, told, wait};
+use super::{Own, connect, fill, moment, ok, refused, told, wait};
 
 pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
     let orders = Own::create(site, "orders", "standard");
@@ -35,12 +35,12 @@ pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
     let words: Vec<&str> = command.expect("a command").split(' ').collect();
     assert!(words.contains(&"--op"), "{words:?}");
 
-    let done = run(site, &words);
+    let done = site.run(&words);
     assert!(done.contains("`pollux restore orders --undo`"), "{done}");
     // The connections of before have ended.
     let now = || contents(&mut connect(site, &orders.address)).unwrap();
     assert_eq!(now(), before);
-    run(site, &["restore", "orders", "--undo"]);
+    site.run(&["restore", "orders", "--undo"]);
     assert_eq!(now(), emptied);
     assert_eq!(connect(site, &orders.address).say("SET after 1"), ok());
 }
@@ -49,9 +49,9 @@ pub(super) fn the_command_in_the_event_undoes_a_flushall(site: &Site) {
 pub(super) fn the_past_stays_with_its_instance(site: &Site) {
     let first = Own::create(site, "twin", "single");
     fill(&mut first.client());
-    run(site, &["restore", "twin", "--at", &moment(), "--in-place"]);
-    run(site, &["instance", "delete", "twin", "--yes"]);
-    run(site, &["instance", "undelete", "twin", "--as", "renamed-twin"]);
+    site.run(&["restore", "twin", "--at", &moment(), "--in-place"]);
+    site.run(&["instance", "delete", "twin", "--yes"]);
+    site.run(&["instance", "undelete", "twin", "--as", "renamed-twin"]);
     refused(site, &["instance", "erase", "twin", "--yes"]);
     let deleted = told(site, &["instance", "list", "--deleted"]);
     assert!(list(&deleted).iter().any(|instance| instance["name"] == "twin"), "{deleted}");

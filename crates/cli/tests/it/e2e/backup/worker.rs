@@ -7,7 +7,7 @@ use testkit::dataset::Dataset;
 use testkit::site::{Site, files_in};
 use testkit::wait::eventually;
 
-use super::{Own, ok, run, told};
+use super::{Own, ok, told};
 
 const KILLS: usize = 2;
 
@@ -37,7 +37,7 @@ pub(super) fn a_backup_is_made_although_the_worker_dies(site: &Site) {
     assert!(list(&all).iter().any(|backup| backup["id"] == made["id"]), "{all}");
     all_are_whole(&all);
     for backup in list(&all) {
-        let sound = run(site, &["backup", "verify", backup["id"].as_str().unwrap()]);
+        let sound = site.run(&["backup", "verify", backup["id"].as_str().unwrap()]);
         assert!(sound.contains("has the data of its moment"), "{sound}");
     }
 }

@@ -40,8 +40,7 @@ impl Writers {
 #[test]
 fn failures_lose_no_write_and_do_not_reach_other_shards() {
     let mut site = running(POLLUX, &["--shards", "3", "--proxies", "2"]);
-    let set = site.pollux(&["instance", "set", "default", "--durability", "sync"]);
-    assert!(set.status.success(), "{}", String::from_utf8_lossy(&set.stderr));
+    site.run(&["instance", "set", "default", "--durability", "sync"]);
 
     let instance = Instance::ready(&site, "default");
     let mut accounts = a_killed_master_costs_no_connection(&instance);

@@ -10,7 +10,6 @@ use testkit::client::Client;
 use testkit::client::Response::{self, Array, Integer, Push, Simple};
 use testkit::cluster::{Instance, address, list, running};
 
-use super::second::pollux;
 use super::{Check, POLLUX, expect, ok, queued, string, strings, text, texts};
 
 pub(super) const CHECKS: &[Check] = &[
@@ -193,7 +192,7 @@ fn subscribers_hear_each_message_once_while_slots_move() {
         thread::spawn(move || publish(client, channel, &is_over))
     });
     for shards in [3, 1] {
-        pollux(&site, &format!("instance scale default --shards {shards}"));
+        site.run_line(&format!("instance scale default --shards {shards}"));
     }
     is_over.store(true, Ordering::Relaxed);
     let counts = publishers.map(|publisher| publisher.join().unwrap());

@@ -6,12 +6,11 @@ use testkit::moves::{Blow, Case, Part, Stage, scale, wait_spread};
 use testkit::workload::{Workload, look};
 
 use super::POLLUX;
-use super::second::pollux;
 
 #[test]
 fn a_master_that_dies_while_it_gives_slots_away_loses_nothing() {
     let site = running(POLLUX, &["--shards", "2", "--proxies", "1"]);
-    pollux(&site, "instance set default --durability sync");
+    site.run_line("instance set default --durability sync");
     let dataset = Dataset { keys: 50_000, fields: 0 };
     dataset.fill(&mut site.client());
 

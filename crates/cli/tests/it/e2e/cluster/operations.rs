@@ -9,7 +9,6 @@ use testkit::wait::eventually;
 use testkit::workload::look;
 
 use super::POLLUX;
-use super::second::pollux;
 
 /// The ID of the running operation, as soon as keys are being copied.
 fn copying(site: &Site) -> String {
@@ -27,12 +26,12 @@ fn a_scaling_can_be_cancelled_and_outlasts_its_leader() {
     let dataset = Dataset { keys: 20_000, fields: 100 };
     dataset.fill(&mut site.client());
     // The move cannot end before the limit is lifted.
-    pollux(&site, "instance set default full-sync-bytes-per-second=1kb");
+    site.run_line("instance set default full-sync-bytes-per-second=1kb");
     let scale = || site.begin(&["instance", "scale", "default", "--shards", "2"]);
 
     let cancelled = scale();
     let id = copying(&site);
-    pollux(&site, &format!("operation cancel {id}"));
+    site.run_line(&format!("operation cancel {id}"));
     let output = cancelled.wait_with_output().expect("pollux ends");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains("has cancelled"), "{said}");
@@ -44,11 +43,11 @@ fn a_scaling_can_be_cancelled_and_outlasts_its_leader() {
     let killed = eventually("a leader", || site.leading_config_server());
     site.signal(killed, Signal::KILL);
     eventually("another leader", || site.leading_config_server().filter(|pid| *pid != killed));
-    pollux(&site, "instance set default --unset full-sync-bytes-per-second");
+    site.run_line("instance set default --unset full-sync-bytes-per-second");
     let output = resumed.wait_with_output().expect("pollux ends");
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains("default has 2 shards"), "{output:?}");
-    pollux(&site, &format!("operation wait {id}"));
+    site.run_line(&format!("operation wait {id}"));
     let held = look(&mut site.client(), dataset, &[]);
     assert!(held.is_clean(), "{held:?}\n{}", site.everything_printed());
 }

@@ -6,14 +6,13 @@ use testkit::site::Site;
 use testkit::workload::{Seen, Workload, look};
 
 use super::POLLUX;
-use super::second::pollux;
 
 /// Carries out the commands one after the other; clients write before, meanwhile and afterwards.
 fn under_load(site: &Site, name: &str, commands: &[&str]) -> Seen {
     let workload = Workload::start(&site.endpoint(), name, 1);
     workload.go_on();
     for command in commands {
-        pollux(site, command);
+        site.run_line(command);
         workload.go_on();
     }
     let seen = workload.stop();

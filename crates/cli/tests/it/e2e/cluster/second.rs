@@ -10,19 +10,12 @@ use super::{Check, POLLUX, error, expect, ok, text};
 
 pub(super) const CHECKS: &[Check] = &[an_instance_with_a_password_beside_the_first];
 
-/// Runs a command that must succeed.
-pub(super) fn pollux(site: &Site, command: &str) {
-    let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "pollux {command}: {errors}");
-}
-
 fn an_instance_with_a_password_beside_the_first(first: &Instance<'_>) {
     let site = first.site;
     // The port after that of the first instance, as people choose it.
     let port = Site::new(POLLUX).port();
     let shape = "--edition cluster --shards 2 --proxies 2 --replicas 0";
-    pollux(site, &format!("instance create shop --port {port} {shape} --set requirepass=sesame"));
+    site.run_line(&format!("instance create shop --port {port} {shape} --set requirepass=sesame"));
     let shop = Instance::ready(site, "shop");
     assert!(shop.endpoint.ends_with(&format!(":{port}")), "{}", shop.endpoint);
 
@@ -30,7 +23,7 @@ fn an_instance_with_a_password_beside_the_first(first: &Instance<'_>) {
     a_user_holds_everywhere(&shop);
     proxies_and_replicas_come_and_go(&shop);
 
-    pollux(site, "instance delete shop --yes");
+    site.run_line("instance delete shop --yes");
     eventually("the instance to go", || {
         let status = site.status()?;
         list(&status["instances"]).iter().all(|instance| instance["name"] != "shop").then_some(())
@@ -94,14 +87,14 @@ fn proxies_and_replicas_come_and_go(shop: &Instance<'_>) {
         shop.wait("so many proxies", |status| list(&status["proxies"]).len() == count);
         assert_eq!(shop.proxies().len(), count);
     };
-    pollux(shop.site, "instance scale shop --proxies 3");
+    shop.site.run_line("instance scale shop --proxies 3");
     wait_proxies(3);
-    pollux(shop.site, "instance scale shop --replicas 1");
+    shop.site.run_line("instance scale shop --replicas 1");
     shop.wait("a replica in each shard", |status| {
         list(&status["shards"]).iter().all(|shard| list(&shard["nodes"]).len() == 2)
     });
     shop.wait_ready();
-    pollux(shop.site, "instance scale shop --proxies 1");
+    shop.site.run_line("instance scale shop --proxies 1");
     wait_proxies(1);
     let mut client = shop.client();
     let dialogue = [("AUTH sesame", ok()), ("GET @", text("kept"))];

@@ -11,9 +11,7 @@ pub(super) const CHECKS: &[Check] = &[top_keys_of_all_shards_are_told_together];
 /// What a command says of the instance, three keys in each list.
 fn told(instance: &Instance<'_>, command: &str) -> Value {
     let words = ["instance", command, instance.name, "--limit", "3", "--json"];
-    let output = instance.site.pollux(&words);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    serde_json::from_slice(&output.stdout).expect("JSON")
+    serde_json::from_str(&instance.site.run(&words)).expect("JSON")
 }
 
 fn names(keys: &Value) -> Vec<&str> {

@@ -19,10 +19,7 @@ const REFUSED: &str = "ERR illegal address";
 
 /// What a command prints.
 fn say(site: &Site, args: &[&str]) -> String {
-    let output = site.pollux(&[&["access"], args].concat());
-    let (told, error) = (text(&output.stdout), text(&output.stderr));
-    assert!(output.status.success(), "{args:?}: {told}{error}\n{}", site.everything_printed());
-    told
+    site.run(&[&["access"], args].concat())
 }
 
 /// Why a command is refused.
@@ -101,8 +98,7 @@ fn a_list_holds_on_all_nodes_after_a_failover_and_after_a_restart() {
     let mut site = Site::running(POLLUX, &[]);
     check(&site);
     let before = site.wait_ready();
-    let moved = site.pollux(&["instance", "failover", "default"]);
-    assert!(moved.status.success(), "{}", text(&moved.stderr));
+    site.run(&["instance", "failover", "default"]);
     let endpoint = site.endpoint();
     let greeted = || greeting(OTHER, &endpoint).ok();
     assert_eq!(eventually("an answer of the new master", greeted), REFUSED);

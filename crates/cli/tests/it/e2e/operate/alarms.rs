@@ -9,14 +9,6 @@ use testkit::webhook::Webhook;
 
 use super::super::POLLUX;
 
-/// What a command prints, which must succeed.
-fn pollux(site: &Site, command: &str) -> String {
-    let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "pollux {command}: {errors}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// The raised alarm of this rule.
 fn raised(site: &Site, rule: &str) -> Option<Value> {
     let alarms = site.get("/v1/alarms")?;
@@ -43,10 +35,10 @@ fn open(site: &Site) -> Client {
 fn faults_raise_the_alarms_that_name_them() {
     let site = Site::running(POLLUX, &["--requirepass", "open"]);
     let hook = Webhook::open();
-    assert!(pollux(&site, "alarm list").contains("no alarm is raised"));
-    let added = pollux(&site, &format!("notify add webhook {}", hook.url));
+    assert!(site.run_line("alarm list").contains("no alarm is raised"));
+    let added = site.run_line(&format!("notify add webhook {}", hook.url));
     assert!(added.contains("is told of alarms") && !added.contains(Webhook::SECRET), "{added}");
-    pollux(&site, "notify test 1");
+    site.run_line("notify test 1");
     assert_eq!(hook.heard()[0]["test"], true);
 
     // Somebody guesses.
@@ -72,7 +64,7 @@ fn faults_raise_the_alarms_that_name_them() {
     site.wait_ready();
 
     // The memory is full, and then there is more.
-    pollux(&site, "instance set default maxmemory=20mb");
+    site.run_line("instance set default maxmemory=20mb");
     let (mut client, value) = (open(&site), vec![b'x'; 100_000]);
     let refused = (0..1_000).find_map(|number| {
         let reply = client.call(&[b"SET", format!("key:{number}").as_bytes(), &value]);
@@ -81,11 +73,11 @@ fn faults_raise_the_alarms_that_name_them() {
     assert_eq!(refused, Some(()), "20 MB are full");
     let message = wait_alarm(&site, &hook, "memory-full", || {});
     assert!(message.contains("writes are refused"), "{message}");
-    pollux(&site, "instance set default maxmemory=1gb");
+    site.run_line("instance set default maxmemory=1gb");
     eventually("its end", || raised(&site, "memory-full").is_none().then_some(()));
     eventually("the message about that", || hook.told("over", "memory-full"));
 
-    let told = pollux(&site, "alarm list --over");
+    let told = site.run_line("alarm list --over");
     assert!(told.contains("memory-full"), "{told}");
     let printed = site.everything_printed();
     assert!(!printed.contains(Webhook::SECRET), "the URL is in a log:\n{printed}");
@@ -94,15 +86,15 @@ fn faults_raise_the_alarms_that_name_them() {
 #[test]
 fn people_say_when_an_alarm_is_raised_and_who_is_told() {
     let site = Site::running(POLLUX, &[]);
-    assert!(pollux(&site, "alarm list --rules").contains("memory-high"));
-    let set = pollux(&site, "alarm set memory-high --threshold 80 --for 1m");
+    assert!(site.run_line("alarm list --rules").contains("memory-high"));
+    let set = site.run_line("alarm set memory-high --threshold 80 --for 1m");
     assert!(set.contains("at least 80 %") && set.contains("60 s"), "{set}");
-    assert!(pollux(&site, "alarm set memory-high --off").contains("off"));
-    assert!(pollux(&site, "alarm set memory-high --default").contains("at least 90 %"));
-    let silence = pollux(&site, "alarm silence --instance default --for 2h --why test");
+    assert!(site.run_line("alarm set memory-high --off").contains("off"));
+    assert!(site.run_line("alarm set memory-high --default").contains("at least 90 %"));
+    let silence = site.run_line("alarm silence --instance default --for 2h --why test");
     assert!(silence.contains("silence 1: nobody is told of any alarm of default"), "{silence}");
-    assert!(pollux(&site, "alarm list").contains("silence 1"));
-    pollux(&site, "alarm unsilence 1");
+    assert!(site.run_line("alarm list").contains("silence 1"));
+    site.run_line("alarm unsilence 1");
 
     let refused = |command: &str, says: &str| {
         let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
@@ -113,8 +105,8 @@ fn people_say_when_an_alarm_is_raised_and_who_is_told() {
     refused("alarm set no-rule --off", "there is no alarm");
     refused("alarm silence --instance none --for 2h", "there is no instance");
     refused("notify add webhook no-url", "no URL");
-    pollux(&site, "notify add email ops@example.org");
+    site.run_line("notify add email ops@example.org");
     refused("notify test 2", "notify mail");
-    assert!(pollux(&site, "notify list").contains("ops@example.org"));
-    pollux(&site, "notify remove 2");
+    assert!(site.run_line("notify list").contains("ops@example.org"));
+    site.run_line("notify remove 2");
 }

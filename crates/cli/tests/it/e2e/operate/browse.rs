@@ -40,8 +40,7 @@ fn a_removal_does_not_go_on_in_restored_data() {
     let undo = rest.done(&remove("nothing"))["undo"].as_str().unwrap().to_owned();
     let at = undo.split(' ').skip_while(|word| *word != "--at").nth(1).unwrap();
     let job = format!("/v1/jobs/{}", remove("user:*")["id"]);
-    let output = site.pollux(&["restore", "default", "--in-place", "--at", at]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    site.run(&["restore", "default", "--in-place", "--at", at]);
     until("the end of the removal", || !rest.get(&job).good()["result"].is_null());
     assert_eq!(site.client().say("DBSIZE"), all);
 }
@@ -319,8 +318,7 @@ fn keys_are_removed_and_come_back(site: &Site, rest: &Rest, client: &mut Client)
     let undo = removed["undo"].as_str().unwrap();
     let words: Vec<&str> = undo.split(' ').map(|word| word.trim_matches('\'')).collect();
     assert_eq!(words[..3], ["pollux", "restore", "default"], "{undo}");
-    let output = site.pollux(&words[1..]);
-    assert!(output.status.success(), "{undo}\n{}", String::from_utf8_lossy(&output.stderr));
+    site.run(&words[1..]);
     assert_eq!(client.say("EXISTS cart:1 cart:2"), Response::Integer(2));
     assert_eq!(client.call(&[b"GET", BINARY]).unwrap(), Response::Bulk(vec![0xfe]));
 }

@@ -14,14 +14,6 @@ use testkit::wait::eventually;
 
 use super::super::POLLUX;
 
-/// What a command prints, which must succeed.
-fn pollux(site: &Site, command: &str) -> String {
-    let output = site.pollux(&command.split(' ').collect::<Vec<&str>>());
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "pollux {command}: {errors}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// One request; returns the status, and everything that follows it. `headers`: lines with their ends.
 fn ask(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("a config server");
@@ -88,20 +80,20 @@ fn the_first_person_opens_the_link_that_up_prints() {
     let file = site.data().join("password");
     fs::write(&file, "correct horse\n").expect("written");
     let file = file.to_str().expect("text");
-    let added = pollux(&site, &format!("user add bob --role operator --password-file {file}"));
+    let added = site.run_line(&format!("user add bob --role operator --password-file {file}"));
     assert!(added.contains("bob signs in at http://"), "{added}");
     let (status, answer) = sign_in(json!({"name": "bob", "password": "correct horse"}));
     assert!(status == 200 && answer.contains("operator"), "{answer}");
-    let people = pollux(&site, "user list");
+    let people = site.run_line("user list");
     assert!(people.contains("admin") && people.contains("bob"), "{people}");
-    assert!(!pollux(&site, "user sessions").contains("nobody"));
+    assert!(!site.run_line("user sessions").contains("nobody"));
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
         break_off_the_question(&site, signal);
     }
 
-    let created = pollux(&site, "user token create deploy --expires 1h");
+    let created = site.run_line("user token create deploy --expires 1h");
     let token = created.lines().next().expect("a token");
-    pollux(&site, "user open-reading off");
+    site.run_line("user open-reading off");
     assert_eq!(ask(&address, "GET /v1/status", "", "").0, 401);
     let bearer = format!("authorization: Bearer {token}\r\n");
     assert_eq!(ask(&address, "GET /v1/status", &bearer, "").0, 200);

@@ -16,8 +16,7 @@ fn json<T: DeserializeOwned>(site: &Site, words: &[&str]) -> Option<T> {
 #[test]
 fn a_change_is_in_the_audit_log_and_among_the_events() {
     let site = Site::running(POLLUX, &[]);
-    let changed = site.pollux(&["instance", "set", "default", "maxmemory=64mb"]);
-    assert!(changed.status.success(), "{}", String::from_utf8_lossy(&changed.stderr));
+    site.run(&["instance", "set", "default", "maxmemory=64mb"]);
     let is_change = |entry: &AuditEntry| {
         entry.what == "PATCH /v1/instances/default" && entry.details.contains("maxmemory")
     };
