@@ -8,17 +8,16 @@
 //! replies. That is what the server does for them, so this side is not the slower one. redis-benchmark needs five calls more for each
 //! batch.
 //!
-//! `load_generator --port N [--connections N] [--pipeline N] [--seconds S] [--requests N] [--keys N] [--in-order yes]
-//! [--ca FILE] -- WORD ...`: the words of one request. `;` between them begins another command of the same request, and `__rand_int__`
-//! is a number of 12 digits below `--keys`, another one each time.
+//! `load_generator --port N [OPTIONS] -- WORD ...`: the words of one request. `;` between them begins another command of the same
+//! request, and `__rand_int__` is a number of 12 digits below `--keys`, another one each time.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use net::{CloseReason, Driver, Event, TcpOptions, TlsConnector, TlsOptions, Token};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
@@ -36,60 +35,29 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Bytes of one reply.
 const REPLY_BYTES_MAX: usize = 1 << 30;
 
+#[derive(Parser)]
 struct Options {
+    #[arg(long)]
     port: u16,
+    #[arg(long, default_value_t = 50)]
     connections: usize,
+    #[arg(long, default_value_t = 1)]
     pipeline: usize,
-    /// The load ends after this time, or with this number of requests.
-    time: Duration,
+    /// The load ends after this time, or after --requests
+    #[arg(long, default_value_t = 3600.0)]
+    seconds: f64,
+    #[arg(long, default_value_t = u64::MAX)]
     requests: u64,
+    #[arg(long, default_value_t = 1)]
     keys: u64,
-    /// Numbers come one after the other, not at random.
+    /// Numbers come one after the other, not at random
+    #[arg(long)]
     in_order: bool,
-    /// Vouches for the server, which then speaks TLS.
+    /// The authority of the server, which then speaks TLS
+    #[arg(long = "ca")]
     authority: Option<PathBuf>,
+    #[arg(last = true, required = true)]
     words: Vec<String>,
-}
-
-impl Options {
-    fn read(mut args: impl Iterator<Item = String>) -> io::Result<Options> {
-        let mut options = Options {
-            port: 0,
-            connections: 50,
-            pipeline: 1,
-            time: Duration::from_secs(3600),
-            requests: u64::MAX,
-            keys: 1,
-            in_order: false,
-            authority: None,
-            words: Vec::new(),
-        };
-        while let Some(name) = args.next().filter(|name| name != "--") {
-            let value = args.next().unwrap_or_default();
-            match name.as_str() {
-                "--port" => options.port = number(&name, &value)?,
-                "--connections" => options.connections = number(&name, &value)?,
-                "--pipeline" => options.pipeline = number(&name, &value)?,
-                "--seconds" => options.time = Duration::from_secs_f64(number(&name, &value)?),
-                "--requests" => options.requests = number(&name, &value)?,
-                "--keys" => options.keys = number(&name, &value)?,
-                "--in-order" => options.in_order = value == "yes",
-                "--ca" => options.authority = Some(value.into()),
-                _ => return Err(io::Error::other(format!("unknown option {name}"))),
-            }
-        }
-        options.words = args.collect();
-        let is_whole = !options.words.is_empty()
-            && options.port > 0
-            && options.connections > 0
-            && options.pipeline > 0
-            && options.keys > 0;
-        if is_whole { Ok(options) } else { Err(io::Error::other("a port and words are needed")) }
-    }
-}
-
-fn number<T: FromStr>(name: &str, value: &str) -> io::Result<T> {
-    value.parse().map_err(|_| io::Error::other(format!("{name} {value}: not a number")))
 }
 
 /// What is sent at once.
@@ -298,13 +266,14 @@ impl Load {
     fn run(&mut self, options: &Options) -> io::Result<Figures> {
         let batch = Batch::new(&options.words, options.pipeline);
         let (begun, cpu_begun) = (Instant::now(), cpu_seconds());
+        let time = Duration::from_secs_f64(options.seconds);
         self.now = begun;
         let (mut requests, mut latencies) = (0, Vec::new());
         let (mut free, mut answered): (Vec<usize>, _) =
             ((0..self.links.len()).collect(), Vec::new());
         loop {
             for at in free.drain(..) {
-                if requests < options.requests && self.now - begun < options.time {
+                if requests < options.requests && self.now - begun < time {
                     self.send(at, &batch)?;
                     requests += options.pipeline as u64;
                 }
@@ -350,7 +319,7 @@ fn allow_descriptors() -> io::Result<()> {
 }
 
 fn run() -> io::Result<()> {
-    let options = Options::read(std::env::args().skip(1))?;
+    let options = Options::parse();
     allow_descriptors()?;
     let mut load = Load::connect(&options)?;
     let mut out = io::stdout().lock();

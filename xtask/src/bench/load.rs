@@ -86,9 +86,8 @@ fn run_own<T>(
         &load.time.as_secs_f64().to_string(),
         "--keys",
         &load.numbers.to_string(),
-        "--in-order",
-        if load.in_order { "yes" } else { "no" },
     ]);
+    command.args(load.in_order.then_some("--in-order"));
     if let Some(authority) = &load.authority {
         command.arg("--ca").arg(authority);
     }
