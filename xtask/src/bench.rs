@@ -53,7 +53,7 @@ struct Bench {
     requests: Option<u64>,
 }
 
-/// Measure CPU time, throughput and latency, beside redis-server
+/// Measure CPU time and throughput, beside redis-server
 ///
 /// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
 /// All rows take up to an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
@@ -341,7 +341,7 @@ fn sample(
         in_order: false,
         authority,
     };
-    let (before, Figures { requests, seconds, latencies }) =
+    let (before, Figures { requests, seconds }) =
         load::run(generator, &bench.own, port, &load, || subject.cpu_seconds())?;
     let busy = (subject.cpu_seconds()? - before) / seconds;
     // Compacting its log is a part of what the load costs.
@@ -350,10 +350,5 @@ fn sample(
     if let Some(step) = &case.family.after {
         prepare(bench, subject, case, step, 0)?;
     }
-    Ok(Sample {
-        cpu_us: cpu_seconds * 1e6 / requests,
-        ops_per_second: requests / seconds,
-        busy,
-        latencies,
-    })
+    Ok(Sample { cpu_us: cpu_seconds * 1e6 / requests, ops_per_second: requests / seconds, busy })
 }

@@ -108,7 +108,6 @@ struct Link {
     scanner: ReplyScanner,
     /// Replies still to come.
     missing: usize,
-    sent_at: Instant,
 }
 
 struct Load {
@@ -120,16 +119,6 @@ struct Load {
     events: Vec<Event>,
     /// When something was heard last.
     now: Instant,
-}
-
-/// What the load has seen.
-struct Figures {
-    requests: u64,
-    seconds: f64,
-    /// Time of this process.
-    cpu_seconds: f64,
-    /// For each batch, in tenths of a microsecond.
-    latencies: Vec<u32>,
 }
 
 impl Load {
@@ -186,7 +175,7 @@ impl Load {
         let at = self.links.len();
         assert_eq!(token.index(), at, "no connection has ended");
         let scanner = ReplyScanner::default();
-        self.links.push(Link { token, scanner, missing: 0, sent_at: self.now });
+        self.links.push(Link { token, scanner, missing: 0 });
         self.send(at, greeting)
     }
 
@@ -201,7 +190,7 @@ impl Load {
             self.numbers.write(&mut buffer[start + number..start + number + DIGITS]);
         }
         output.release();
-        (link.missing, link.sent_at) = (batch.replies, self.now);
+        link.missing = batch.replies;
         self.waiting += 1;
         Ok(())
     }
@@ -263,12 +252,13 @@ impl Load {
         Ok(link.missing == 0)
     }
 
-    fn run(&mut self, options: &Options) -> io::Result<Figures> {
+    /// Returns the number of requests, and the seconds that they took.
+    fn run(&mut self, options: &Options) -> io::Result<(u64, f64)> {
         let batch = Batch::new(&options.words, options.pipeline);
-        let (begun, cpu_begun) = (Instant::now(), cpu_seconds());
+        let begun = Instant::now();
         let time = Duration::from_secs_f64(options.seconds);
         self.now = begun;
-        let (mut requests, mut latencies) = (0, Vec::new());
+        let mut requests = 0;
         let (mut free, mut answered): (Vec<usize>, _) =
             ((0..self.links.len()).collect(), Vec::new());
         loop {
@@ -282,33 +272,10 @@ impl Load {
                 break;
             }
             self.hear(&mut answered)?;
-            let passed = |at: &usize| self.now.saturating_duration_since(self.links[*at].sent_at);
-            let tenths = |time: Duration| u32::try_from(time.as_nanos() / 100).unwrap_or(u32::MAX);
-            latencies.extend(answered.iter().map(passed).map(tenths));
             std::mem::swap(&mut free, &mut answered);
         }
-        latencies.sort_unstable();
-        Ok(Figures {
-            requests,
-            seconds: (self.now - begun).as_secs_f64(),
-            cpu_seconds: cpu_seconds() - cpu_begun,
-            latencies,
-        })
+        Ok((requests, (self.now - begun).as_secs_f64()))
     }
-}
-
-impl Figures {
-    /// The time (ms) in which so large a share of the batches was answered.
-    fn share(&self, share: f64) -> f64 {
-        let last = self.latencies.len().saturating_sub(1);
-        let found = self.latencies.get((last as f64 * share) as usize);
-        f64::from(found.copied().unwrap_or(0)) / 10_000.0
-    }
-}
-
-fn cpu_seconds() -> f64 {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
 /// As many connections as the system allows at all.
@@ -326,10 +293,8 @@ fn run() -> io::Result<()> {
     writeln!(out, "ready")?;
     out.flush()?;
     io::stdin().lock().read_line(&mut String::new())?;
-    let figures = load.run(&options)?;
-    let Figures { requests, seconds, cpu_seconds, .. } = figures;
-    let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|share| figures.share(share));
-    writeln!(out, "{requests} {seconds:.6} {cpu_seconds:.6} {p50:.4} {p99:.4} {p999:.4}")
+    let (requests, seconds) = load.run(&options)?;
+    writeln!(out, "{requests} {seconds:.6}")
 }
 
 fn main() -> ExitCode {

@@ -45,8 +45,6 @@ pub(super) struct Load {
 pub(super) struct Figures {
     pub(super) requests: f64,
     pub(super) seconds: f64,
-    /// p50, p99 and p99.9 of the time in which a batch was answered, ms.
-    pub(super) latencies: [f64; 3],
 }
 
 /// Runs the load at a port of this machine. `begin` is called when it is about to begin.
@@ -113,11 +111,10 @@ fn told(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).trim().to_owned()
 }
 
-/// Requests, seconds, CPU seconds of the load, and three latencies.
+/// Parses requests and seconds.
 fn own_figures(line: &str) -> Option<Figures> {
-    let numbers: Vec<f64> = line.split_whitespace().map_while(|word| word.parse().ok()).collect();
-    let [requests, seconds, _, p50, p99, p999] = numbers[..] else { return None };
-    Some(Figures { requests, seconds, latencies: [p50, p99, p999] })
+    let (requests, seconds) = line.trim().split_once(' ')?;
+    Some(Figures { requests: requests.parse().ok()?, seconds: seconds.parse().ok()? })
 }
 
 fn run_redis_benchmark(port: u16, load: &Load) -> Result<Figures> {
@@ -149,24 +146,11 @@ pub(super) fn redis_benchmark(cores: &str, port: u16, args: &[String]) -> Result
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// From its summary, and from the distribution of latencies before that: `99.902% <= 5.807 milliseconds (...)`.
+/// Parses the summary of redis-benchmark.
 fn benchmark_figures(text: &str, requests: f64) -> Option<Figures> {
-    let (_, rest) = text.split_once("Latency by percentile distribution:")?;
-    let (distribution, rest) = rest.split_once("Cumulative distribution")?;
-    let (_, summary) = rest.split_once("throughput summary:")?;
+    let (_, summary) = text.split_once("throughput summary:")?;
     let rate: f64 = summary.split_whitespace().next()?.parse().ok()?;
-    let points = distribution.lines().filter_map(|line| {
-        let (percent, rest) = line.split_once("% <= ")?;
-        let latency = rest.split_whitespace().next()?;
-        Some((percent.trim().parse::<f64>().ok()?, latency.parse::<f64>().ok()?))
-    });
-    let points: Vec<(f64, f64)> = points.collect();
-    let share = |wanted: f64| {
-        let reached = points.iter().find(|(percent, _)| *percent >= wanted);
-        reached.or(points.last()).map(|(_, latency)| *latency)
-    };
-    let latencies = [share(50.0)?, share(99.0)?, share(99.9)?];
-    Some(Figures { requests, seconds: requests / rate, latencies })
+    Some(Figures { requests, seconds: requests / rate })
 }
 
 #[cfg(test)]
@@ -175,29 +159,10 @@ mod tests {
 
     #[test]
     fn both_kinds_of_figures_are_understood() {
-        let own = own_figures("3000 2.000000 1.500000 0.0500 0.9000 1.2000\n");
-        let latencies = [0.05, 0.9, 1.2];
-        assert_eq!(own, Some(Figures { requests: 3000.0, seconds: 2.0, latencies }));
+        let expect = Some(Figures { requests: 2000.0, seconds: 2.0 });
+        assert_eq!(own_figures("2000 2.000000\n"), expect);
         assert_eq!(own_figures(""), None);
-        let text = "\
-====== GET key ======
-  2000 requests completed in 0.06 seconds
-
-Latency by percentile distribution:
-0.000% <= 0.063 milliseconds (cumulative count 4)
-50.000% <= 0.239 milliseconds (cumulative count 1016)
-98.438% <= 4.655 milliseconds (cumulative count 1972)
-99.219% <= 5.727 milliseconds (cumulative count 1988)
-100.000% <= 5.807 milliseconds (cumulative count 2000)
-
-Cumulative distribution of latencies:
-8.600% <= 0.103 milliseconds (cumulative count 172)
-
-Summary:
-  throughput summary: 1000.00 requests per second
-";
-        let latencies = [0.239, 5.727, 5.807];
-        let expect = Figures { requests: 2000.0, seconds: 2.0, latencies };
-        assert_eq!(benchmark_figures(text, 2000.0), Some(expect));
+        let text = "Summary:\n  throughput summary: 1000.00 requests per second\n";
+        assert_eq!(benchmark_figures(text, 2000.0), expect);
     }
 }

@@ -11,8 +11,6 @@ use crate::bounds::{Bounds, median};
 const BEHIND_MIN: f64 = 1.02;
 /// For each pipeline depth, the share of redis-server's CPU time that a GET or SET may take.
 const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
-/// Names of the latencies.
-const SHARES: [&str; 3] = ["p50", "p99", "p99.9"];
 
 /// What a ratio takes of a sample.
 type Figure = fn(&Sample) -> f64;
@@ -25,8 +23,6 @@ pub(super) struct Sample {
     pub(super) ops_per_second: f64,
     /// Share of the time in which the server worked.
     pub(super) busy: f64,
-    /// See [`SHARES`], ms.
-    pub(super) latencies: [f64; 3],
 }
 
 #[derive(Clone, Debug)]
@@ -57,11 +53,6 @@ impl Row {
                 cpu_us: of(|sample| sample.cpu_us),
                 ops_per_second: of(|sample| sample.ops_per_second),
                 busy: of(|sample| sample.busy),
-                latencies: [
-                    of(|sample| sample.latencies[0]),
-                    of(|sample| sample.latencies[1]),
-                    of(|sample| sample.latencies[2]),
-                ],
             }
         });
         medians.collect()
@@ -133,25 +124,21 @@ impl Report {
         )
     }
 
-    /// Three tables: CPU time, throughput, latencies.
+    /// Two tables: CPU time and throughput.
     pub(super) fn table(&self) -> String {
         let cpu = |seen: &Sample| format!("{:.2}", seen.cpu_us);
         let rate = |seen: &Sample| {
             let has_time = if seen.busy < BUSY_MIN { "+" } else { "" };
             format!("{:.0}{has_time}", seen.ops_per_second)
         };
-        let latencies = |seen: &Sample| seen.latencies.map(|ms| format!("{ms:.2}")).join(", ");
-        let tables = [
-            self.columns("CPU µs/op", cpu, Some(|seen| seen.cpu_us)),
-            self.columns("ops/s", rate, Some(|seen| seen.ops_per_second)),
-            self.columns(&format!("{} ms", SHARES.join(", ")), latencies, None),
-        ];
-        format!("{}\n{}", self.circumstances(), tables.join("\n"))
+        let cpu = self.columns("CPU µs/op", cpu, |seen| seen.cpu_us);
+        let rate = self.columns("ops/s", rate, |seen| seen.ops_per_second);
+        format!("{}\n{cpu}\n{rate}", self.circumstances())
     }
 
     /// A table with a column for each server, and with the ratios of ours to the rivals in the figure `compared`.
-    fn columns(&self, unit: &str, cell: fn(&Sample) -> String, compared: Option<Figure>) -> String {
-        let rivals = compared.map_or(0, |_| self.rivals());
+    fn columns(&self, unit: &str, cell: fn(&Sample) -> String, compared: Figure) -> String {
+        let rivals = self.rivals();
         let mut head = vec![unit.to_owned()];
         head.extend_from_slice(&self.subjects);
         head.extend(self.subjects[..rivals].iter().map(|name| format!("to {name}")));
@@ -161,9 +148,7 @@ impl Report {
             let medians = row.medians();
             let mut cells = vec![row.case.to_string()];
             cells.extend(medians.iter().map(cell));
-            if let Some(figure) = compared {
-                cells.extend((0..rivals).map(|rival| format!("{:.2}", row.ratio(rival, figure))));
-            }
+            cells.extend((0..rivals).map(|rival| format!("{:.2}", row.ratio(rival, compared))));
             text += &line(&cells);
         }
         text
@@ -185,7 +170,7 @@ mod tests {
 
     fn report() -> Report {
         let sample = |cpu_us: f64, ops_per_second: f64, busy: f64| {
-            vec![Sample { cpu_us, ops_per_second, busy, latencies: [0.1, 0.2, 0.3] }]
+            vec![Sample { cpu_us, ops_per_second, busy }]
         };
         let samples = [
             vec![sample(10.0, 100.0, 1.0), sample(8.0, 120.0, 1.0)],
@@ -199,8 +184,7 @@ mod tests {
 
     #[test]
     fn a_ratio_compares_within_rounds() {
-        let sample =
-            |cpu_us| Sample { cpu_us, ops_per_second: 1.0, busy: 1.0, latencies: [0.0; 3] };
+        let sample = |cpu_us| Sample { cpu_us, ops_per_second: 1.0, busy: 1.0 };
         // The machine became half as fast in the middle of the second round.
         let samples = [[2.0, 2.0, 4.0], [1.0, 2.0, 2.0]].map(|rounds| rounds.map(sample).to_vec());
         let row = Row { samples: samples.to_vec(), ..report().rows.remove(0) };
@@ -220,9 +204,6 @@ mod tests {
                 "| ops/s | redis-server | Pollux | to redis-server |",
                 "| SET, pipeline 1 | 100 | 90+ | 0.90 |",
                 "| GET, pipeline 1 | 100 | 120 | 1.20 |",
-                "| p50, p99, p99.9 ms | redis-server | Pollux |",
-                "| SET, pipeline 1 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
-                "| GET, pipeline 1 | 0.10, 0.20, 0.30 | 0.10, 0.20, 0.30 |",
             ]
         );
         assert!(table.contains("behind in 1 of 2 rows"), "{table}");
