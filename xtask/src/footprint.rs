@@ -8,7 +8,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use testkit::client::{Client, Response};
 use wire::resp::response::encode_command;
 
@@ -86,12 +86,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
 impl Memory {
     fn of(server: &Server) -> Result<Memory> {
         let mut client = Client::connect(&format!("127.0.0.1:{}", server.port))?;
-        let Response::Bulk(text) = client.call(&[b"INFO", b"memory"])? else {
-            bail!("{} tells nothing of its memory", server.name)
-        };
-        let text = String::from_utf8_lossy(&text);
-        let used = text.lines().find_map(|line| line.strip_prefix("used_memory:"));
-        let used = used.context("no used_memory")?.trim().parse()?;
+        let used = client.info_field("memory", "used_memory")?;
         Ok(Memory { used, resident: resident_bytes(server.child.id())? })
     }
 }

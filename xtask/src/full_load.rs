@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use testkit::client::{Client, Response};
+use anyhow::{Context as _, Result, ensure};
+use testkit::client::Client;
 
 /// Ends when it is dropped.
 pub(crate) struct FullLoad {
@@ -43,12 +43,7 @@ impl FullLoad {
     }
 
     fn commands(&mut self) -> Result<f64> {
-        let Response::Bulk(text) = self.client.call(&[b"INFO", b"stats"])? else {
-            bail!("no INFO")
-        };
-        let text = String::from_utf8_lossy(&text);
-        let count = text.lines().find_map(|line| line.strip_prefix("total_commands_processed:"));
-        Ok(count.context("INFO counts commands")?.parse()?)
+        Ok(self.client.info_field("stats", "total_commands_processed")?)
     }
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use base::Durability;
 use rustix::process::Signal;
 use testkit::client::Client;
@@ -189,16 +189,8 @@ struct Syncs {
 impl Syncs {
     /// What the newest sync with the master `pid` was.
     fn newest(&mut self, site: &Site, pid: u32) -> Result<&'static str> {
-        let Response::Bulk(info) = site.client().call(&[b"INFO", b"stats"])? else {
-            bail!("INFO is not a string");
-        };
-        let info = String::from_utf8_lossy(&info);
-        let field = |name: &str| {
-            let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-            value
-                .and_then(|value| value.trim().parse::<u64>().ok())
-                .with_context(|| format!("no {name}"))
-        };
+        let mut client = site.client();
+        let mut field = |name: &str| client.info_field::<u64>("stats", name);
         let now = (field("sync_full")?, field("sync_partial_ok")?);
         let (full, partial) = self.known.insert(pid, now).unwrap_or_default();
         Ok(match (now.0 > full, now.1 > partial) {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::str::FromStr;
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
@@ -86,6 +87,22 @@ impl Client {
     /// The next reply, or push.
     pub fn hear(&mut self) -> Response {
         self.receive().expect("a reply").0
+    }
+
+    /// The text of a section of INFO.
+    pub fn info(&mut self, section: &str) -> io::Result<String> {
+        match self.call(&[b"INFO", section.as_bytes()])? {
+            Response::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
+            other => Err(io::Error::other(format!("INFO answers {other:?}"))),
+        }
+    }
+
+    /// The value of a field of INFO.
+    pub fn info_field<T: FromStr>(&mut self, section: &str, name: &str) -> io::Result<T> {
+        let info = self.info(section)?;
+        let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        let value = value.and_then(|value| value.parse().ok());
+        value.ok_or_else(|| io::Error::other(format!("no valid {name} in\n{info}")))
     }
 
     /// The port of this end.

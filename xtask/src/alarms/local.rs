@@ -66,12 +66,7 @@ impl Machine {
 
     /// Bytes that the data of the master takes.
     fn used(&self) -> Result<u64> {
-        let Response::Bulk(info) = self.site.client().say("INFO memory") else {
-            anyhow::bail!("INFO has no text")
-        };
-        let info = String::from_utf8(info)?;
-        let line = info.lines().find_map(|line| line.strip_prefix("used_memory:"));
-        line.context("used_memory")?.trim().parse().context("used_memory")
+        Ok(self.site.client().info_field("memory", "used_memory")?)
     }
 
     /// The memory in use once it has not changed for a while: what is written at once takes more until it is on disk.

@@ -91,7 +91,7 @@ impl Subject for Pair {
     }
 
     fn is_synced(&self) -> Result<bool> {
-        Ok(info(&mut self.replica()?, "replication")?.contains("master_link_status:up"))
+        Ok(self.replica()?.info("replication")?.contains("master_link_status:up"))
     }
 }
 
@@ -243,22 +243,15 @@ pub(super) fn ok(reply: &Response) -> Result<()> {
     Ok(())
 }
 
-fn info(client: &mut Client, section: &str) -> Result<String> {
-    match client.call(&[b"INFO", section.as_bytes()])? {
-        Response::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
-        other => bail!("INFO answers {other:?}"),
-    }
-}
-
 pub(super) fn is_saved(client: &mut Client) -> Result<bool> {
-    Ok(info(client, "persistence")?.contains("rdb_bgsave_in_progress:0"))
+    Ok(client.info("persistence")?.contains("rdb_bgsave_in_progress:0"))
 }
 
 /// Neither an image nor the log of Redis is being written.
 pub(crate) fn settle(address: &str) -> Result<()> {
     let mut client = Client::connect_within(address, PATIENCE)?;
-    try_within(PATIENCE, Duration::from_millis(50), "the end of all saving", || {
-        let text = info(&mut client, "persistence")?;
+    try_within(PATIENCE, Duration::from_millis(50), "the end of all saving", || -> Result<_> {
+        let text = client.info("persistence")?;
         let is_busy = ["rdb_bgsave_in_progress:1", "aof_rewrite_in_progress:1", "scheduled:1"];
         Ok((!is_busy.iter().any(|busy| text.contains(busy))).then_some(()))
     })

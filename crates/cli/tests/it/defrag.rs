@@ -8,10 +8,7 @@ use crate::server::Server;
 const NUMBERS: u32 = 30_000;
 
 fn figure(client: &mut Client, name: &str) -> u64 {
-    let Response::Bulk(text) = client.say("INFO") else { panic!("INFO") };
-    let text = String::from_utf8(text).unwrap();
-    let found = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    found.unwrap_or_else(|| panic!("INFO has no {name}")).parse().unwrap()
+    client.info_field("default", name).unwrap()
 }
 
 /// Sends the commands for each of the numbers, which stands in place of `#`.

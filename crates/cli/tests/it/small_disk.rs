@@ -97,10 +97,7 @@ fn fill(client: &mut Client, first: u64) -> u64 {
 }
 
 fn info(client: &mut Client, name: &str) -> String {
-    let Response::Bulk(text) = call(client, "INFO pollux") else { panic!("no INFO") };
-    let text = String::from_utf8(text).unwrap();
-    let mut lines = text.lines().filter_map(|line| line.split_once(':'));
-    lines.find(|(found, _)| *found == name).unwrap_or_else(|| panic!("{name}: {text}")).1.to_owned()
+    client.info_field("pollux", name).unwrap()
 }
 
 /// Waits until writes are taken again, which must be soon.

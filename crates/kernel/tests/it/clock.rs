@@ -6,7 +6,7 @@ use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;
 
-use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::shard::{Agent, Node, call, free_endpoint};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -21,9 +21,7 @@ fn pttl(client: &mut Client, key: &str) -> i64 {
 }
 
 fn info(client: &mut Client, field: &str) -> i64 {
-    let info = text(&call(client, "INFO pollux"));
-    let line = info.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
-    line.unwrap_or_else(|| panic!("no {field} in {info}")).parse().unwrap()
+    client.info_field("pollux", field).unwrap()
 }
 
 /// Asks until the step was noticed: each command is a turn, and each turn reads the clock.

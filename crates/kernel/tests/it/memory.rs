@@ -21,9 +21,7 @@ fn text(client: &mut Client, words: &[&str]) -> String {
 }
 
 fn info(client: &mut Client, field: &str) -> u64 {
-    let info = text(client, &["INFO"]);
-    let line = info.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
-    line.unwrap_or_else(|| panic!("INFO has {field}")).parse().unwrap()
+    client.info_field("default", field).unwrap()
 }
 
 /// Limits the memory to what is used now and [`ROOM_BYTES`].

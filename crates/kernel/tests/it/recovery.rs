@@ -125,9 +125,7 @@ fn commands_that_take_many_keys_are_told_with_the_op_before_them() {
 
 /// Number of the newest cut in the log of a node; 0: there is none.
 fn newest_cut(client: &mut Client) -> u64 {
-    let info = text(&call(client, "INFO pollux"));
-    let number = info.lines().find_map(|line| line.strip_prefix("pollux_newest_cut:"));
-    number.unwrap().parse().unwrap()
+    client.info_field("pollux", "pollux_newest_cut").unwrap()
 }
 
 #[test]

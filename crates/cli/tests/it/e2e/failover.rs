@@ -29,10 +29,7 @@ fn check_loss(site: &Site, shard: &Value, accounts: &[Account]) {
 }
 
 fn info(client: &mut Client, section: &str, field: &str) -> String {
-    let reply = client.call(&[b"INFO", section.as_bytes()]).unwrap();
-    let text = String::from_utf8(reply.as_bytes().unwrap().to_vec()).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("no {field} in\n{text}")).to_owned()
+    client.info_field(section, field).unwrap()
 }
 
 /// The record of the first failover.
