@@ -23,6 +23,11 @@ impl Random {
         low + usize::try_from(self.next_u64() % span).expect("below a usize")
     }
 
+    /// Bytes that cannot be compressed.
+    pub fn bytes(&mut self, count: usize) -> Vec<u8> {
+        std::iter::repeat_with(|| self.next_u64().to_le_bytes()).flatten().take(count).collect()
+    }
+
     pub fn chance(&mut self, percent: u64) -> bool {
         self.next_u64() % 100 < percent
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use api::NodeState;
 use testkit::client::Client;
 use testkit::wait::until;
-use wire::resp::response::{Response, encode_command};
+use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, text};
 
@@ -20,13 +20,6 @@ fn lead(agent: &mut Agent, endpoint: std::net::SocketAddr, set: &str) -> Client 
     agent.order(&format!("LEASE {nonce} 1 600000"));
     agent.until(|state| state.endpoint_bound);
     Client::connect(&endpoint.to_string()).unwrap()
-}
-
-fn send(client: &mut Client, words: &str) {
-    let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    let mut output = Vec::new();
-    encode_command(&mut output, &words);
-    client.send(&output).unwrap();
 }
 
 fn receive(client: &mut Client) -> Response {
@@ -55,9 +48,9 @@ fn writes_and_reads_wait_for_all_members_of_the_set() {
     let mut reader = Client::connect(&endpoint.to_string()).unwrap();
     assert_eq!(call(&mut reader, "GET k"), Response::Null, "nothing was written");
 
-    send(&mut writer, "SET k v");
+    writer.ask("SET k v");
     check_silent(&mut writer, &mut master, |state| state.written == 1);
-    send(&mut reader, "GET k");
+    reader.ask("GET k");
     check_silent(&mut reader, &mut master, |_| true);
     assert_eq!(master.state().set_held, 1, "nothing had been acknowledged when it was heard");
 
@@ -68,7 +61,7 @@ fn writes_and_reads_wait_for_all_members_of_the_set() {
 
     // The replica goes, and the master goes on when it is told so, not before.
     drop((replica, second));
-    send(&mut writer, "SET k w");
+    writer.ask("SET k w");
     check_silent(&mut writer, &mut master, |state| state.written == 2);
     master.order(&format!("ROLE MASTER 1 {endpoint} 2 sync node-1 -"));
     assert_eq!(text(&receive(&mut writer)), "OK");
@@ -106,9 +99,9 @@ fn strict_refuses_to_write_alone_and_leaves_nobody_believing() {
     let endpoint = free_endpoint();
     let mut writer = lead(&mut master, endpoint, "1 strict node-1,node-2 -");
     let mut reader = Client::connect(&endpoint.to_string()).unwrap();
-    send(&mut writer, "SET k v");
+    writer.ask("SET k v");
     check_silent(&mut writer, &mut master, |state| state.written == 1);
-    send(&mut reader, "GET k");
+    reader.ask("GET k");
     check_silent(&mut reader, &mut master, |_| true);
     master.order(&format!("ROLE MASTER 1 {endpoint} 2 strict node-1 -"));
     assert_eq!(writer.receive().unwrap_err().kind(), ErrorKind::UnexpectedEof);

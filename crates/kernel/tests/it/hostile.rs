@@ -9,6 +9,7 @@ use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::encode_command;
 
+use crate::interop::ask;
 use crate::server::Server;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,15 +37,9 @@ fn until_closed(socket: &mut TcpStream) -> String {
     String::from_utf8_lossy(&heard).into_owned()
 }
 
-/// The reply to words, raw.
-fn hear(client: &mut Client, words: &str) -> String {
-    let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();
-    String::from_utf8(client.call_raw(&words).unwrap().1).unwrap()
-}
-
 /// The server still serves a client that behaves.
 fn assert_serves(server: &Server) {
-    assert_eq!(hear(&mut server.connect(), "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut server.connect(), "PING"), "+PONG\r\n");
 }
 
 /// A field of INFO or of a line of CLIENT LIST.
@@ -119,7 +114,7 @@ fn a_browser_is_cut_off_before_its_body() {
         socket.write_all(format!("{head}\r\nSET knocked 1\r\n").as_bytes()).unwrap();
         assert!(!until_closed(&mut socket).contains("+OK"));
     }
-    assert_eq!(hear(&mut server.connect(), "GET knocked"), "$-1\r\n");
+    assert_eq!(ask(&mut server.connect(), "GET knocked"), "$-1\r\n");
 }
 
 #[test]
@@ -127,7 +122,7 @@ fn empty_requests_are_no_requests() {
     let server = Server::start();
     let mut client = server.connect();
     client.send(b"\r\n*0\r\n*-7\r\n  \r\n").unwrap();
-    assert_eq!(hear(&mut client, "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut client, "PING"), "+PONG\r\n");
 }
 
 #[test]
@@ -135,7 +130,7 @@ fn a_promise_of_bytes_costs_no_memory() {
     const PROMISE: &[u8] = b"*1048576\r\n$536870912\r\nabc";
     let server = Server::start();
     let mut client = server.connect();
-    let before = field(&hear(&mut client, "INFO memory"), "used_memory:");
+    let before = field(&ask(&mut client, "INFO memory"), "used_memory:");
     // Of a long argument CLIENT LIST tells what has come of itself.
     let arrived = " qbuf=3 ";
     let sockets: Vec<TcpStream> = (0..64)
@@ -147,10 +142,10 @@ fn a_promise_of_bytes_costs_no_memory() {
         .collect();
     let mut list = String::new();
     until("all have been read", || {
-        list = hear(&mut client, "CLIENT LIST");
+        list = ask(&mut client, "CLIENT LIST");
         list.lines().filter(|line| line.contains(arrived)).count() >= sockets.len()
     });
-    let kept = field(&hear(&mut client, "INFO memory"), "used_memory:").saturating_sub(before);
+    let kept = field(&ask(&mut client, "INFO memory"), "used_memory:").saturating_sub(before);
     assert!(kept < 64 * 70_000, "{kept} bytes are kept for 64 clients");
     // But maxmemory-clients counts what was announced.
     let told: u64 = list
@@ -172,7 +167,7 @@ fn a_million_arguments() {
         bytes.extend_from_slice(format!("${}\r\n{key}\r\n", key.len()).as_bytes());
     }
     let mut client = server.connect();
-    assert_eq!(hear(&mut client, "SET k77 v"), "+OK\r\n");
+    assert_eq!(ask(&mut client, "SET k77 v"), "+OK\r\n");
     client.send(&bytes).unwrap();
     assert_eq!(client.receive().unwrap().1, b":1\r\n");
     assert_serves(&server);
@@ -192,7 +187,7 @@ fn half_a_request() {
     gone.write_all(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5\r\nva").unwrap();
     gone.shutdown(Shutdown::Write).unwrap();
     assert_eq!(until_closed(&mut gone), "");
-    assert_eq!(hear(&mut server.connect(), "EXISTS k"), ":0\r\n");
+    assert_eq!(ask(&mut server.connect(), "EXISTS k"), ":0\r\n");
 }
 
 #[test]
@@ -204,23 +199,23 @@ fn errors_do_not_break_the_protocol() {
     let name = vec![b'x'; 1 << 20];
     let (_, heard) = client.call_raw(&[&name, &name]).unwrap();
     assert!(heard.len() < 1000, "an error of {} bytes", heard.len());
-    assert_eq!(hear(&mut client, "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut client, "PING"), "+PONG\r\n");
 }
 
 #[test]
 fn a_stranger_may_not_send_much() {
     let server = Server::start_with(&[("requirepass", "secret")]);
     let mut client = server.connect();
-    assert_eq!(hear(&mut client, "GET k"), "-NOAUTH Authentication required.\r\n");
+    assert_eq!(ask(&mut client, "GET k"), "-NOAUTH Authentication required.\r\n");
     assert_eq!(
-        hear(&mut client, "AUTH wrong"),
+        ask(&mut client, "AUTH wrong"),
         "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
     );
     assert_eq!(
-        hear(&mut client, "AUTH nobody secret"),
+        ask(&mut client, "AUTH nobody secret"),
         "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
     );
-    assert!(hear(&mut client, "HELLO 3").starts_with("-NOAUTH HELLO must be called with"));
+    assert!(ask(&mut client, "HELLO 3").starts_with("-NOAUTH HELLO must be called with"));
     for (sent, expected) in [
         ("*11\r\n", "unauthenticated multibulk length"),
         ("*2\r\n$16385\r\n", "unauthenticated bulk length"),
@@ -229,23 +224,23 @@ fn a_stranger_may_not_send_much() {
         socket.write_all(sent.as_bytes()).unwrap();
         assert_eq!(until_closed(&mut socket), format!("{PROTOCOL_ERROR}{expected}\r\n"));
     }
-    assert_eq!(hear(&mut client, "AUTH secret"), "+OK\r\n");
-    assert_eq!(hear(&mut client, "GET k"), "$-1\r\n");
+    assert_eq!(ask(&mut client, "AUTH secret"), "+OK\r\n");
+    assert_eq!(ask(&mut client, "GET k"), "$-1\r\n");
 }
 
 #[test]
 fn no_more_clients_than_allowed() {
     let server = Server::start_with(&[("maxclients", "2")]);
     let mut first = server.connect();
-    assert_eq!(hear(&mut first, "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut first, "PING"), "+PONG\r\n");
     let mut second = server.connect();
-    assert_eq!(hear(&mut second, "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut second, "PING"), "+PONG\r\n");
     let mut third = raw(&server);
     assert_eq!(until_closed(&mut third), "-ERR max number of clients reached\r\n");
-    assert_eq!(hear(&mut second, "QUIT"), "+OK\r\n");
-    assert_eq!(field(&hear(&mut first, "INFO stats"), "rejected_connections:"), 1);
+    assert_eq!(ask(&mut second, "QUIT"), "+OK\r\n");
+    assert_eq!(field(&ask(&mut first, "INFO stats"), "rejected_connections:"), 1);
     until("the others are gone", || {
-        field(&hear(&mut first, "INFO clients"), "connected_clients:") <= 1
+        field(&ask(&mut first, "INFO clients"), "connected_clients:") <= 1
     });
     assert_serves(&server);
 }
@@ -259,7 +254,7 @@ fn a_request_larger_than_the_query_buffer() {
     let _ = socket.write_all(&vec![b'x'; 4 << 20]);
     assert_eq!(until_closed(&mut socket), "");
     let mut client = server.connect();
-    let stats = hear(&mut client, "INFO stats");
+    let stats = ask(&mut client, "INFO stats");
     assert_eq!(field(&stats, "client_query_buffer_limit_disconnections:"), 1);
     // Many small requests are no large one.
     let pings = b"PING\r\n".repeat(500_000);
@@ -303,15 +298,15 @@ fn who_does_not_read_is_closed() {
     // More than sockets and limit hold together.
     let _ = deaf.write_all(&bytes_of(&[b"GET", b"k"]).repeat(200));
     let closed = "client_output_buffer_limit_disconnections:";
-    until("it is closed", || field(&hear(&mut client, "INFO stats"), closed) > 0);
-    assert_eq!(field(&hear(&mut client, "INFO clients"), "connected_clients:"), 1);
+    until("it is closed", || field(&ask(&mut client, "INFO stats"), closed) > 0);
+    assert_eq!(field(&ask(&mut client, "INFO clients"), "connected_clients:"), 1);
 }
 
 #[test]
 fn a_subscriber_that_does_not_read_is_closed() {
     let server = Server::start_with(&[("client-output-buffer-limit", "pubsub 2mb 0 0")]);
     let mut deaf = server.connect();
-    assert!(hear(&mut deaf, "SUBSCRIBE news").contains("subscribe"));
+    assert!(ask(&mut deaf, "SUBSCRIBE news").contains("subscribe"));
     let mut client = server.connect();
     let text = vec![b't'; 1 << 20];
     let mut receivers = 1;
@@ -339,12 +334,12 @@ fn flood(
     let mut client = server.connect();
     let mut seen = 0;
     while seen < 200_000 {
-        let list = hear(&mut client, "CLIENT LIST");
+        let list = ask(&mut client, "CLIENT LIST");
         let line = list.lines().find(|line| line.contains(marker)).unwrap();
         seen = field(line, " qbuf=");
     }
     for _ in 0..200 {
-        let list = hear(&mut client, "CLIENT LIST");
+        let list = ask(&mut client, "CLIENT LIST");
         let line = list.lines().find(|line| line.contains(marker)).unwrap();
         assert!(field(line, " qbuf=") < 4 << 20, "{line}");
     }
@@ -356,11 +351,11 @@ fn a_paused_flood_waits_at_its_sender() {
     let server = Server::start();
     let mut client = server.connect();
     let mut flooder = server.connect();
-    assert_eq!(hear(&mut flooder, "CLIENT SETNAME flooder"), "+OK\r\n");
-    assert_eq!(hear(&mut client, "CLIENT PAUSE 100000 WRITE"), "+OK\r\n");
+    assert_eq!(ask(&mut flooder, "CLIENT SETNAME flooder"), "+OK\r\n");
+    assert_eq!(ask(&mut client, "CLIENT PAUSE 100000 WRITE"), "+OK\r\n");
     let sender = flood(&server, flooder, "name=flooder");
-    assert_eq!(hear(&mut client, "LLEN flood"), ":0\r\n");
-    assert_eq!(hear(&mut client, "CLIENT UNPAUSE"), "+OK\r\n");
+    assert_eq!(ask(&mut client, "LLEN flood"), ":0\r\n");
+    assert_eq!(ask(&mut client, "CLIENT UNPAUSE"), "+OK\r\n");
     let mut flooder = sender.join().unwrap();
     for length in 1..=40_000 {
         assert_eq!(flooder.receive().unwrap().1, format!(":{length}\r\n").as_bytes());
@@ -371,11 +366,11 @@ fn a_paused_flood_waits_at_its_sender() {
 fn a_flood_behind_a_blocking_command_waits_at_its_sender() {
     let server = Server::start();
     let mut flooder = server.connect();
-    assert_eq!(hear(&mut flooder, "CLIENT SETNAME flooder"), "+OK\r\n");
+    assert_eq!(ask(&mut flooder, "CLIENT SETNAME flooder"), "+OK\r\n");
     flooder.send(&bytes_of(&[b"BLPOP", b"queue", b"0"])).unwrap();
     let sender = flood(&server, flooder, "name=flooder");
     let mut client = server.connect();
-    assert_eq!(hear(&mut client, "RPUSH queue job"), ":1\r\n");
+    assert_eq!(ask(&mut client, "RPUSH queue job"), ":1\r\n");
     let mut flooder = sender.join().unwrap();
     assert_eq!(flooder.receive().unwrap().1, b"*2\r\n$5\r\nqueue\r\n$3\r\njob\r\n");
     for length in 1..=40_000 {
@@ -394,5 +389,5 @@ fn replies_that_are_read_late_are_all_there() {
     for _ in 0..400 {
         assert_eq!(late.receive().unwrap().1.len(), value.len() + "$65536\r\n\r\n".len());
     }
-    assert_eq!(hear(&mut late, "PING"), "+PONG\r\n");
+    assert_eq!(ask(&mut late, "PING"), "+PONG\r\n");
 }

@@ -34,13 +34,8 @@ fn start() -> Server {
     Server::start_with(&[("proto-max-bulk-len", "1048576"), ("enable-debug-command", "local")])
 }
 
-fn say(client: &mut Client, line: &str) -> Response {
-    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-    client.call(&words).unwrap()
-}
-
 fn assert_serves(client: &mut Client) {
-    assert_eq!(say(client, "PING"), Response::Simple("PONG".into()));
+    assert_eq!(client.say("PING"), Response::Simple("PONG".into()));
 }
 
 /// `{}` in each line becomes each of the extremes; every other one too, if there are two.
@@ -131,7 +126,7 @@ fn values_that_no_key_can_hold() {
     ];
     for value in values {
         assert!(matches!(restore(&mut client, value), Response::Error(_)), "{value:?}");
-        assert_eq!(say(&mut client, "EXISTS restored"), Response::Integer(0));
+        assert_eq!(client.say("EXISTS restored"), Response::Integer(0));
     }
     // A string of 9 bytes that claims to be gigabytes when unpacked.
     let bomb = [&[0, 0xc3, 9, 0x80, 0x7f, 0xff, 0xff, 0xff], [0x20; 9].as_slice()].concat();
@@ -153,7 +148,7 @@ fn numbers_at_the_edges() {
         "ZADD z 1 a 2 b",
         "SET n 1",
     ] {
-        say(&mut client, line);
+        client.say(line);
     }
     say_with_extremes(
         &mut client,
@@ -211,13 +206,13 @@ fn random_picks_without_bound() {
     let server = start();
     let mut client = server.connect();
     for line in ["HSET h f 1", "SADD t a", "ZADD z 1 a"] {
-        say(&mut client, line);
+        client.say(line);
     }
     for (line, behind) in
         [("HRANDFIELD h", " WITHVALUES"), ("SRANDMEMBER t", ""), ("ZRANDMEMBER z", " WITHSCORES")]
     {
         for count in ["-9223372036854775808", "-9223372036854775807", "-4611686018427387905"] {
-            let said = say(&mut client, &format!("{line} {count}{behind}"));
+            let said = client.say(&format!("{line} {count}{behind}"));
             assert!(matches!(said, Response::Error(_)), "{line} {count}");
         }
     }
@@ -230,8 +225,8 @@ fn sums_of_floats_can_be_read_again() {
     let server = start();
     let mut client = server.connect();
     for increment in ["1e308", "1e308", "1.7976931348623157e308", "-inf", "inf", "nan", "1e-4950"] {
-        say(&mut client, &format!("HINCRBYFLOAT h f {increment}"));
-        let again = say(&mut client, "HINCRBYFLOAT h f 0");
+        client.say(&format!("HINCRBYFLOAT h f {increment}"));
+        let again = client.say("HINCRBYFLOAT h f 0");
         assert!(matches!(again, Response::Bulk(_)), "after {increment}: {again:?}");
     }
     assert_serves(&mut client);
@@ -275,14 +270,14 @@ fn patterns_full_of_stars() {
     let server = start();
     let mut client = server.connect();
     let text = "a".repeat(2000);
-    say(&mut client, &format!("SET {text} x"));
+    client.say(&format!("SET {text} x"));
     let pattern = "a*".repeat(900) + "b";
-    assert_eq!(say(&mut client, &format!("KEYS {pattern}")), Response::Array(vec![]));
-    say(&mut client, &format!("SCAN 0 MATCH {pattern}"));
-    say(&mut client, &format!("CONFIG GET {pattern}"));
-    say(&mut client, &format!("PSUBSCRIBE {pattern}"));
+    assert_eq!(client.say(&format!("KEYS {pattern}")), Response::Array(vec![]));
+    client.say(&format!("SCAN 0 MATCH {pattern}"));
+    client.say(&format!("CONFIG GET {pattern}"));
+    client.say(&format!("PSUBSCRIBE {pattern}"));
     let mut other = server.connect();
-    say(&mut other, &format!("PUBLISH {text} x"));
+    other.say(&format!("PUBLISH {text} x"));
     assert_serves(&mut other);
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use api::{NodeState, SyncState};
 use base::{Epoch, Position, UnixMs};
 use testkit::client::Client;
+use testkit::random::Random;
 use testkit::strait::{Fate, Strait};
 use testkit::wait::{DEADLINE, until, within};
 use wire::frame::Frame;
@@ -25,14 +26,7 @@ const VALUE_BYTES: usize = 4000;
 
 /// Bytes that do not compress, different for each key.
 fn value(key: usize) -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64 ^ (key as u64 + 1);
-    let words = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    });
-    words.take(VALUE_BYTES / 8).flatten().collect()
+    Random::new(key as u64).bytes(VALUE_BYTES)
 }
 
 fn fill(client: &mut Client) {
