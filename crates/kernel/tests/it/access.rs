@@ -8,7 +8,7 @@ use testkit::wait::until;
 use wire::resp::response::Response;
 
 use crate::metrics::figures;
-use crate::shard::{Node, call, free_endpoint, text};
+use crate::shard::{Node, call, free_endpoint, one_node, text};
 
 const WRONG: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const ENOUGH: &str = "ERR too many wrong passwords from this address, try again in a minute";
@@ -126,9 +126,7 @@ fn who_guesses_passwords_is_refused_and_others_are_not() {
 
 #[test]
 fn invalid_rules_change_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     agent.order(&rules(7, &["127.0.0.1"], ""));
     for wrong in ["ACCESS {}", "ACCESS", &rules(8, &["office"], "")] {
         agent.refused(wrong);

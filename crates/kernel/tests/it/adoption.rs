@@ -6,7 +6,7 @@ use testkit::differential::{Duel, RedisServer};
 use testkit::wait::until;
 
 use crate::interop::{ask, connect, replicaof, write_some};
-use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::shard::{Agent, Node, call, free_endpoint, one_node, text, two_nodes};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -45,9 +45,7 @@ fn an_instance_takes_over_the_data_and_the_place_of_a_server() {
     let mut old = connect(&redis.address());
     ask(&mut old, "CONFIG SET repl-diskless-sync-delay 0");
     write_some(&mut old, 1, 1500);
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     first.order(&order(&redis, "no"));
     second.order(&order(&redis, "no"));
     let endpoint = free_endpoint();
@@ -91,9 +89,7 @@ fn the_writers_are_stopped_at_the_master_of_a_source_that_became_a_replica() {
     let [mut followed, mut promoted] = servers.each_ref().map(|server| connect(&server.address()));
     ask(&mut followed, "SET early 1");
     replicaof(&mut promoted, &servers[0].address());
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     agent.order(&order(&servers[0], "no"));
     let mut new = agent.make_master(1, free_endpoint(), LONG_MS);
     agent.until(|state| source(state).is_following());
@@ -125,9 +121,7 @@ fn the_next_master_begins_with_an_image_and_ends_a_fence_that_it_did_not_make() 
     ask(&mut old, "CONFIG SET repl-diskless-sync-delay 0");
     ask(&mut old, "SET gone 1");
     ask(&mut old, "CONFIG SET min-replicas-max-lag 0");
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     for agent in [&mut first, &mut second] {
         agent.order(&order(&redis, "fence"));
     }
@@ -247,9 +241,7 @@ fn a_node_of_a_redis_cluster_is_not_taken_for_all_data() {
 fn a_source_that_cannot_be_followed_is_told_with_its_reason() {
     let redis = RedisServer::start().expect("redis-server can be started");
     ask(&mut connect(&redis.address()), "CONFIG SET requirepass secret");
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     agent.order(&order(&redis, "no"));
     agent.make_master(1, free_endpoint(), LONG_MS);
     let state = agent.until(|state| source(state).problem.is_some());

@@ -7,15 +7,13 @@ use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;
 
-use crate::shard::{Node, call, free_endpoint, text};
+use crate::shard::{Node, call, free_endpoint, one_node, text, two_nodes};
 
 const LONG_MS: u64 = 600_000;
 
 #[test]
 fn whoever_waits_hears_that_the_master_is_another() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let endpoint = free_endpoint();
     let mut writer = first.make_master(1, endpoint, LONG_MS);
     second.make_replica(1, &one);
@@ -55,9 +53,7 @@ fn whoever_waits_hears_that_the_master_is_another() {
 
 #[test]
 fn the_endpoint_never_refuses_a_connection() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let endpoint = free_endpoint();
     let mut client = first.make_master(1, endpoint, LONG_MS);
     second.make_replica(1, &one);
@@ -74,9 +70,7 @@ fn the_endpoint_never_refuses_a_connection() {
 
 #[test]
 fn a_pause_ends_with_the_mastership() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     assert_eq!(text(&call(&mut client, "CLIENT PAUSE 600000 WRITE")), "OK");
     let mut client = agent.make_master(2, free_endpoint(), LONG_MS);

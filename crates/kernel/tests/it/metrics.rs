@@ -6,7 +6,7 @@ use base::metric::{BUCKETS, Kind, METRICS, bucket, find};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
-use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::shard::{Agent, Node, call, free_endpoint, one_node, text, two_nodes};
 
 /// A lease that outlasts the test.
 const LONG_MS: u64 = 600_000;
@@ -32,9 +32,7 @@ fn durations(figures: &Figures, name: &str) -> u64 {
 
 #[test]
 fn a_node_tells_all_that_it_knows_of_itself() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let before = figures(&mut agent);
     for metric in METRICS.iter().filter(|metric| metric.of.contains('n')) {
         let is_told = before.contains_key(metric.name);
@@ -63,9 +61,7 @@ fn a_node_tells_all_that_it_knows_of_itself() {
 
 #[test]
 fn latency_includes_the_time_that_a_request_was_held() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     // The whole pause: the write is there when the pause begins.
     client.ask_all(&["CLIENT PAUSE 500 WRITE", "SET a 1"]);
@@ -94,9 +90,7 @@ fn the_log_in_memory_is_small_beside_maxmemory() {
 
 #[test]
 fn counters_never_fall_while_the_process_lives() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     for command in ["SET a 1", "GET a", "GET missing", "LPUSH a x"] {
         call(&mut client, command);
@@ -118,9 +112,7 @@ fn counters_never_fall_while_the_process_lives() {
 
 #[test]
 fn both_ends_of_replication_count_what_passes() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     second.make_replica(1, &one);
     let large = "v".repeat(10_000);

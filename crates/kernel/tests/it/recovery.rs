@@ -9,7 +9,7 @@ use wire::effect::Effect;
 use wire::resp::response::Response;
 
 use crate::moves::Shards;
-use crate::shard::{Node, call, free_endpoint, text};
+use crate::shard::{Node, call, free_endpoint, one_node, text};
 
 #[derive(PartialEq, Eq, Debug)]
 enum Found {
@@ -83,9 +83,7 @@ fn what_is_not_archived_yet_is_kept_until_the_archive_is_given_up() {
 
 #[test]
 fn commands_that_take_many_keys_are_told_with_the_op_before_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), 60_000);
     let names = |count: u64| -> String { (0..count).map(|key| format!(" k{key}")).collect() };
     let fill: String = (0..1000).map(|key| format!(" k{key} v")).collect();

@@ -16,16 +16,14 @@ use wire::frame::Frame;
 use wire::record::{self, Flags, Head, Origin};
 use wire::resp::response::Response;
 
-use crate::shard::{CLUSTER, Node, call, free_endpoint, hello, text};
+use crate::shard::{CLUSTER, Node, call, free_endpoint, hello, one_node, text, two_nodes};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
 
 #[test]
 fn a_replica_follows_from_memory_and_after_a_restart_from_disk() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     second.make_replica(1, &one);
     for number in 0..100 {
@@ -57,9 +55,7 @@ fn a_replica_follows_from_memory_and_after_a_restart_from_disk() {
 
 #[test]
 fn clients_read_from_a_replica_until_it_becomes_something_else() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     assert_eq!(first.state().readable, None);
     call(&mut client, "SET k v");
@@ -95,9 +91,7 @@ fn clients_read_from_a_replica_until_it_becomes_something_else() {
 /// Node 2 was promoted, and died before it wrote anything; node 1, which nobody had told, wrote where node 2 would have.
 #[test]
 fn a_mastership_that_wrote_nothing_does_not_keep_its_node_from_following() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(3, free_endpoint(), LONG_MS);
     second.make_replica(3, &one);
     call(&mut client, "SET both 1");
@@ -120,9 +114,7 @@ fn a_mastership_that_wrote_nothing_does_not_keep_its_node_from_following() {
 
 #[test]
 fn a_master_that_is_made_master_again_begins_anew() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     let (before, behind) = (free_endpoint(), free_endpoint());
     let mut client = first.make_master(1, before, LONG_MS);
     second.make_replica(1, &one);
@@ -145,9 +137,7 @@ fn a_master_that_is_made_master_again_begins_anew() {
 
 #[test]
 fn what_the_new_master_never_had_is_set_aside() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     second.make_replica(1, &one);
     call(&mut client, "SET both 1");
@@ -171,9 +161,7 @@ fn what_the_new_master_never_had_is_set_aside() {
 
 #[test]
 fn a_full_synchronisation_brings_everything() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, _two], [mut first, mut second]) = two_nodes();
     // Node 2 has a history of its own, which has nothing in common with that of node 1.
     let mut alone = second.make_master(1, free_endpoint(), LONG_MS);
     call(&mut alone, "SET own 1");
@@ -205,9 +193,7 @@ fn a_full_synchronisation_brings_everything() {
 /// How lately a key was used is no data, but where RESTORE says it, all nodes shall know.
 #[test]
 fn the_idle_time_of_a_restored_key_reaches_replica_and_log() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     second.make_replica(1, &one);
     call(&mut client, "SET k v");
@@ -224,9 +210,7 @@ fn the_idle_time_of_a_restored_key_reaches_replica_and_log() {
 
 #[test]
 fn a_master_that_cannot_load_its_data_ends_and_as_a_replica_fetches_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (dir, [one, two], [mut first, mut second]) = two_nodes();
     let mut client = second.make_master(1, free_endpoint(), LONG_MS);
     first.make_replica(1, &two);
     for number in 0..100 {
@@ -267,9 +251,7 @@ fn a_master_that_cannot_load_its_data_ends_and_as_a_replica_fetches_it() {
 
 #[test]
 fn a_switchover_loses_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, two], [mut first, mut second]) = two_nodes();
     let endpoint = free_endpoint();
     let mut client = first.make_master(1, endpoint, LONG_MS);
     second.make_replica(1, &one);
@@ -422,9 +404,7 @@ fn encrypted_clients_are_served_by_the_master_only() {
 
 #[test]
 fn a_client_may_wait_for_replicas_and_disks() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     call(&mut client, "SET k 1");
     assert_eq!(call(&mut client, "WAIT 0 0"), Response::Integer(0));
@@ -593,9 +573,7 @@ fn a_master_that_sends_rubbish_is_left() {
 /// No command makes a record of any size: a link and a log bound what they take at once.
 #[test]
 fn large_results_are_stored_in_parts() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     let mut client = first.make_master(1, free_endpoint(), LONG_MS);
     second.make_replica(1, &one);
     let members: String = (0..5000).map(|number| format!(" member:{number}")).collect();
@@ -621,9 +599,7 @@ fn large_results_are_stored_in_parts() {
 /// Orders and leases come by links that clients neither see nor close.
 #[test]
 fn clients_cannot_end_the_links_of_the_cluster() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     let list = text(&call(&mut client, "CLIENT LIST"));
     assert!(list.lines().count() == 1 && list.contains("cmd=client|list"), "{list}");

@@ -12,7 +12,7 @@ use trust::{Authority, Credentials, Identity, Name};
 use wire::resp::response::Response;
 
 use crate::shard::{
-    CLUSTER, Node, call, credentials, free_endpoint, hello, now, text, vouched_for,
+    CLUSTER, Node, call, credentials, free_endpoint, hello, now, one_node, text, vouched_for,
 };
 
 /// What the node says to a good greeting; `None`: it ends the connection.
@@ -71,9 +71,7 @@ fn only_processes_of_the_cluster_are_heard() {
 /// Handshakes that are begun and never finished cost the node nothing that its agent needs.
 #[test]
 fn strangers_who_say_nothing_keep_nobody_out() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, node, mut agent) = one_node();
     let silent: Vec<TcpStream> =
         (0..400).map(|_| TcpStream::connect(node.address).unwrap()).collect();
     assert_eq!(node.agent().state().role, NodeRole::None);

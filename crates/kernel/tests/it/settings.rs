@@ -7,7 +7,7 @@ use testkit::certificates::Authority;
 use testkit::client::Client;
 use wire::resp::response::Response;
 
-use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::shard::{Agent, Node, call, free_endpoint, one_node, text, two_nodes};
 
 const LONG_MS: u64 = 600_000;
 
@@ -36,9 +36,7 @@ fn maxmemory(client: &mut Client) -> String {
 
 #[test]
 fn what_a_client_changes_holds_when_the_config_servers_have_it() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     tell(&mut agent, "", "");
     let endpoint = free_endpoint();
     let mut client = agent.make_master(1, endpoint, LONG_MS);
@@ -73,9 +71,7 @@ fn what_a_client_changes_holds_when_the_config_servers_have_it() {
 
 #[test]
 fn a_transaction_changes_settings_and_its_reply_waits_for_the_config_servers() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     tell(&mut agent, "", "");
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     for (run, (outcome, said, left)) in
@@ -104,9 +100,7 @@ fn a_transaction_changes_settings_and_its_reply_waits_for_the_config_servers() {
 
 #[test]
 fn users_and_passwords_are_those_of_the_instance() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     tell(&mut agent, "", r#""old":"on nopass +@all""#);
     let endpoint = free_endpoint();
     let mut client = agent.make_master(1, endpoint, LONG_MS);
@@ -139,9 +133,7 @@ fn users_and_passwords_are_those_of_the_instance() {
 
 #[test]
 fn who_removes_its_own_user_hears_so_before_it_is_closed() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     tell(&mut agent, "", r#""boss":"on nopass +@all""#);
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     assert_eq!(text(&call(&mut client, "AUTH boss any")), "OK");
@@ -177,9 +169,7 @@ fn a_master_takes_tls_connections_at_the_port_that_the_instance_has_by_now() {
 /// The node address refuses clients, and the port of the parameters is nobody's.
 #[test]
 fn every_node_names_the_endpoint_of_the_instance() {
-    let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (Node::start(dir.path(), 1), Node::start(dir.path(), 2));
-    let (mut first, mut second) = (one.agent(), two.agent());
+    let (_dir, [one, _two], [mut first, mut second]) = two_nodes();
     let endpoint = free_endpoint();
     for agent in [&mut first, &mut second] {
         let told = r#""instance":"shop","params":{},"users":{}"#;

@@ -15,6 +15,7 @@ use kernel::member::{Member, MemberError, NodeConf};
 use kernel::stopper::Stopper;
 use protocol::handshake::{Hello, Peer};
 use replication::handshake::Identity;
+use tempfile::TempDir;
 use testkit::client::Client;
 use testkit::tunnel;
 use testkit::wait::{DEADLINE, within};
@@ -203,6 +204,22 @@ impl Node {
     pub(crate) fn proxy(&self) -> Client {
         self.introduce(&Name::proxy(CLUSTER, ProxyId(1)), Peer::Proxy(ProxyId(1)))
     }
+}
+
+/// Starts node 1 in a new directory, and connects as its agent.
+pub(crate) fn one_node() -> (TempDir, Node, Agent) {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start(dir.path(), 1);
+    let agent = node.agent();
+    (dir, node, agent)
+}
+
+/// Starts nodes 1 and 2 in a new directory, and connects as their agents.
+pub(crate) fn two_nodes() -> (TempDir, [Node; 2], [Agent; 2]) {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = [1, 2].map(|number| Node::start(dir.path(), number));
+    let agents = nodes.each_ref().map(Node::agent);
+    (dir, nodes, agents)
 }
 
 impl Drop for Node {

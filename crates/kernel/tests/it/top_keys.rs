@@ -5,7 +5,7 @@ use base::Slot;
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
-use crate::shard::{Agent, Node, call, free_endpoint, text};
+use crate::shard::{Agent, call, free_endpoint, one_node, text};
 
 /// A lease that outlasts the test.
 const LONG_MS: u64 = 600_000;
@@ -19,9 +19,7 @@ fn top_keys(agent: &mut Agent) -> TopKeys {
 
 #[test]
 fn keys_are_known_by_what_clients_do_with_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 1);
-    let mut agent = node.agent();
+    let (_dir, _node, mut agent) = one_node();
     let mut client = agent.make_master(1, free_endpoint(), LONG_MS);
     assert_eq!(top_keys(&mut agent), TopKeys::default());
 
