@@ -31,6 +31,10 @@ const COUNT: Argument =
 const RADIUS_COMPLEXITY: &str = "O(N+log(M)) where N is the number of elements inside the bounding box of the \
     circular area delimited by center and radius and M is the number of items \
     inside the index.";
+const COUNT_WITH_LATER_ANY: Argument = block(
+    "count-block",
+    &[integer("count").token("COUNT"), token("any", "ANY").since("6.2.0").optional()],
+);
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("geoadd", -5, &[F::Write, F::Denyoom], &[C::Geo])
@@ -99,11 +103,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").since("6.2.0").optional()],
-            )
-            .optional(),
+            COUNT_WITH_LATER_ANY.optional(),
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
             STORE.optional(),
         ]),
@@ -126,11 +126,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             token("withcoord", "WITHCOORD").optional(),
             token("withdist", "WITHDIST").optional(),
             token("withhash", "WITHHASH").optional(),
-            block(
-                "count-block",
-                &[integer("count").token("COUNT"), token("any", "ANY").since("6.2.0").optional()],
-            )
-            .optional(),
+            COUNT_WITH_LATER_ANY.optional(),
             one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
         ]),
     row("georadiusbymember", -5, &[F::Write, F::Denyoom, F::MovableKeys], &[C::Geo])

@@ -3,6 +3,9 @@
 use crate::row::{ONE, at, counted, double, integer, key, one_of, row, string, token, up_to};
 use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
+pub(super) const ADD_COMPLEXITY: &str = "O(1) for each element added, so O(N) to add N elements when the command is \
+    called with multiple arguments.";
+
 pub(super) const ROWS: &[CommandSpec] = &[
     row("blmove", 6, &[F::Write, F::Denyoom, F::Blocking], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete]), at(2, ONE, &[K::Rw, K::Insert])])
@@ -156,8 +159,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
-            "O(1) for each element added, so O(N) to add N elements when the command is \
-             called with multiple arguments.",
+            ADD_COMPLEXITY,
             "Prepends one or more elements to a list. Creates the key if it doesn't exist.",
         )
         .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
@@ -166,8 +168,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "2.2.0",
-            "O(1) for each element added, so O(N) to add N elements when the command is \
-             called with multiple arguments.",
+            ADD_COMPLEXITY,
             "Prepends one or more elements to a list only when the list exists.",
         )
         .history(&[("4.0.0", "Accepts multiple `element` arguments.")])
@@ -233,20 +234,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
-            "O(1) for each element added, so O(N) to add N elements when the command is \
-             called with multiple arguments.",
+            ADD_COMPLEXITY,
             "Appends one or more elements to a list. Creates the key if it doesn't exist.",
         )
         .history(&[("2.4.0", "Accepts multiple `element` arguments.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
     row("rpushx", -3, &[F::Write, F::Denyoom, F::Fast], &[C::List])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
-        .docs(
-            "2.2.0",
-            "O(1) for each element added, so O(N) to add N elements when the command is \
-             called with multiple arguments.",
-            "Appends an element to a list only when the list exists.",
-        )
+        .docs("2.2.0", ADD_COMPLEXITY, "Appends an element to a list only when the list exists.")
         .history(&[("4.0.0", "Accepts multiple `element` arguments.")])
         .arguments(&[key("key", 0), string("element").multiple()]),
 ];

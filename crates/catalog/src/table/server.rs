@@ -16,6 +16,10 @@ const FLUSH_ARGUMENTS: &[Argument] = &[one_of(
     &[token("async", "ASYNC").since("4.0.0"), token("sync", "SYNC").since("6.2.0")],
 )
 .optional()];
+const FLUSH_HISTORY: &[(&str, &str)] = &[
+    ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
+    ("6.2.0", "Added the `SYNC` flushing mode modifier."),
+];
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("acl", -2, &[], &[]).docs(
@@ -254,10 +258,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "O(N) where N is the total number of keys in all databases",
             "Removes all keys from all databases.",
         )
-        .history(&[
-            ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
-            ("6.2.0", "Added the `SYNC` flushing mode modifier."),
-        ])
+        .history(FLUSH_HISTORY)
         .arguments(FLUSH_ARGUMENTS),
     row("flushdb", -1, &[F::Write], &[C::Keyspace, C::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
@@ -266,10 +267,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "O(N) where N is the number of keys in the selected database",
             "Remove all keys from the current database.",
         )
-        .history(&[
-            ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
-            ("6.2.0", "Added the `SYNC` flushing mode modifier."),
-        ])
+        .history(FLUSH_HISTORY)
         .arguments(FLUSH_ARGUMENTS),
     row("info", -1, &[F::Loading, F::Stale], &[C::Dangerous])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])

@@ -2,8 +2,12 @@
 
 use super::generic::SCAN_COMPLEXITY;
 use super::hash::SCAN_ARGUMENTS;
+use super::list::ADD_COMPLEXITY;
 use crate::row::{ONE, at, counted, integer, key, row, string, up_to};
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
+
+pub(super) const INTERCARD_ARGUMENTS: &[Argument] =
+    &[integer("numkeys"), key("key", 0).multiple(), integer("limit").token("LIMIT").optional()];
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("sadd", -3, &[F::Write, F::Denyoom, F::Fast], &[C::Set])
@@ -11,8 +15,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
         .docs(
             "1.0.0",
-            "O(1) for each element added, so O(N) to add N elements when the command is \
-             called with multiple arguments.",
+            ADD_COMPLEXITY,
             "Adds one or more members to a set. Creates the key if it doesn't exist.",
         )
         .history(&[("2.4.0", "Accepts multiple `member` arguments.")])
@@ -56,11 +59,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              the number of sets.",
             "Returns the number of members of the intersect of multiple sets.",
         )
-        .arguments(&[
-            integer("numkeys"),
-            key("key", 0).multiple(),
-            integer("limit").token("LIMIT").optional(),
-        ]),
+        .arguments(INTERCARD_ARGUMENTS),
     row("sinterstore", -3, &[F::Write, F::Denyoom], &[C::Set])
         .keys(&[at(1, ONE, &[K::Rw, K::Update]), at(2, up_to(-1, 1, 0), &[K::Ro, K::Access])])
         .docs(

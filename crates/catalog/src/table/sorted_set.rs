@@ -2,6 +2,7 @@
 
 use super::generic::SCAN_COMPLEXITY;
 use super::hash::SCAN_ARGUMENTS;
+use super::set::INTERCARD_ARGUMENTS;
 use crate::row::{
     ONE, at, block, counted, double, integer, key, one_of, row, string, token, up_to,
 };
@@ -156,11 +157,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
              number of input sorted sets.",
             "Returns the number of members of the intersect of multiple sorted sets.",
         )
-        .arguments(&[
-            integer("numkeys"),
-            key("key", 0).multiple(),
-            integer("limit").token("LIMIT").optional(),
-        ]),
+        .arguments(INTERCARD_ARGUMENTS),
     row("zinterstore", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::SortedSet])
         .keys(&[at(1, ONE, &[K::Ow, K::Update]), at(2, counted(0, 1, 1), &[K::Ro, K::Access])])
         .docs(

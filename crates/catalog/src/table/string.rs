@@ -5,6 +5,11 @@ use crate::row::{
 };
 use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
+const RANGE_COMPLEXITY: &str = "O(N) where N is the length of the returned string. The complexity is \
+    ultimately determined by the returned length, but because creating a \
+    substring from an existing string is very cheap, it can be considered O(1) \
+    for small strings.";
+
 pub(super) const ROWS: &[CommandSpec] = &[
     row("append", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])
@@ -67,14 +72,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         ]),
     row("getrange", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "2.4.0",
-            "O(N) where N is the length of the returned string. The complexity is \
-             ultimately determined by the returned length, but because creating a \
-             substring from an existing string is very cheap, it can be considered O(1) \
-             for small strings.",
-            "Returns a substring of the string stored at a key.",
-        )
+        .docs("2.4.0", RANGE_COMPLEXITY, "Returns a substring of the string stored at a key.")
         .arguments(&[key("key", 0), integer("start"), integer("end")]),
     row("getset", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
@@ -231,14 +229,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[key("key", 0)]),
     row("substr", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
-        .docs(
-            "1.0.0",
-            "O(N) where N is the length of the returned string. The complexity is \
-             ultimately determined by the returned length, but because creating a \
-             substring from an existing string is very cheap, it can be considered O(1) \
-             for small strings.",
-            "Returns a substring from a string value.",
-        )
+        .docs("1.0.0", RANGE_COMPLEXITY, "Returns a substring from a string value.")
         .deprecated("2.0.0", "`GETRANGE`")
         .arguments(&[key("key", 0), integer("start"), integer("end")]),
 ];
