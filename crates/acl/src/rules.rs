@@ -28,16 +28,13 @@ pub enum Problem {
 }
 
 /// Rules that are refused as a whole.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RuleError {
     /// A selector is opened by this word and never closed.
-    Unmatched {
-        word: Vec<u8>,
-    },
-    Rule {
-        rule: Vec<u8>,
-        problem: Problem,
-    },
+    #[error("Unmatched parenthesis in acl selector starting at '{}'.", String::from_utf8_lossy(.word))]
+    Unmatched { word: Vec<u8> },
+    #[error("Error in ACL SETUSER modifier '{}': {problem}", String::from_utf8_lossy(.rule))]
+    Rule { rule: Vec<u8>, problem: Problem },
 }
 
 impl RuleError {
@@ -45,24 +42,6 @@ impl RuleError {
         matches!(self, RuleError::Rule { problem: Problem::UnknownName, .. })
     }
 }
-
-impl std::fmt::Display for RuleError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            RuleError::Unmatched { word } => {
-                f.write_str("Unmatched parenthesis in acl selector starting at '")?;
-                f.write_str(&String::from_utf8_lossy(word))?;
-                f.write_str("'.")
-            }
-            RuleError::Rule { rule, problem } => {
-                let rule = String::from_utf8_lossy(rule);
-                write!(f, "Error in ACL SETUSER modifier '{rule}': {problem}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for RuleError {}
 
 /// The rules among the words: a selector may be spread over several of them, `(+get`, `~a*)`.
 pub fn parse_rules(words: &[&[u8]]) -> Result<Vec<Vec<u8>>, RuleError> {

@@ -56,7 +56,8 @@ pub(crate) fn with_causes(error: &anyhow::Error) -> String {
 }
 
 /// What went wrong and what to do about it.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{what}\n  {remedy}")]
 pub(crate) struct Trouble {
     pub(crate) what: String,
     pub(crate) remedy: String,
@@ -73,14 +74,6 @@ impl Trouble {
         Trouble { is_usage: true, ..Trouble::new(what, remedy) }
     }
 }
-
-impl std::fmt::Display for Trouble {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}\n  {}", self.what, self.remedy)
-    }
-}
-
-impl std::error::Error for Trouble {}
 
 /// A table without borders.
 pub(crate) fn table(header: &[&str]) -> Table {
