@@ -40,9 +40,6 @@ pub(crate) struct Options {
     /// Collect the differences of all seeds, without shortening their scripts
     #[arg(long = "keep-going", action = clap::ArgAction::Set, default_value_t = false)]
     keeps_going: bool,
-    /// List how often each command and option was answered, and how often without an error
-    #[arg(long = "coverage", action = clap::ArgAction::Set, default_value_t = false)]
-    shows_coverage: bool,
     /// Use the proxy of three shards instead. Replies are not compared: each command must get one, and no process may end
     #[arg(long = "proxy", action = clap::ArgAction::Set, default_value_t = false)]
     uses_proxy: bool,
@@ -135,9 +132,6 @@ fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     );
     for (reason, count) in &sum.known {
         println!("known, {count} times: {reason}");
-    }
-    if options.shows_coverage {
-        println!("{}", sum.coverage);
     }
     report_coverage(&sum);
     ensure!(sum.differences.is_empty(), "{} differences", sum.differences.len());

@@ -17,7 +17,7 @@ use wire::rdb::crc64_append;
 
 use crate::cursor::ReadError;
 use crate::manifest::{Checkpoint, MANIFEST, Manifest, SEAL_BYTES, measure};
-use crate::survey::{FileEnd, FileKind, RecordFile, Survey, Visited};
+use crate::survey::{FileKind, RecordFile, Survey, Visited};
 
 /// Bytes of a checkpoint that are in memory at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -233,12 +233,5 @@ fn check_manifest(survey: &Survey, verdict: &mut Verdict) {
     if is_whole && end.max(newest) < manifest.durable {
         let what = format!("the log ends at OpID {end}, but it had reached {}", manifest.durable);
         verdict.find(&at, 0, what);
-    }
-}
-
-impl Visited {
-    /// Whether it may be that a crash, or a write that is under way, left its end so.
-    pub fn is_unfinished(&self) -> bool {
-        matches!(self.end, FileEnd::Unfinished { .. })
     }
 }

@@ -8,7 +8,6 @@
 //! key, member or number of the tables in `values.rs` does, but for the bounds of ranges, which are no words.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use catalog::{Argument, CommandSpec};
 
@@ -174,18 +173,6 @@ fn wanted() -> Vec<(String, &'static str)> {
         }
     }
     all
-}
-
-/// A line for each command of the grammar and for each of its options: replies, and those that were not errors.
-impl fmt::Display for Coverage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, option) in wanted() {
-            let hits = self.hits(&name, option);
-            let what = if option.is_empty() { name } else { format!("    {option}") };
-            writeln!(f, "{what:28} {:8} {:8}", hits.replies, hits.successes)?;
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
