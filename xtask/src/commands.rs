@@ -1,44 +1,17 @@
 //! The tables of docs/commands.md: how each command behaves, by the way in which a client reaches an instance.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context as _, Result};
 use catalog::routing::{NO_CLUSTER, Routing, routing};
 use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};
 
-const PAGE: &str = "docs/commands.md";
-/// What stands before this line is written by hand.
-const MARK: &str = "<!-- The tables are written by `cargo xtask commands`. -->\n";
+use crate::pages::Page;
+
+pub(crate) const PAGE: Page = Page {
+    path: "docs/commands.md",
+    begin: "<!-- The tables are written by `cargo xtask commands`. -->\n",
+    end: None,
+    tables,
+};
 const HEAD: &str = "| command | standalone | at a node | through a proxy |\n|---|---|---|---|\n";
-
-pub(crate) fn run(root: &Path) -> Result<()> {
-    let page = renewed(root)?;
-    fs::write(root.join(PAGE), page).context(PAGE)
-}
-
-/// The page with the tables as they should be.
-fn renewed(root: &Path) -> Result<String> {
-    with_tables(root, PAGE, (MARK, None), &tables())
-}
-
-/// A page whose tables are written by a program, with these: they replace all between the lines `begin` and `end`, or all after
-/// `begin` if there is no `end`.
-pub(crate) fn with_tables(
-    root: &Path,
-    page: &str,
-    (begin, end): (&str, Option<&str>),
-    tables: &str,
-) -> Result<String> {
-    let text = fs::read_to_string(root.join(page)).with_context(|| page.to_owned())?;
-    let lost = || format!("{page} has lost a line around its tables");
-    let (before, rest) = text.split_once(begin).with_context(lost)?;
-    let after = match end {
-        Some(end) => &rest[rest.find(end).with_context(lost)?..],
-        None => "",
-    };
-    Ok([before, begin, tables, after].concat())
-}
 
 fn tables() -> String {
     let (mut text, mut group) = (String::new(), None);
@@ -133,17 +106,5 @@ fn has_many_keys(spec: &CommandSpec) -> bool {
         [] => false,
         [key] => !matches!(key.find, Find::Range { last: 0, .. }),
         _ => true,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_page_is_up_to_date() {
-        let root = crate::root();
-        let page = fs::read_to_string(root.join(PAGE)).unwrap();
-        assert!(page == renewed(&root).unwrap(), "run `cargo xtask commands`");
     }
 }

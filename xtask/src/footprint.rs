@@ -13,9 +13,7 @@ use testkit::client::{Client, Response};
 use wire::resp::response::encode_command;
 
 use crate::bounds::{Bounds, KEYS_PROMISED};
-use crate::servers::{
-    Binary, Server, cpu_seconds, resident_bytes, scratch, start_pollux, start_redis,
-};
+use crate::servers::{Binary, Program, Server, cpu_seconds, resident_bytes, scratch, start_on};
 
 const PIPELINE: u64 = 1000;
 const VALUE: [u8; 64] = [b'v'; 64];
@@ -117,8 +115,9 @@ fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<
     println!("|---|---|---|---|---|---|");
     let mut costs = [(0.0, 0.0); 2];
     // One at a time: both at once would measure who swaps.
-    for pollux in [false, true] {
-        let server = if pollux { start_pollux(bin, scratch)? } else { start_redis(scratch)? };
+    let programs = [Program::Redis(Path::new("redis-server")), Program::Pollux(bin)];
+    for (program, cost) in programs.into_iter().zip(&mut costs) {
+        let server = start_on("0", program, scratch, &[])?;
         let empty = resident_bytes(server.child.id())?;
         send(&server, keys, |key, output| {
             encode_command(output, &[b"SET", format!("key:{key:012}").as_bytes(), &VALUE]);
@@ -137,7 +136,7 @@ fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<
             full.saturating_sub(empty) / keys,
             connected.saturating_sub(full) >> 20,
         );
-        costs[usize::from(pollux)] = (full as f64, connected.saturating_sub(full) as f64);
+        *cost = (full as f64, connected.saturating_sub(full) as f64);
         drop(held);
     }
     Ok(costs)

@@ -24,6 +24,7 @@ mod mistakes;
 mod monitoring;
 mod moves;
 mod package;
+mod pages;
 mod recovery;
 mod scaling;
 mod servers;
@@ -96,11 +97,11 @@ fn main() -> ExitCode {
     let root = &root();
     let outcome = match &Task::parse() {
         Task::Alarms(options) => alarms::run(root, options),
-        Task::AlarmTable => alarms::page::run(root),
+        Task::AlarmTable => alarms::page::PAGE.write(root),
         Task::Bench(options) => awake::during(|| bench::run(root, options)),
         Task::Circles => tidy::layers::print_circles(root),
         Task::Clients(options) => clients::run(root, options),
-        Task::Commands => commands::run(root),
+        Task::Commands => commands::PAGE.write(root),
         Task::Compat(options) => compat::run(root, options),
         Task::CrashStates(options) => crash_states::run(options),
         Task::Crashes(options) => crashes::run(root, options),
@@ -114,7 +115,7 @@ fn main() -> ExitCode {
         Task::KeepAwake => awake::run(),
         Task::Load(options) => load::run(root, options),
         Task::Mistakes(options) => mistakes::run(root, options),
-        Task::Monitoring => monitoring::run(root),
+        Task::Monitoring => monitoring::PAGE.write(root),
         Task::Moves(options) => moves::run(root, options),
         Task::Package(options) => package::run(root, options),
         Task::Recovery(options) => recovery::run(root, options),

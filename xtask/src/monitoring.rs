@@ -1,28 +1,16 @@
 //! The table of docs/monitoring.md, and whether dashboards and alert rules go by names that exist.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context as _, Result};
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;
 
-use crate::commands::with_tables;
+use crate::pages::Page;
 
-const PAGE: &str = "docs/monitoring.md";
-/// The table stands between these lines; everything else is written by hand.
-const BEGIN: &str = "<!-- The table is written by `cargo xtask monitoring`. -->\n";
-const END: &str = "<!-- The table ends here. -->\n";
-
-pub(crate) fn run(root: &Path) -> Result<()> {
-    let page = renewed(root)?;
-    fs::write(root.join(PAGE), page).context(PAGE)
-}
-
-/// The page with the table as it should be.
-fn renewed(root: &Path) -> Result<String> {
-    with_tables(root, PAGE, (BEGIN, Some(END)), &table())
-}
+pub(crate) const PAGE: Page = Page {
+    path: "docs/monitoring.md",
+    begin: "<!-- The table is written by `cargo xtask monitoring`. -->\n",
+    end: Some("<!-- The table ends here. -->\n"),
+    tables: table,
+};
 
 fn table() -> String {
     let mut text =
@@ -65,6 +53,7 @@ fn kind(metric: &Metric) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::fs;
 
     use serde_json::Value;
 
@@ -72,13 +61,6 @@ mod tests {
 
     const DASHBOARD: &str = "packaging/monitoring/grafana.json";
     const RULES: &str = "packaging/monitoring/alerts.yml";
-
-    #[test]
-    fn the_page_is_up_to_date() {
-        let root = crate::root();
-        let page = fs::read_to_string(root.join(PAGE)).unwrap();
-        assert!(page == renewed(&root).unwrap(), "run `cargo xtask monitoring`");
-    }
 
     /// Everything in the text that looks like one of our names.
     fn names(text: &str) -> BTreeSet<&str> {

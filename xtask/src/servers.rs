@@ -118,11 +118,7 @@ pub(crate) fn start_on(
     }
 }
 
-pub(crate) fn start_redis(scratch: &Path) -> Result<Server> {
-    start_on("0", Program::Redis(Path::new("redis-server")), scratch, &[])
-}
-
-/// As [`start_redis`], on whatever core is free.
+/// Starts redis-server on whatever core is free.
 pub(crate) fn start_redis_anywhere(scratch: &Path) -> Result<Server> {
     let (dir, port) = place(scratch, "redis")?;
     start("redis-server", redis(Command::new("redis-server"), port, &dir), port, dir)
@@ -136,11 +132,7 @@ fn redis(mut command: Command, port: u16, dir: &Path) -> Command {
     command
 }
 
-pub(crate) fn start_pollux(bin: &Path, scratch: &Path) -> Result<Server> {
-    start_on("0", Program::Pollux(bin), scratch, &[])
-}
-
-/// As [`start_pollux`], on whatever core is free: where nothing is measured.
+/// Starts Pollux on whatever core is free: where nothing is measured.
 pub(crate) fn start_pollux_anywhere(bin: &Path, scratch: &Path) -> Result<Server> {
     let (dir, port) = place(scratch, "pollux")?;
     start("pollux", pollux(Command::new(bin), port, &dir), port, dir)

@@ -1,20 +1,16 @@
 //! The table of docs/alarms.md: the alarms that are preset.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context as _, Result};
 use cluster::alarms::model::AlarmState;
 use cluster::alarms::{RULES, setting};
 
-use crate::commands::with_tables;
+use crate::pages::Page;
 
-const PAGE: &str = "docs/alarms.md";
-const MARK: &str = "<!-- The table is written by `cargo xtask alarm-table`. -->\n";
-
-pub(crate) fn run(root: &Path) -> Result<()> {
-    fs::write(root.join(PAGE), with_tables(root, PAGE, (MARK, None), &table())?).context(PAGE)
-}
+pub(crate) const PAGE: Page = Page {
+    path: "docs/alarms.md",
+    begin: "<!-- The table is written by `cargo xtask alarm-table`. -->\n",
+    end: None,
+    tables: table,
+};
 
 fn table() -> String {
     let mut text =
@@ -27,17 +23,4 @@ fn table() -> String {
         text += &format!("| `{name}` | {severity} | {about} | {} {} |\n", rule.means, rule.advice);
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_page_is_up_to_date() {
-        let root = crate::root();
-        let page = fs::read_to_string(root.join(PAGE)).unwrap();
-        let renewed = with_tables(&root, PAGE, (MARK, None), &table()).unwrap();
-        assert!(page == renewed, "run `cargo xtask alarm-table`");
-    }
 }
