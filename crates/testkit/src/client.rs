@@ -57,10 +57,15 @@ impl Client {
 
     /// Sends a command and gives its reply, decoded and as it came.
     pub fn call_raw(&mut self, args: &[&[u8]]) -> io::Result<(Response, Vec<u8>)> {
+        self.send_command(args)?;
+        self.receive()
+    }
+
+    /// Sends a command and does not wait for its reply.
+    pub fn send_command(&mut self, args: &[&[u8]]) -> io::Result<()> {
         let mut output = Vec::new();
         encode_command(&mut output, args);
-        self.send(&output)?;
-        self.receive()
+        self.send(&output)
     }
 
     /// Sends a command as a person types it, with one space between its words, and gives its reply.

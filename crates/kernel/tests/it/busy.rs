@@ -88,9 +88,7 @@ const FUNCTION: &str =
     "#!lua name=l\nredis.register_function('f', function() while true do end end)";
 
 fn send(client: &mut Client, words: &[&[u8]]) {
-    let mut request = Vec::new();
-    wire::resp::response::encode_command(&mut request, words);
-    client.send(&request).unwrap();
+    client.send_command(words).unwrap();
 }
 
 /// The reply to a line; `closed` when the server ends the connection instead.

@@ -13,9 +13,7 @@ fn info(client: &mut Client, section: &str) -> String {
 /// Sends a command that is not answered, and waits until it is counted among those that wait.
 fn leave_waiting(server: &Server, observer: &mut Client, words: &[&[u8]]) -> Client {
     let mut waiting = server.connect();
-    let mut bytes = Vec::new();
-    wire::resp::response::encode_command(&mut bytes, words);
-    waiting.send(&bytes).unwrap();
+    waiting.send_command(words).unwrap();
     until("it waits", || info(observer, "clients").contains("\r\nblocked_clients:1\r\n"));
     waiting
 }

@@ -52,9 +52,7 @@ fn each_command_is_shown_once_when_it_has_run() {
     }
 
     let mut waiting = server.connect();
-    let mut bytes = Vec::new();
-    wire::resp::response::encode_command(&mut bytes, &[b"BLPOP", b"q", b"0"]);
-    waiting.send(&bytes).unwrap();
+    waiting.send_command(&[b"BLPOP", b"q", b"0"]).unwrap();
     assert_eq!(shown(&mut watcher), r#"0 "BLPOP" "q" "0""#);
     client.call(&[b"SELECT", b"0"]).unwrap();
     client.call(&[b"RPUSH", b"q", b"v"]).unwrap();

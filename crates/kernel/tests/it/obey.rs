@@ -194,9 +194,7 @@ fn what_a_master_sends_while_a_script_is_slow_is_kept() {
         master.send(&[b"SET", b"before", b"1"]);
         master.wait_for(client);
         let mut slow = connect(address);
-        let mut output = Vec::new();
-        encode_command(&mut output, &[b"EVAL", b"while true do end", b"0"]);
-        slow.send(&output).unwrap();
+        slow.send_command(&[b"EVAL", b"while true do end", b"0"]).unwrap();
         let mut is_busy = || ask(client, "GET before").starts_with("-BUSY");
         until("the script is slow", &mut is_busy);
         for number in 0..500 {

@@ -7,14 +7,11 @@ use crate::save::{hear, with_node, with_node_of};
 
 /// Sends without waiting for the reply.
 fn say(client: &mut Client, words: &[&str]) {
-    let mut request = format!("*{}\r\n", words.len());
-    for word in words {
-        request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
-    }
-    client.send(request.as_bytes()).unwrap();
+    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+    client.send_command(&words).unwrap();
 }
 
-fn call(client: &mut Client, words: &[&str]) -> String {
+pub(crate) fn call(client: &mut Client, words: &[&str]) -> String {
     let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
     String::from_utf8_lossy(&client.call_raw(&words).unwrap().1).into_owned()
 }

@@ -2,16 +2,12 @@
 
 use testkit::client::Client;
 
+use crate::script::call;
 use crate::server::Server;
 
 /// So many messages are said, each of this many bytes: 16 MiB, far beyond the limits below.
 const SAID: usize = 256;
 const BYTES: usize = 64 << 10;
-
-fn call(client: &mut Client, words: &[&str]) -> String {
-    let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-    String::from_utf8_lossy(&client.call_raw(&words).unwrap().1).into_owned()
-}
 
 fn start() -> Server {
     Server::start_with(&[

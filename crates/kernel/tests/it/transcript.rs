@@ -98,9 +98,7 @@ impl Cast {
     fn send(&mut self, name: &str, words: &[Vec<u8>]) {
         let server = &self.server;
         let client = self.others.entry(name.to_owned()).or_insert_with(|| server.connect());
-        let mut bytes = Vec::new();
-        wire::resp::response::encode_command(&mut bytes, &slices(words));
-        client.send(&bytes).unwrap();
+        client.send_command(&slices(words)).unwrap();
         self.barrier.call(&[b"PING"]).unwrap();
     }
 
