@@ -3,15 +3,13 @@
 use api::client::{Client, ClientError};
 use api::{Access, AccessLimits, ChangeAccess, ChangeGroup, ErrorCode, HostReport};
 
-use crate::world::{Host, Single, instance, single};
+use crate::world::{Host, Single, instance, single_with_host};
 
 const NAME: &str = "cache";
 
 /// A master and a replica on one host, which has told of them.
 async fn running() -> (Single, Host) {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&instance(NAME, 1, 7000)).await.expect("created");
     host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     (world, host)

@@ -9,7 +9,7 @@ use trust::Name;
 
 use crate::world::{
     CLUSTER, Host, SECRET, authority, client, credentials, eventually, free_ports, instance,
-    leader, options, single,
+    leader, options, single, single_with_host,
 };
 
 #[tokio::test]
@@ -127,9 +127,7 @@ async fn a_machine_does_not_speak_for_the_next_one_of_its_name() {
 
 #[tokio::test]
 async fn an_older_copy_of_the_state_takes_over_what_the_nodes_know() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&instance("cache", 0, 7000)).await.expect("create");
     let before = host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     world.server.stop().await;

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::world::{
-    Host, Single, authority, client, credentials, eventually, free_ports, instance, leader, now,
-    options, single,
+    Single, authority, client, credentials, eventually, free_ports, instance, leader, now, options,
+    single, single_with_host,
 };
 
 const PASSWORD: &str = "correct horse";
@@ -103,9 +103,7 @@ async fn add(client: &Client, name: &str, role: PersonRole, instances: &[&str]) 
 
 /// With instances `cache` and `other`, and somebody of each role.
 async fn with_people() -> Single {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, _) = single_with_host().await;
     for (name, port) in [("cache", 7000), ("other", 7001)] {
         world.client.create_instance(&instance(name, 0, port)).await.expect("create");
     }

@@ -14,7 +14,8 @@ use serde_json::Value;
 use trust::Name;
 
 use crate::world::{
-    CLUSTER, Host, SECRET, client, eventually, free_ports, instance, leader, options, single,
+    CLUSTER, SECRET, client, eventually, free_ports, instance, leader, options, single,
+    single_with_host,
 };
 
 /// As a config server hands on what was changed there.
@@ -127,10 +128,8 @@ async fn events_after_a_number_leave_none_out() {
 
 #[tokio::test]
 async fn a_change_is_in_the_log_though_nobody_waits_for_its_answer() {
-    let world = single().await;
+    let (world, mut host) = single_with_host().await;
     let client = &world.client;
-    let mut host = Host::new("h");
-    host.exchange(client).await.expect("join");
     client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     host.until(client, "the shard has a master", |shard| shard.master.is_some()).await;
     let set = [("maxmemory".to_owned(), "1gb".to_owned())].into();
@@ -204,10 +203,8 @@ async fn the_audit_log_is_a_stream_of_lines_and_not_for_strangers() {
 
 #[tokio::test]
 async fn events_are_found_by_time_and_instance() {
-    let world = single().await;
+    let (world, _) = single_with_host().await;
     let client = &world.client;
-    let mut host = Host::new("h");
-    host.exchange(client).await.expect("join");
     for (name, port) in [("cache", 7000), ("shop", 7001)] {
         client.create_instance(&crate::world::instance(name, 0, port)).await.expect("create");
     }
@@ -231,9 +228,7 @@ async fn events_are_found_by_time_and_instance() {
 
 #[tokio::test]
 async fn answers_are_as_the_description_says() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&crate::world::instance("cache", 1, 7000)).await.expect("create");
     host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     Teller::new(world.ports[0]).tell("alice", "DEL a", "cache").await;

@@ -10,6 +10,7 @@ use trust::Name;
 
 use crate::world::{
     CLUSTER, Host, SECRET, absent, client, free_ports, instance, leader, options, single,
+    single_with_host,
 };
 
 fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> ErrorCode {
@@ -18,10 +19,8 @@ fn code<T: std::fmt::Debug>(result: Result<T, ClientError>) -> ErrorCode {
 
 #[tokio::test]
 async fn instances_are_created_once_and_deleted_with_their_nodes() {
-    let world = single().await;
+    let (world, mut host) = single_with_host().await;
     let client = &world.client;
-    let mut host = Host::new("h");
-    host.exchange(client).await.expect("join");
     let created = client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     assert_eq!((created.endpoint.as_str(), created.nodes.len()), ("127.0.0.1:7000", 2));
     assert_eq!(code(client.create_instance(&instance("cache", 1, 7001)).await), ErrorCode::Exists);
@@ -96,9 +95,7 @@ async fn a_load_balancer_hears_whether_clients_are_served() {
 
 #[tokio::test]
 async fn an_endpoint_is_not_where_a_process_of_the_cluster_listens() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, _) = single_with_host().await;
     let refused = world.client.create_instance(&instance("cache", 1, world.ports[0])).await;
     let error = refused.expect_err("the port of the config server");
     assert!(error.to_string().contains("belongs to a config server"), "{error}");
@@ -183,9 +180,7 @@ async fn stale_reports_are_refused() {
 
 #[tokio::test]
 async fn a_report_from_before_the_promotion_proves_no_death() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     host.exchange(&world.client).await.expect("orders");
     let mut late = host.report();
@@ -206,9 +201,7 @@ async fn a_report_from_before_the_promotion_proves_no_death() {
 
 #[tokio::test]
 async fn what_was_committed_survives_a_restart() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     let before = host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     world.server.stop().await;
@@ -269,10 +262,8 @@ async fn without_a_majority_there_is_no_leader_and_a_hint() {
 
 #[tokio::test]
 async fn settings_of_an_instance_reach_all_its_nodes_and_are_shown_without_secrets() {
-    let world = single().await;
+    let (world, mut host) = single_with_host().await;
     let client = &world.client;
-    let mut host = Host::new("h");
-    host.exchange(client).await.expect("join");
     let mut unknown = instance("cache", 1, 7000);
     unknown.params = [("maxmemmory".to_owned(), "1gb".to_owned())].into();
     let refusal = client.create_instance(&unknown).await;

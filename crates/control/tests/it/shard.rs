@@ -7,7 +7,7 @@ use api::{
 };
 use base::{Epoch, NodeId};
 
-use crate::world::{Host, Single, instance, single};
+use crate::world::{Host, Single, instance, single_with_host};
 
 fn in_sync(shard: &ShardStatus) -> usize {
     shard.nodes.iter().filter(|node| node.in_sync && node.state == StateWord::InSync).count()
@@ -15,9 +15,7 @@ fn in_sync(shard: &ShardStatus) -> usize {
 
 /// A master and `replicas` in sync, with data.
 async fn standard(replicas: u8) -> (Single, Host) {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     let request = instance("cache", replicas, 7000);
     world.client.create_instance(&request).await.expect("create");
     host.writes = 10;

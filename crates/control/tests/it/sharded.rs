@@ -10,7 +10,7 @@ use api::{
 use serde_json::json;
 use trust::Name;
 
-use crate::world::{CLUSTER, Host, Single, eventually, http, instance, single};
+use crate::world::{CLUSTER, Host, Single, eventually, http, instance, single, single_with_host};
 
 const NAME: &str = "shop";
 
@@ -25,9 +25,7 @@ fn request() -> CreateInstance {
 
 /// Two shards with a replica each, and two proxies, all on one host.
 async fn running() -> (Single, Host) {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     let made = world.client.create_instance(&request()).await.expect("create");
     assert_eq!((made.endpoint.as_str(), made.shards.len()), ("127.0.0.1:7000", 2));
     ready(&world.client, &mut host, (2, 2)).await;
@@ -201,9 +199,7 @@ async fn an_instance_gives_up_its_proxies_and_gets_others() {
 
 #[tokio::test]
 async fn a_node_of_the_first_release_is_given_no_slots() {
-    let world = single().await;
-    let mut host = Host::new("h");
-    host.exchange(&world.client).await.expect("join");
+    let (world, mut host) = single_with_host().await;
     world.client.create_instance(&instance(NAME, 1, 7000)).await.expect("create");
     host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     let mut states = host.nodes.values_mut().filter_map(|report| report.state.as_mut());

@@ -3,7 +3,7 @@
 use api::client::ClientError;
 use api::{ChangeInstance, ChangeSpec, CreateInstance, Edition, ErrorCode};
 
-use crate::world::{Host, instance, single};
+use crate::world::{Host, instance, single, single_with_host};
 
 const NAME: &str = "shop";
 const GB: u64 = 1 << 30;
@@ -52,10 +52,8 @@ fn told(host: &Host, name: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn an_instance_has_the_size_and_the_limits_of_its_specification() {
-    let world = single().await;
+    let (world, mut host) = single_with_host().await;
     let client = &world.client;
-    let mut host = Host::new("h");
-    host.exchange(client).await.expect("join");
     for (name, gigabytes) in [("small", 2), ("large", 4)] {
         client.change_spec(name, &pair(gigabytes)).await.expect("added");
     }

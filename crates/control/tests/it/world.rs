@@ -114,6 +114,14 @@ pub(crate) async fn single() -> Single {
     Single { dir, ports, server, client }
 }
 
+/// One config server, and the host `h` that has joined it.
+pub(crate) async fn single_with_host() -> (Single, Host) {
+    let world = single().await;
+    let mut host = Host::new("h");
+    host.exchange(&world.client).await.expect("join");
+    (world, host)
+}
+
 /// Waits until requests that need a leader are answered.
 pub(crate) async fn leader(client: &Client) {
     eventually("a leader", async || client.status().await.ok()).await;
