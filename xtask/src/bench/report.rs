@@ -1,4 +1,4 @@
-//! What was measured, as tables and as a plot. Rows in which Pollux is behind come first.
+//! What was measured, as tables and as a plot.
 
 use anyhow::Result;
 
@@ -7,9 +7,7 @@ use super::load::Generator;
 use super::{BUSY_MIN, chart};
 use crate::bounds::{Bounds, median};
 
-/// Smaller differences are noise.
-const BEHIND_MIN: f64 = 1.02;
-/// For each pipeline depth, the share of redis-server's CPU time that a GET or SET may take.
+/// By pipeline, the share of the CPU time of redis-server that a GET or SET may take.
 const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
 
 /// What a ratio takes of a sample.
@@ -64,15 +62,6 @@ impl Row {
         let ours = self.samples.last().into_iter().flatten();
         median(ours.zip(&self.samples[other]).map(|(ours, other)| figure(ours) / figure(other)))
     }
-
-    /// By which factor ours is worse than the best of the first `rivals`, in what it is worst at; below 1: it is better in everything.
-    fn lag(&self, rivals: usize) -> f64 {
-        let lags = (0..rivals).map(|rival| {
-            let cpu = self.ratio(rival, |seen| seen.cpu_us);
-            cpu.max(1.0 / self.ratio(rival, |seen| seen.ops_per_second))
-        });
-        lags.fold(0.0, f64::max)
-    }
 }
 
 impl Report {
@@ -97,30 +86,14 @@ impl Report {
         bounds.verdict()
     }
 
-    fn is_behind(&self, row: &Row) -> bool {
-        row.lag(self.rivals()) >= BEHIND_MIN
-    }
-
-    /// Those in which ours is behind, the worst first, and then the others as they were measured.
-    fn sorted(&self) -> Vec<&Row> {
-        let (mut behind, others): (Vec<&Row>, Vec<&Row>) =
-            self.rows.iter().partition(|row| self.is_behind(row));
-        behind.sort_by(|a, b| b.lag(self.rivals()).total_cmp(&a.lag(self.rivals())));
-        behind.into_iter().chain(others).collect()
-    }
-
     /// What holds for all rows.
     fn circumstances(&self) -> String {
-        let behind = self.rows.iter().filter(|row| self.is_behind(row)).count();
         format!(
             "{} keys, values of {VALUE_BYTES} bytes, 50 connections, fsync every second, unless a row says otherwise.\n\
              The server has one core, the load the other.\n\
              Medians of {} rounds; a ratio is the median of the ratios within each round.\n\
-             A `+` after a throughput: the server had time left.\n\
-             Pollux is behind in {behind} of {} rows, which come first.\n",
-            self.keys,
-            self.rounds,
-            self.rows.len()
+             A `+` after a throughput: the server had time left.\n",
+            self.keys, self.rounds
         )
     }
 
@@ -144,7 +117,7 @@ impl Report {
         head.extend(self.subjects[..rivals].iter().map(|name| format!("to {name}")));
         let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
         let mut text = format!("{}|{}\n", line(&head), "---|".repeat(head.len()));
-        for row in self.sorted() {
+        for row in &self.rows {
             let medians = row.medians();
             let mut cells = vec![row.case.to_string()];
             cells.extend(medians.iter().map(cell));
@@ -192,21 +165,20 @@ mod tests {
     }
 
     #[test]
-    fn rows_in_which_ours_is_behind_come_first() {
+    fn the_tables_have_a_column_for_each_server_and_ratio() {
         let table = report().table();
         let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("| ")).collect();
         assert_eq!(
             rows,
             [
                 "| CPU µs/op | redis-server | Pollux | to redis-server |",
-                "| SET, pipeline 1 | 10.00 | 11.00 | 1.10 |",
                 "| GET, pipeline 1 | 10.00 | 8.00 | 0.80 |",
+                "| SET, pipeline 1 | 10.00 | 11.00 | 1.10 |",
                 "| ops/s | redis-server | Pollux | to redis-server |",
-                "| SET, pipeline 1 | 100 | 90+ | 0.90 |",
                 "| GET, pipeline 1 | 100 | 120 | 1.20 |",
+                "| SET, pipeline 1 | 100 | 90+ | 0.90 |",
             ]
         );
-        assert!(table.contains("behind in 1 of 2 rows"), "{table}");
     }
 
     #[test]
