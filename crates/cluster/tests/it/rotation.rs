@@ -7,16 +7,14 @@ use api::{Agent, HostReport, Place};
 use base::{ClusterId, Tick, UnixMs};
 use cluster::certificates::rotation::{advance, waits_for, warnings};
 use cluster::observed::Observed;
-use cluster::state::{Command, Proposal, Rejected, State};
+use cluster::state::{Command, State};
 use trust::{Authority, CertificateStatus, Name};
+
+use crate::state::apply;
 
 const CLUSTER: ClusterId = ClusterId(1);
 const NOW: Tick = Tick(0);
 const DAY_MS: u64 = 86_400_000;
-
-fn apply(state: &mut State, command: Command) -> Result<(), Rejected> {
-    state.apply(&Proposal { at: UnixMs(1), command }).map(drop)
-}
 
 fn shown(name: Name, issuer: &Authority, believed: &[&Authority]) -> CertificateStatus {
     let print = |authority: &Authority| authority.fingerprint().expect("a certificate");

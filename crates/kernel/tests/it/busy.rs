@@ -87,10 +87,6 @@ const TALKS: &[&str] = &[
 const FUNCTION: &str =
     "#!lua name=l\nredis.register_function('f', function() while true do end end)";
 
-fn send(client: &mut Client, words: &[&[u8]]) {
-    client.send_command(words).unwrap();
-}
-
 /// The reply to a line; `closed` when the server ends the connection instead.
 fn hear(client: &mut Client, line: &str) -> String {
     let words: Vec<&[u8]> = line.trim().split(' ').map(str::as_bytes).collect();
@@ -114,7 +110,7 @@ fn talk(address: &str, slow: &[&[u8]], end: &str) -> Vec<(String, Vec<String>)> 
         talks.push((during, own));
     }
     let mut caller = Client::connect(address).unwrap();
-    send(&mut caller, slow);
+    caller.send_command(slow).unwrap();
     until("the script is slow", || hear(&mut client, "GET k").starts_with("-BUSY"));
     let heard = |(during, own): &mut (&str, Client)| {
         let replies = during.split(',').map(|line| hear(own, line)).collect();
@@ -151,7 +147,7 @@ fn who_wants_no_replies_hears_nothing_of_a_busy_node() {
         let mut quiet = Client::connect(address).unwrap();
         quiet.send(b"CLIENT REPLY OFF\r\n").unwrap();
         let mut caller = Client::connect(address).unwrap();
-        send(&mut caller, &[b"EVAL", b"while true do end", b"0"]);
+        caller.send_command(&[b"EVAL", b"while true do end", b"0"]).unwrap();
         until("the script is slow", || hear(client, "GET k").starts_with("-BUSY"));
         quiet.send(b"GET k\r\nNOSUCH\r\nMULTI\r\nDISCARD\r\n").unwrap();
         // What comes later is answered later.
@@ -180,7 +176,7 @@ fn who_speaks_while_a_script_runs_is_not_idle() {
         hear(&mut silent, "CLIENT SETNAME silent");
         let begun = Instant::now();
         let mut caller = Client::connect(address).unwrap();
-        send(&mut caller, &[b"EVAL", b"while true do end", b"0"]);
+        caller.send_command(&[b"EVAL", b"while true do end", b"0"]).unwrap();
         while begun.elapsed() < Duration::from_secs(2) {
             hear(&mut speaking, "GET k");
         }
