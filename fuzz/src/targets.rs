@@ -13,14 +13,13 @@ use store::{Graveyard, Rng, Store};
 use testkit::differential::Script;
 use wire::effect::{Effect, End, Expiry};
 use wire::frame::Frame;
-use wire::hyperloglog;
 use wire::intset::Intset;
 use wire::listpack::{Listpack, Needle};
 use wire::rdb::lzf;
-use wire::record;
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::{self, ResponseLimits};
 use wire::resp::scan::ReplyScanner;
+use wire::{hyperloglog, record};
 
 use super::rdb::{self, pack};
 use super::{aof, rig};

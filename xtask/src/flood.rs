@@ -10,13 +10,11 @@
 //! server much and them little, so they wait for the server and not for the strangers.
 
 use std::collections::VecDeque;
-use std::fs;
 use std::io::{self, ErrorKind, Read as _};
-use std::iter;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, iter, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::io::Errno;

@@ -11,11 +11,10 @@
 //! - What the authorities are is told by the config servers; a certificate is renewed when half of its life is over.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fs, io};
 
 use api::client::{Client, ClientError};
 use api::{CertificateRequest, NodeReport, ProcessState, ProxyReport, TrustOrder};

@@ -7,10 +7,9 @@
 //! A process that is to die is named, so that its successor is safe. The loss of a host is written down before it begins: an agent
 //! that is started in the middle of it stays silent for the rest, and nobody loses a host twice for one drill.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use api::{DrillOrder, ProcessId, Victim};
 use base::UnixMs;

@@ -11,12 +11,11 @@
 //!   config server can be reached. They can do no harm: a mastership in them is for one process.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use api::client::{Client, ClientError};
 use api::{
@@ -31,7 +30,6 @@ use tokio::time::{sleep, timeout};
 use trust::{IdentityError, Name};
 
 use crate::access::Rules;
-use crate::backup;
 use crate::certificates::{Certificates, Wishes};
 use crate::courier::Assignment;
 use crate::decide::Patience;
@@ -45,10 +43,10 @@ use crate::orders::{self, ORDERS_FILE};
 use crate::proxies::Proxies;
 use crate::questions::Questions;
 use crate::running::{Observers, Running};
-use crate::summons;
 use crate::task::{OwnTask, tell};
 use crate::transfers::Transfers;
 use crate::vip::{self, Addresses, Brief};
+use crate::{backup, summons};
 
 /// Least pause between two reports, so that a busy host does not flood the config server.
 const PACE: Duration = Duration::from_millis(10);

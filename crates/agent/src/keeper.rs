@@ -16,12 +16,11 @@
 //! - A node that had data is not started without it: that is reported, and the config server decides.
 //! - Damaged data is set aside, not removed, and only when the config server has decided that the node goes without it.
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use api::client::Client;
 use api::{

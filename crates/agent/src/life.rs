@@ -12,9 +12,8 @@
 //! - Nobody else starts or kills the process.
 //! - It counts as running until the kernel has said that it is gone.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use api::{LastExit, ProcessId, ProcessState};
 use base::Awake;

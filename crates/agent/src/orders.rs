@@ -1,9 +1,8 @@
 //! The orders that a host holds: their file, and what of older ones stays valid beside newer ones.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use api::{HostOrders, MoveOrder, MoveTask, NodeOrder, ProxyOrder, Role};
 use base::routes::Routes;

@@ -3,8 +3,7 @@
 use base::UnixMs;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use trust::Authority;
-use trust::CertificateStatus;
+use trust::{Authority, CertificateStatus};
 
 /// The certificates with their expiry times, and the progress of a rotation of the authority.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

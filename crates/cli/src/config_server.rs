@@ -5,11 +5,10 @@
 //!   <dir>/config/       Raft's log and state, and the authorities of the cluster
 //! ```
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
 use agent::directory::create_private;
 use anyhow::{Context as _, Result, bail};

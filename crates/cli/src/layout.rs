@@ -13,10 +13,9 @@
 //!   <dir>/log/, <dir>/run/ logs and process records of config servers and agent
 //! ```
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base::{ClusterId, LOST_AND_FOUND, random};
 use serde::{Deserialize, Serialize};

@@ -8,12 +8,10 @@
 //! The list of config servers in both is where the search begins. The agent is told of every change of it and keeps what it
 //! heard, so that a host finds its cluster again when none of the first servers is left.
 
-use std::env;
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
+use std::{env, fs, io};
 
 use anyhow::{Context as _, Result, bail};
 use api::client::{Client, ClientError};
@@ -24,10 +22,9 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use trust::Credentials;
 
-use crate::args;
-use crate::authority;
 use crate::layout::{self, Found, Layout};
 use crate::out::Trouble;
+use crate::{args, authority};
 
 const FILE: &str = "host.json";
 /// Of a config server that joined; it holds the same and more.

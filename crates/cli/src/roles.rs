@@ -10,14 +10,10 @@ use anyhow::{Context as _, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::args;
-use crate::authority;
-use crate::config_server;
 use crate::layout::{self, Found, Layout};
-use crate::membership;
 use crate::out::Trouble;
-use crate::own_log;
 use crate::server::on_signals;
+use crate::{args, authority, config_server, membership, own_log};
 
 /// Connections that a config server may have at all of its ports.
 const CONNECTIONS_COUNT_MAX: u32 = 4096;

@@ -11,9 +11,7 @@
 
 mod hidden;
 
-use std::env;
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
@@ -21,6 +19,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, OnceLock, PoisonError};
+use std::{env, fs};
 
 use base::text_file;
 use hidden::hidden;

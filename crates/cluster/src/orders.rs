@@ -5,12 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 
 use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder};
 
-use crate::backups;
 use crate::edition::model::Conversion;
 use crate::mastership::switchover::fence_timeout_ms;
 use crate::placement::model::Proxy;
-use crate::resharding;
 use crate::state::{Instance, Mastership, Node, Shard, State, SwitchoverPhase};
+use crate::{backups, resharding};
 
 /// The orders for all nodes of a host, by node.
 pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {

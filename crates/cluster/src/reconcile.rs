@@ -5,21 +5,17 @@
 
 use base::Tick;
 
-use crate::backups;
-use crate::capabilities;
 use crate::certificates::rotation;
 use crate::config_recovery::{recall, settle};
-use crate::drills;
-use crate::edition;
 use crate::import::cutover;
 use crate::mastership::plan::look_after;
 use crate::mastership::preference;
 use crate::observed::Observed;
 use crate::placement::facts::note_facts;
 use crate::placement::{proxies, refill, relocation};
-use crate::resharding;
 use crate::restore::{lost, recovery, recycle_bin};
 use crate::state::{Command, State};
+use crate::{backups, capabilities, drills, edition, resharding};
 
 /// The next commands, in order.
 pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {

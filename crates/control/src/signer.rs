@@ -9,12 +9,11 @@
 //! Every config server holds the keys, so that the loss of one costs nothing. The file beside Raft's database is what a start
 //! goes by: with certificates that ran out while everything was off, the servers could not speak with each other.
 
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use api::{Trust, TrustStage};
 use base::{UnixMs, clock};

@@ -25,11 +25,10 @@ mod past;
 mod seed;
 mod volatile;
 
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use base::{ClusterId, Epoch, Incarnation, NodeId, ShardId, UnixMs};
 use binlog::{Directory, OpenError, Owner};
@@ -44,8 +43,6 @@ use crate::clock::{self, monotonic_clock};
 use crate::command::table;
 use crate::config::Config;
 use crate::config::file::Directive;
-use crate::departure;
-use crate::journal;
 use crate::keyspace::Keyspace;
 use crate::listeners::Listeners;
 use crate::node::Node;
@@ -55,6 +52,7 @@ use crate::persist::{Restore, RestoreError, RestoreProgress};
 use crate::stopper::Stopper;
 use crate::turn::Executor;
 use crate::users::aclfile::{UsersError, load_at_start};
+use crate::{departure, journal};
 
 /// Where the log lies in the directory `dir`.
 const LOG_DIRECTORY: &str = "binlog";

@@ -23,14 +23,13 @@ use crate::eviction::Room;
 use crate::frontend::Request;
 use crate::input::Input;
 use crate::keyspace::Keyspace;
-use crate::latency;
 use crate::monitor::Shown;
 use crate::node::Node;
 use crate::queued::may_replicate;
-use crate::slowlog;
 use crate::stats::Ended;
 use crate::tracking::Current;
 use crate::unserved::Unserved;
+use crate::{latency, slowlog};
 
 /// What is queued is a request that goes on, and is bounded like one.
 pub(crate) const TRANSACTION_TOO_LARGE: ErrorReply =

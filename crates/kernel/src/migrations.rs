@@ -11,8 +11,7 @@
 //! - What has arrived is deleted even if the client is gone by then.
 //! - Nothing is deleted after a change of roles: the data may be another.
 
-use std::io;
-use std::thread;
+use std::{io, thread};
 
 use catalog::{Args, CommandSpec, Flag};
 use crossbeam_channel::{Receiver, TryRecvError, bounded};

@@ -19,7 +19,6 @@ use std::time::Duration;
 use base::Tick;
 use catalog::{COMMAND_COUNT, COMMANDS, CommandId, CommandSpec};
 use store::defrag::Tally;
-
 pub(crate) use waits::{ClientWait, Counts, Latencies, Waits};
 
 /// Error codes counted apart; further ones are summed up under [`ERROR_CODES_REST`].

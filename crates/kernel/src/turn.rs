@@ -25,12 +25,10 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::request::RequestLimits;
 
 use crate::batch::{Batch, Next};
-use crate::boot;
 use crate::client::Session;
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::command::table::Resolved;
 use crate::config::Config;
-use crate::eviction;
 use crate::execute::{After, ExecutionContext};
 use crate::expiry::ExpiryCycle;
 use crate::housekeep::Housekeeper;
@@ -38,9 +36,9 @@ use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
 use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
-use crate::scrub;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
+use crate::{boot, eviction, scrub};
 
 /// Wait for the log's writer when it has fallen behind: commands that may write are held, as they would only grow its queue.
 const LOG_PATIENCE: Duration = Duration::from_millis(2);

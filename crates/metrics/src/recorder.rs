@@ -12,10 +12,9 @@
 mod simulation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fs;
-use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use crate::UNKNOWN;
 use crate::block::{Block, Key, Packed, SUBJECT_LENGTH_MAX};

@@ -13,12 +13,10 @@
 //! - A link is made when there is something to say, and closed when there has been nothing for a while.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io;
-use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, mem, thread};
 
 use base::routes::{NodeRoute, Routes};
 use base::{Epoch, NodeId, ShardId};

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
-
 pub use wire::resp::response::Response;
 use wire::resp::response::{ResponseLimits, decode, encode_command};
 

@@ -17,11 +17,10 @@ use wire::effect::Effect;
 use crate::error::TransferError;
 use crate::listing::Listing;
 use crate::manifest::Manifest;
-use crate::memory;
 use crate::plan::slots_of_backup;
 use crate::progress::Progress;
-use crate::restore;
 use crate::store::Store;
+use crate::{memory, restore};
 
 /// Keys that are visited before the progress is told again.
 const KEYS_PER_STEP: usize = 4096;

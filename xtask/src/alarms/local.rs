@@ -1,11 +1,10 @@
 //! What breaks on one machine: processes, memory, clients, time, backups.
 
-use std::fs;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;

@@ -15,12 +15,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use hosts::Cluster;
+use local::Machine;
 use serde_json::Value;
 use testkit::wait::{try_within, within};
 
 use crate::servers::Binary;
-use hosts::Cluster;
-use local::Machine;
 
 /// An alarm comes within this.
 const LATEST: Duration = Duration::from_secs(10);

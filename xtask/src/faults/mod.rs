@@ -17,12 +17,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
+use figures::Figures;
+use kinds::{KINDS, Kind};
 use testkit::machines::Machines;
 use testkit::random::Random;
 
 use crate::servers::Binary;
-use figures::Figures;
-use kinds::{KINDS, Kind};
 
 /// After so many failed rounds there is enough to look at.
 const FAILURES_MAX: usize = 10;

@@ -19,7 +19,6 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-
 use table::{Check, MISTAKES, Mistake};
 
 /// What the copy has in addition, in the crate that all others use.

@@ -20,16 +20,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use testkit::cluster;
-use testkit::random::Random;
-use testkit::site::Site;
-
-use crate::servers::Binary;
 use archive::Archive;
 use changes::Change;
 use restores::{Outcome, Point, restore_all};
 use seconds::Second;
+use testkit::cluster;
+use testkit::random::Random;
+use testkit::site::Site;
 use writers::Gate;
+
+use crate::servers::Binary;
 
 /// Of so many seconds that are restored there is one moment amid the writes.
 const AMID_PART: usize = 4;

@@ -17,26 +17,25 @@ mod operator;
 mod values;
 mod writers;
 
-use std::fmt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use ledger::{Ledger, Time};
+use operations::{OPERATIONS, Operation};
+use operator::{Counts, Operator};
 use serde_json::Value;
 use testkit::cluster::list;
 use testkit::machines::{CLIENTS, Hardware, Machines, NAMES};
 use testkit::random::Random;
+use writers::{Route, Writer};
 
 use crate::faults::kinds::Kind;
 use crate::faults::round::keep_hosts;
 use crate::servers::Binary;
-use ledger::{Ledger, Time};
-use operations::{OPERATIONS, Operation};
-use operator::{Counts, Operator};
-use writers::{Route, Writer};
 
 const INSTANCE: &str = "storm";
 const PORT: u16 = 6400;

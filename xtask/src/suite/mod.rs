@@ -17,18 +17,17 @@ mod source;
 mod verdict;
 
 use std::collections::VecDeque;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Result, ensure};
-
-use crate::servers::{build, target};
 use run::{Runner, Tally};
 use source::Source;
 use verdict::{Expected, Misses};
+
+use crate::servers::{build, target};
 
 /// How the suite meets its server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]

@@ -11,10 +11,9 @@ mod keeper;
 mod protocol;
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::{fs, io};
 
 use api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
 use base::ProxyId;

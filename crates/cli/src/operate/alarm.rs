@@ -10,11 +10,10 @@ use base::text::lasted;
 use base::{UnixMs, clock};
 
 use super::connection::{connect, unreachable};
-use crate::args;
 use crate::args::alarm::{ContactKind, Mail, SetAlarm, SilenceAlarms};
 use crate::moment::Moment;
 use crate::out::{Trouble, or_dash, say, say_json, table, trimmed};
-use crate::secrets;
+use crate::{args, secrets};
 
 /// Alarms that are over and shown to a person.
 const OVER_COUNT: usize = 20;

@@ -1,8 +1,7 @@
 //! `pollux config list` and its relatives: the group of config servers.
 
 use anyhow::Result;
-use api::ClusterStatus;
-use api::majority;
+use api::{ClusterStatus, majority};
 
 use super::connection::{connect, unreachable};
 use super::restore;

@@ -11,8 +11,7 @@ use super::settings::warn_if_closed;
 use super::{import, recover, recycle_bin, scale, set, settings, top_keys, verify};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed};
-use crate::shape::Shape;
-use crate::shape::without_effect;
+use crate::shape::{Shape, without_effect};
 
 /// If a new instance has more nodes than this, only their number is printed.
 const NODES_NAMED_MAX: usize = 12;

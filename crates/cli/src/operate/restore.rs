@@ -12,13 +12,11 @@ use control::backup::Backup;
 use trust::{Credentials, Identity};
 
 use super::connection::{absolute, connect, unreachable};
-use crate::args;
 use crate::config_server::{self, ConfigServer};
 use crate::layout::{self, Found, Layout};
 use crate::membership::{self, CONFIG_PORT, Membership};
-use crate::named_file;
 use crate::out::{Trouble, say, utc};
-use crate::roles;
+use crate::{args, named_file, roles};
 
 /// A config server that lives answers within this.
 const LIFE_SIGN: Duration = Duration::from_secs(2);

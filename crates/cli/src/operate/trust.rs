@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use api::TrustStage;
 use api::client::Client;
-use api::{ErrorCode, TrustStatus};
+use api::{ErrorCode, TrustStage, TrustStatus};
 use base::{UnixMs, clock};
 use tokio::time::{Instant, sleep};
 

@@ -12,8 +12,7 @@ mod service;
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
-use std::process;
-use std::thread;
+use std::{process, thread};
 
 use anyhow::{Context as _, Result};
 use command_line::{CommandLine, Instead};

@@ -10,13 +10,12 @@ use anyhow::{Context as _, Result, bail};
 use api::Edition;
 
 use super::first;
-use crate::args;
-use crate::authority;
 use crate::layout::{self, ConfigPorts, Found, INSTANCE, Layout, LayoutError, UP_LOCK};
 use crate::membership::{CONFIG_PORT, host_name};
 use crate::out::Trouble;
 use crate::ports::{self, Holder, Port};
 use crate::shape::Shape;
+use crate::{args, authority};
 
 const PORT_DEFAULT: u16 = 6379;
 /// Config servers call each other every second, and every two seconds while a host does not answer.

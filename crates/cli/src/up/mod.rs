@@ -32,13 +32,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::args;
-use crate::authority;
 use crate::layout::{self, INSTANCE, Layout};
 use crate::membership::Membership;
-use crate::operate;
 use crate::out::{Trouble, say, time_of_day};
 use crate::shape::without_effect;
+use crate::{args, authority, operate};
 
 /// Stands for `--requirepass`.
 const PASSWORD_VARIABLE: &str = "POLLUX_REQUIREPASS";

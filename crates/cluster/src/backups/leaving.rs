@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::StoreName;
-use api::{ArchiveState, Backup, CheckOutcome, is_shared};
+use api::{ArchiveState, Backup, CheckOutcome, StoreName, is_shared};
 use base::ShardId;
 
 use crate::observed::Observed;

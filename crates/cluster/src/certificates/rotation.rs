@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use api::TrustStage;
-use api::{AuthorityStatus, TrustStatus};
+use api::{AuthorityStatus, TrustStage, TrustStatus};
 use base::{ShardId, Tick, UnixMs};
 use trust::{CertificateStatus, NAME_LIFE, Role};
 

@@ -8,8 +8,6 @@ use api::{
 };
 use base::{Durability, NodeId, ProxyId, Tick};
 
-use crate::backups;
-use crate::capabilities;
 use crate::config_recovery::{recall, unknown};
 use crate::hosts::clocks;
 use crate::hosts::model::Host;
@@ -18,10 +16,10 @@ use crate::import::cutover;
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
 use crate::placement::{ports, proxies, relocation};
-use crate::resharding;
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::status::{service, wording};
+use crate::{backups, capabilities, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = desired.instances.values();

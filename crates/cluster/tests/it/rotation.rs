@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::TrustStage;
-use api::{Agent, HostReport, Place};
+use api::{Agent, HostReport, Place, TrustStage};
 use base::{ClusterId, Tick, UnixMs};
 use cluster::certificates::rotation::{advance, waits_for, warnings};
 use cluster::observed::Observed;

@@ -13,8 +13,7 @@ use cluster::resharding::model::SlotChange;
 use cluster::restore::lost;
 use cluster::restore::model::{SeededShard, ShardChange};
 use cluster::state::{Command, State};
-use cluster::status::health;
-use cluster::status::status;
+use cluster::status::{health, status};
 use serde_json::{Value, json};
 
 use crate::sharded::{order, promote, world};

@@ -1,7 +1,6 @@
-use std::fs;
 use std::os::unix::fs::FileExt as _;
-use std::panic;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, panic};
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};

@@ -19,8 +19,7 @@ use store::StringRef;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
-use super::bounds;
-use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, bounds};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[

@@ -5,8 +5,7 @@ use catalog::{
 };
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::table;
-use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop, table};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("command", Handler::Data(command)),

@@ -8,8 +8,7 @@ use hash::{Cell, Point, STEPS};
 use store::Zset;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::zset;
-use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop, zset};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("geoadd", Handler::Data(geoadd)),

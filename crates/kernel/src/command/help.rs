@@ -2,8 +2,7 @@
 
 use catalog::{CommandSpec, Syntax};
 
-use super::table;
-use super::{Args, Binding, CmdResult, CommandContext, Handler};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, table};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("acl|help", Handler::Data(help)),

@@ -7,11 +7,10 @@ use super::{
 };
 use crate::clock::wall_clock_micros;
 use crate::config::ShutdownWords;
-use crate::info;
 use crate::node::Node;
 use crate::persist::checkpoint::{CANCELLED, SaveKind, Saving};
 use crate::persist::requests::Settled;
-use crate::script;
+use crate::{info, script};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("bgrewriteaof", Handler::Node(bgrewriteaof)),

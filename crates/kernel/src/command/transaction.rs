@@ -7,18 +7,16 @@ use acl::Denial;
 use catalog::Flag;
 use wire::resp::reply::ErrorReply;
 
-use super::table;
 use super::{
     Args, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop,
-    TimeoutReply,
+    TimeoutReply, table,
 };
 use crate::client::{Transaction, Watched};
 use crate::clock::wall_clock_micros;
-use crate::execute;
-use crate::instance;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
 use crate::unserved::Unserved;
+use crate::{execute, instance};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("multi", Handler::Data(multi)),

@@ -10,10 +10,9 @@
 //! A file may be saved in any encoding and with any line ends. What it says must be UTF-8 then, or UTF-16 as a whole.
 
 use std::fmt::{self, Write as _};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use base::glob;
 use base::text_file::{self, EncodingError, decode, lines};

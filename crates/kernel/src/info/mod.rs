@@ -22,10 +22,8 @@ use store::libraries::Libraries;
 use store::memory::Usage;
 
 use crate::client::Session;
-use crate::client_list;
 use crate::clock::awake_clock;
 use crate::disk::room_name;
-use crate::eviction;
 use crate::facts::ReplicaFacts;
 use crate::handler::NodeContext;
 use crate::interop::failover::Failover;
@@ -34,6 +32,7 @@ use crate::persist::checkpoint::{SaveKind, Saving};
 use crate::script::Scripts;
 use crate::stats::{CommandStats, Stats};
 use crate::stop::Awaited;
+use crate::{client_list, eviction};
 
 /// The sections in the order in which they are shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

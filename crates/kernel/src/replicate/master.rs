@@ -17,12 +17,11 @@ use wire::resp::reply::ErrorReply;
 
 use super::throttle::{Business, limits};
 use super::{CLOCKS, Data, NO_REPLICAS, Replication, Role};
-use crate::boot;
 use crate::clock::awake_clock;
 use crate::config::Settings;
-use crate::listeners;
 use crate::persist::requests::CheckpointRequests;
 use crate::surroundings::Surroundings;
+use crate::{boot, listeners};
 
 /// Pause between attempts to bind an endpoint that somebody else holds, ms: the master before may be about to hand it
 /// over.

@@ -14,6 +14,10 @@ use base::UnixMs;
 use catalog::CommandSpec;
 use catalog::tracking::{Mode, Tracked};
 use net::{Address, Token};
+use replies::Replies;
+use subscriptions::Subscriptions;
+use tracking::Tracking;
+use transaction::{Transaction, Watch};
 use wire::resp::reply::Protocol;
 use wire::resp::request::RequestParser;
 
@@ -24,10 +28,6 @@ use crate::link::queue::Recipient;
 use crate::metrics::Begun;
 use crate::routing::Reach;
 use crate::settings::{OutputLimit, Settings};
-use replies::Replies;
-use subscriptions::Subscriptions;
-use tracking::Tracking;
-use transaction::{Transaction, Watch};
 
 /// CLIENT LIST reports up to this many bytes of output as `obl`, and the rest as `omem`. Monitoring tools watch `omem`.
 pub(crate) const FIRST_BYTES: usize = 16 << 10;

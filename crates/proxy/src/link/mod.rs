@@ -19,16 +19,16 @@ use std::{io, mem};
 use base::routes::NodeRoute;
 use base::{ClusterId, NodeId, Position, ProxyId, ShardId};
 use net::{Driver, TcpOptions, TlsConnector, Token};
+use positions::LinkPosition;
+use profile::{Key, ProfileId};
 use protocol::Verb;
 use protocol::handshake::{Hello, Peer};
+use queue::{Due, Queue};
 use wire::resp::response::encode_command;
 use wire::resp::scan::ReplyScanner;
 
 use crate::conf::Conf;
 use crate::scripts::Sha;
-use positions::LinkPosition;
-use profile::{Key, ProfileId};
-use queue::{Due, Queue};
 
 /// How long requests wait for a shard that has no master, ms.
 pub(crate) const PATIENCE_MS: u64 = 10_000;

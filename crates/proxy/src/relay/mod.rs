@@ -25,6 +25,7 @@ pub(crate) mod send;
 use std::mem;
 
 use net::{Driver, Token};
+use replicas::Replicas;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::client::table::Clients;
@@ -37,7 +38,6 @@ use crate::pending::gathers::Gathers;
 use crate::pending::lookups::Lookups;
 use crate::pending::retries::Retries;
 use crate::routing::Router;
-use replicas::Replicas;
 
 #[derive(Debug)]
 pub(crate) struct Relay {

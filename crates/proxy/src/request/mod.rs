@@ -6,12 +6,12 @@ pub(crate) mod client_filter;
 pub(crate) mod refusal;
 
 use catalog::{Args, Category, CommandSpec, block_at};
+use refusal::{Refusal, refusal};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::scan::ReplyScanner;
 
 use crate::split::reads_streams;
-use refusal::{Refusal, refusal};
 
 pub(crate) const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");

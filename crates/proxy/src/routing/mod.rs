@@ -22,10 +22,10 @@ use base::routes::Routes;
 use base::{ShardId, Slot};
 use catalog::routing::slot_of_scan;
 use catalog::{Args, CommandSpec, Flag};
+use dispatch::{Dispatch, DispatchTable, Keys};
 
 use crate::map::Map;
 use crate::request::{Command, parse_commands};
-use dispatch::{Dispatch, DispatchTable, Keys};
 
 /// Which slots a request may touch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

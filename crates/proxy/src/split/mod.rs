@@ -33,9 +33,6 @@ mod tests;
 use base::Slot;
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec};
-use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
-use wire::resp::response::encode_command;
-
 use merge::Merge;
 use reports::Report;
 use scan::RandomKey;
@@ -43,6 +40,8 @@ use scored::Scored;
 use sets::Sets;
 use sketches::Sketches;
 use streams::Streams;
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::response::encode_command;
 
 /// No shard has a slot that is needed. While slots move that lasts for a moment, and the command can begin again.
 pub(crate) const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot not served");

@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, mem};
 
+use endpoint::Endpoint;
 use net::{CloseReason, Driver, Event, Token};
 use tracing::warn;
 
@@ -34,7 +35,6 @@ use crate::conf::Conf;
 use crate::env::Env;
 use crate::hub::{Hub, Message, Phase};
 use crate::relay::Relay;
-use endpoint::Endpoint;
 
 /// The time between two rounds of periodic work, ms.
 const BEAT_MS: u64 = 100;

@@ -1,7 +1,6 @@
 //! Asks the masters of other shards whether they serve slots. A shard deletes its copy of slots only after they have said so.
 
-use std::io;
-use std::thread;
+use std::{io, thread};
 
 use base::SlotSet;
 use crossbeam_channel::{Receiver, bounded};

@@ -8,10 +8,9 @@ use base::{ShardId, UnixMs};
 
 use super::{Archiver, BACKUPS_TOLD, is_due};
 use crate::error::TransferError;
-use crate::instances;
 use crate::listing::Listing;
 use crate::names::{InstanceFolder, ShardFolder};
-use crate::settings;
+use crate::{instances, settings};
 
 /// Records of settings stay this much longer than the recovery window, ms.
 const SPARE_MS: u64 = 24 * 3_600_000;

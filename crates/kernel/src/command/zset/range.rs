@@ -8,9 +8,8 @@ use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::interval::Interval;
-use crate::command::bounds;
 use crate::command::element::{element, pair, pairs, score};
-use crate::command::{Args, CmdResult, CommandContext, Stop};
+use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
 use crate::keyspace::{Class, Stored, in_parts};
 
 /// What the edges of a range are.

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use base::calendar::DateTime;
 use base::clock;
+use s3::S3;
 use serde_json::Value;
 use testkit::client::{Client, Response};
 use testkit::ports::free_address;
@@ -26,7 +27,6 @@ use testkit::site::Site;
 use testkit::wait::{DEADLINE, eventually, within};
 
 use super::POLLUX;
-use s3::S3;
 
 type Check = fn(&Site);
 

@@ -1,8 +1,7 @@
 //! Who may connect, by the command line, with clients from several addresses of this machine.
 
-use std::fs;
-use std::io;
 use std::net::Ipv4Addr;
+use std::{fs, io};
 
 use serde_json::Value;
 use testkit::client::{Client, Response};
