@@ -64,7 +64,7 @@ async fn watch(controller: &Controller, metrics: &Metrics) {
     }
 }
 
-/// The change since the last evaluation; an error if this server does not lead.
+/// The alarms that were raised or ended since the last evaluation. Fails if this server does not lead.
 fn look(
     controller: &Controller,
     metrics: &Metrics,

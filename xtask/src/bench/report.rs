@@ -7,7 +7,7 @@ use super::load::Generator;
 use super::{BUSY_MIN, chart};
 use crate::bounds::{Bounds, median};
 
-/// By pipeline, the share of the CPU time of redis-server that a GET or SET may take.
+/// For each pipeline depth, the share of redis-server's CPU time that a GET or SET may take.
 const CPU_SHARES_MAX: [(usize, f64); 3] = [(1, 0.90), (16, 0.55), (64, 0.45)];
 
 /// What a ratio takes of a sample.

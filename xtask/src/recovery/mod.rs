@@ -56,7 +56,7 @@ pub(crate) struct Options {
     /// Number of seconds to restore
     #[arg(long, default_value_t = 200)]
     points: usize,
-    /// Seed of the data and the seconds [default: from the clock]
+    /// Seed for the data and for the times to restore [default: from the clock]
     #[arg(long, default_value_t = base::clock::unix_ms().0 / 1000, hide_default_value = true)]
     seed: u64,
     /// Use an instance of 3 shards, which gets a fourth meanwhile

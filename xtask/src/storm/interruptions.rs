@@ -36,7 +36,10 @@ pub(super) fn run(
         while id.is_none() && !command.is_finished() {
             thread::sleep(LOOK_EVERY);
             let running = operator.json("operation list --running").unwrap_or_default();
-            id = list(&running).iter().find(|it| it["is_durable"] == true).and_then(|operation| operation["id"].as_u64());
+            id = list(&running)
+                .iter()
+                .find(|it| it["is_durable"] == true)
+                .and_then(|operation| operation["id"].as_u64());
         }
         if let Some(id) = id {
             thread::sleep(Duration::from_millis(operator.random.between(0, DELAY_MS_MAX) as u64));

@@ -22,13 +22,12 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use base::clock;
 use cluster::state::State;
-use tokio::time::{sleep, timeout};
+use tokio::time::{timeout, timeout_at};
 
 use super::app::App;
 
 /// How long a leader is looked for: an election takes about a second.
 const LOOK: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// How long a leader may be without an answer from most of the others until it refuses what needs rights.
 const CONFIRM: Duration = Duration::from_secs(2);
 /// Longest wait for an answer. Some changes are answered when they are done.
@@ -73,7 +72,7 @@ pub(super) async fn check_leads(app: &App) -> Result<(), ApiError> {
                 "ask another config server; this one still shows states, figures and events",
             ));
         }
-        sleep(LOOK_EVERY).await;
+        _ = timeout_at(deadline.into(), app.controller.changed()).await;
     }
 }
 
@@ -118,7 +117,7 @@ pub(super) async fn to_leader(
             let text = "the config servers have no leader at present, or it does not answer";
             return Err(ApiError::new(ErrorCode::NoLeader, text).hint("ask again in a moment"));
         }
-        sleep(LOOK_EVERY).await;
+        _ = timeout_at(deadline.into(), app.controller.changed()).await;
     }
 }
 

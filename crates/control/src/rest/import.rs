@@ -62,8 +62,11 @@ pub(super) async fn cutover(
     let id = runner::begin(&app.controller, operation).await?;
     // The error "another server leads" would wrongly imply that nothing was done.
     let outcome = runner::outcome(&app.controller, id).await.map_err(|_| {
-        ApiError::new(ErrorCode::Timeout, "the change is ordered, but the leading config server has changed since")
-            .hint(format!("`pollux operation wait {id}` tells what comes of it"))
+        ApiError::new(
+            ErrorCode::Timeout,
+            "the change is ordered, but the leading config server has changed since",
+        )
+        .hint(format!("`pollux operation wait {id}` tells what comes of it"))
     })?;
     match outcome {
         Outcome::Done(result) => Ok(Json(result)),
