@@ -60,7 +60,7 @@ pub(crate) async fn begin(
     by: &str,
 ) -> Result<Option<u64>, ApiError> {
     let state = controller.consensus.state();
-    let wanted = ScaleRequest { force: false, ..request.clone() };
+    let wanted = ScaleRequest { force: false, ..*request };
     let same = state.operations.running().find(|other| {
         other.instance.as_deref() == Some(name)
             && other.cancelled_by.is_none()

@@ -84,8 +84,7 @@ impl Upstream {
 impl Replication {
     /// One look at the node at `now`; the nonce names this instant.
     pub(crate) fn state(&mut self, node: &Node, keys: &Keyspace, now: Tick) -> NodeState {
-        let owner = self.identity.owner;
-        let position = self.position(keys);
+        let (owner, position) = (self.identity.owner, self.position(keys));
         let (written, durable) = match keys.log() {
             Some(log) => (log.written(), log.durable()),
             None => (position.opid, position.opid),
