@@ -16,7 +16,12 @@ use crate::changes::free;
 use crate::operations::runner;
 
 /// Begins the change of edition, if the request asks for a change.
-pub(super) async fn start(app: &App, name: &str, request: &ChangeInstance) -> Result<(), ApiError> {
+pub(super) async fn start(
+    app: &App,
+    name: &str,
+    request: &ChangeInstance,
+    who: &str,
+) -> Result<(), ApiError> {
     if let Some(command) = plan(app, name, request).await? {
         let state = app.controller.consensus.state();
         let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
@@ -24,8 +29,7 @@ pub(super) async fn start(app: &App, name: &str, request: &ChangeInstance) -> Re
         let wanted = request.edition.unwrap_or(before);
         let text = format!("change {name} to the {wanted} edition");
         let phase = Phase::ChangeEdition { wanted, before, proxies };
-        let operation =
-            Operation::new(OperationKind::Edition, Some(name), text, &request.by, phase);
+        let operation = Operation::new(OperationKind::Edition, Some(name), text, who, phase);
         let begun = runner::begin_with(&app.controller, operation, vec![command]).await;
         begun.map_err(|error| not_proposed(&app.controller, error))?;
         app.controller.step().await;

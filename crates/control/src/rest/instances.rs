@@ -154,7 +154,7 @@ pub(super) async fn change(
     let mut request: ChangeInstance = parse(&body)?;
     // The command line says who uses it. People and programs that sign in are known.
     if !actor.has_secret {
-        request.by = actor.who;
+        request.by.clone_from(&actor.who);
     }
     let before = find(&app, &name)?;
     let endpoint = new_endpoint(&app, &name, &request)?;
@@ -191,8 +191,8 @@ pub(super) async fn change(
     for command in commands {
         commit(&app.controller, command).await?;
     }
-    specs::assign(&app, &name, &request).await?;
-    conversion::start(&app, &name, &request).await?;
+    specs::assign(&app, &name, &request, &actor.who).await?;
+    conversion::start(&app, &name, &request, &actor.who).await?;
     Ok(Json(InstanceStatus { effects, ..find(&app, &name).map_err(after_commit)? }))
 }
 

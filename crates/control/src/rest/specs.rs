@@ -151,13 +151,14 @@ pub(super) async fn assign(
     app: &App,
     name: &str,
     request: &ChangeInstance,
+    who: &str,
 ) -> Result<(), ApiError> {
     let spec = match plan(app, name, request)? {
         Wanted::Nothing => return Ok(()),
         Wanted::NoLimits => None,
         Wanted::Limits(spec, _, plan) if plan.commands.is_empty() && !request.force => Some(spec),
         Wanted::Limits(spec, size, plan) => {
-            scale::begin(&app.controller, name, (&size, plan), &request.by).await?;
+            scale::begin(&app.controller, name, (&size, plan), who).await?;
             Some(spec)
         }
     };

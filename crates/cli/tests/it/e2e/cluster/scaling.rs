@@ -33,6 +33,9 @@ fn scaling_and_another_edition_lose_and_double_nothing() {
     let editions = ["standard", "cluster"];
     let editions = editions.map(|edition| format!("instance set default --edition {edition}"));
     let converted = under_load(&site, "converted", &editions.each_ref().map(String::as_str));
+    let listed = site.pollux(&["operation", "list", "--json"]).stdout;
+    let listed: serde_json::Value = serde_json::from_slice(&listed).expect("JSON");
+    assert!(listed[0]["kind"] == "edition" && listed[0]["by"] != "", "{listed}");
 
     let held = look(&mut site.client(), dataset, &[scaled, converted]);
     assert!(held.is_clean(), "{held:?}\n{}", site.everything_printed());
