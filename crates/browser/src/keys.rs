@@ -111,7 +111,7 @@ impl<'a> Walk<'a> {
         cursor.map(|cursor| cursor.to_string()).unwrap_or_default()
     }
 
-    /// Whether the walk has reached `slot`. `None` stands for the end of the walk.
+    /// Whether the scan has reached `slot`. With `None`: whether the scan has ended.
     pub(crate) fn has_passed(&self, slot: Option<Slot>) -> bool {
         match self.cursor.and_then(Slot::of_cursor) {
             None => true,

@@ -80,7 +80,7 @@ pub(crate) enum Request {
     Give(Token, Box<SlotsRequest>),
 }
 
-/// A replica's `POLLUX SYNC`, carried out when the command has ended.
+/// A replica's request `POLLUX SYNC`. The executor carries it out after the command's handler has returned.
 #[derive(Debug)]
 pub(crate) struct Ask {
     pub(crate) node: NodeId,

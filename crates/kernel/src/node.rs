@@ -2,13 +2,14 @@
 //!
 //! ```text
 //!   Node         joins the parts, and answers questions that need several of them
-//!    |- Moves, Follower      slots between shards; the link to a master of Redis     -. act on
-//!    |- Replication          role, lease, replicas                                   -' Surroundings
-//!    |- Checkpointer         checkpoints                                             -.
-//!    |- Frontend, Sharding   sockets and clients; which slots this node serves        | the Surroundings,
-//!    `- Environment          settings, time, holds, counters                         -' with the Keyspace
+//!    |- Moves, Follower      slots between shards; the link to a master of Redis
+//!    |- Replication          role, lease, replicas
+//!    |- Checkpointer         checkpoints
+//!    |- Frontend, Sharding   sockets and clients; which slots this node serves
+//!    `- Environment          settings, time, holds, counters
 //! ```
 //!
+//! `Moves`, `Follower` and `Replication` borrow the lower parts and the keyspace together, as `Surroundings`.
 //! Each of these parts owns its state, and knows only the parts below itself.
 
 mod cuts;

@@ -20,7 +20,7 @@ const CONNECTIONS: usize = 50;
 pub(super) const VALUE_BYTES: usize = 64;
 const PIPELINES: [usize; 3] = [1, 16, 64];
 
-/// Numbers of connections in the other rows of GET and SET.
+/// GET and SET are also measured with these numbers of connections.
 const MANY_CONNECTIONS: [usize; 3] = [1, 500, 5000];
 
 /// Requests that prepare a measurement, or clean up after it.

@@ -13,8 +13,8 @@ pub fn find<'a>(
 ) -> Result<&'a Operation, ApiError> {
     committed.get(id).or_else(|| leader.operations.get(id)).ok_or_else(|| {
         ApiError::new(ErrorCode::NotFound, format!("operation {id} is not known")).hint(
-            "it ended long ago, or with the config server that led then. `pollux operation list` shows the others, \
-             and `pollux status` the instances",
+            "the ID is wrong, the result is too old, or the operation was lost with its leader. `pollux operation list` \
+             shows the known operations",
         )
     })
 }

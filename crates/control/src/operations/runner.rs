@@ -227,7 +227,7 @@ impl Runner {
         if !self.is_resumed || clock::unix_ms() < self.operation.begun.plus_ms(RESUME_MS_MAX) {
             return Ok(());
         }
-        let text = "another config server leads now, and the request is too old to go on unasked";
+        let text = "the leading config server has changed, and the request is over 5 minutes old";
         Err(conflict(text.to_owned()).hint(format!("{left}; ask again if you still want it")))
     }
 

@@ -81,7 +81,9 @@ pub(super) async fn edition(
             return Ok(with_text(Progress::Done(format!("{name} is of the {edition} edition"))));
         }
         if state.becomes(instance).is_none() {
-            return Ok(replaced(format!("a later change has kept {name} of the {before} edition")));
+            return Ok(replaced(format!(
+                "a later request has put {name} back to the {before} edition"
+            )));
         }
         let proxies = instance_status(state, observed, instance, now).proxies;
         let trouble = proxies.into_iter().find_map(|proxy| proxy.error);

@@ -67,12 +67,12 @@ pub(crate) async fn ask<T: DeserializeOwned>(
         }
         if silent_ms >= SILENT_MS {
             let seconds = silent_ms / 1000;
-            let text = format!("host {host}, which was at it, has been silent for {seconds} s");
+            let text = format!("host {host} had the task, and has been silent for {seconds} s");
             return Err(ApiError::new(ErrorCode::Timeout, text)
-                .hint("ask again: another host does it, if one can"));
+                .hint("ask again: another host takes the task if it can reach the store"));
         }
         if !is_begun && begun.elapsed() >= BEGIN {
-            let text = format!("host {host} does not begin with it");
+            let text = format!("host {host} has not started the task");
             return Err(ApiError::new(ErrorCode::Timeout, text).hint(
                 "its agent may be of an older version, or says in its log why the worker (`pollux transfer`) does not run",
             ));

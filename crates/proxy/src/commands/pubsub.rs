@@ -92,7 +92,7 @@ pub(super) fn unsubscribe(
     change_subscriptions(relay, token, false, &[(scope, gone)], text);
 }
 
-/// Ends all subscriptions of a client without confirmations. `request` is deferred until the shards have ended them.
+/// Unsubscribes a client from everything, and sends the client no confirmation. `request` runs once the shards have confirmed.
 pub(super) fn unsubscribe_before(relay: &mut Relay, token: Token, request: &Request<'_>) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let Some(subscriptions) = client.subscriptions.as_mut() else { return };
