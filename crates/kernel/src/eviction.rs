@@ -71,9 +71,18 @@ impl Eviction {
 /// Evicting a key that a snapshot has not reached copies the key. If that copy counted, it would cause the next eviction.
 /// Redis also excludes these buffers (`freeMemoryGetNotCountedMemory` in evict.c), and the pages copied for its child process.
 pub(crate) fn not_counted(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
-    let log = keys.log().map_or(0, |log| log.log().tail_bytes());
+    log_tail_bytes(keys) + not_counted_without_log(env, front, keys)
+}
+
+/// The log's threads free the tail at any moment, so a report must read this size only once.
+pub(crate) fn log_tail_bytes(keys: &Keyspace) -> u64 {
+    keys.log().map_or(0, |log| log.log().tail_bytes() as u64)
+}
+
+/// [`not_counted`] less [`log_tail_bytes`].
+pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let snapshot = keys.store().bytes_kept_for_snapshot();
-    let waiting = front.replica_buffers() + log + keys.open_bytes() + snapshot;
+    let waiting = front.replica_buffers() + keys.open_bytes() + snapshot;
     waiting as u64 + backlog_beyond_bound(env, keys)
 }
 

@@ -289,8 +289,7 @@ impl MemoryReport {
         let outputs = cx.sessions().filter(|session| session.is_replica()).map(bytes).sum::<u64>();
         let backlog = eviction::backlog_beyond_bound(&cx.node.env, cx.command.keys);
         let replicas = if outputs > 0 { outputs + backlog } else { 0 };
-        let log = cx.command.keys.log();
-        let log_tail = log.map_or(0, |log| log.log().tail_bytes() as u64);
+        let log_tail = eviction::log_tail_bytes(cx.command.keys);
         let tables: u64 = (0..store.databases()).map(|db| store.db(db).table_bytes() as u64).sum();
         MemoryReport {
             used,
@@ -300,7 +299,8 @@ impl MemoryReport {
             startup: cx.node.env.facts.startup_bytes.min(used),
             clients,
             replicas,
-            not_counted: eviction::not_counted(&cx.node.env, &cx.node.front, cx.command.keys),
+            not_counted: log_tail
+                + eviction::not_counted_without_log(&cx.node.env, &cx.node.front, cx.command.keys),
             log_tail,
             overhead: cx.node.env.facts.startup_bytes.min(used)
                 + clients
