@@ -44,6 +44,8 @@ const REPLACED: ErrorReply =
 #[derive(Debug)]
 pub(super) struct Farewell {
     until: Tick,
+    /// The time counts from the next turn: the turn of the order waits for the disk, and answers no held command.
+    begins_next_turn: bool,
     /// Still open, as the successor is on another host.
     endpoint: Option<Bound>,
 }
@@ -78,7 +80,8 @@ impl Replication {
         let keeps = |address| self.keeps(address);
         let stays = matches!(&self.role, Role::Master(it) if it.served_at().is_some_and(keeps));
         let Role::Master(mastership) = &mut self.role else { return };
-        let ms = if mastership.goes_with_address() { FAREWELL_VIP_MS } else { FAREWELL_MS };
+        let is_vip = mastership.goes_with_address();
+        let until = now.plus_ms(if is_vip { FAREWELL_VIP_MS } else { FAREWELL_MS });
         let mut endpoint = mastership.release_endpoint();
         if is_here
             && !stays
@@ -86,13 +89,18 @@ impl Replication {
         {
             bound.hand_over(&mut around.front.net, SUCCESSOR_PATIENCE);
         }
-        self.farewell = Some(Farewell { until: now.plus_ms(ms), endpoint });
+        self.farewell = Some(Farewell { until, begins_next_turn: !is_vip, endpoint });
         // Commands that were held are looked at in the next turn.
         self.has_more = true;
     }
 
     /// Closes the clients of the former master when they had their time, or at once.
     pub(super) fn end_farewell(&mut self, front: &mut Frontend, now: Option<Tick>) {
+        if let (Some(farewell), Some(now)) = (&mut self.farewell, now)
+            && std::mem::take(&mut farewell.begins_next_turn)
+        {
+            farewell.until = now.plus_ms(FAREWELL_MS);
+        }
         let is_over = |farewell: &mut Farewell| now.is_none_or(|now| now >= farewell.until);
         let Some(farewell) = self.farewell.take_if(is_over) else { return };
         if let Some(bound) = farewell.endpoint {
