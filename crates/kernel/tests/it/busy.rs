@@ -146,6 +146,7 @@ fn who_wants_no_replies_hears_nothing_of_a_busy_node() {
         hear(client, "CONFIG SET busy-reply-threshold 10");
         let mut quiet = Client::connect(address).unwrap();
         quiet.send(b"CLIENT REPLY OFF\r\n").unwrap();
+        until("its replies are off", || hear(client, "CLIENT LIST").contains("cmd=client|reply"));
         let mut caller = Client::connect(address).unwrap();
         caller.send_command(&[b"EVAL", b"while true do end", b"0"]).unwrap();
         until("the script is slow", || hear(client, "GET k").starts_with("-BUSY"));

@@ -133,6 +133,8 @@ mod scripts {
     fn a_are_bounded_in_memory() {
         let server = Server::start_with(&[("lua-memory-limit", "32mb")]);
         let mut client = server.connect();
+        // Each of these scripts takes many seconds in a debug build.
+        client.set_deadline(testkit::wait::DEADLINE * 2).unwrap();
         let greedy = "local t = {} for i = 1, 1e9 do t[i] = ('x'):rep(1000) .. i end";
         assert!(eval(&mut client, greedy).contains("not enough memory"));
         assert_eq!(eval(&mut client, "return #('x'):rep(2^20)"), ":1048576\r\n");

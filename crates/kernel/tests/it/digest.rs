@@ -143,6 +143,8 @@ fn of_a_real_server_that_follows_pollux_under_load() {
     let mut replica = connect(&redis.address());
     let dir = tempfile::tempdir().unwrap();
     with_node(dir.path(), |address, master| {
+        // What is written until the replica is back must still be there.
+        ask(master, "CONFIG SET repl-backlog-size 256mb");
         under_load(address, 100, || synchronise(master, &mut replica, address));
         come_to_rest(master, &mut replica);
         assert_digests_equal(master, &mut replica);

@@ -173,6 +173,8 @@ pub(crate) fn compressed(length: usize) -> Vec<u8> {
 fn what_unpacks_to_more_than_the_log_takes_is_refused() {
     let server = Server::start();
     let mut client = server.connect();
+    // Unpacking takes many seconds in a debug build.
+    client.set_deadline(testkit::wait::DEADLINE * 2).unwrap();
     let mut restore = |length: usize| client.call(&[b"RESTORE", b"k", b"0", &compressed(length)]);
     let Ok(Response::Error(text)) = restore(800 << 20) else { panic!("it is refused") };
     assert!(text.contains("more than 768 MiB"), "{text}");

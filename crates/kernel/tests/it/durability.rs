@@ -3,15 +3,15 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use api::NodeState;
+use api::{NodePhase, NodeState};
 use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::Response;
 
 use crate::shard::{Agent, Node, call, free_endpoint, text};
 
-/// A lease that is not renewed, ms.
-const LEASE_MS: u64 = 2_000;
+/// A lease that is not renewed, ms. The first promise must be asked for, stored and heard in its last fifth.
+const LEASE_MS: u64 = 4_000;
 
 /// Makes `node` the master of epoch 1 with this in-sync set.
 fn lead(agent: &mut Agent, endpoint: std::net::SocketAddr, set: &str) -> Client {
@@ -116,10 +116,8 @@ fn silent(set: &str, dir: &std::path::Path) -> (Node, Agent, Client, Option<(Nod
     let mut master = node.agent();
     let endpoint = free_endpoint();
     master.order(&format!("ROLE MASTER 1 {endpoint} {set}"));
-    let nonce = master.state().nonce;
-    master.order(&format!("LEASE {nonce} 1 {LEASE_MS}"));
-    master.until(|state| state.endpoint_bound);
-    let client = Client::connect(&endpoint.to_string()).unwrap();
+    // The lease comes last, so that starting and loading take none of its time.
+    master.until(|state| state.phase == NodePhase::Ready);
     let replica = set.contains("node-2").then(|| {
         let second = Node::start(dir, 2);
         let mut replica = second.agent();
@@ -127,6 +125,10 @@ fn silent(set: &str, dir: &std::path::Path) -> (Node, Agent, Client, Option<(Nod
         replica.until_at(0);
         (second, replica)
     });
+    let nonce = master.state().nonce;
+    master.order(&format!("LEASE {nonce} 1 {LEASE_MS}"));
+    master.until(|state| state.endpoint_bound);
+    let client = Client::connect(&endpoint.to_string()).unwrap();
     (node, master, client, replica)
 }
 

@@ -99,8 +99,9 @@ fn noise_stops_nobody() {
             // Something that begins as a request does.
             bytes.splice(0..0, *b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$9\r\n");
         }
+        // The server may have reset the connection already.
         let _ = socket.write_all(&bytes);
-        socket.shutdown(Shutdown::Write).unwrap();
+        let _ = socket.shutdown(Shutdown::Write);
         until_closed(&mut socket);
     }
     assert_serves(&server);

@@ -122,9 +122,11 @@ fn a_replica_is_listed_by_its_announced_name_and_lives_by_empty_lines() {
         let listed = field(master, "replication", "slave0");
         assert!(listed.starts_with("ip=replica-1.example.org,port=7000,"), "{listed}");
         assert!(ask(master, "ROLE").contains("replica-1.example.org"));
-        until("it was silent", || field(master, "replication", "slave0").contains("lag=1"));
-        replica.write_all(b"\n").unwrap();
-        until("it lives", || field(master, "replication", "slave0").contains("lag=0"));
+        until("it was silent", || !field(master, "replication", "slave0").contains("lag=0"));
+        until("it lives", || {
+            replica.write_all(b"\n").unwrap();
+            field(master, "replication", "slave0").contains("lag=0")
+        });
     });
 }
 
@@ -196,15 +198,14 @@ fn a_replica_tells_of_what_it_applies() {
         ask(replica, "CONFIG SET notify-keyspace-events EA");
         let mut listener = connect(address);
         ask(&mut listener, "PSUBSCRIBE __keyevent@0__:*");
-        for words in [
+        // All at once, so that the key does not expire between two of them.
+        master.ask_all(&[
             "SET k v PX 50",
             "RPUSH l a b",
             "LPOP l 2",
             "SPOP none",
             "EVAL return{redis.call('incr','n')} 0",
-        ] {
-            ask(&mut master, words);
-        }
+        ]);
         let mut heard = Vec::new();
         // The master's word ends the key: here nothing expires by itself.
         while heard.last().is_none_or(|event| event != "del k") {
@@ -378,19 +379,19 @@ fn keys_migrate_to_a_real_server_and_back() {
         ask(client, "SET text hello PX 100000");
         ask(client, "ZADD scores 1.5 m");
         assert_eq!(ask(client, &format!("{there} none 0 1000")), "+NOKEY\r\n");
-        assert_eq!(ask(client, &format!("{there} list 3 1000 COPY")), "+OK\r\n");
+        assert_eq!(ask(client, &format!("{there} list 3 20000 COPY")), "+OK\r\n");
         assert_eq!(ask(client, "EXISTS list"), ":1\r\n");
         let busy =
             "-ERR Target instance replied with error: BUSYKEY Target key name already exists.\r\n";
-        assert_eq!(ask(client, &format!("{there} list 3 1000")), busy);
-        assert_eq!(ask(client, &format!("{there} list 3 1000 REPLACE")), "+OK\r\n");
+        assert_eq!(ask(client, &format!("{there} list 3 20000")), busy);
+        assert_eq!(ask(client, &format!("{there} list 3 20000 REPLACE")), "+OK\r\n");
         assert_eq!(ask(client, "EXISTS list"), ":0\r\n");
-        let several: Vec<&[u8]> = vec![b"", b"0", b"1000", b"KEYS", b"text", b"gone", b"scores"];
+        let several: Vec<&[u8]> = vec![b"", b"0", b"20000", b"KEYS", b"text", b"gone", b"scores"];
         let words: Vec<&[u8]> = there.split(' ').map(str::as_bytes).chain(several).collect();
         assert_eq!(client.call_raw(&words).unwrap().1, b"+OK\r\n");
         assert_eq!(ask(client, "DBSIZE"), ":0\r\n");
         assert!(ask(&mut other, "PTTL text").len() > 7, "the expiry came along");
-        let here = format!("MIGRATE 127.0.0.1 {} scores 0 1000", port(address));
+        let here = format!("MIGRATE 127.0.0.1 {} scores 0 20000", port(address));
         assert_eq!(ask(&mut other, &here), "+OK\r\n");
         assert_eq!(ask(client, "ZSCORE scores m"), "$3\r\n1.5\r\n");
         let nobody = "MIGRATE 127.0.0.1 1 scores 0 1000";

@@ -10,6 +10,7 @@ use base::{Epoch, NodeId};
 use protocol::handshake::{Hello, Peer};
 use testkit::client::Client;
 use testkit::strait::{Fate, Strait};
+use testkit::wait::eventually;
 use trust::Name;
 use wire::frame::{Ack, Frame};
 use wire::record::Record;
@@ -127,8 +128,10 @@ fn a_replica_that_does_not_read_costs_its_master_no_memory() {
     let before = store::memory::used_bytes();
     write(400);
     agent.until(|state| state.written == state.opid);
-    let grown = store::memory::used_bytes().saturating_sub(before);
-    assert!(grown < 8 << 20, "100 MiB behind the replica took {grown} bytes");
+    // Batches are freed a moment after they were written.
+    eventually("less than 8 MiB for the 100 MiB that the replica lacks", || {
+        (store::memory::used_bytes() < before + (8 << 20)).then_some(())
+    });
     let state = agent.state();
     assert_eq!((state.replicas.len(), state.opid), (1, 560));
     laggard.read_until(560);
@@ -139,7 +142,7 @@ fn a_replica_that_does_not_read_costs_its_master_no_memory() {
 #[test]
 fn a_replica_that_does_not_read_its_snapshot_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
-    let parameters = [("full-sync-stall-seconds", "1"), ("full-sync-streams-max", "1")];
+    let parameters = [("full-sync-stall-seconds", "3"), ("full-sync-streams-max", "1")];
     let (node, mut agent, mut client) = master(dir.path(), &parameters);
     // More than the system takes of a link that nobody reads.
     let mut value: Vec<u8> = Vec::new();
@@ -202,8 +205,9 @@ fn replicas_that_return_together_are_served_from_the_log() {
         assert_eq!(state.discarded_ops, 0);
     }
     // Of what each of them keeps of the log in memory, 16 MiB, and the frames on their way.
-    let grown = store::memory::used_bytes().saturating_sub(before);
-    assert!(grown < 8 * (24 << 20), "{grown} bytes");
+    eventually("less than 24 MiB for each replica", || {
+        (store::memory::used_bytes() < before + 8 * (24 << 20)).then_some(())
+    });
     assert!(first.state().full_syncs.is_empty());
     assert!(text(&call(&mut client, "INFO stats")).contains("sync_full:0\r\n"));
 }

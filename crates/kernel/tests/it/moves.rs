@@ -187,6 +187,7 @@ fn slots_move_while_clients_write() {
     ] {
         assert_eq!(shards.say(1, line), expect, "{line}");
     }
+    until("the writer has made its keys", || shards.say(0, "EXISTS {bar}pushed") == "Integer(1)");
     let before = shards.say(0, "DBSIZE");
     shards.hand_over();
     assert_eq!(shards.say(0, "GET foo"), "stays", "other slots go on");

@@ -300,7 +300,7 @@ fn a_master_without_a_lease_serves_nobody() {
     first.order(&format!("ROLE MASTER 1 {endpoint}"));
     let state = first.until(|state| state.phase == NodePhase::Ready);
     assert!(!state.endpoint_bound && state.lease_ms_left.is_none());
-    first.order(&format!("LEASE {} 1 300", state.nonce));
+    first.order(&format!("LEASE {} 1 3000", state.nonce));
     first.until(|state| state.endpoint_bound);
     let mut client = Client::connect(&endpoint.to_string()).unwrap();
     call(&mut client, "SET k 1");

@@ -307,7 +307,7 @@ impl Pair {
         let mut master = first.make_master(1, at[0], LONG_MS);
         second.make_replica(1, &one);
         check(&mut master, &[("SET bar 1", "OK")]);
-        second.until_at(1);
+        second.until_at(first.state().opid);
         second.until(|state| state.readable == Some(at[1].to_string()));
         Pair { one, two, first, second, at, master }
     }

@@ -130,8 +130,9 @@ fn a_full_sync_that_is_cut_anywhere_goes_on() {
     let mut pair = Pair::start(&[]);
     let before = pair.strait.passed();
     pair.resync();
+    // The relay counts bytes after it has passed them on.
+    until("the whole image", || pair.strait.passed() - before > (KEYS * VALUE_BYTES) as u64);
     let bytes = pair.strait.passed() - before;
-    assert!(bytes > (KEYS * VALUE_BYTES) as u64);
     let mut settled = None;
     for round in 0..50 {
         let met = pair.strait.met();
