@@ -1,7 +1,6 @@
 //! `pollux config` as processes: killed, stopped, all at once, and refused where they do not belong.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
@@ -9,6 +8,7 @@ use api::client::Client;
 use api::{Agent, HostReport};
 use base::ClusterId;
 use rustix::process::{Pid, Signal, kill_process};
+use testkit::ports::free_address;
 use testkit::wait::eventually;
 use tokio::runtime::Runtime;
 
@@ -30,13 +30,8 @@ struct Servers {
 impl Servers {
     fn start(count: usize) -> Servers {
         let dir = tempfile::tempdir().expect("a directory");
-        let held: Vec<TcpListener> =
-            (0..=count).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        let address = |socket: &TcpListener| socket.local_addr().expect("bound").to_string();
-        let mut addresses: Vec<String> = held.iter().map(address).collect();
-        let endpoint = addresses.pop().expect("one more");
-        let port: u16 = endpoint.rsplit(':').next().expect("port").parse().expect("port");
-        drop(held);
+        let addresses: Vec<String> = (0..count).map(|_| free_address().to_string()).collect();
+        let port = free_address().port();
         let layout = serde_json::json!({
             "format": 1, "cluster": CLUSTER, "secret": SECRET, "host": "h",
             "config_servers": addresses, "bind": "127.0.0.1", "port": port,

@@ -47,6 +47,8 @@ fn check(site: &Site) {
 fn a_damaged_replica_fetches_everything_by_itself() {
     let site = Site::running(POLLUX, &[]);
     let before = site.wait_ready();
+    // `up` prints only the events that follow its summary.
+    eventually("the summary of up", || site.printed().contains("Ctrl-C").then_some(()));
     let damaged = replica(&before).clone();
     let mut client = site.client();
     for key in ["one", "two", "three"] {

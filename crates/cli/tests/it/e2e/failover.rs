@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use testkit::client::Client;
 use testkit::oracle::{Account, Oracle, judge};
-use testkit::site::{Site, discarded_ops, master, node_of, pid, replica, signal};
+use testkit::site::{Site, discarded_ops, is_stopped, master, node_of, pid, replica, signal};
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
@@ -174,10 +174,11 @@ fn a_master_that_wakes_after_its_lease_acknowledges_nothing() {
     let mut client = site.client();
     assert_eq!(client.call(&[b"SET", b"k", b"1"]).unwrap(), Response::Simple("OK".into()));
     let others = [site.pid_of("agent").unwrap(), site.pid_of("config").unwrap(), replica];
-    for pid in others {
+    for pid in others.into_iter().chain([master]) {
         signal(pid, Signal::STOP);
     }
-    signal(master, Signal::STOP);
+    // The threads of a process run on until one of them has taken the signal.
+    eventually("the master to stand still", || is_stopped(master).then_some(()));
     client.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n2\r\n").unwrap();
     let lease = std::time::Duration::from_millis(3_000);
     let asleep = std::time::Instant::now();
@@ -192,5 +193,10 @@ fn a_master_that_wakes_after_its_lease_acknowledges_nothing() {
         signal(pid, Signal::CONT);
     }
     site.wait_ready();
-    assert_eq!(site.client().call(&[b"GET", b"k"]).unwrap(), Response::Bulk(b"1".to_vec()));
+    // The status may still be that from before the stop.
+    let held = eventually("a master with a lease", || {
+        let reply = site.client().call(&[b"GET", b"k"]).ok();
+        reply.filter(|reply| !matches!(reply, Response::Error(_)))
+    });
+    assert_eq!(held, Response::Bulk(b"1".to_vec()));
 }

@@ -82,6 +82,8 @@ fn strangers_are_turned_away_and_told_why() {
     let answer = say(rest, "GET /v1/status HTTP/1.1\r\nhost: x\r\n\r\n");
     assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("https://"), "{answer}");
 
+    // Before its summary, `up` removes the key of the first authority.
+    eventually("the summary of up", || site.printed().contains("Ctrl-C").then_some(()));
     let keys = keys_in(&site.data());
     assert!(keys.len() >= 4, "{keys:?}");
     for file in keys {

@@ -52,7 +52,9 @@ fn a_flipped_bit_in_a_replicas_memory_is_found() {
     }
     eventually("equal OpIDs", || {
         let shard = shard(&site, "spoiled")?;
-        (master(&shard)["opid"] == replica(&shard)["opid"]).then_some(())
+        // A status from before the writes has equal OpIDs too.
+        let opid = &master(&shard)["opid"];
+        (opid.as_u64() >= Some(1_000) && *opid == replica(&shard)["opid"]).then_some(())
     });
     let flip: [&[u8]; 4] = [b"POLLUX", b"FLIP", b"0", b"key:77"];
     let flipped = link(&site, &before, replica(&before)).call(&flip).unwrap();

@@ -36,6 +36,9 @@ pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
     let id = backup["id"].as_str().unwrap();
     // An archive that goes on would write what is missing again.
     site.run(&["backup", "policy", "ledger", "--recovery-window", "off"]);
+    // The worker tests each new backup by itself. A late result would replace those below.
+    let outcome = || told(site, &["backup", "show", id])["check"]["outcome"].clone();
+    wait("the first test of the backup", || outcome().is_string().then_some(()));
     let files = files_of(site, id);
     assert!(files.len() >= 2, "{files:?}");
 
@@ -56,7 +59,7 @@ pub(super) fn what_is_damaged_is_named_and_not_restored(site: &Site) {
     }
     let sound = site.run(&["backup", "verify", id]);
     assert!(sound.contains("has the data of its moment"), "{sound}");
-    assert_ne!(told(site, &["backup", "show", id])["check"]["outcome"], "damaged");
+    wait("the end of the damage in the list", || (outcome() != "damaged").then_some(()));
     assert_eq!(client.say("SET later 2"), ok());
     let then = ["restore", "ledger", "--backup", id, "--as", "ledger-then"];
     assert_eq!(contents(&mut new_instance(site, &then)).unwrap(), before);

@@ -7,7 +7,7 @@ use testkit::dataset::Dataset;
 use testkit::site::{Site, files_in};
 use testkit::wait::eventually;
 
-use super::{Own, ok, told};
+use super::{Own, ok, told, wait};
 
 const KILLS: usize = 2;
 
@@ -19,10 +19,11 @@ pub(super) fn a_backup_is_made_although_the_worker_dies(site: &Site) {
     assert_eq!(client.say("SAVE"), ok());
     let store = site.data().join("backups");
     let create = site.begin(&["backup", "create", "vault", "--json"]);
+    let mut worker = 0;
     for _ in 0..KILLS {
         let before = files_in(&store);
         eventually("a new file in the store", || (files_in(&store) != before).then_some(()));
-        let worker = eventually("a worker", || site.pid_of("transfer"));
+        worker = eventually("a worker", || site.pid_of("transfer"));
         site.signal(worker, Signal::KILL);
         all_are_whole(&told(site, &["backup", "list", "vault"]));
         // There is something to archive at any time.
@@ -33,8 +34,13 @@ pub(super) fn a_backup_is_made_although_the_worker_dies(site: &Site) {
     assert!(made.status.success(), "{errors}\n{}", site.everything_printed());
 
     let made: Value = serde_json::from_slice(&made.stdout).unwrap();
-    let all = told(site, &["backup", "list", "vault"]);
-    assert!(list(&all).iter().any(|backup| backup["id"] == made["id"]), "{all}");
+    // The last kill may have come after the backup. Without a worker no backup is listed or verified.
+    wait("the next worker", || site.pid_of("transfer").filter(|pid| *pid != worker));
+    let all = wait("the backup in the list", || {
+        let all = told(site, &["backup", "list", "vault"]);
+        let is_listed = list(&all).iter().any(|backup| backup["id"] == made["id"]);
+        is_listed.then_some(all)
+    });
     all_are_whole(&all);
     for backup in list(&all) {
         let sound = site.run(&["backup", "verify", backup["id"].as_str().unwrap()]);

@@ -1,6 +1,8 @@
 //! Masters, proxies, and then everything are stopped under load. Each shard has its own writers: they show which clients
 //! notice.
 
+use std::path::Path;
+
 use rustix::process::Signal;
 use serde_json::Value;
 use testkit::client::Client;
@@ -116,9 +118,9 @@ fn a_killed_proxy_costs_one_reconnect(instance: &Instance<'_>) -> Vec<Account> {
     let writers = Writers::start(instance, "proxy");
     instance.site.signal(proxies[0], Signal::KILL);
     eventually("the end of the connection", || cut.call(&[b"PING"]).err());
-    eventually("the end of the process", || {
-        (!instance.site.pids().contains(&proxies[0])).then_some(())
-    });
+    // A dying process loses its command line first. Its listener may take connections after that.
+    let process = format!("/proc/{}", proxies[0]);
+    eventually("the end of the process", || (!Path::new(&process).exists()).then_some(()));
     let mut again = Client::connect(&instance.endpoint).expect("the other proxy");
     expect(&mut again, &key, &[("GET @", text("x"))]);
     expect(&mut other, &key, &[("GET @", text("x"))]);

@@ -96,7 +96,8 @@ fn proxies_and_replicas_come_and_go(shop: &Instance<'_>) {
     shop.wait_ready();
     shop.site.run_line("instance scale shop --proxies 1");
     wait_proxies(1);
-    let mut client = shop.client();
+    // The removed proxies may still listen.
+    let mut client = shop.client_at(shop.proxies()[0]);
     let dialogue = [("AUTH sesame", ok()), ("GET @", text("kept"))];
     expect(&mut client, &shop.key(1, "kept"), &dialogue);
 }

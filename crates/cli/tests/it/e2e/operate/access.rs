@@ -37,7 +37,8 @@ fn connect(source: [u8; 4], address: &str) -> Client {
 }
 
 fn is_served(source: [u8; 4], address: &str) -> bool {
-    connect(source, address).say("PING") == Response::Simple("PONG".to_owned())
+    let reply = connect(source, address).call(&[b"PING"]);
+    reply.is_ok_and(|reply| reply == Response::Simple("PONG".to_owned()))
 }
 
 /// What somebody who may not connect hears at once.
@@ -138,12 +139,14 @@ fn long_files_of_every_editor_are_imported() {
     lines.extend((1..100_000).map(line));
     fs::write(&file, lines).unwrap();
     assert_eq!(say(&site, &import), "default: 100000 networks may connect\n");
+    // The command waits 2 s at most, and a slow node needs longer for a list of this size.
+    eventually("the long list at the node", || (!is_served(OTHER, &site.endpoint())).then_some(()));
     assert!(is_served(OWN, &site.endpoint()));
     assert_eq!(greeting(OTHER, &site.endpoint()).unwrap(), REFUSED);
 
     fs::write(&file, "127.0.0.0/8").unwrap();
     say(&site, &["import", "default", path, "--replace"]);
-    assert!(is_served(OTHER, &site.endpoint()));
+    eventually("the short list at the node", || is_served(OTHER, &site.endpoint()).then_some(()));
     assert!(say(&site, &["list", "default"]).ends_with("\n  127.0.0.0/8\n"));
 }
 

@@ -10,10 +10,13 @@ use crate::POLLUX;
 fn figures_show_who_is_busy() {
     let site = Site::running(POLLUX, &[]);
     let mut client = site.client();
-    let top = eventually("a busy master", || {
+    let mut write = || {
         for _ in 0..100 {
             client.call(&[b"SET", b"k", b"v"]).unwrap();
         }
+    };
+    let top = eventually("a busy master", || {
+        write();
         let output = site.pollux(&["top", "--json"]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let top: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -31,7 +34,10 @@ fn figures_show_who_is_busy() {
     let text = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(!unknown.status.success() && text.contains("there is no instance nothing"), "{text}");
     let chart = "/v1/metrics?subjects=instance/default&names=commands_write&points=2000";
-    let answer = site.get(chart).expect("a chart");
-    let values = answer["series"][0]["values"].as_array().unwrap();
-    assert!(values.iter().any(|value| value.as_f64() > Some(10.0)), "{answer}");
+    eventually("the writes in a chart", || {
+        write();
+        let answer = site.get(chart)?;
+        let values = answer["series"][0]["values"].as_array()?;
+        values.iter().any(|value| value.as_f64() > Some(10.0)).then_some(())
+    });
 }
