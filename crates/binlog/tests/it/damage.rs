@@ -26,11 +26,12 @@ fn a_copy_of_a_running_log_recovers() {
     for _ in 0..200 {
         group(&mut appender, 3, 30);
     }
-    let durable = appender.durable();
+    // Files are copied one by one: during a rotation, the copy would be of no instant.
+    until("the write", || appender.written() >= 600);
     copy(live.path(), dead.path());
     let directory = open(dead.path());
     let end = directory.position().opid;
-    assert!(durable <= end && end.is_multiple_of(3), "{durable} {end}");
+    assert_eq!(end, 600);
     assert_eq!(check_directory(&directory, 1), end);
     // It goes on from there, in a new epoch.
     drop(directory);

@@ -139,12 +139,15 @@ fn the_reserve_pays_for_what_must_be_written_on_a_full_disk() {
     group(&mut appender, 1, 100);
     assert!(log.wait_durable(1));
     while woken.try_recv().is_ok() {}
+    // The thread that watches the disk must not restore the reserve before the test has looked.
+    log.set_margin(Margin { reserve_bytes: u64::MAX / 4, ..margin });
     // One write finds no space. What it needs is there when the reserve is gone.
     disk.fall_ill_for(Illness::Quota, 1);
     group(&mut appender, 1, 100);
     assert!(log.wait_durable(2));
     assert_eq!((log.room(), log.is_sound()), (Room::Scarce, true));
     // The reserve stands again when there is room for it, and that is told.
+    log.set_margin(margin);
     while log.room() != Room::Ample {
         woken.recv_timeout(PATIENCE).unwrap();
     }
