@@ -28,7 +28,8 @@ impl Three {
         let client = client(&ports);
         let mut three = Three { dir, ports, servers: Vec::new(), client, host: Host::new("h") };
         three.start_servers().await;
-        three.host.exchange(&three.client).await.expect("join");
+        let (host, client) = (&mut three.host, &three.client);
+        eventually("a host that joins", async || host.exchange(client).await.ok()).await;
         three.client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
         let is_whole = |shard: &api::ShardStatus| shard.nodes.iter().all(|node| node.in_sync);
         three.host.until(&three.client, "both are in sync", is_whole).await;
@@ -130,18 +131,19 @@ async fn another_server_leads_on_with_the_same_state() {
     let all = client(&ports);
     leader(&all).await;
     let mut host = Host::new("h");
-    host.exchange(&all).await.expect("join");
+    eventually("a host that joins", async || host.exchange(&all).await.ok()).await;
     all.create_instance(&instance("cache", 1, 7000)).await.expect("create");
     let before = host.until(&all, "a master", |shard| shard.master.is_some()).await;
-    let led = led(&all, &ports).await;
-    // A server that does not lead says who does.
-    let follower = (led + 1) % 3;
     let http = crate::world::http(Name::agent(CLUSTER, "h"));
-    let url = format!("https://127.0.0.1:{}/v1/status", ports[follower]);
-    let response = http.get(url).send().await.expect("answer");
-    assert_eq!(response.status().as_u16(), 421);
-    let hint = response.headers()["x-pollux-leader"].to_str().expect("text").to_owned();
-    assert_eq!(hint, format!("127.0.0.1:{}", ports[led]));
+    let led = eventually("a follower that names the leader", async || {
+        let leader = led(&all, &ports).await;
+        let url = format!("https://127.0.0.1:{}/v1/status", ports[(leader + 1) % 3]);
+        let response = http.get(url).send().await.expect("answer");
+        let hint = response.headers().get("x-pollux-leader")?.to_str().expect("text").to_owned();
+        assert_eq!(response.status().as_u16(), 421);
+        (hint == format!("127.0.0.1:{}", ports[leader])).then_some(leader)
+    })
+    .await;
 
     servers.remove(led).stop().await;
     let after = host.until(&all, "the shard is known", |shard| shard.master.is_some()).await;

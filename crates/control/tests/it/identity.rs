@@ -114,7 +114,8 @@ async fn a_machine_does_not_speak_for_the_next_one_of_its_name() {
         host.exchange(&old).await.expect("it is the first");
     }
     world.client.remove_host("h", false).await.expect("it has no nodes");
-    let token = world.client.invite(&CreateInvite::default()).await.expect("invite").token;
+    let invite = async || world.client.invite(&CreateInvite::default()).await.ok();
+    let token = eventually("the authority that a token names", invite).await.token;
     let servers = vec![format!("127.0.0.1:{}", world.ports[0])];
     let stranger = Client::stranger(servers, token.authority.as_deref()).of_machine("new".into());
     let joining = JoiningHost { name: "h".into(), place: Place::default() };

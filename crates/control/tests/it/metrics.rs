@@ -64,6 +64,8 @@ async fn figures_of_agents_come_to_people() {
     host.until(&world.client, "a master", |shard| shard.master.is_some()).await;
     let http = http(Name::agent(CLUSTER, "h"));
     let caller = Caller { world: &world, http };
+    // A TLS handshake would delay the first report, which looks like a clock that is behind.
+    caller.latest().await;
     let begun = now();
     let latest = eventually("figures of the instance", async || {
         assert_eq!(caller.tell(&report(now(), begun)).await, 200);

@@ -40,7 +40,8 @@ impl Site {
         let rest = client(ports);
         leader(&rest).await;
         let mut host = Host::new("h");
-        host.exchange(&rest).await.expect("join");
+        let join = async || host.exchange(&rest).await.ok();
+        crate::world::eventually("a host that joins", join).await;
         rest.create_instance(&instance("cache", 1, 7000)).await.expect("create");
         let mut site = Site { _dir: dir, sentinels, servers, rest, host };
         site.settle().await;
@@ -194,18 +195,19 @@ const OF_ONE_FORM: [&str; 9] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replies_are_those_of_redis_sentinel() {
-    let site = Site::start(1, None).await;
     let master = RedisServer::start().expect("redis-server");
     let upstream = ["--replicaof".to_owned(), master.address().replace(':', " ")];
     let replica = RedisServer::start_with(&upstream).expect("redis-server");
     let theirs = RedisServer::start_sentinel("cache", &master.address()).expect("a Sentinel");
     let mut theirs =
         Client::connect(&theirs.address()).map(|client| (client, theirs)).expect("it listens");
-    let mut ours = connect(&site.sentinels[0]).expect("it listens");
     eventually("the Sentinel to find the replica", || {
         let state = ask(&mut theirs.0, "SENTINEL MASTER cache");
         (field(&state, "num-slaves") == "1").then_some(())
     });
+    // Redis may need 10 s for that. The host of the site would count as silent by then.
+    let site = Site::start(1, None).await;
+    let mut ours = connect(&site.sentinels[0]).expect("it listens");
     for line in OF_ONE_FORM {
         let (theirs, ours) = (ask(&mut theirs.0, line), ask(&mut ours, line));
         assert_eq!(form(&ours), form(&theirs), "{line}\n{ours:?}\n{theirs:?}");

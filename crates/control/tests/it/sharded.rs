@@ -109,6 +109,7 @@ async fn proxies_and_replicas_come_and_go() {
         client.status().await.expect("status").instances.is_empty().then_some(())
     })
     .await;
+    host.exchange(client).await.expect("orders");
     assert!(host.orders.proxies.is_empty() && host.orders.routes.is_empty());
     world.server.stop().await;
 }

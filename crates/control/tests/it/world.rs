@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use api::client::{Client, ClientError};
+use api::client::{Client, ClientError, LEADER_WAIT};
 use api::{
     Agent, ChangeInstance, CreateInstance, Edition, HostOrders, HostReport, InstanceStatus,
     LeaseGrant, LinkState, MoveOrder, MoveState, MoveTask, NodePhase, NodeReport, NodeRole,
@@ -81,7 +81,9 @@ pub(crate) fn credentials(authority: &Authority, name: Option<Name>) -> Arc<Cred
 
 /// As the agent of host `h` calls, which may do what a person may.
 pub(crate) fn client(ports: &[u16]) -> Client {
-    client_with(ports, &credentials(authority(), Some(Name::agent(CLUSTER, "h"))))
+    let client = client_with(ports, &credentials(authority(), Some(Name::agent(CLUSTER, "h"))));
+    // In a group, a stall of the machine may cause an election at any time.
+    if ports.len() > 1 { client.patient(LEADER_WAIT) } else { client }
 }
 
 pub(crate) fn client_with(ports: &[u16], credentials: &Arc<Credentials>) -> Client {
