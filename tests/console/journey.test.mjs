@@ -122,13 +122,13 @@ test("the first person signs in with the printed link, and chooses a password", 
   await page.getByRole("alert").waitFor();
   await until("another attempt", async () => {
     await fill(form, { Name: "admin", Password: PASSWORD });
+    const answered = page.waitForResponse((it) => it.url().endsWith("/v1/session") && it.request().method() === "POST");
     await page.getByRole("button", { name: "Sign in", exact: true }).click();
-    const heading = page.getByRole("heading", { name: "Instances", exact: true });
-    return heading.waitFor({ timeout: 2000 }).then(
-      () => true,
-      () => false,
-    );
+    const isSignedIn = (await answered).ok();
+    if (!isSignedIn) await page.getByRole("alert").waitFor();
+    return isSignedIn;
   });
+  await page.getByRole("heading", { name: "Instances", exact: true }).waitFor();
 });
 
 test("an instance is created, and serves", async () => {

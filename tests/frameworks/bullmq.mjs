@@ -61,8 +61,10 @@ const tree = await flow.add({
 });
 assert.equal(await tree.job.waitUntilFinished(parentEvents, 60_000), 200 ** 2 + 201 ** 2 + 202 ** 2);
 
+let scheduled = 0;
+worker.on('completed', (job) => (scheduled += Number(job.name === 'scheduled')));
 await queue.upsertJobScheduler('every', { every: 200, limit: 3 }, { name: 'scheduled', data: { number: 300 } });
-while ((runs.get(300) ?? 0) < 3) await new Promise((resolve) => worker.once('completed', resolve));
+while (scheduled < 3) await new Promise((resolve) => worker.once('completed', resolve));
 
 const counts = await queue.getJobCounts('completed', 'failed', 'active', 'waiting', 'delayed');
 assert.equal(counts.failed, 0);
