@@ -1,6 +1,9 @@
 //! Ports for servers that are started a moment later.
 
 use std::net::{SocketAddr, TcpListener};
+use std::os::fd::IntoRawFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self as unix, UnixListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Below those that the system gives to whoever wants any, and so is what lies 20,000 above: the usual place of a Sentinel port.
@@ -18,6 +21,14 @@ pub fn free_address() -> SocketAddr {
         let port = FIRST + start.wrapping_add(CHOSEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
         u16::try_from(port).expect("it is below 12,700")
     };
-    let bound = (0..COUNT).find_map(|_| TcpListener::bind(("127.0.0.1", next())).ok());
-    bound.and_then(|listener| listener.local_addr().ok()).expect("a free port")
+    (0..COUNT).find_map(|_| reserve(next())).expect("a free port")
+}
+
+/// Keeps other test processes off `port` until this process ends, by an abstract socket that is named after the port.
+fn reserve(port: u16) -> Option<SocketAddr> {
+    let name = unix::SocketAddr::from_abstract_name(format!("pollux-test-port-{port}")).ok()?;
+    let reservation = UnixListener::bind_addr(&name).ok()?;
+    let address = TcpListener::bind(("127.0.0.1", port)).ok()?.local_addr().ok()?;
+    let _open_until_exit = reservation.into_raw_fd();
+    Some(address)
 }

@@ -323,11 +323,19 @@ pub fn freeze_in(dir: &Path) {
 /// Kills all processes that work in `dir`, and returns when they are gone.
 pub fn kill_in(dir: &Path) {
     // A process that was just being started shows itself only after its parent is gone.
+    let mut killed = Vec::new();
     eventually("the end of all processes", || {
         let pids = pids_in(dir);
         pids.iter().for_each(|pid| signal(*pid, Signal::KILL));
-        pids.is_empty().then_some(())
+        killed.extend(&pids);
+        (pids.is_empty() && killed.iter().all(|pid| has_ended(*pid))).then_some(())
     });
+}
+
+/// A killed process loses its command line first. Its ports and locks stay until its last thread has ended.
+fn has_ended(pid: u32) -> bool {
+    let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else { return true };
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
 }
 
 /// Whether a shard has nodes, and all of them hold what they should.
