@@ -219,11 +219,12 @@ mod payloads {
             ("a ziplist that is none", blob(13, b"\x0b\0\0\0\x0a\0\0\0\x01\0\xfe\xff\xff\xff\xff")),
             ("a zipmap that is none", blob(9, b"\x01\xfd\xff\xff\xff\x7f\xff")),
         ];
-        let server = Server::start();
+        let server = Server::start_with(&[("enable-debug-command", "local")]);
         let mut client = server.connect();
         hear(&mut client, "SET other value");
         hear(&mut client, "RPUSH k old");
         let digest = hear(&mut client, "DEBUG DIGEST");
+        assert!(digest.starts_with('+'), "{digest}");
         for (what, value) in refused {
             for words in [&[&b"RESTORE"[..], b"k", b"0"][..], &[b"RESTORE", b"fresh", b"0"]] {
                 let payload = sealed(&value);

@@ -98,7 +98,7 @@ fn seal(payload: &mut [u8]) {
 
 #[test]
 fn what_is_dumped_is_restored() {
-    let server = Server::start();
+    let server = Server::start_with(&[("enable-debug-command", "local")]);
     let mut client = server.connect();
     for value in values() {
         call(&mut client, &[b"FLUSHALL"]);
@@ -107,6 +107,7 @@ fn what_is_dumped_is_restored() {
         let digest = |client: &mut Client| call(client, &[b"DEBUG", b"DIGEST-VALUE", b"k"]);
         let encoding = |client: &mut Client| call(client, &[b"OBJECT", b"ENCODING", b"k"]);
         let before = (digest(&mut client), encoding(&mut client));
+        assert!(matches!(before.0, Response::Array(_)), "{before:?}");
         call(&mut client, &[b"DEL", b"k"]);
         let restored = call(&mut client, &[b"RESTORE", b"k", b"0", &payload]);
         assert_eq!(restored, Response::Simple("OK".into()), "{:?}", value[0]);

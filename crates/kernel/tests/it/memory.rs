@@ -57,10 +57,9 @@ fn due_keys_go_though_nobody_asks() {
 
 #[test]
 fn active_expiry_can_be_switched_off() {
-    let server = Server::start();
+    let server = Server::start_with(&[("enable-debug-command", "local"), ("hz", "500")]);
     let mut client = server.connect();
-    text(&mut client, &["CONFIG", "SET", "hz", "500"]);
-    text(&mut client, &["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    assert_eq!(text(&mut client, &["DEBUG", "SET-ACTIVE-EXPIRE", "0"]), "+OK\r\n");
     text(&mut client, &["SET", "a", "1", "PX", "1"]);
     let began = Instant::now();
     until("a while passes", || began.elapsed() > Duration::from_millis(30));

@@ -53,6 +53,10 @@ impl Copying {
     pub(super) fn start(file: File, path: &Path) -> io::Result<(Tee, Copying)> {
         let mut options = OpenOptions::new();
         let to = options.write(true).create(true).truncate(true).mode(FILE_MODE).open(path)?;
+        Copying::between(file, to)
+    }
+
+    fn between(file: File, to: File) -> io::Result<(Tee, Copying)> {
         let (copy, buffers) = bounded(BUFFERS_MAX);
         let (report, outcome) = bounded(1);
         thread::Builder::new().name("import-copy".to_owned()).spawn(move || {
@@ -116,14 +120,11 @@ mod tests {
 
     #[test]
     fn a_disk_that_refuses_is_told_and_does_not_stop_the_reader() {
-        let full = Path::new("/dev/full");
-        if testkit::needs::needs("/dev/full", full.metadata()).is_none() {
-            return;
-        }
         let directory = tempfile::tempdir().unwrap();
         let from = directory.path().join("from");
         fs::write(&from, vec![b'x'; 100_000]).unwrap();
-        let (mut tee, copying) = Copying::start(File::open(&from).unwrap(), full).unwrap();
+        let read_only = || File::open(&from).unwrap();
+        let (mut tee, copying) = Copying::between(read_only(), read_only()).unwrap();
         let mut sip = [0; 100];
         for _ in 0..1000 {
             assert_eq!(tee.read(&mut sip).unwrap(), 100);
@@ -131,6 +132,6 @@ mod tests {
         drop(tee);
         let outcome = std::iter::repeat_with(|| copying.outcome(Duration::from_secs(1)));
         let error = outcome.flatten().next().unwrap().unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+        assert_eq!(error.raw_os_error(), Some(9), "EBADF: {error}");
     }
 }
