@@ -190,7 +190,7 @@ fn copy_tree(root: &Path, tree: &Path) -> Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
     let is_about_members = |line: &&str| !line.starts_with("default-members");
     let manifest: Vec<&str> = manifest.lines().filter(is_about_members).collect();
-    let manifest = manifest.join("\n").replace(r#", "xtask"]"#, "]");
+    let manifest = manifest.join("\n").replace(r#", "xtask", "fuzz"]"#, "]");
     // Of crates with the same version cargo would take those of the tree itself for these, and the other way round.
     let version = env!("CARGO_PKG_VERSION");
     ensure!(manifest.contains(version), "the workspace has no version {version}");
