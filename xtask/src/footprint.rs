@@ -1,6 +1,5 @@
 //! What data and connections cost in memory: Pollux beside redis-server.
 
-mod shift;
 mod types;
 
 use std::io::{Read as _, Write as _};
@@ -26,8 +25,6 @@ enum Part {
     Strings,
     /// Bytes for each key or element of each type
     Types,
-    /// Resident memory after longer values have replaced 70 % of the keys, before and after defragmentation
-    Shift,
 }
 
 /// Memory of a server (bytes).
@@ -74,9 +71,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     }
     if is_wanted(Part::Types) {
         types::table(&bin, scratch.path(), keys / 5)?;
-    }
-    if is_wanted(Part::Shift) {
-        shift::table(&bin, scratch.path(), keys)?;
     }
     bounds.verdict()
 }
