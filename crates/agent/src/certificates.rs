@@ -17,7 +17,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use api::client::{Client, ClientError};
-use api::{CertificateRequest, NodeReport, ProcessState, ProxyReport, TrustOrder};
+use api::{Backoff, CertificateRequest, NodeReport, ProcessState, ProxyReport, TrustOrder};
 use base::Tick;
 use base::clock::{tick, unix_ms};
 use tokio::sync::watch;
@@ -29,7 +29,7 @@ use crate::directory::create_private;
 /// How often certificates are looked at, when nothing else makes for it.
 const LOOK: Duration = Duration::from_secs(10);
 /// Pause after a certificate that was not given.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY: Backoff = Backoff { first_ms: 100, max_ms: 1_000 };
 
 /// Longest wait for one certificate.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -198,7 +198,7 @@ impl Certificates {
 
     /// Asks for certificates as they are needed, until it is dropped.
     pub(crate) async fn keep(self, client: Arc<Client>, mut wishes: watch::Receiver<Wishes>) {
-        let mut told = None;
+        let (mut told, mut failures) = (None, 0_u32);
         loop {
             let wanted = wishes.borrow_and_update().clone();
             let trouble =
@@ -213,7 +213,10 @@ impl Certificates {
                     None => tracing::info!("certificates are renewed"),
                 }
             }
-            let pause = if trouble.is_some() { RETRY } else { LOOK };
+            // The start of a host waits for its first certificate, so that pause does not grow.
+            failures =
+                if told.is_none() || self.is_stranger() { 1 } else { failures.saturating_add(1) };
+            let pause = if trouble.is_some() { RETRY.pause(failures) } else { LOOK };
             self.files().trouble.clone_from(&trouble);
             told = trouble;
             tokio::select! {
