@@ -1,6 +1,7 @@
 //! Alarm rules and contacts that apply to single instances.
 //!
-//! Both refer to instances by name. So they survive a restore in place, and apply to a later instance with the same name.
+//! Rules belong to an instance: they go into the recycle bin with it, and survive a restore in place.
+//! Contacts refer to names, and outlive an instance: they must still receive the end of its alarms.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,21 @@ impl AlarmState {
             _ => self.instance_rules.get(rule).and_then(|changes| changes.get(instance)),
         };
         change.copied().unwrap_or_default()
+    }
+
+    /// Removes the changes that an instance has made to rules, and returns them by rule.
+    pub(crate) fn take_rules(&mut self, instance: &str) -> BTreeMap<String, RuleChange> {
+        let rules = self.instance_rules.iter_mut();
+        let taken =
+            rules.filter_map(|(rule, all)| Some((rule.clone(), all.remove(instance)?))).collect();
+        self.instance_rules.retain(|_, changes| !changes.is_empty());
+        taken
+    }
+
+    pub(crate) fn give_rules(&mut self, instance: &str, rules: BTreeMap<String, RuleChange>) {
+        for (rule, change) in rules {
+            self.instance_rules.entry(rule).or_default().insert(instance.to_owned(), change);
+        }
     }
 
     pub(crate) fn change_for_instances(

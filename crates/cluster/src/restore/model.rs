@@ -7,6 +7,7 @@ use base::{Epoch, ShardId, SlotSet, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
+use crate::alarms::model::RuleChange;
 use crate::backups::model::Backups;
 use crate::instances::model::Limits;
 use crate::resharding::model::Leftover;
@@ -87,6 +88,9 @@ pub struct Deleted {
     /// Another instance has taken over the name and endpoint of this instance.
     #[serde(default)]
     pub is_replaced: bool,
+    /// The instance's own changes of alarm rules, by rule.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub alarm_rules: BTreeMap<String, RuleChange>,
 }
 
 /// For how long, and why, an instance is kept in the recycle bin.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
 use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
+use cluster::alarms::model::{InstanceAlarmChange, RuleChange};
 use cluster::backups::model::BackupChange;
 use cluster::orders::orders;
 use cluster::resharding::model::SlotChange;
@@ -91,6 +92,27 @@ fn a_deleted_instance_comes_back_with_its_data() {
     assert_eq!((shard.epoch, &shard.in_sync, &shard.nodes), (was.epoch, &was.in_sync, &was.nodes));
     assert!(before.nodes.iter().all(|(id, node)| state.nodes.get(id) == Some(node)));
     assert!(state.recycle_bin.is_empty());
+}
+
+#[test]
+fn alarm_rules_stay_with_their_instance_and_not_with_its_name() {
+    let mut state = sharded::world();
+    let off = RuleChange { on: Some(false), ..RuleChange::default() };
+    let (instance, rule) = ("shop".to_owned(), "eviction".to_owned());
+    let set = InstanceAlarmChange::SetRule { instance, rule, change: off };
+    apply(&mut state, Command::ChangeInstanceAlarms(set)).expect("a rule");
+    let name = "shop.restored";
+    change(&mut state, restoration(name, halves(), Some("shop"))).expect("restore");
+    change(&mut state, BackupChange::Exchange { name: name.into() }).expect("exchange");
+    assert_eq!(state.alarms.rule_change("eviction", "shop"), off);
+
+    let number = discard(&mut state, "shop");
+    assert!(state.alarms.instance_rules.is_empty());
+    change(&mut state, undelete(number, "old", 7001, &[])).expect("back");
+    assert_eq!(state.alarms.rule_change("eviction", "old"), off);
+    apply(&mut state, Command::DeleteInstance { name: "old".into() }).expect("delete");
+    apply(&mut state, Command::PurgeInstance { name: "old".into() }).expect("purge");
+    assert!(state.alarms.instance_rules.is_empty());
 }
 
 #[test]

@@ -42,6 +42,7 @@ impl State {
         self.copies.remove(name);
         self.limits.remove(name);
         self.access.instances.remove(name);
+        self.alarms.take_rules(name);
         self.backups.remove(name);
         instance.shards.into_iter().for_each(|id| self.remove_shard(id));
         self.trim_deleted_nodes();

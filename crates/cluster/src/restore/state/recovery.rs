@@ -210,7 +210,9 @@ impl State {
                 .ok_or_else(|| Rejected::Conflict(format!("{name} takes nobody's place")))?;
             state.living(name)?;
             let keep = Keep { ms: UNDO_MS, why: "a restore in place".to_owned() };
-            let former = state.take_out(at, &replaced, &keep)?;
+            let mut former = state.take_out(at, &replaced, &keep)?;
+            state.alarms.take_rules(name);
+            state.alarms.give_rules(&replaced, std::mem::take(&mut former.alarm_rules));
             state.rename(at, name, &former);
             let message = format!(
                 "{replaced} has the restored data. What it had before is kept until {}: `pollux restore {replaced} --undo` brings it back",

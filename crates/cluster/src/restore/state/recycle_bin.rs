@@ -126,6 +126,7 @@ impl State {
         Ok(Deleted {
             limits: self.limits.remove(name),
             access: self.access.instances.remove(name),
+            alarm_rules: self.alarms.take_rules(name),
             backups: Backups { ordered: None, ..backups },
             leftovers,
             had_proxies: conversion == Some(Conversion::HadProxies),
@@ -181,6 +182,7 @@ impl State {
             }
             state.limits.extend(gone.limits.map(|limits| (name.clone(), limits)));
             state.give_access(name, gone.access);
+            state.alarms.give_rules(name, gone.alarm_rules);
             let had_proxies = gone.had_proxies.then_some(Conversion::HadProxies);
             state.conversions.extend(had_proxies.map(|conversion| (name.clone(), conversion)));
             let backups = match *name == former {
