@@ -1,4 +1,4 @@
-//! A scaling, a drain or a restore is interrupted in the middle: its leader is killed, or a user cancels it.
+//! An operation is interrupted in the middle: its leader is killed, or a user cancels it.
 //!
 //! Other faults go on meanwhile, so the operation may fail. But it must stay known, and it must end.
 

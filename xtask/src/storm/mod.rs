@@ -10,6 +10,7 @@
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
 
 mod faults;
+mod import;
 mod interruptions;
 mod ledger;
 mod operations;
@@ -51,7 +52,7 @@ const ALARMS_OF_THE_PAST: [&str; 4] =
 /// Clients write all types to an instance of the cluster edition with durability sync. Fails if a write is lost, doubled or back from
 /// the dead, if a backup does not restore the data of its moment, if a command keeps failing without faults, or if health is not
 /// "well" at the end. A failed run keeps the disks of the hosts, and names their directory.
-/// Needs root, iproute2 and cc, on x86-64, and touches nothing outside of its own namespaces.
+/// Needs root, iproute2, redis-server and cc, on x86-64, and touches nothing outside of its own namespaces.
 #[derive(clap::Args)]
 #[command(after_help = choices())]
 pub(crate) struct Options {
@@ -79,6 +80,8 @@ struct Storm {
     begun: Instant,
     /// Addresses of the hosts.
     hosts: Vec<String>,
+    /// The address of the clients, and of the redis-server that is imported.
+    clients: String,
     /// Where the endpoint may be.
     endpoints: Vec<String>,
     /// The nodes' own addresses for clients, as the operator saw them last.
@@ -168,6 +171,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let storm = Storm {
         begun: Instant::now(),
         hosts: (0..NAMES.len()).map(|host| machines.network.address(host)).collect(),
+        clients: machines.network.address(CLIENTS),
         endpoints: machines.endpoints(PORT),
         nodes: Mutex::default(),
         ledger: Mutex::default(),
@@ -269,7 +273,7 @@ fn create(operator: &mut Operator<'_>) -> Result<()> {
 
 /// Nobody helps: health becomes "well" by itself, replicas equal their masters, and every backup holds its moment.
 fn afterwards(operator: &mut Operator<'_>) -> Result<()> {
-    operator.insist(operations::delete_others)?;
+    operator.insist(Operator::delete_others)?;
     operator.command("health")?;
     operator.compare()?;
     operator.command(&format!("instance verify {INSTANCE}"))?;

@@ -4,7 +4,6 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
 use testkit::machines::NAMES;
@@ -12,7 +11,7 @@ use testkit::machines::NAMES;
 use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, instance, locked};
+use super::{INSTANCE, PORT, import, instance, locked};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -36,6 +35,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
     Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
+    Operation {
+        name: "import",
+        what: "a redis-server is imported, and cut over",
+        weight: 1,
+        run: |one| import::run(one, None),
+    },
     Operation {
         name: "new-leader",
         what: "the leader is killed during an operation",
@@ -178,7 +183,7 @@ fn restore_and_compare(operator: &mut Operator<'_>, id: &str) -> Result<()> {
     let line = format!("restore {INSTANCE} --backup {id} --as restored-{number} --port {port}");
     operator.storm.log(format_args!("pollux {line}"));
     operator.insist(|operator| {
-        delete_others(operator)?;
+        operator.delete_others()?;
         operator.run(&line)
     })?;
     compare_restored(operator, id, port)
@@ -193,18 +198,7 @@ fn compare_restored(operator: &mut Operator<'_>, id: &str, port: u16) -> Result<
     wrong.retain(|line| operator.backups.contains_key(id) || !line.starts_with(MISTAKE));
     operator.accept(&format!("backup {id}"), &wrong)?;
     operator.counts.restores += 1;
-    operator.insist(delete_others)
-}
-
-/// Deletes all instances except that of the storm. An error while one of them is left.
-pub(super) fn delete_others(operator: &mut Operator<'_>) -> Result<()> {
-    let status = operator.json("status")?;
-    let is_other = |other: &&Value| other["name"] != INSTANCE && other["deleting"] != true;
-    for other in list(&status["instances"]).iter().filter(is_other) {
-        let name = other["name"].as_str().context("an instance has a name")?;
-        operator.run(&format!("instance delete {name} --now --yes"))?;
-    }
-    Ok(())
+    operator.insist(Operator::delete_others)
 }
 
 fn in_place(operator: &mut Operator<'_>) -> Result<()> {
@@ -249,7 +243,7 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
     operator.storm.log(format_args!("pollux {line}"));
     let from = operator.storm.now();
     let made = operator.insist(|operator| {
-        delete_others(operator)?;
+        operator.delete_others()?;
         operator.json(&line)
     })?;
     let window = Window { from, until: operator.storm.now() };
@@ -263,7 +257,7 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
             operator.counts.restores += 1;
         }
     }
-    operator.insist(delete_others)?;
+    operator.insist(Operator::delete_others)?;
     // The archive of the clone may not have begun, or an earlier attempt may have had its effect.
     operator.insist(|operator| match operator.run(&format!("instance erase {CLONE} --yes")) {
         Err(error) if !error.to_string().contains("nothing of a deleted instance") => Err(error),
@@ -314,9 +308,9 @@ fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
     operator.look().map(drop)
 }
 
-/// Interrupts a scaling, a drain or a restore, and then brings the cluster back to a known shape.
+/// Interrupts a scaling, a drain, an import, a cutover or a restore, and then brings the cluster back to a known shape.
 fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
-    match operator.random.between(1, 3) {
+    match operator.random.between(1, 4) {
         1 => {
             let line = other_shards(operator)?;
             interruptions::run(operator, &line, how)?;
@@ -329,6 +323,7 @@ fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
             interruptions::run(operator, &format!("host drain {host}"), how)?;
             operator.command(&format!("host undrain {host}"))
         }
+        3 => import::run(operator, Some(how)),
         _ => {
             let (id, number) = (backup(operator)?, operator.counts.operations);
             let port = RESTORED_PORTS[operator.counts.restores as usize % RESTORED_PORTS.len()];
@@ -338,7 +333,7 @@ fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
                 Some(ended) if ended["kind"] == "restore" && ended["state"] == "done" => {
                     compare_restored(operator, &id, port)
                 }
-                Some(_) | None => operator.insist(delete_others),
+                Some(_) | None => operator.insist(Operator::delete_others),
             }
         }
     }

@@ -154,6 +154,17 @@ impl<'s> Operator<'s> {
         bail!("the data at port {port} cannot be read: {}", errors.join("; "))
     }
 
+    /// Deletes all instances except that of the storm.
+    pub(super) fn delete_others(&mut self) -> Result<()> {
+        let status = self.json("status")?;
+        let is_other = |other: &&Value| other["name"] != INSTANCE && other["deleting"] != true;
+        for other in list(&status["instances"]).iter().filter(is_other) {
+            let name = other["name"].as_str().context("an instance has a name")?;
+            self.run(&format!("instance delete {name} --now --yes"))?;
+        }
+        Ok(())
+    }
+
     /// Destroys all nodes of a shard, given by its status.
     pub(super) fn destroy(&self, shard: &Value) -> Result<()> {
         self.storm.log(format_args!("all nodes of {} lose their files", shard["id"]));
