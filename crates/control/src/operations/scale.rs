@@ -119,12 +119,17 @@ pub(super) fn take_back(
         commands
             .insert(0, ShardChange::GiveUpScaling { name: name.to_owned(), shards, reason }.into());
     }
-    let left = match wanted.shards {
+    let mut left = match wanted.shards {
         Some(_) => format!(
             "slots that have moved stay where they are; `pollux instance scale {name} --shards N` evens them out"
         ),
         None => format!("{name} goes back to its former size"),
     };
+    if let Some(spec) = state.limits.get(name).map(|limits| &limits.spec.name) {
+        left += &format!(
+            ". Its specification stays {spec}: `pollux instance set {name} --spec SPEC` changes that"
+        );
+    }
     Some((commands, left))
 }
 

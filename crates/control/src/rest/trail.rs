@@ -9,6 +9,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::request::Parts;
 use axum::response::Response;
 use cluster::instances::settings::HIDDEN;
+use cluster::operations::find;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
@@ -44,6 +45,8 @@ pub(super) struct Draft {
     entry: AuditEntry,
     /// Texts of the body that belong into no log.
     hidden: Vec<String>,
+    /// The operation that the request cancels. The entry names its instance.
+    cancelled: Option<u64>,
 }
 
 impl Draft {
@@ -72,7 +75,12 @@ impl Draft {
         entry.instance = instance_of(route.path, parts.uri.path()).or(new);
         let mut redaction = Redaction::new(route);
         entry.details = json.map(|json| redaction.details(json)).unwrap_or_default();
-        Some(Draft { entry, hidden: redaction.hidden })
+        let id = parts.uri.path().rsplit('/').nth(1).filter(|_| route.is(routes::CANCEL_OPERATION));
+        Some(Draft {
+            entry,
+            hidden: redaction.hidden,
+            cancelled: id.and_then(|id| id.parse().ok()),
+        })
     }
 
     pub(super) fn refused(self, app: &App, error: &ApiError) {
@@ -98,6 +106,12 @@ impl Draft {
 
     fn note(mut self, app: &App, result: String) {
         self.entry.result = without_quoted(result, &self.hidden);
+        if let Some(id) = self.cancelled {
+            let instance = app.controller.with(|state, observed, _| {
+                find(&state.operations, &observed.work, id).ok()?.instance.clone()
+            });
+            self.entry.instance = instance.unwrap_or_default();
+        }
         app.records.audit(self.entry);
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use api::Settings;
 use api::client::{Client, LEADER_WAIT};
+use api::{ScaleRequest, Settings};
 use base::{Epoch, NodeId};
 use control::{Members, Server};
 use tempfile::TempDir;
@@ -156,6 +156,30 @@ async fn another_server_leads_on_with_the_same_state() {
     eventually("the returned server to know the leader", async || {
         let health = all.health(&format!("127.0.0.1:{}", ports[led])).await.ok()?;
         health.ready.then_some(())
+    })
+    .await;
+    for server in servers {
+        server.stop().await;
+    }
+}
+
+/// A server that has not answered since the restart may run 0.2.0, which cannot read operations.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_operation_is_committed_until_all_servers_have_the_capability() {
+    let mut three = Three::start().await;
+    three.stop_all().await;
+    let Three { dir, ports, mut servers, client, mut host } = three;
+    let size = ScaleRequest::default();
+    for id in 1..=2 {
+        servers.push(Server::start(options(dir.path(), id, &ports)).await.expect("start"));
+    }
+    let plan = eventually("a scaling", async || {
+        host.during(&client, client.scale("cache", &size)).await.ok()
+    });
+    assert_eq!(plan.await.operation, None);
+    servers.push(Server::start(options(dir.path(), 3, &ports)).await.expect("start"));
+    eventually("an operation", async || {
+        host.during(&client, client.scale("cache", &size)).await.ok()?.operation
     })
     .await;
     for server in servers {

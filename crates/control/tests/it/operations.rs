@@ -2,7 +2,8 @@
 
 use api::client::Client;
 use api::{
-    ChangeHost, Destination, ErrorCode, OperationKind, OperationState, OperationStatus, routes,
+    ChangeHost, Destination, ErrorCode, OperationKind, OperationState, OperationStatus,
+    RestoreRequest, routes,
 };
 use control::Server;
 
@@ -101,5 +102,18 @@ async fn a_drain_says_why_it_waits_and_goes_on_under_a_new_leader() {
     let client = &world.client;
     site.during(client, client.remove_instance(NAME)).await.expect("for good");
     assert_eq!(in_phase(&mut site, client, id, "ended").await.state, OperationState::Done);
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_dry_run_is_not_written_to_raft() {
+    let (world, mut site) = running().await;
+    let request = RestoreRequest { dry_run: true, ..newest(as_copy()) };
+    let id = world.client.restore(NAME, &request).await.expect("it begins").id;
+    let ended = in_phase(&mut site, &world.client, id, "ended").await;
+    assert_eq!((ended.state, ended.is_durable), (OperationState::Done, false), "{ended:?}");
+    let world = with_new_leader(world).await;
+    let forgotten = world.client.operation(id).await.expect_err("it ended with its leader");
+    assert_eq!(forgotten.code(), Some(ErrorCode::NotFound));
     world.server.stop().await;
 }

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use api::client::Client;
 use api::routes::Rule;
 use api::{
-    ApiError, ChangePerson, CreateLink, CreateToken, ErrorCode, PersonRole, SessionStatus, Settings,
+    ApiError, ChangePerson, CreateLink, CreateToken, ErrorCode, PersonRole, ScaleRequest,
+    SessionStatus, Settings,
 };
 use axum::extract::State;
 use axum::{Json, Router, routing};
@@ -505,6 +506,37 @@ async fn a_leader_that_is_cut_off_shows_states_and_nothing_that_needs_rights() {
         assert_eq!(ann.get(path).await.status().as_u16(), 200, "{path}");
     }
     alone.stop().await;
+}
+
+#[tokio::test]
+async fn a_limited_user_sees_and_cancels_only_their_own_operations() {
+    let world = with_people().await;
+    let otto = Browser::with_password(world.ports[0], "otto").await;
+    let scale = otto.request(Method::POST, "/v1/instances/other/scale").body("{}").send();
+    let own: Value = scale.await.expect("an answer").json().await.expect("a plan");
+    for name in ["cache", "other"] {
+        let plan = world
+            .client
+            .scale(name, &ScaleRequest { shards: Some(1), ..ScaleRequest::default() })
+            .await;
+        let path = format!("/v1/operations/{}", plan.expect("a plan").operation.expect("an ID"));
+        assert_eq!(refusal(otto.get(&path).await).await, ErrorCode::Forbidden);
+        let cancel = otto.request(Method::POST, &format!("{path}/cancel")).send();
+        assert_eq!(refusal(cancel.await.expect("an answer")).await, ErrorCode::Forbidden);
+    }
+    let listed: Vec<Value> = otto.get("/v1/operations").await.json().await.expect("a list");
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it["id"])), [&own["operation"]]);
+
+    // The cancellation may come too late. The audit log names the instance either way, so otto sees the entry.
+    let path = format!("/v1/operations/{}/cancel", own["operation"]);
+    let cancelled = otto.request(Method::POST, &path).send().await.expect("an answer");
+    assert!([200, 409].contains(&cancelled.status().as_u16()), "{cancelled:?}");
+    let entry = eventually("the audit entry", async || {
+        let entries: Vec<Value> = otto.get("/v1/audit").await.json().await.ok()?;
+        entries.into_iter().find(|entry| entry["what"] == format!("POST {path}"))
+    });
+    assert_eq!(entry.await["instance"], "other");
+    world.server.stop().await;
 }
 
 // ---- a provider of OpenID Connect
