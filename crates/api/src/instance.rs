@@ -312,6 +312,9 @@ pub struct InstanceSummary {
     pub endpoint: String,
     pub shards: Vec<ShardId>,
     pub nodes: Vec<NodeId>,
+    /// Only in the answer to an import: the ID of its operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 /// Body of `POST /v1/instances/{name}/failover`: moves the master without loss. Answered when it is done, or given up: then the old master goes on.

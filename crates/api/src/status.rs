@@ -90,6 +90,9 @@ pub struct InstanceStatus {
     /// Only in the answer to a change: what it does to the data, such as evicting keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
+    /// Only in the answer to a change that begins another edition: the ID of its operation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
     /// It gets another edition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub becomes: Option<Edition>,

@@ -49,7 +49,8 @@ pub const VERIFY: Call<(), VerifyOrdered> =
     post("/v1/instances/{name}/verify", OPERATOR, "Compare the replicas with their masters")
         .retry(Retry::Idempotent);
 pub const IMPORT: Call<ImportRequest, InstanceSummary> =
-    post("/v1/imports", ADMINISTRATOR, "Create an instance that follows a running server");
+    post("/v1/imports", ADMINISTRATOR, "Create an instance that follows a running server")
+        .query(&[query::FILE, query::FORCE]);
 pub const CUTOVER: Call<CutoverRequest, CutoverOutcome> = post(
     "/v1/instances/{name}/cutover",
     OPERATOR,

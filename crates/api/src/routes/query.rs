@@ -34,6 +34,10 @@ pub(super) const ERROR: Parameter =
     text("error", "Why the provider refuses the sign-in, as a code.");
 pub(super) const ERROR_DESCRIPTION: Parameter =
     text("error_description", "Why the provider refuses the sign-in, as a sentence.");
+pub(super) const FILE: Parameter = text(
+    "file",
+    "The source serves the file of this name, and gets no writes. The operation includes the cutover.",
+);
 pub(super) const FIND: Parameter =
     text("find", "Only elements that contain these bytes, percent-encoded; at most 256 bytes.");
 pub(super) const FORCE: Parameter = boolean("force", "`true`: go ahead although a check fails.");

@@ -10,7 +10,6 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use api::client::Client;
@@ -18,28 +17,22 @@ use api::{
     CreateInstance, CutoverOutcome, CutoverRequest, Ending, ImportRequest, InstanceStatus,
     InstanceSummary, Source, SourceState,
 };
-use cluster::import::cutover::remedy_of_stop;
+use base::clock;
+use cluster::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::connection::{connect, unreachable};
 use super::loader::FileServer;
 use super::origin::{Origin, origin};
 use super::recycle_bin::delete;
-use super::sentinel;
 use super::settings::warn_if_closed;
+use super::{sentinel, watch};
 use crate::args::Cutover;
 use crate::membership::{Membership, own_address};
 use crate::out::{Trouble, say, say_json};
 
 /// Has the password of the source where the address names none.
 const PASSWORD_VARIABLE: &str = "POLLUX_SOURCE_PASSWORD";
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Between two lines of progress.
-const TELL_EVERY: Duration = Duration::from_secs(2);
-/// After this long a source that cannot be followed needs a person.
-const TROUBLE_MAX: Duration = Duration::from_secs(5);
-/// The last writes of a file are there already.
-const CUTOVER_MS: u64 = 60_000;
 
 /// Ctrl-C and SIGTERM, also one that came while nothing waited for it.
 struct Stop {
@@ -98,10 +91,12 @@ async fn follow_server(
     let made = client.import(&request).await.map_err(|error| unreachable(dir, error))?;
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
-    let remedy = format!(
-        "it goes on trying. For another address or password: `pollux instance delete {name} --yes`, and create it again"
-    );
-    let state = until_following(client, dir, name, &remedy).await?;
+    let Some(state) = until_copied(client, &made, FirstCopy::new(false)).await? else {
+        bail!(Trouble::new(
+            format!("instance {name} does not follow the source any more"),
+            "`pollux events` says why: somebody may have ended it by a cutover",
+        ));
+    };
     say(format_args!("{name} {state}"));
     if let Some(why) = state.overflow().filter(|_| !force) {
         bail!(Trouble::new(
@@ -138,37 +133,31 @@ async fn take_file(
     server.check_databases(&request)?;
     let request = ImportRequest { instance: request, source: server.source() };
     // Not to be stopped: else nobody would know whether there is an instance to be removed.
-    let made = client.import(&request).await;
+    let made = client.import_file(&path.to_string_lossy(), force, &request).await;
     let done = match made {
         Ok(made) => stop.or(copy(client, dir, &made, force)).await,
         Err(error) => Err(unreachable(dir, error)),
     };
+    // Without its source, the instance cannot finish the import while it is being deleted.
+    drop(server);
     if done.is_err() {
         take_back(client, &name, &request.source, stop).await;
     }
     done
 }
 
-/// Waits until a new instance has the data of a file, and lets it take writes.
+/// Waits until a new instance has the data of a file, and takes writes.
 async fn copy(client: &Client, dir: &Path, made: &InstanceSummary, force: bool) -> Result<()> {
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
-    let remedy = "this command serves the data there: the hosts of the cluster must reach it";
-    let state = until_following(client, dir, name, remedy).await?;
-    if let Some(why) = state.overflow().filter(|_| !force) {
-        bail!(Trouble::new(
-            why,
-            "give it more memory with --set maxmemory=SIZE, or accept that with --force"
-        ));
-    }
-    let last = CutoverRequest {
-        force,
-        writers_stopped: true,
-        timeout_ms: Some(CUTOVER_MS),
-        ..CutoverRequest::default()
+    let outcome: CutoverOutcome = match made.operation {
+        Some(id) => watch::result_of(client, id, false).await?,
+        None => {
+            let source = until_copied(client, made, FirstCopy::new(true)).await?;
+            let outcome = client.cutover(name, &file_cutover(source.as_ref(), force)?).await;
+            outcome.map_err(|error| unreachable(dir, error))?
+        }
     };
-    let outcome = client.cutover(name, &last).await;
-    let outcome = outcome.map_err(|error| unreachable(dir, error))?;
     say(format_args!("{name} has the data: {} keys", outcome.source.keys));
     tell_flaws(&outcome.source);
     warn_if_closed(client, name, &made.endpoint).await;
@@ -179,7 +168,7 @@ async fn copy(client: &Client, dir: &Path, made: &InstanceSummary, force: bool) 
 async fn take_back(client: &Client, name: &str, source: &Source, stop: &mut Stop) {
     let is_ours = |instance: &InstanceStatus| {
         let follows = |state: &SourceState| state.host == source.host && state.port == source.port;
-        instance.name == name && instance.source.as_ref().is_some_and(follows)
+        instance.name == name && !instance.deleting && instance.source.as_ref().is_some_and(follows)
     };
     let removed = stop.or(async {
         if client.status().await?.instances.iter().any(is_ours) {
@@ -263,51 +252,14 @@ fn without_source(name: &str, outcome: &CutoverOutcome) -> String {
     )
 }
 
-/// Tells how far it is until the instance follows. `remedy`: what to do if it cannot.
-async fn until_following(
+/// Prints the progress until the instance follows its source. `None`: a cutover has ended the import.
+async fn until_copied(
     client: &Client,
-    dir: &Path,
-    name: &str,
-    remedy: &str,
-) -> Result<SourceState> {
-    let (mut told, mut told_at) = (String::new(), Instant::now());
-    let mut trouble: Option<Instant> = None;
-    loop {
-        let found = client.instance(name).await;
-        let instance = found.map_err(|error| unreachable(dir, error))?;
-        let Some(state) = instance.source else {
-            bail!(Trouble::new(
-                format!("instance {name} does not follow the source any more"),
-                "`pollux events` says why: somebody may have ended it by a cutover",
-            ));
-        };
-        if state.is_following() {
-            return Ok(state);
-        }
-        if state.stopped.is_some() {
-            bail!(Trouble::new(format!("instance {name} {state}"), remedy_of_stop(name, &state)));
-        }
-        let nodes = instance.shards.iter().flat_map(|shard| &shard.nodes);
-        let problem = nodes.filter_map(|node| node.error.clone()).next();
-        let problem = state.problem.clone().or(problem);
-        match problem {
-            None => trouble = None,
-            Some(why) if trouble.get_or_insert_with(Instant::now).elapsed() > TROUBLE_MAX => {
-                let (host, port) = (&state.host, state.port);
-                bail!(Trouble::new(
-                    format!("instance {name} cannot follow redis://{host}:{port}: {why}"),
-                    remedy,
-                ));
-            }
-            Some(_) => {}
-        }
-        let text = state.to_string();
-        if text != told && (told.is_empty() || told_at.elapsed() >= TELL_EVERY) {
-            say(format_args!("{name} {text}"));
-            (told, told_at) = (text, Instant::now());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+    made: &InstanceSummary,
+    mut copy: FirstCopy,
+) -> Result<Option<SourceState>> {
+    let judge = async || Ok(copy.judge(&client.instance(&made.name).await?, clock::tick()));
+    watch::until(client, made.operation, false, judge).await
 }
 
 /// An address of this machine at which the cluster reaches it: the one from which it is reached.

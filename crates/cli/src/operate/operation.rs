@@ -23,9 +23,11 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
         args::Operation::Wait(one) => {
             let client = connect(&one.at.dir)?;
             find(&client, &one).await?;
-            let ended = watch::operation(&client, one.id, one.json).await?;
+            let mut ended = watch::operation(&client, one.id, one.json).await?;
+            // The error goes to standard error. Only JSON has it on standard output, too.
+            let error = if one.json { ended.error.clone() } else { ended.error.take() };
             print(&ended, one.json);
-            if let Some(error) = ended.error {
+            if let Some(error) = error {
                 bail!(error);
             }
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use api::client::Client;
+use api::progress::Progress;
 use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use base::Durability;
 use protocol::parameters::is_without_effect;
@@ -46,7 +47,8 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         follow(&client, args, instance.clone()).await?;
         if args.json {
             let now = watch::look(&client, &args.name).await?;
-            instance = InstanceStatus { effects: instance.effects, ..now };
+            instance =
+                InstanceStatus { effects: instance.effects, operation: instance.operation, ..now };
         }
     }
     if args.json {
@@ -139,7 +141,7 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
         keep_port(args, port)?;
     }
     if let Some(edition) = args.edition {
-        wait_for_edition(client, args, edition).await?;
+        wait_for_edition(client, &args.name, edition, instance.operation).await?;
     }
     if args.vip.is_some() || args.port.is_some() || args.edition.is_some() {
         wait_for_endpoint(client, args).await?;
@@ -183,27 +185,36 @@ fn keep_port(args: &args::Set, port: u16) -> Result<()> {
 }
 
 /// Returns when the instance is of that edition: its proxies have started, or have let their clients go.
-async fn wait_for_edition(client: &Client, args: &args::Set, edition: Edition) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let instance = watch::look(client, &args.name).await?;
-        if instance.edition == edition {
-            say(format_args!("{} is of the {edition} edition", args.name));
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            let mut troubles = instance.proxies.iter().filter_map(|proxy| proxy.error.as_ref());
-            let why = troubles.next().map(|why| format!(": {why}")).unwrap_or_default();
-            let (name, before) = (&args.name, instance.edition);
-            bail!(Trouble::new(
-                format!("{name} is still of the {before} edition, and serves as before{why}"),
-                format!(
-                    "it goes on by itself; `pollux instance set {name} --edition {before}` takes it back"
-                ),
-            ));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+async fn wait_for_edition(
+    client: &Client,
+    name: &str,
+    edition: Edition,
+    operation: Option<u64>,
+) -> Result<()> {
+    let done = format!("{name} is of the {edition} edition");
+    let judge = async || {
+        Ok(Ok(match client.instance(name).await?.edition == edition {
+            true => Progress::Done(done.clone()),
+            false => Progress::Waiting(0, String::new()),
+        }))
+    };
+    let wait = watch::until(client, operation, true, judge);
+    if let Ok(result) = tokio::time::timeout(PATIENCE, wait).await {
+        return result.map(say);
     }
+    let InstanceStatus { edition: before, proxies, .. } = watch::look(client, name).await?;
+    if before != edition {
+        let trouble = proxies.into_iter().find_map(|proxy| proxy.error);
+        let why = trouble.map(|why| format!(": {why}")).unwrap_or_default();
+        bail!(Trouble::new(
+            format!("{name} is still of the {before} edition, and serves as before{why}"),
+            format!(
+                "it goes on by itself; `pollux instance set {name} --edition {before}` takes it back"
+            ),
+        ));
+    }
+    say(done);
+    Ok(())
 }
 
 /// Returns when the master serves at the endpoint, or when it is clear that something is in the way.

@@ -40,29 +40,30 @@ async fn patiently<T>(mut ask: impl AsyncFnMut() -> Result<T, ClientError>) -> R
     }
 }
 
-/// Prints the progress until the work is done, or until Ctrl-C. `id`: the operation, if there is one.
+/// Prints the progress until the work is done.
 async fn follow<T>(
-    id: Option<u64>,
     is_quiet: bool,
     mut look: impl AsyncFnMut() -> Result<Progress<T>, ClientError>,
 ) -> Result<T> {
-    let followed = async {
-        let (mut printed, mut printed_at) = (String::new(), Instant::now());
-        loop {
-            let text = match patiently(&mut look).await? {
-                Progress::Done(result) => return Ok(result),
-                Progress::Waiting(_, text) => text,
-            };
-            let is_due = printed.is_empty() || printed_at.elapsed() >= PRINT_EVERY;
-            if !is_quiet && is_due && text != printed {
-                say(&text);
-                (printed, printed_at) = (text, Instant::now());
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
+    let (mut printed, mut printed_at) = (String::new(), Instant::now());
+    loop {
+        let text = match patiently(&mut look).await? {
+            Progress::Done(result) => return Ok(result),
+            Progress::Waiting(_, text) => text,
+        };
+        let is_due = printed.is_empty() || printed_at.elapsed() >= PRINT_EVERY;
+        if !is_quiet && is_due && text != printed {
+            say(&text);
+            (printed, printed_at) = (text, Instant::now());
         }
-    };
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Ends a wait at Ctrl-C, and says how to go on. `id`: the operation, if there is one.
+async fn or_ctrl_c<T>(id: Option<u64>, wait: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::select! {
-        result = followed => result,
+        result = wait => result,
         _ = tokio::signal::ctrl_c() => bail!(Trouble::new(
             "stopped waiting; it goes on",
             id.map_or("the same command again shows how far it is".to_owned(), |id| {
@@ -79,6 +80,10 @@ pub(super) async fn look(client: &Client, name: &str) -> Result<InstanceStatus> 
 
 /// Waits for the end of an operation.
 pub(super) async fn operation(client: &Client, id: u64, is_quiet: bool) -> Result<OperationStatus> {
+    or_ctrl_c(Some(id), ended(client, id, is_quiet)).await
+}
+
+async fn ended(client: &Client, id: u64, is_quiet: bool) -> Result<OperationStatus> {
     let look = async || {
         let operation = client.operation(id).await?;
         Ok(match operation.ended_ms {
@@ -86,24 +91,41 @@ pub(super) async fn operation(client: &Client, id: u64, is_quiet: bool) -> Resul
             None => Progress::Waiting(operation.percent, operation.doing),
         })
     };
-    follow(Some(id), is_quiet, look).await
+    follow(is_quiet, look).await
 }
 
-/// Waits for a scaling or a drain, and prints its result. Without an operation, `judge` reads the progress from the status.
+/// Waits for the result of an operation. Without an operation, `judge` reads the progress from the status.
+pub(super) async fn until<T: DeserializeOwned>(
+    client: &Client,
+    id: Option<u64>,
+    is_quiet: bool,
+    mut judge: impl AsyncFnMut() -> Result<Result<Progress<T>, ApiError>, ClientError>,
+) -> Result<T> {
+    match id {
+        Some(id) => result_of(client, id, is_quiet).await,
+        None => follow(is_quiet, async || Ok(judge().await??)).await,
+    }
+}
+
+/// Waits for the result of an operation.
+pub(super) async fn result_of<T: DeserializeOwned>(
+    client: &Client,
+    id: u64,
+    is_quiet: bool,
+) -> Result<T> {
+    match ended(client, id, is_quiet).await? {
+        OperationStatus { error: Some(error), .. } => bail!(error),
+        OperationStatus { result, .. } => Ok(serde_json::from_value(result.unwrap_or_default())?),
+    }
+}
+
+/// Waits for a scaling or a drain like [`until`], and prints the result.
 pub(super) async fn change(
     client: &Client,
     id: Option<u64>,
-    mut judge: impl AsyncFnMut() -> Result<Result<Progress<String>, ApiError>, ClientError>,
+    judge: impl AsyncFnMut() -> Result<Result<Progress<String>, ApiError>, ClientError>,
 ) -> Result<()> {
-    let result = match id {
-        Some(id) => match operation(client, id, false).await? {
-            OperationStatus { error: Some(error), .. } => bail!(error),
-            OperationStatus { result, .. } => serde_json::from_value(result.unwrap_or_default())?,
-        },
-        None => follow(None, false, async || Ok(judge().await??)).await?,
-    };
-    say(result);
-    Ok(())
+    or_ctrl_c(id, until(client, id, false, judge)).await.map(say)
 }
 
 /// Waits for the result of a request that was answered with 202. Uses `/v1/jobs`, which config servers of 0.2.0 have too.
@@ -123,7 +145,7 @@ pub(super) async fn result<T: DeserializeOwned>(
         let text = if percent == 0 { doing } else { format!("{percent} %: {doing}") };
         Ok(result.map_or(Progress::Waiting(percent, text), Progress::Done))
     };
-    match follow(Some(id), is_quiet, look).await? {
+    match or_ctrl_c(Some(id), follow(is_quiet, look)).await? {
         JobResult::Done(value) => serde_json::from_value(value)
             .context("the answer is not understood: this program may be older than the cluster"),
         JobResult::Failed(why) => bail!("{why}"),

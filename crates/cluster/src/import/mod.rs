@@ -2,4 +2,5 @@
 
 pub mod cutover;
 pub mod model;
+pub mod progress;
 pub(crate) mod state;

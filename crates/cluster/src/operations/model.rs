@@ -107,6 +107,10 @@ pub enum Phase {
     },
     /// The new instance copies the data of its source.
     CopySource,
+    /// The same for a file, which a command serves. `FenceSource` comes next. `force`: the data may be above `maxmemory`.
+    CopyFile {
+        force: bool,
+    },
     CheckCutover(CutoverRequest),
     /// The source refuses writes, and its last writes are on their way.
     FenceSource(CutoverRequest),
@@ -147,7 +151,7 @@ impl Phase {
             Phase::StopFormer { .. } | Phase::StartFormer(_) => "starts its nodes",
             Phase::QueueBackup => "waits for its turn",
             Phase::MakeBackup { .. } => "makes the backup",
-            Phase::CopySource => "copies the data",
+            Phase::CopySource | Phase::CopyFile { .. } => "copies the data",
             Phase::CheckCutover(_) => "checks the source",
             Phase::FenceSource(_) => "waits for the last writes",
             Phase::OpenInstance { .. } => "opens the instance",
@@ -225,8 +229,12 @@ impl Operations {
         self.all().filter(|operation| operation.is_running())
     }
 
+    /// The import of a file counts, because that operation includes its cutover.
     pub fn has_cutover(&self, instance: &str) -> bool {
-        let mut cutovers = self.running().filter(|other| other.kind == OperationKind::Cutover);
+        let mut cutovers = self.running().filter(|other| {
+            other.kind == OperationKind::Cutover
+                || matches!(other.phase, Phase::CopyFile { .. } | Phase::FenceSource(_))
+        });
         cutovers.any(|other| other.instance.as_deref() == Some(instance))
     }
 

@@ -84,6 +84,7 @@ pub fn instance_status(
         source,
         scaling: resharding::status(desired, observed, instance, now),
         effects: Vec::new(),
+        operation: None,
         becomes: desired.becomes(instance),
         recovery,
         restoring: is_restoring.then_some(Restoring { replaces }),

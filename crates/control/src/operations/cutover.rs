@@ -10,9 +10,12 @@
 use std::time::{Duration, Instant};
 
 use api::progress::Progress;
-use api::{ApiError, CutoverOutcome, CutoverRequest, Ending, ErrorCode, SourceState};
+use api::{
+    ApiError, CutoverOutcome, CutoverRequest, Ending, ErrorCode, OperationKind, SourceState,
+};
 use base::{Tick, UnixMs, clock};
 use cluster::import::cutover::{LOST_MS, is_complete, remedy_of_stop};
+use cluster::import::progress::FILE_HINT;
 use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase};
 use cluster::state::{Command, State};
@@ -124,7 +127,9 @@ pub(super) async fn fence(runner: &Runner, request: &CutoverRequest) -> Result<(
         }
         Err(error) => {
             runner.check_cancelled()?;
-            runner.end(Outcome::Failed(error.hint(RESUMED)), vec![unfence(name)]).await
+            let is_file = runner.operation.kind == OperationKind::Import;
+            let hint = if is_file { FILE_HINT } else { RESUMED };
+            runner.end(Outcome::Failed(error.hint(hint)), vec![unfence(name)]).await
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorCode};
+use api::{ApiError, ErrorCode, OperationKind};
 use base::Tick;
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{Command, State};
@@ -109,6 +109,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
         Phase::QueueBackup => backup::order(runner).await,
         Phase::MakeBackup { id } => backup::make(runner, id).await,
         Phase::CopySource => watch::import(runner).await,
+        Phase::CopyFile { force } => watch::import_file(runner, *force).await,
         Phase::CheckCutover(request) => cutover::check(runner, request).await,
         Phase::FenceSource(request) => cutover::fence(runner, request).await,
         Phase::OpenInstance { source, fenced } => cutover::open(runner, source, *fenced).await,
@@ -135,7 +136,7 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
         }
         _ if runner.instance(state).is_err() => unchanged(),
         Phase::MakeBackup { id } => Some(backup::take_back(&name, id, by)),
-        Phase::CopySource => {
+        _ if runner.operation.kind == OperationKind::Import => {
             let left = format!("instance {name} is deleted, and its source is as it was");
             state
                 .sources

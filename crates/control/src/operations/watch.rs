@@ -1,13 +1,13 @@
 //! Operations whose work `reconcile` does: scaling, change of edition, drain and import. Their task only waits for the result.
 
 use api::progress::{self, Drain, Progress};
-use api::{ApiError, Edition, ErrorCode, EventKind, ScaleRequest};
+use api::{ApiError, Edition, Ending, EventKind, ScaleRequest, SourceState};
 use base::Tick;
-use cluster::import::cutover::remedy_of_stop;
+use cluster::import::progress::{FirstCopy, file_cutover};
 use cluster::observed::Observed;
-use cluster::operations::model::Outcome;
+use cluster::operations::model::{Outcome, Phase};
 use cluster::resharding::scaling;
-use cluster::state::State;
+use cluster::state::{Command, State};
 use cluster::status::{instance_status, status};
 
 use super::runner::{Runner, conflict};
@@ -15,19 +15,26 @@ use super::runner::{Runner, conflict};
 /// A status is costly, and hosts report many times a second. It is built at most this often, ms.
 const LOOK_EVERY_MS: u64 = 200;
 
-type Judged = Result<Progress<Outcome>, ApiError>;
+type Judged<T> = Result<Progress<T>, ApiError>;
 
-async fn watch(
+async fn until<T: Clone>(
     runner: &Runner,
-    mut judge: impl FnMut(&State, &Observed, Tick) -> Judged,
-) -> Result<(), ApiError> {
-    let mut last: Option<(Tick, Progress<Outcome>)> = None;
-    let outcome = runner.until(|state, observed, now| {
+    mut judge: impl FnMut(&State, &Observed, Tick) -> Judged<T>,
+) -> Result<T, ApiError> {
+    let mut last: Option<(Tick, Progress<T>)> = None;
+    let result = runner.until(|state, observed, now| {
         let fresh = last.take().filter(|(at, _)| now.ms_since(*at) < LOOK_EVERY_MS);
         let look = fresh.map_or_else(|| judge(state, observed, now).map(|it| (now, it)), Ok)?;
         Ok(last.insert(look).1.clone())
     });
-    runner.end(outcome.await?, Vec::new()).await
+    result.await
+}
+
+async fn watch(
+    runner: &Runner,
+    judge: impl FnMut(&State, &Observed, Tick) -> Judged<Outcome>,
+) -> Result<(), ApiError> {
+    runner.end(until(runner, judge).await?, Vec::new()).await
 }
 
 fn with_text(progress: Progress<String>) -> Progress<Outcome> {
@@ -106,18 +113,23 @@ pub(super) async fn drain(runner: &Runner, host: &str) -> Result<(), ApiError> {
 
 /// An import is done when the instance has all data and follows its source. The cutover is another operation.
 pub(super) async fn import(runner: &Runner) -> Result<(), ApiError> {
-    let name = runner.name();
-    watch(runner, |state, observed, now| {
-        match instance_status(state, observed, runner.instance(state)?, now).source {
-            Some(source) if source.stopped.is_some() => {
-                let error = ApiError::new(ErrorCode::NotEligible, format!("{name} {source}"));
-                Err(error.hint(remedy_of_stop(name, &source)))
-            }
-            Some(source) if !source.is_following() => {
-                Ok(Progress::Waiting(0, format!("{name} {source}")))
-            }
-            source => Ok(Progress::Done(Outcome::done(source))),
-        }
+    runner.done(until_copied(runner, FirstCopy::new(false)).await?).await
+}
+
+/// The import of a file goes on with the cutover.
+pub(super) async fn import_file(runner: &Runner, force: bool) -> Result<(), ApiError> {
+    let source = until_copied(runner, FirstCopy::new(true)).await?;
+    let request = file_cutover(source.as_ref(), force)?;
+    let end = Command::SetEnding { name: runner.name().to_owned(), ending: Ending::Stopped };
+    runner.advance(Phase::FenceSource(request), vec![end]).await
+}
+
+async fn until_copied(
+    runner: &Runner,
+    mut copy: FirstCopy,
+) -> Result<Option<SourceState>, ApiError> {
+    until(runner, |state, observed, now| {
+        copy.judge(&instance_status(state, observed, runner.instance(state)?, now), now)
     })
     .await
 }

@@ -15,26 +15,25 @@ use crate::changes::facts::{no_instance, silent_hosts};
 use crate::changes::free;
 use crate::operations::runner;
 
-/// Begins the change of edition, if the request asks for a change.
+/// Begins the change of edition, if the request asks for a change. Returns the ID of the operation.
 pub(super) async fn start(
     app: &App,
     name: &str,
     request: &ChangeInstance,
     who: &str,
-) -> Result<(), ApiError> {
-    if let Some(command) = plan(app, name, request).await? {
-        let state = app.controller.consensus.state();
-        let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
-        let (before, proxies) = (instance.edition, instance.proxies);
-        let wanted = request.edition.unwrap_or(before);
-        let text = format!("change {name} to the {wanted} edition");
-        let phase = Phase::ChangeEdition { wanted, before, proxies };
-        let operation = Operation::new(OperationKind::Edition, Some(name), text, who, phase);
-        let begun = runner::begin_with(&app.controller, operation, vec![command]).await;
-        begun.map_err(|error| not_proposed(&app.controller, error))?;
-        app.controller.step().await;
-    }
-    Ok(())
+) -> Result<Option<u64>, ApiError> {
+    let Some(command) = plan(app, name, request).await? else { return Ok(None) };
+    let state = app.controller.consensus.state();
+    let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
+    let (before, proxies) = (instance.edition, instance.proxies);
+    let wanted = request.edition.unwrap_or(before);
+    let text = format!("change {name} to the {wanted} edition");
+    let phase = Phase::ChangeEdition { wanted, before, proxies };
+    let operation = Operation::new(OperationKind::Edition, Some(name), text, who, phase);
+    let begun = runner::begin_with(&app.controller, operation, vec![command]).await;
+    let id = begun.map_err(|error| not_proposed(&app.controller, error))?;
+    app.controller.step().await;
+    Ok(id)
 }
 
 /// The command that changes the edition; `None`: no other edition is asked for.

@@ -2,13 +2,16 @@
 
 use api::{
     ApiError, CutoverRequest, Edition, ErrorCode, ImportRequest, InstanceSummary, OperationKind,
+    Source,
 };
 use auth::Actor;
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use base::text::shortened;
 use cluster::operations::model::{Operation, Outcome, Phase};
+use serde::Deserialize;
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -17,10 +20,21 @@ use crate::changes::facts::no_instance;
 use crate::operations::runner;
 
 const TIMEOUT_MAX_MS: u64 = 3_600_000;
+/// A description shows this much of the name of a file.
+const FILE_BYTES_MAX: usize = 256;
+
+/// These options are not in the body, because a config server of 0.2.0 refuses unknown fields there.
+#[derive(Deserialize)]
+pub(super) struct FromFile {
+    file: Option<String>,
+    #[serde(default)]
+    force: bool,
+}
 
 pub(super) async fn create(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
+    Query(FromFile { file, force }): Query<FromFile>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
     let ImportRequest { instance, source } = parse(&body)?;
@@ -30,7 +44,14 @@ pub(super) async fn create(
     }
     // A master that such an agent starts would take writes, and the source's image would remove them later.
     check_agents(&app, "which cannot follow a server")?;
-    create_from(&app, instance, Some((source, &actor.who))).await
+    let (name, Source { host, port, .. }) = (&instance.name, &source);
+    let (from, phase) = match file {
+        Some(file) => (shortened(&file, FILE_BYTES_MAX), Phase::CopyFile { force }),
+        None => (format!("redis://{host}:{port}"), Phase::CopySource),
+    };
+    let text = format!("import {name} from {from}");
+    let operation = Operation::new(OperationKind::Import, Some(name), text, &actor.who, phase);
+    create_from(&app, instance, Some((source, operation))).await
 }
 
 pub(super) fn only_one_shard() -> ApiError {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::{
     ApiError, Capability, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus,
-    InstanceSummary, OperationKind, Source, ValidationError, VerifyOrdered, check_bind, is_name,
+    InstanceSummary, Source, ValidationError, VerifyOrdered, check_bind, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -17,7 +17,7 @@ use cluster::config_recovery::unknown;
 use cluster::instances::model::{Limits, SpecChange};
 use cluster::instances::settings;
 use cluster::mastership::vip;
-use cluster::operations::model::{Operation, Phase};
+use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use serde::Deserialize;
@@ -56,11 +56,11 @@ pub(super) async fn create(
     create_from(&app, parse(&body)?, None).await
 }
 
-/// Creates an instance. `source`: a server to follow, and the user who imports it.
+/// Creates an instance. `import`: a server to follow, and the operation that tracks the copy.
 pub(super) async fn create_from(
     app: &App,
     request: CreateInstance,
-    source: Option<(Source, &str)>,
+    import: Option<(Source, Operation)>,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
@@ -85,13 +85,10 @@ pub(super) async fn create_from(
         share_hosts: request.share_hosts,
         silent,
     };
-    let import = source.as_ref().map(|(Source { host, port, .. }, by)| {
-        let text = format!("import {} from redis://{host}:{port}", request.name);
-        Operation::new(OperationKind::Import, Some(&request.name), text, by, Phase::CopySource)
-    });
+    let (source, import) = import.unzip();
     let command = match (source, request.edition) {
         (Some(_), Edition::Cluster) => return Err(only_one_shard().into()),
-        (Some((source, _)), _) => Command::CreateFrom { instance: Box::new(command), source },
+        (Some(source), _) => Command::CreateFrom { instance: Box::new(command), source },
         (None, Edition::Cluster) => of_cluster(app, command, request.size())?,
         (None, Edition::Single | Edition::Standard) => command,
     };
@@ -103,11 +100,11 @@ pub(super) async fn create_from(
     };
     let command = free::kept_apart(&app.controller, command).await;
     let proposed = match import {
-        Some(import) => runner::begin_with(&app.controller, import, vec![command]).await.map(drop),
-        None => app.controller.consensus.propose(command).await.map(drop),
+        Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
+        None => app.controller.consensus.propose(command).await.map(|_| None),
     };
-    proposed.map_err(|error| not_proposed(&app.controller, error))?;
-    Ok((StatusCode::CREATED, Json(summary(app, &request.name)?)))
+    let operation = proposed.map_err(|error| not_proposed(&app.controller, error))?;
+    Ok((StatusCode::CREATED, Json(InstanceSummary { operation, ..summary(app, &request.name)? })))
 }
 
 /// What an instance has that was just ordered.
@@ -118,7 +115,7 @@ pub(super) fn summary(app: &App, name: &str) -> Result<InstanceSummary, ApiError
     let of_it = |node: &&cluster::state::Node| made.shards.contains(&node.shard);
     let nodes = state.nodes.values().filter(of_it).map(|node| node.id).collect();
     let (name, edition, shards) = (made.name.clone(), made.edition, made.shards.clone());
-    Ok(InstanceSummary { name, edition, endpoint, shards, nodes })
+    Ok(InstanceSummary { name, edition, endpoint, shards, nodes, operation: None })
 }
 
 /// The command that creates the instance with this number of shards and proxies.
@@ -192,8 +189,8 @@ pub(super) async fn change(
         commit(&app.controller, command).await?;
     }
     specs::assign(&app, &name, &request, &actor.who).await?;
-    conversion::start(&app, &name, &request, &actor.who).await?;
-    Ok(Json(InstanceStatus { effects, ..find(&app, &name).map_err(after_commit)? }))
+    let operation = conversion::start(&app, &name, &request, &actor.who).await?;
+    Ok(Json(InstanceStatus { effects, operation, ..find(&app, &name).map_err(after_commit)? }))
 }
 
 /// The endpoint that is asked for; `None`: the instance has it.
@@ -384,6 +381,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         source: None,
         scaling: None,
         effects: Vec::new(),
+        operation: None,
         becomes: None,
         recovery: None,
         restoring: None,

@@ -12,6 +12,7 @@ mod failover;
 mod full_sync;
 mod hosts;
 mod import;
+mod import_operation;
 mod names;
 mod network;
 mod operate;
