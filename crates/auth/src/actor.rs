@@ -50,7 +50,7 @@ impl Actor {
         let Some(role) = self.role else {
             let text = "this takes a sign-in, a token or the cluster secret";
             return Err(ApiError::new(ErrorCode::Unauthorized, text).hint(format!(
-                "people sign in at {}/; programs send `authorization: Bearer TOKEN`, or {SECRET_HEADER}",
+                "users sign in at {}/; programs send `authorization: Bearer TOKEN`, or {SECRET_HEADER}",
                 self.site
             )));
         };

@@ -71,7 +71,7 @@ impl Passwords {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let Ok(Ok(permit)) = timeout(WAIT, Arc::clone(&self.permits).acquire_owned()).await else {
-            let text = "too many people sign in at this moment";
+            let text = "too many users sign in at this moment";
             return Err(too_often(text, Duration::from_secs(1)));
         };
         let done = spawn_blocking(move || {

@@ -99,6 +99,16 @@ fn by_link(auth: &Auth, actor: &Actor, link: &str) -> Result<(String, Proof), Ap
             .hint("`pollux user link NAME` makes another one")
     })?;
     auth.attempt_succeeded(&attempt);
+    // A link creates its user only while there is no user at all.
+    let state = auth.server.leader_state()?;
+    let users = &state.people.people;
+    if !users.is_empty() && !users.contains_key(&person) {
+        let text = format!("there is no user {person:?}, and a link creates only the first user");
+        let hint = format!(
+            "`pollux user add {person} --role administrator` adds this user, with a password"
+        );
+        return Err(ApiError::new(ErrorCode::NotFound, text).hint(hint));
+    }
     Ok((person, Proof::Link(hash)))
 }
 

@@ -23,7 +23,7 @@ pub fn list(auth: &Auth) -> Result<Vec<Person>, ApiError> {
 pub fn find(auth: &Auth, name: &str) -> Result<Person, ApiError> {
     let name = normalized(name)?;
     auth.server.leader_state()?.people.person(&name).ok_or_else(|| {
-        ApiError::new(ErrorCode::NotFound, format!("there is no person {name:?}"))
+        ApiError::new(ErrorCode::NotFound, format!("there is no user {name:?}"))
             .hint("`pollux user list` shows all, `pollux user add NAME` adds one")
     })
 }
@@ -33,8 +33,10 @@ fn normalized(name: &str) -> Result<String, ApiError> {
     let name = name.trim().to_ascii_lowercase();
     match is_person_name(&name) {
         true => Ok(name),
-        false => Err(ApiError::new(ErrorCode::Invalid, format!("{name:?} is no name of a person"))
-            .hint("1 to 128 of a-z, 0-9 and .@_+-, the first a letter or digit")),
+        false => {
+            Err(ApiError::new(ErrorCode::Invalid, format!("{name:?} is not a valid user name"))
+                .hint("1 to 128 of a-z, 0-9 and .@_+-, the first a letter or digit"))
+        }
     }
 }
 

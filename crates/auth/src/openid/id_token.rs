@@ -67,7 +67,7 @@ impl Claims {
     pub(super) fn complete(&mut self, info: Map<String, Value>, claim: &str) -> Result<(), String> {
         let mut info = Claims(info);
         if info.text("sub") != self.text("sub") {
-            return Err("the provider's UserInfo is about another person than its ID token".into());
+            return Err("the provider's UserInfo is about another user than its ID token".into());
         }
         // `email_verified` counts only for the address that came with it.
         let address = |claims: &Claims| claims.text(EMAIL).map(str::to_ascii_lowercase);
@@ -100,7 +100,7 @@ impl Claims {
         let name = name.to_ascii_lowercase();
         match is_person_name(&name) {
             true => Ok(Identity { name, subject: subject.to_owned() }),
-            false => Err(format!("{name:?} cannot be the name of a person here")),
+            false => Err(format!("{name:?} cannot be the name of a user here")),
         }
     }
 }
@@ -178,8 +178,8 @@ mod tests {
             (EMAIL_VERIFIED, EMAIL, info(ann, json!(false)), Err("not verified")),
             (EMAIL_VERIFIED, EMAIL, info("eve@example.com", yes()), Err("not verified")),
             (EMAIL, EMAIL, info(ann, Value::Null), Err("another claim")),
-            (EMAIL, EMAIL, json!({"sub": "18", "email": ann}), Err("another person")),
-            (EMAIL, EMAIL, json!({"email": ann}), Err("another person")),
+            (EMAIL, EMAIL, json!({"sub": "18", "email": ann}), Err("another user")),
+            (EMAIL, EMAIL, json!({"email": ann}), Err("another user")),
         ] {
             let mut claims =
                 Claims::read(&token(&json!({missing: null})), &EXPECTED).expect("good");
