@@ -281,7 +281,7 @@ test("keys with blank names can be seen and opened", async () => {
 test("a large value is searched, and a stream is shown newest first with its groups", async () => {
   const { page } = admin;
   await send("RPUSH", "long-list", ...Array.from({ length: 700 }, (_, at) => `item-${at}.`));
-  for (const id of ["1-1", "2-1"]) await send("XADD", "orders", id, "state", "new");
+  for (const id of ["1-1", "2-1"]) await send("XADD", "orders", id, "state", "new", "note", "a\nb");
   await send("XGROUP", "CREATE", "orders", "billing", "0");
   await until("the replica to have the last write", async () => {
     const response = await page.request.get(`${cluster.url}/v1/instances/${INSTANCE}/value?key=orders`);
@@ -297,6 +297,8 @@ test("a large value is searched, and a stream is shown newest first with its gro
   await go(page, `instances/${INSTANCE}/data?key=orders`);
   const first = page.locator(".elements tbody tr").first();
   await first.getByText("2-1").waitFor();
+  // Each field has its own line, and a line break in a value is escaped once.
+  assert.equal(await first.locator("button.link").innerText(), "state: new\nnote: a\\nb");
   await page.getByRole("rowheader", { name: "billing" }).waitFor();
   await page.getByRole("button", { name: "Oldest first" }).click();
   await first.getByText("1-1").waitFor();
@@ -372,8 +374,30 @@ test("operations are listed, and one is cancelled", async () => {
   await go(page, `instances/${INSTANCE}`);
   await page.getByText("Waits for host b").waitFor();
   await page.getByRole("button", { name: "Cancel…" }).click();
-  await dialog(page).getByRole("button", { name: "Stop the operation" }).click();
+  await dialog(page).getByRole("button", { name: "Keep it running" }).waitFor();
+  await dialog(page).getByRole("button", { name: "Cancel the operation" }).click();
   await page.getByRole("table", { name: "Operations" }).getByText("cancelled", { exact: true }).waitFor();
+  await page.unrouteAll();
+});
+
+test("the test of a contact says whether the message arrived", async () => {
+  const { page } = admin;
+  // The test plays a webhook that is down at first.
+  const contact = { id: 1, kind: "webhook", to: "chat.example.org", severity: "warning" };
+  const troubles = ["connection refused", null];
+  await page.route(/\/v1\/contacts\??$/, (route) => route.fulfill({ json: [contact] }));
+  await page.route(/\/v1\/contacts\/1\/test/, (route) =>
+    route.fulfill({ json: Object.assign(contact, { trouble: troubles.shift() }) }),
+  );
+  await go(page, "alarms");
+  const contacts = page.getByRole("table", { name: "Contacts" });
+  await contacts.getByRole("button", { name: "Send a test" }).click();
+  const failure = page.locator(".toast.down", { hasText: "did not arrive" });
+  await failure.getByText("Connection refused").waitFor();
+  await contacts.getByText("connection refused").waitFor();
+  await failure.getByRole("button", { name: "Close this message" }).click();
+  await contacts.getByRole("button", { name: "Send a test" }).click();
+  await page.locator(".toast.well", { hasText: "The test message arrived" }).waitFor();
   await page.unrouteAll();
 });
 
@@ -391,6 +415,8 @@ test("an administrator of one instance changes its alarms, and is offered nothin
   await go(page, "alarms");
   await row.getByText("at least 90 %").waitFor();
   assert.equal(await row.getByRole("button").count(), 0);
+  await go(page, "operations");
+  await page.getByText("only your own operations are listed").waitFor();
   assert.deepEqual(errors, []);
   await close();
 });

@@ -1,5 +1,6 @@
 // Backups and recovery: nothing is replaced before somebody has seen what would happen.
 import * as instances from "../api/instances.js";
+import { sentence } from "../core/api.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
 import { isLimited, person, seesData } from "../core/session.js";
@@ -202,11 +203,12 @@ export const make = (name) =>
 
 /** @param {string} id */
 export const test = (id) =>
-  runJob(`Test of ${id}`, instances.testBackup(id), (/** @type {Api.Check} */ check) =>
-    check.outcome === "verified"
-      ? `${id} was restored, and had the same data.`
-      : `${id}: ${check.outcome}${check.why ? `, ${check.why}` : ""}`,
-  );
+  runJob(`Test of ${id}`, instances.testBackup(id), (/** @type {Api.Check} */ { outcome, why }) => {
+    if (outcome === "verified") return `${id} was restored, and had the same data.`;
+    if (outcome === "read")
+      return [`The files of ${id} are sound, but its data was not compared`, "look", sentence(why ?? "")];
+    return [`${id} is damaged`, "down", sentence(why ?? "")];
+  });
 
 /** @param {string} id */
 export const remove = (id) =>

@@ -1,5 +1,6 @@
 // Alarms of the cluster or of one instance: raised and ended alarms, rules, contacts and silences.
 import * as operation from "../api/operation.js";
+import { sentence } from "../core/api.js";
 import * as clock from "../core/clock.js";
 import * as feeds from "../core/feeds.js";
 import * as format from "../core/format.js";
@@ -11,6 +12,7 @@ import { badge, button, empty, note, prose, section, shown, tag, when } from "..
 import { act, ask } from "../parts/form.js";
 import { instanceSelect } from "../parts/instance-select.js";
 import { table } from "../parts/table.js";
+import { toast } from "../parts/toast.js";
 
 /** @type {Record<Api.Severity, "well" | "look" | "down" | "idle">} */
 const MARKS = { info: "idle", warning: "look", critical: "down" };
@@ -99,12 +101,13 @@ function raised(alarms, again) {
         h(
           "p",
           { class: "muted" },
-          "Since ",
+          "Raised ",
           when(alarm.since_ms),
           alarm.instance
-            ? [" · ", h("a", { href: link("/instances/{name}", { name: alarm.instance }) }, alarm.instance)]
+            ? [" · instance ", h("a", { href: link("/instances/{name}", { name: alarm.instance }) }, alarm.instance)]
             : null,
-          ` · ${alarm.subject} · ${alarm.rule}`,
+          alarm.subject && alarm.subject !== alarm.instance ? ` · ${alarm.subject}` : null,
+          ` · rule ${alarm.rule}`,
           alarm.silenced ? tag("silenced") : null,
         ),
       ),
@@ -200,6 +203,12 @@ function contactTable(rows, again) {
       danger: true,
       run: async () => void (await operation.removeContact(one.id), again()),
     });
+  const test = async (/** @type {Api.Contact} */ one) => {
+    const { trouble } = await operation.testContact(one.id);
+    if (trouble) toast(`The test message did not arrive at ${one.to}`, "down", sentence(trouble));
+    else toast(`The test message arrived at ${one.to}`);
+    again();
+  };
   return table({
     label: "Contacts",
     rows,
@@ -222,11 +231,7 @@ function contactTable(rows, again) {
         show: (one) =>
           may("administrator")
             ? [
-                button(
-                  "Send a test",
-                  () => void act(() => operation.testContact(one.id), "A test message is on its way"),
-                  { small: true, kind: "quiet" },
-                ),
+                button("Send a test", () => void act(() => test(one)), { small: true, kind: "quiet" }),
                 button("Remove…", () => remove(one), { small: true, kind: "quiet" }),
               ]
             : null,

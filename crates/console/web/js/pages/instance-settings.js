@@ -142,7 +142,7 @@ function parameters(name, { params }, { described, effective }, again) {
           "div",
           { class: "described" },
           value ? h("span", { class: "mono" }, value) : h("span", { class: "muted" }, "empty"),
-          about ? h("span", { class: "muted block" }, prose(about.allowed)) : null,
+          about ? h("span", { class: "muted block" }, "Allowed: ", prose(about.allowed)) : null,
         ),
     },
     {

@@ -81,7 +81,7 @@ function troubles(instance) {
           "p",
           null,
           h("strong", null, prose(alarm.message)),
-          h("span", { class: "muted" }, " since ", when(alarm.since_ms)),
+          h("span", { class: "muted" }, " · raised ", when(alarm.since_ms)),
         ),
         h("p", null, prose(alarm.means), " ", prose(alarm.advice)),
       ),

@@ -2,8 +2,9 @@
 import * as instances from "../api/instances.js";
 import * as feeds from "../core/feeds.js";
 import { feed } from "../core/live.js";
+import { isLimited } from "../core/session.js";
 import { h } from "../core/view.js";
-import { shown } from "../parts/basics.js";
+import { note, shown } from "../parts/basics.js";
 import { instanceSelect } from "../parts/instance-select.js";
 import { REFRESH_MS, operationTable } from "../parts/operations.js";
 
@@ -23,6 +24,7 @@ export const Page = (self) => {
       "div",
       { class: "page" },
       h("div", { class: "title" }, h("h1", null, "Operations"), h("div", { class: "actions" }, instanceSelect(name))),
+      isLimited() ? note("info", "You are limited to some instances, so only your own operations are listed.") : null,
       shown(operations, list, 8),
     );
   };

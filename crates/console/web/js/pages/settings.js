@@ -217,7 +217,7 @@ const changeMail = (now, again) =>
       const { server, security, user, password, from, ehlo_name } = /** @type {Record<string, string>} */ (values);
       await operation.setMail({ server, security, user, from, ehlo_name, ...(password ? { password } : {}) });
       again();
-      return "Send a test from Alarms, “Who is told”.";
+      return "Send a test from Alarms, “Contacts”.";
     },
   });
 

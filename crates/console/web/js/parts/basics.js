@@ -20,7 +20,7 @@ export function button(label, onclick, how = {}) {
 
 /**
  * A word with a mark whose shape says the same as its colour.
- * @param {string} state `well`, `look`, `down`, or `idle`
+ * @param {string} state `well`, `look`, `down`, `busy`, or `idle`
  * @param {View.Child} text
  */
 export const badge = (state, text) =>

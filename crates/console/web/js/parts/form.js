@@ -32,6 +32,7 @@ import { toast } from "./toast.js";
  * @property {(values: Values) => Promise<unknown>} run
  * @property {() => void} [done]
  * @property {() => void} [cancel]
+ * @property {string} [cancelLabel] for forms in which "Cancel" could be taken for the action itself
  * @property {boolean} [danger]
  * @property {string} [confirm] must be typed again before anything happens
  * @property {(values: Values) => View.Child} [about] above the fields: what will happen
@@ -158,11 +159,11 @@ const again = (name) => ({
  * @param {FormProps} props
  * @param {boolean} isBusy
  */
-const buttons = ({ cancel, danger, submit }, isBusy) =>
+const buttons = ({ cancel, cancelLabel = "Cancel", danger, submit }, isBusy) =>
   h(
     "footer",
     null,
-    cancel ? h("button", { type: "button", class: "button", onclick: cancel }, "Cancel") : null,
+    cancel ? h("button", { type: "button", class: "button", onclick: cancel }, cancelLabel) : null,
     h(
       "button",
       { class: ["button", danger ? "danger" : "primary"], disabled: isBusy, "aria-busy": isBusy ? "true" : null },

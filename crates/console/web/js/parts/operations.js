@@ -4,7 +4,7 @@ import { sentence } from "../core/api.js";
 import * as clock from "../core/clock.js";
 import * as format from "../core/format.js";
 import { link } from "../core/router.js";
-import { may } from "../core/session.js";
+import { isLimited, may } from "../core/session.js";
 import { h } from "../core/view.js";
 import { badge, button, note, prose, when } from "./basics.js";
 import { ask } from "./form.js";
@@ -14,9 +14,20 @@ import { table } from "./table.js";
 export const REFRESH_MS = 2000;
 
 /** @type {Record<Api.OperationStatus["state"], string>} */
-const MARKS = { running: "idle", cancelling: "look", done: "well", failed: "down", cancelled: "idle" };
+const MARKS = { running: "busy", cancelling: "look", done: "well", failed: "down", cancelled: "idle" };
 /** Only administrators may cancel these kinds. */
 const FOR_ADMINISTRATORS = ["drain", "import", "erase"];
+/** @type {Partial<Record<Api.OperationStatus["kind"], string>>} */
+const AFTER_CANCEL = {
+  restore: "A new instance that the restore has created is deleted. Keys that a restore of keys has written stay.",
+  clone: "The new instance is deleted.",
+  backup: "The backup is given up.",
+  import: "The new instance is deleted. The source is not touched.",
+  cutover: "The source takes writes again.",
+  scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
+  edition: "The instance keeps its edition.",
+  drain: "The host takes nodes again.",
+};
 
 /** @param {Api.OperationStatus} operation */
 export const isActive = ({ state }) => state === "running" || state === "cancelling";
@@ -61,7 +72,9 @@ export function operationTable(operations, { withInstance, changed }) {
     key: (one) => one.id,
     text: (one) => `#${one.id} ${one.kind} ${one.instance ?? ""} ${one.state} ${one.description} ${one.by}`,
     find: "Find an operation",
-    empty: "There are none yet. Restores, backups, scalings, drains and imports are listed here.",
+    empty: isLimited()
+      ? "You have begun none yet."
+      : "There are none yet. Restores, backups, scalings, drains and imports are listed here.",
   });
 }
 
@@ -106,14 +119,18 @@ function resultText(result) {
  * @param {Api.OperationStatus} operation
  * @param {() => void} changed
  */
-const cancel = ({ id, description }, changed) =>
+const cancel = ({ id, kind, description }, changed) =>
   ask(`Cancel operation ${id}`, {
     fields: [],
     about: () => [
       h("p", { class: "lead" }, prose(sentence(description))),
-      note("look", "The operation stops at the next safe point. Its result says what was done until then."),
+      note(
+        "look",
+        `The operation stops at the next safe point. ${AFTER_CANCEL[kind] ?? "Its result says what was done until then."}`,
+      ),
     ],
-    submit: "Stop the operation",
+    submit: "Cancel the operation",
+    cancelLabel: "Keep it running",
     danger: true,
     run: async () => {
       await instances.cancel(id);

@@ -77,7 +77,7 @@ export async function follow(job, tell, signal) {
  * Begins a job and shows how far it is, on whatever page one is.
  * @param {string} title
  * @param {Promise<Api.JobStatus>} begun
- * @param {(result: any) => string} done what to say in the end
+ * @param {(result: any) => string | Parameters<typeof toast>} done what to say in the end; a string reports a success
  * @param {{ stop?: () => Promise<unknown>, ended?: () => void }} [how] how it is stopped, and who hears of any end
  */
 export async function runJob(title, begun, done, { stop, ended } = {}) {
@@ -93,7 +93,9 @@ export async function runJob(title, begun, done, { stop, ended } = {}) {
   followed.then(
     (result) => {
       dismiss(one.id);
-      toast(done(result));
+      const said = done(result);
+      if (typeof said === "string") toast(said);
+      else toast(...said);
       refreshAll();
     },
     (error) => {

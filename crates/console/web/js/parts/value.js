@@ -24,6 +24,7 @@ const CELL_LETTERS = 300;
  * @property {string} key
  * @property {View.Child} name
  * @property {Api.Bytes} value
+ * @property {string} [text] shown instead of the value; its bytes are escaped already
  * @property {(next: Api.Bytes) => (string | Api.Bytes)[]} [change] the command that gives it another value
  * @property {(string | Api.Bytes)[]} [remove] the command that removes it
  * @property {number} [cut] so many bytes are not shown, and the element cannot be changed here
@@ -112,12 +113,16 @@ const KINDS = {
   stream: {
     heads: ["ID", "Fields"],
     rows: (/** @type {Api.StreamItem[]} */ items, key) =>
-      items.map((item) => ({
-        key: item.id,
-        name: h("span", { class: "mono", title: format.time(Number(item.id.split("-")[0])) }, item.id),
-        value: fromText(item.fields.map(({ field, value }) => `${quoted(field)}: ${quoted(value)}`).join("\n")),
-        remove: ["XDEL", key, item.id],
-      })),
+      items.map((item) => {
+        const text = item.fields.map(({ field, value }) => `${quoted(field)}: ${quoted(value)}`).join("\n");
+        return {
+          key: item.id,
+          name: h("span", { class: "mono", title: format.time(Number(item.id.split("-")[0])) }, item.id),
+          value: fromText(text),
+          text,
+          remove: ["XDEL", key, item.id],
+        };
+      }),
     fields: [{ name: "field", label: "Field", mono: true }, VALUE],
     add: (_, { field, value }) => ["XADD", "*", String(field), String(value)],
   },
@@ -396,7 +401,7 @@ function elements(spot, page, { pages, isSearch }, again) {
  */
 function element(spot, row, hasName, again) {
   const name = label(spot.key);
-  const text = quoted(row.value).trim() ? quoted(row.value) : spelled(row.value);
+  const text = row.text ?? (quoted(row.value).trim() ? quoted(row.value) : spelled(row.value));
   const { change, remove } = row;
   const run = async (/** @type {(string | Api.Bytes)[]} */ words) => {
     await actions.change(spot, words);
