@@ -68,4 +68,7 @@ pub struct AccessGroup {
     pub networks: usize,
     /// Instances that use it.
     pub instances: Vec<String>,
+    /// Instances whose nodes or proxies have not confirmed the change.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }

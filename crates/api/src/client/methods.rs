@@ -277,10 +277,11 @@ fn longer_by(work_ms: u64) -> Timeouts {
     Timeouts { answer: ANSWER_TIMEOUT + Duration::from_millis(work_ms), ..Timeouts::DEFAULT }
 }
 
-/// Checking whether another machine holds a virtual IP address takes some seconds.
+/// Checking whether another machine holds a virtual IP address takes some seconds. So does the wait for slow nodes.
 fn for_change(request: &ChangeInstance) -> Timeouts {
     let is_slow = request.bind.as_ref().is_some_and(|bind| bind.starts_with(VIP));
-    Timeouts { turn_away: is_slow.then_some(ANSWER_TIMEOUT), ..AWAIT_LEADER }
+    let turn_away = is_slow.then_some(ANSWER_TIMEOUT);
+    Timeouts { answer: 2 * ANSWER_TIMEOUT, turn_away, ..AWAIT_LEADER }
 }
 
 /// Adds 1 ms for each network, and a minute at most. On a slow line, a retry of a long list would only add load.

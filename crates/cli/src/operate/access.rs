@@ -73,6 +73,7 @@ async fn limit(args: &SetLimits) -> Result<()> {
     let change = ChangeAccess { limits: Some(limits), ..ChangeAccess::default() };
     let access = client.change_access(&args.name, &change).await.map_err(failed)?;
     say(format_args!("{}: {}", args.name, limits_text(access.limits)));
+    tell_warnings(&access);
     Ok(())
 }
 
@@ -130,6 +131,7 @@ async fn change_group(args: &args::access::ChangeGroup) -> Result<()> {
         users => format!("used by {}", users.join(", ")),
     };
     say(format_args!("group {name}: {}; {users}", counted(group.networks, "network")));
+    group.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
     Ok(())
 }
 

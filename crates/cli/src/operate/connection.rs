@@ -45,6 +45,13 @@ fn report_wait(why: &ClientError, wait: Duration) {
 
 pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
     match error {
+        ClientError::Refused(refusal)
+            if refusal.message.starts_with("there is nothing at /v1/") =>
+        {
+            refusal
+                .hint("the leading config server runs an older version: finish the upgrade")
+                .into()
+        }
         ClientError::Refused(refusal) => refusal.into(),
         ClientError::Leaderless { .. } => Trouble::new(
             error.to_string(),

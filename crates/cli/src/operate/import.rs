@@ -12,16 +12,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use api::client::Client;
+use api::client::{Client, ClientError};
 use api::{
     CreateInstance, CutoverOutcome, CutoverRequest, Ending, ImportRequest, InstanceStatus,
-    InstanceSummary, Source, SourceState,
+    InstanceSummary, OperationKind, Source, SourceState, routes,
 };
 use base::clock;
 use cluster::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::connection::{connect, unreachable};
+use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use super::loader::FileServer;
 use super::origin::{Origin, origin};
 use super::recycle_bin::delete;
@@ -191,8 +191,17 @@ pub(super) async fn cutover(args: &Cutover) -> Result<()> {
         force: args.force,
         timeout_ms: Some(args.timeout.saturating_mul(1000)),
     };
-    let outcome = client.cutover(&args.name, &request).await;
-    let outcome = outcome.map_err(|error| unreachable(&args.at.dir, error))?;
+    let outcome = tokio::select! {
+        outcome = client.cutover(&args.name, &request) => match outcome {
+            Err(lost @ ClientError::Unknown { .. }) => {
+                bail!(Trouble::new(lost.to_string(), how_to_wait(&client, &args.name).await))
+            }
+            outcome => outcome.map_err(|error| unreachable(&args.at.dir, error))?,
+        },
+        _ = tokio::signal::ctrl_c() => {
+            bail!(Trouble::new("stopped waiting; it goes on", how_to_wait(&client, &args.name).await))
+        }
+    };
     if args.json {
         say_json(&outcome);
         return Ok(());
@@ -200,6 +209,19 @@ pub(super) async fn cutover(args: &Cutover) -> Result<()> {
     tell_outcome(args, &outcome);
     warn_if_closed(&client, &args.name, &outcome.endpoint).await;
     Ok(())
+}
+
+/// Names the operation of a cutover. The request has no answer before its end, so the ID comes from the list.
+async fn how_to_wait(client: &Client, name: &str) -> String {
+    let filter = [("instance", name)];
+    let all =
+        tokio::time::timeout(2 * DIAGNOSIS_WAIT, client.call(routes::OPERATIONS, &filter, &()))
+            .await;
+    let all = all.ok().and_then(Result::ok).unwrap_or_default();
+    match all.iter().find(|operation| operation.kind == OperationKind::Cutover) {
+        Some(newest) => format!("`pollux operation wait {}` tells what comes of it", newest.id),
+        None => format!("`pollux operation list --instance {name}` shows whether it goes on"),
+    }
 }
 
 fn tell_outcome(args: &Cutover, outcome: &CutoverOutcome) {

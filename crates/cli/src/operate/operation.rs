@@ -2,7 +2,8 @@
 
 use anyhow::{Result, bail};
 use api::client::Client;
-use api::{OperationState, OperationStatus, routes};
+use api::{Backup, OperationState, OperationStatus, routes};
+use base::text::size;
 use serde_json::Value;
 
 use super::connection::{connect, unreachable};
@@ -14,8 +15,13 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
     match command {
         args::Operation::List { at, instance, running, json } => {
             let filter = Vec::from_iter(instance.as_deref().map(|name| ("instance", name)));
-            let all = connect(&at.dir)?.call(routes::OPERATIONS, &filter, &()).await;
+            let client = connect(&at.dir)?;
+            let all = client.call(routes::OPERATIONS, &filter, &()).await;
             let mut all = all.map_err(|error| unreachable(&at.dir, error))?;
+            if let Some(name) = instance.as_deref().filter(|_| all.is_empty()) {
+                // The name may be mistyped.
+                client.instance(name).await.map_err(|error| unreachable(&at.dir, error))?;
+            }
             all.retain(|operation| !running || operation.ended_ms.is_none());
             if json { say_json(&all) } else { say(list_text(&all)) }
         }
@@ -37,8 +43,9 @@ pub(crate) async fn operation(command: args::Operation) -> Result<()> {
             cancelled.map_err(|error| unreachable(&one.at.dir, error))?;
             let ended = watch::operation(&client, one.id, true).await?;
             print(&ended, one.json);
-            if ended.state == OperationState::Done {
-                let text = format!("operation {} was done before it could be cancelled", one.id);
+            if ended.state != OperationState::Cancelled {
+                let how = if ended.state == OperationState::Done { "was done" } else { "failed" };
+                let text = format!("operation {} {how} before it could be cancelled", one.id);
                 bail!(Trouble::new(text, "see `pollux status`"));
             }
         }
@@ -66,8 +73,18 @@ fn print(operation: &OperationStatus, json: bool) {
     }
     match &operation.result {
         None | Some(Value::Null) => {}
-        Some(Value::Object(fields)) => {
-            fields.iter().for_each(|(name, value)| say(format_args!("  {name}: {}", plain(value))));
+        Some(result @ Value::Object(fields)) => {
+            // The keys of a backup are counted later, by its test.
+            let backup = serde_json::from_value::<Backup>(result.clone());
+            let lacks_keys = backup.is_ok_and(|backup| backup.known_keys().is_none());
+            for (name, value) in fields {
+                match (name.as_str(), value.as_u64()) {
+                    _ if value.is_null() || lacks_keys && name == "keys" => {}
+                    ("at_ms", Some(ms)) => say(format_args!("  as of: {}", utc(ms))),
+                    ("bytes", Some(bytes)) => say(format_args!("  size: {}", size(bytes as f64))),
+                    _ => say(format_args!("  {name}: {}", plain(value))),
+                }
+            }
         }
         Some(result) => say(format_args!("  {}", plain(result))),
     }

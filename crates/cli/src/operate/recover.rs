@@ -40,7 +40,7 @@ pub(crate) async fn restore(args: &Recover) -> Result<()> {
     }
     let target = target(args);
     if !args.json {
-        say(format_args!("looking for {} {}", args.name, target_text(&target)));
+        say(format_args!("source: {} {}", args.name, target_text(&target)));
     }
     let mut request = RestoreRequest {
         target,
@@ -85,7 +85,7 @@ pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
         dry_run: false,
     };
     if !args.json {
-        say(format_args!("looking for {} {}", args.name, target_text(&request.target)));
+        say(format_args!("source: {} {}", args.name, target_text(&request.target)));
     }
     restore_instance(&connect(dir)?, dir, (&args.name, args.json), &request).await
 }

@@ -78,10 +78,12 @@ async fn until_gone(
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
+    // The stand-in of a restore has a name that users cannot choose.
+    let rename = if api::is_instance_name(name) { "" } else { " --as NAME" };
     match kept {
         None => say(format_args!("instance {name} is deleted")),
         Some(kept) => say(format_args!(
-            "instance {name} is deleted; its data is kept until {}: `pollux instance undelete {name}` brings it back, `pollux instance delete \
+            "instance {name} is deleted; its data is kept until {}: `pollux instance undelete {name}{rename}` brings it back, `pollux instance delete \
              {name} --deleted --yes` gives its disk space back",
             utc(kept.until_ms.0)
         )),

@@ -112,7 +112,7 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
     let (idle, names): (Vec<&str>, Vec<&str>) =
         names.map(String::as_str).partition(|name| is_without_effect(name));
     if !names.is_empty() {
-        say(format_args!("{}: changed on all nodes: {}", args.name, names.join(", ")));
+        say(format_args!("{}: changed: {}", args.name, names.join(", ")));
         access::warn(client, &args.name).await;
     }
     if let Some(told) = without_effect(idle.into_iter()) {

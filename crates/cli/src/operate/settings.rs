@@ -129,11 +129,11 @@ pub(super) async fn user(command: args::User) -> Result<()> {
         args::User::Set { name, user, at, rules } => {
             let (rules, dir) = without_dir(rules, at.dir);
             change(&name, ChangeUser { name: user.clone(), rules: Some(rules) }, &dir).await?;
-            say(format_args!("{name}: user {user} changed on all nodes"));
+            say(format_args!("{name}: user {user} changed"));
         }
         args::User::Delete { name, user, at } => {
             change(&name, ChangeUser { name: user.clone(), rules: None }, &at.dir).await?;
-            say(format_args!("{name}: user {user} removed from all nodes"));
+            say(format_args!("{name}: user {user} removed"));
         }
         args::User::List { name, at, json } => {
             let settings = connect(&at.dir)?.instance_settings(&name).await;
@@ -168,7 +168,9 @@ fn users_json(settings: &InstanceSettings) -> Vec<serde_json::Value> {
 async fn change(instance: &str, user: ChangeUser, dir: &Path) -> Result<()> {
     let request = ChangeInstance { users: vec![user], by: who(), ..ChangeInstance::default() };
     let changed = connect(dir)?.change_instance(instance, &request).await;
-    changed.map(drop).map_err(|error| unreachable(dir, error))
+    let changed = changed.map_err(|error| unreachable(dir, error))?;
+    changed.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
+    Ok(())
 }
 
 /// Rules may begin with a hyphen, so `--dir DIR` after them is taken for two more rules. No rule begins with two hyphens.

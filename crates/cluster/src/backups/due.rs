@@ -142,6 +142,15 @@ fn is_ready(desired: &State, observed: &Observed, name: &str, now: Tick) -> bool
     })
 }
 
+/// Why the instance has no archive yet, if it follows a source.
+pub fn why_unarchived(desired: &State, name: &str) -> Option<String> {
+    desired.sources.contains_key(name).then(|| {
+        format!(
+            "{name} follows its source, and is archived only after `pollux instance cutover {name}`"
+        )
+    })
+}
+
 /// What keeps the archive of the instance from what it should do.
 pub fn trouble(observed: &Observed, instance: &Instance) -> Option<String> {
     instance.shards.iter().find_map(|shard| match observed.backups.archive(instance, *shard) {

@@ -28,7 +28,7 @@ pub use catalog::{Found, Place, complete_across_hosts, find, find_all, find_list
 pub(crate) use concerns::{Topic, status, topics};
 pub(crate) use cut::holds_shards;
 pub use cut::with_cut;
-pub use due::{id_now, is_made, trouble};
+pub use due::{id_now, is_made, trouble, why_unarchived};
 pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;

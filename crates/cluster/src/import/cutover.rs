@@ -44,6 +44,12 @@ pub fn is_complete(desired: &State, observed: &Observed, name: &str, now: Tick) 
         && is_of_this_order(desired, observed, name)
 }
 
+/// Whether the source has confirmed, since the cutover was given up, that it takes writes again.
+pub fn is_unfenced(desired: &State, observed: &Observed, name: &str, now: Tick) -> bool {
+    report(desired, observed, name, now).is_some_and(|told| told.is_unfenced)
+        && is_of_this_order(desired, observed, name)
+}
+
 /// An answer from before the order may be of an earlier cutover, after which the source took writes again.
 fn is_of_this_order(desired: &State, observed: &Observed, name: &str) -> bool {
     let ordered = desired.copies.get(name).map_or(0, |copy| copy.ordered);

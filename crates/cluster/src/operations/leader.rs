@@ -1,6 +1,6 @@
 //! The state of operations that only the leader has: progress, tasks of workers, and operations that are not in Raft.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{JobState, TransferJob, TransferTask};
 use base::UnixMs;
@@ -14,6 +14,8 @@ pub struct LeaderWork {
     pub operations: Operations,
     /// The percentage and the current work of each running operation. A new leader computes both again.
     pub progress: BTreeMap<u64, (u8, String)>,
+    /// Cancelled operations whose work cannot be rolled back any more. They run to their end.
+    pub too_late: BTreeSet<u64>,
     tasks: BTreeMap<u64, Task>,
     newest_id: u64,
 }
@@ -24,6 +26,8 @@ struct Task {
     job: TransferJob,
     /// `None`: the worker has not reported the task yet.
     reported: Option<JobState>,
+    /// The task is no longer in the orders, but the worker may still run it.
+    is_stopping: bool,
 }
 
 impl LeaderWork {
@@ -37,17 +41,19 @@ impl LeaderWork {
     pub fn give(&mut self, host: &str, task: TransferTask, time: UnixMs) -> u64 {
         let id = self.next_id(time);
         let (host, job) = (host.to_owned(), TransferJob { id, task });
-        self.tasks.insert(id, Task { host, job, reported: None });
+        self.tasks.insert(id, Task { host, job, reported: None, is_stopping: false });
         id
     }
 
     pub fn tasks_of(&self, host: &str) -> Vec<TransferJob> {
-        let tasks = self.tasks.values().filter(|task| task.host == host);
+        let tasks = self.tasks.values().filter(|task| task.host == host && !task.is_stopping);
         tasks.map(|task| task.job.clone()).collect()
     }
 
     /// Processes the report of a host's worker.
     pub fn receive(&mut self, host: &str, jobs: &[JobState]) {
+        let runs = |id: u64| jobs.iter().any(|job| job.id == id && job.result.is_none());
+        self.tasks.retain(|id, task| !task.is_stopping || task.host != host || runs(*id));
         for job in jobs {
             if let Some(task) = self.tasks.get_mut(&job.id).filter(|task| task.host == host) {
                 task.reported = Some(job.clone());
@@ -57,6 +63,15 @@ impl LeaderWork {
 
     pub fn reported(&self, task: u64) -> Option<&JobState> {
         self.tasks.get(&task)?.reported.as_ref()
+    }
+
+    /// Removes a task from the orders, and remembers the task until its worker no longer reports it.
+    pub fn stop(&mut self, task: u64) {
+        self.tasks.entry(task).and_modify(|task| task.is_stopping = true);
+    }
+
+    pub fn has_task(&self, task: u64) -> bool {
+        self.tasks.contains_key(&task)
     }
 
     /// Removes a task from the orders. The worker stops the task if it still runs.
@@ -80,6 +95,11 @@ mod tests {
         work.receive("a", &[state(7, 40), state(8, 50), state(9, 60)]);
         assert_eq!(work.reported(7).map(|job| job.percent), Some(40));
         assert_eq!(work.reported(8), None, "that task is another host's");
+        work.stop(7);
+        work.receive("a", &[state(7, 41)]);
+        assert!(work.tasks_of("a").is_empty() && work.has_task(7), "the worker still runs it");
+        work.receive("a", &[]);
+        assert!(!work.has_task(7));
         work.take_back(7);
         assert!(work.tasks_of("a").is_empty() && work.tasks_of("b").len() == 1);
     }

@@ -189,8 +189,6 @@ pub struct Restore {
     pub shift_ms: u64,
     /// The allow-list of a new instance. `None`: the allow-list that the cluster has for the original instance.
     pub access: Option<InstanceAccess>,
-    /// For a restore in place: the number of shards to go back to afterwards.
-    pub shards_before: Option<u16>,
     pub warnings: Vec<String>,
 }
 

@@ -40,6 +40,7 @@ pub fn status(
     let progress = leader.progress.get(id).cloned();
     let (percent, doing) = progress.unwrap_or_else(|| (0, phase.name().to_owned()));
     let is_stopped = operation.stopped_by().is_some();
+    let is_cancelling = is_stopped && !leader.too_late.contains(id);
     let running = OperationStatus {
         id: *id,
         kind: operation.kind,
@@ -47,7 +48,7 @@ pub fn status(
         instance_id: operation.instance_id,
         description: operation.description.clone(),
         by: operation.by.clone(),
-        state: if is_stopped { OperationState::Cancelling } else { OperationState::Running },
+        state: if is_cancelling { OperationState::Cancelling } else { OperationState::Running },
         phase: phase.name().to_owned(),
         percent,
         doing,

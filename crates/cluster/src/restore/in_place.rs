@@ -1,10 +1,13 @@
 //! An instance that takes the place of another one gets its proxies on the same hosts, so that the addresses of clients stay valid.
+//! After the exchange it gets the size that the replaced instance had last.
 
+use api::{Destination, Edition, ScaleRequest, Spec};
 use base::{ProxyId, Tick};
 
 use crate::observed::Observed;
+use crate::operations::model::Phase;
 use crate::placement::resources::open_hosts;
-use crate::state::{Command, Instance, State};
+use crate::state::{Command, Instance, Shard, State};
 
 /// The hosts on which the proxies of `new` must be: one entry for each proxy of the instance that it replaces, on hosts that take new
 /// proxies. `None`: any hosts will do.
@@ -51,6 +54,49 @@ pub(crate) fn has_same_proxies(
 ) -> bool {
     let homes = proxy_homes(desired, observed, new, now);
     homes.is_none_or(|homes| rehome_proxy(desired, new, &homes).is_none())
+}
+
+/// How a restored instance differs from the instance that it has replaced. `None`: there is no difference.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Resize {
+    pub edition: Option<Edition>,
+    pub size: ScaleRequest,
+    pub spec: Option<Option<Spec>>,
+}
+
+/// Compares an instance, just after a restore in place, with its predecessor. Scalings that still run count as done.
+pub fn resize(desired: &State, name: &str) -> Option<Resize> {
+    let (_, former) = desired.newest_deleted(name, |gone| gone.is_replaced)?;
+    let now = desired.description_of(desired.instances.get(name)?)?;
+    let Instance { edition, proxies, .. } = former.instance;
+    let shards = former.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
+    let replicas = former.shards.iter().map(Shard::nodes_wanted).max()?.saturating_sub(1);
+    // The recycle bin has the numbers of replicas and proxies that were wanted, but not the number of shards.
+    let running = desired.operations.running();
+    let running =
+        running.filter(|it| it.instance.as_deref() == Some(name) && it.cancelled_by.is_none());
+    let wanted = running.filter_map(|operation| match &operation.phase {
+        Phase::Scale { wanted, .. } => wanted.shards,
+        _ => None,
+    });
+    let size = ScaleRequest {
+        shards: wanted.last().or(u16::try_from(shards).ok().filter(|_| shards != now.shards.len())),
+        replicas: u8::try_from(replicas).ok().filter(|replicas| *replicas != now.replicas),
+        proxies: (edition == Edition::Cluster && proxies != now.proxies).then_some(proxies),
+        ..ScaleRequest::default()
+    };
+    let spec = former.limits.as_ref().map(|limits| limits.spec.clone());
+    let spec = (spec.as_ref().map(|spec| &spec.name) != now.spec.as_ref()).then_some(spec);
+    Some(Resize { edition: (edition != now.edition).then_some(edition), size, spec })
+}
+
+/// Whether a restore in place has exchanged the instance, and is about to order its [`Resize`].
+pub fn awaits_resize(desired: &State, instance: &Instance) -> bool {
+    desired.operations.running().any(|operation| {
+        matches!(&operation.phase, Phase::LoadInstance(it) if it.request.into == Destination::InPlace)
+            && operation.instance.as_ref() == Some(&instance.name)
+            && operation.shard.is_some_and(|shard| instance.shards.contains(&shard))
+    })
 }
 
 #[cfg(test)]

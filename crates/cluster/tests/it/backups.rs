@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{BackupPolicy, Edition, EventKind, Removal, Role, Seed};
+use api::{BackupPolicy, Edition, EventKind, OperationKind, Removal, Role, ScaleRequest, Seed};
 use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
 use cluster::alarms::model::{InstanceAlarmChange, RuleChange};
 use cluster::backups::model::BackupChange;
+use cluster::operations::model::{Operation, Phase};
 use cluster::orders::orders;
 use cluster::resharding::model::SlotChange;
 use cluster::restore::model::{Keep, RecoveryChange, Restoration, SeededShard, Undeletion};
-use cluster::restore::recycle_bin;
+use cluster::restore::{Resize, recycle_bin, resize};
 use cluster::state::{Applied, Command, Mastership, Rejected, State};
 
 use crate::sharded::{self, order, promote};
@@ -222,6 +223,29 @@ fn the_first_node_of_a_restored_shard_stands_where_the_data_is() {
     promote(&mut state, shards[0].0, first[0].0);
     assert_eq!(state.shards[&shards[0]].epoch, Epoch(4));
     assert_eq!(order(&state, first[0].0).seed, None);
+}
+
+#[test]
+fn a_restored_instance_gets_the_size_that_its_predecessor_had_last() {
+    // Three shards, a replica and two proxies are replaced by two shards, a replica and one proxy.
+    let mut state = sharded::world();
+    change(&mut state, restoration("shop.restored", halves(), Some("shop"))).expect("restore");
+    apply(&mut state, Command::SetReplicas { name: "shop".into(), replicas: 2 }).expect("scale");
+    change(&mut state, BackupChange::Exchange { name: "shop.restored".into() }).expect("exchange");
+    let shards = |shards| ScaleRequest { shards: Some(shards), ..ScaleRequest::default() };
+    let size = |count| ScaleRequest { replicas: Some(2), proxies: Some(2), ..shards(count) };
+    assert_eq!(resize(&state, "shop"), Some(Resize { size: size(3), ..Resize::default() }));
+
+    let phase = Phase::Scale { wanted: shards(5), before: ScaleRequest::default() };
+    let scaling = Operation::new(OperationKind::Scale, Some("shop"), String::new(), "ann", phase);
+    state.operations.begin(scaling).expect("it begins");
+    assert_eq!(resize(&state, "shop").map(|it| it.size), Some(size(5)), "a running scaling counts");
+    state.operations.cancel(0, "ann").expect("it is cancelled");
+    assert_eq!(resize(&state, "shop").map(|it| it.size), Some(size(3)), "a cancelled one does not");
+
+    let former = state.recycle_bin.values_mut().next().expect("the replaced instance");
+    former.instance.edition = Edition::Standard;
+    assert_eq!(resize(&state, "shop").and_then(|it| it.edition), Some(Edition::Standard));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use api::{Ending, Source, SourceState, SourceStop, ValueCheck};
 use base::{NodeId, UnixMs};
+use cluster::import::cutover::is_unfenced;
 use cluster::import::model::SourceCopy;
 use cluster::operations::model::{Operation, Phase};
 use cluster::reconcile::decide;
@@ -83,6 +84,15 @@ fn a_cutover_whose_request_is_gone_is_completed_or_given_up() {
     let too_large = SourceState { data_bytes: 2, maxmemory: 1, ..complete() };
     for told in [SourceState { values, ..complete() }, too_large] {
         assert_eq!(plan(&following(5000, Ending::Fence, whole(100), told)), []);
+    }
+}
+
+#[test]
+fn only_a_report_after_the_order_proves_that_the_fence_is_lifted() {
+    for (ordered, told, expect) in [(100, true, true), (101, true, false), (100, false, false)] {
+        let told = SourceState { ending: Ending::No, is_unfenced: told, ..complete() };
+        let world = following(5000, Ending::No, whole(ordered), told);
+        assert_eq!(is_unfenced(&world.desired, &world.observed, "a", world.now), expect);
     }
 }
 

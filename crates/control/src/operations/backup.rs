@@ -44,7 +44,7 @@ pub(super) async fn make(runner: &Runner, id: &str) -> Result<(), ApiError> {
     let backup = runner.until(|state, observed, _| {
         let gone = || conflict(format!("instance {name} was deleted before backup {id} was made"));
         let instance = runner.instance(state).map_err(|_| gone())?;
-        let found = backups::find_all(observed, instance).into_iter();
+        let found = backups::find_listed(observed, instance).into_iter();
         let found = found.map(|found| found.backup).find(|backup| backup.id == id);
         let is_ordered = state.backups_of(name).ordered.is_some_and(|ordered| ordered.id == id);
         Ok(match found {
@@ -60,7 +60,8 @@ pub(super) async fn make(runner: &Runner, id: &str) -> Result<(), ApiError> {
                 Progress::Waiting(70, format!("{id}: shards in the store: {}", backup.shards.len()))
             }
             None => {
-                let trouble = backups::trouble(observed, instance);
+                let trouble = backups::why_unarchived(state, name);
+                let trouble = trouble.or_else(|| backups::trouble(observed, instance));
                 let why = trouble.map_or(String::new(), |why| format!("; {why}"));
                 Progress::Waiting(30, format!("{id}: its data goes to the store{why}"))
             }

@@ -14,17 +14,22 @@ use api::{
     ApiError, CutoverOutcome, CutoverRequest, Ending, ErrorCode, OperationKind, SourceState,
 };
 use base::{Tick, UnixMs, clock};
-use cluster::import::cutover::{LOST_MS, is_complete, remedy_of_stop};
+use cluster::import::cutover::{LOST_MS, is_complete, is_unfenced, remedy_of_stop};
 use cluster::import::progress::FILE_HINT;
 use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase};
 use cluster::state::{Command, State};
 use cluster::status::instance_status;
 
-use super::runner::{Runner, conflict};
+use super::runner::{self, Runner, conflict};
+use crate::changes::commit::commit;
+use crate::controller::Controller;
 
-pub(super) const RESUMED: &str =
-    "nothing was lost: the source takes writes again, and the instance goes on following";
+const RESUMED: &str = "nothing was lost, and the source takes writes again";
+const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send it, or its master: \
+    CONFIG SET min-replicas-to-write 0";
+/// The longest wait for the source to confirm that it takes writes again. A deletion waits within its client's timeout.
+const UNFENCE_MAX: Duration = Duration::from_secs(5);
 const TIMEOUT_DEFAULT_MS: u64 = 30_000;
 /// How long values may differ, or the source may refuse to stop its writers, before the cutover treats that as an error.
 const DOUBT_MAX: Duration = Duration::from_secs(2);
@@ -39,7 +44,7 @@ fn ending(request: &CutoverRequest) -> Ending {
     if request.writers_stopped { Ending::Stopped } else { Ending::Fence }
 }
 
-pub(super) fn unfence(name: &str) -> Command {
+fn unfence(name: &str) -> Command {
     Command::SetEnding { name: name.to_owned(), ending: Ending::No }
 }
 
@@ -125,13 +130,53 @@ pub(super) async fn fence(runner: &Runner, request: &CutoverRequest) -> Result<(
             let open = Phase::OpenInstance { source: Box::new(source), fenced };
             runner.advance(open, vec![Command::EndSource { name: name.to_owned() }]).await
         }
-        Err(error) => {
+        Err(error) if runner.operation.kind == OperationKind::Import => {
             runner.check_cancelled()?;
-            let is_file = runner.operation.kind == OperationKind::Import;
-            let hint = if is_file { FILE_HINT } else { RESUMED };
-            runner.end(Outcome::Failed(error.hint(hint)), vec![unfence(name)]).await
+            runner.end(Outcome::Failed(error.hint(FILE_HINT)), vec![unfence(name)]).await
         }
+        Err(error) => Err(error),
     }
+}
+
+/// Lets the source of a failed or cancelled cutover take writes again. Returns what is known of the source then.
+pub(super) async fn give_up(
+    runner: &Runner,
+    request: &CutoverRequest,
+) -> Result<&'static str, ApiError> {
+    let is_there = runner.instance(&runner.controller.consensus.state()).is_ok();
+    let is_lifted = is_there && lift_fence(&runner.controller, runner.name()).await?;
+    Ok(if is_lifted || request.writers_stopped { RESUMED } else { UNCONFIRMED })
+}
+
+/// Takes the order to stop the source's writers back. Returns whether the source has confirmed that in time.
+async fn lift_fence(controller: &Controller, name: &str) -> Result<bool, ApiError> {
+    if controller.consensus.state().sources.get(name).is_some_and(|it| it.ending != Ending::No) {
+        commit(controller, unfence(name)).await?;
+    }
+    let lifted =
+        controller.until(|state, seen, now| is_unfenced(state, seen, name, now).then_some(()));
+    Ok(tokio::time::timeout(UNFENCE_MAX, lifted).await.ok().transpose()?.is_some())
+}
+
+/// Ends the cutover of an instance that is about to be deleted: only the instance's master can lift the fence.
+pub(crate) async fn abandon(controller: &Controller, name: &str, by: &str) -> Result<(), ApiError> {
+    let id = controller.with(|state, observed, _| {
+        let running = state.operations.running().chain(observed.work.operations.running());
+        let mut cutovers = running.filter(|it| it.kind == OperationKind::Cutover);
+        cutovers.find(|it| it.instance.as_deref() == Some(name)).map(|it| it.id)
+    })?;
+    // A cutover that can no longer be cancelled is complete, and its fence stays.
+    if let Some(id) = id
+        && runner::cancel(controller, id, by).await.is_ok()
+    {
+        let ended = runner::outcome(controller, id);
+        _ = tokio::time::timeout(UNFENCE_MAX + Duration::from_secs(1), ended).await;
+    }
+    // The operation may have been lost with its leader.
+    if controller.consensus.state().sources.get(name).is_some_and(|it| it.ending == Ending::Fence) {
+        lift_fence(controller, name).await?;
+    }
+    Ok(())
 }
 
 /// Waits until all in-sync nodes have the source's last write, and the values are equal. `begun` is moved forward while the
@@ -146,6 +191,9 @@ async fn until_complete(
     let (mut doubt, mut compared): (Option<Instant>, u64) = (None, 0);
     let complete = runner.until(|state, observed, now| {
         let source = source(runner, state, observed, now)?;
+        if state.sources.get(name).is_some_and(|it| it.ending == Ending::No) {
+            return Err(conflict("the cutover was given up before the leader changed".to_owned()));
+        }
         let is_complete = is_complete(state, observed, name, now);
         let obstacle = source.difference().or_else(|| source.overflow().filter(|_| !force));
         // A value may differ for a moment after the last write has come.

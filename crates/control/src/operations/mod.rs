@@ -12,6 +12,7 @@ pub(crate) mod backup;
 pub(crate) mod cutover;
 pub(crate) mod erase;
 pub(crate) mod lost_shard;
+mod resize;
 pub(crate) mod restore;
 mod restore_keys;
 mod restore_plan;

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{
-    ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, ScaleRequest,
-    Target, is_shared,
+    ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, Target,
+    is_shared,
 };
 use base::UnixMs;
 use cluster::backups;
@@ -28,7 +28,7 @@ use cluster::state::{Command, Instance, State};
 
 use super::restore_plan::{PLANNED, plan_up_to_writes};
 use super::runner::{Runner, conflict};
-use super::{restore_keys, scale};
+use super::{resize, restore_keys};
 use crate::changes::commit::{UPGRADE_HINT, check_understood};
 use crate::changes::facts::{silent_hosts, taken_ports};
 use crate::changes::free;
@@ -55,7 +55,7 @@ pub(super) async fn plan(
     store: &str,
     request: &RestoreRequest,
 ) -> Result<(), ApiError> {
-    let (controller, name, asked) = (&runner.controller, runner.name(), runner.operation.begun);
+    let (controller, asked) = (&runner.controller, runner.operation.begun);
     if !matches!(request.into, Destination::New { .. }) {
         runner.check_recent("nothing was changed")?;
     }
@@ -69,12 +69,11 @@ pub(super) async fn plan(
         plan,
         hosts,
         access: None,
-        shards_before: None,
         warnings,
     };
     match &request.into {
         Destination::Keys(_) => return restore_keys::check(runner, restore).await,
-        Destination::InPlace => restore.shards_before = wanted_shards(controller, name)?,
+        Destination::InPlace => {}
         Destination::New { name: new, .. } => {
             let from = (store, restore.cluster == controller.cluster);
             let then = &mut restore.plan.instance;
@@ -177,6 +176,7 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
         let (silent, taken) = (silent_hosts(controller)?, taken_ports(controller)?);
         if replaces.is_some() {
             runner.instance(&controller.consensus.state())?;
+            check_not_replaced(controller, runner.name())?;
         }
         let wish = Wish {
             name: &new,
@@ -282,8 +282,10 @@ async fn finish(
     if !request.dry_run {
         warnings.extend(overfull(&runner.controller, &instance)?);
     }
-    if let Some(before) = restore.shards_before.filter(|before| usize::from(*before) != shards) {
-        warnings.push(scale_back(runner, (shards, before), request.dry_run).await?);
+    match request.into {
+        Destination::InPlace if request.dry_run => warnings.extend(resize::foresee(runner, shards)),
+        Destination::InPlace => warnings.extend(resize::order(runner, shards).await?),
+        Destination::New { .. } | Destination::Keys(_) => {}
     }
     let (at_ms, bytes) = (plan.at_ms, plan.bytes);
     runner.done(Restored { instance, endpoint, at_ms, shards, bytes, warnings }).await
@@ -294,41 +296,26 @@ pub(super) fn overfull(controller: &Controller, name: &str) -> Result<Vec<String
     controller.with(|state, observed, _| fit::overfull_after_restore(state, observed, name))
 }
 
-/// The number of shards that an instance has, or is being scaled to.
-fn wanted_shards(controller: &Controller, name: &str) -> Result<Option<u16>, ApiError> {
-    controller.with(|state, _, _| {
-        let shards = state.instances.get(name)?.shards.len();
-        u16::try_from(state.scalings.get(name).map_or(shards, |it| it.parts.len())).ok()
-    })
-}
-
-/// A restore recreates the old shards. This scales the instance back to its size before the restore, and returns the warning.
-async fn scale_back(
-    runner: &Runner,
-    (then, now): (usize, u16),
-    is_dry: bool,
-) -> Result<String, ApiError> {
-    let name = runner.name();
-    let fact = format!(
-        "the data comes back in the shards of then ({then}), and {name} had {now} before the restore"
-    );
-    if is_dry {
-        return Ok(format!("{fact}: it would be scaled to {now} afterwards"));
-    }
-    let request = ScaleRequest { shards: Some(now), ..ScaleRequest::default() };
-    match scale::order(&runner.controller, name, &request, &runner.operation.by).await {
-        Ok(_) => {
-            Ok(format!("{fact}: it is being scaled to {now} while it serves; see `pollux status`"))
-        }
-        // The next leader tries again.
-        Err(error) if matches!(error.code, ErrorCode::NotLeader | ErrorCode::NoLeader) => {
-            Err(error)
-        }
-        Err(error) => Ok(format!(
-            "{fact}. It stays so, because {}: see `pollux instance scale {name} --shards {now}`",
-            error.message
-        )),
-    }
+/// Refuses while another instance is about to take the place of this instance.
+pub(crate) fn check_not_replaced(controller: &Controller, name: &str) -> Result<(), ApiError> {
+    controller.with(|state, observed, _| {
+        let Some((other, _)) = state.replacing.iter().find(|(_, it)| *it == name) else {
+            return Ok(());
+        };
+        let mut running = state.operations.running().chain(observed.work.operations.running());
+        let operation = running.find(|it| {
+            it.shard.and_then(|id| state.instance_of(id)).is_some_and(|new| new.name == *other)
+                && matches!(it.phase, Phase::LoadInstance(_) | Phase::StartFormer(_))
+        });
+        let hint = match operation.map(|it| (it.id, it.phase.can_cancel())) {
+            Some((id, true)) => format!("`pollux operation cancel {id}` ends that restore"),
+            Some((id, false)) => {
+                format!("an undo cannot be cancelled: `pollux operation wait {id}`")
+            }
+            None => format!("wait for that, or give it up: `pollux instance delete {other} --yes`"),
+        };
+        Err(conflict(format!("{other} is about to take the place of {name}")).hint(hint))
+    })?
 }
 
 /// Waits until the store has all writes up to the target. An instance that does not exist has no new writes.
@@ -351,15 +338,17 @@ async fn until_archived(runner: &Runner, target: &Target, asked: UnixMs) -> Resu
         if has_all || !is_led && begun.elapsed() >= UNLED_MAX {
             return Ok(Progress::Done(()));
         }
+        let unarchived = backups::why_unarchived(state, name);
         if begun.elapsed() >= ARCHIVED_MAX {
-            let why = backups::trouble(observed, instance);
+            let why = unarchived.or_else(|| backups::trouble(observed, instance));
             let why = why.as_deref().unwrap_or("its archive lags");
             let text = format!("the newest changes of {name} are not in the store yet: {why}");
             return Err(conflict(text).hint(
                 "`pollux status` says how far back it can be restored now; choose a time in there",
             ));
         }
-        Ok(Progress::Waiting(0, "waits until the newest changes are in the store".to_owned()))
+        let why = unarchived.map_or(String::new(), |why| format!("; {why}"));
+        Ok(Progress::Waiting(0, format!("waits until the newest changes are in the store{why}")))
     });
     archived.await
 }

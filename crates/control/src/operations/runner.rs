@@ -118,6 +118,11 @@ pub(crate) async fn outcome(controller: &Controller, id: u64) -> Result<Outcome,
     ended.await?
 }
 
+/// Whether the error is a change of leader. The operation does not fail then: the next leader goes on.
+pub(super) fn is_interruption(error: &ApiError) -> bool {
+    matches!(error.code, ErrorCode::NotLeader | ErrorCode::NoLeader)
+}
+
 pub(super) fn conflict(text: String) -> ApiError {
     ApiError::new(ErrorCode::Conflict, text)
 }
@@ -262,7 +267,10 @@ impl Runner {
     pub(super) async fn end(&self, outcome: Outcome, with: Vec<Command>) -> Result<(), ApiError> {
         self.commit(Phase::Ended { at: clock::unix_ms(), outcome }, with).await?;
         let id = self.operation.id;
-        self.controller.with(|_, observed, _| drop(observed.work.progress.remove(&id)))
+        self.controller.with(|_, observed, _| {
+            observed.work.progress.remove(&id);
+            observed.work.too_late.remove(&id);
+        })
     }
 
     async fn commit(&self, phase: Phase, with: Vec<Command>) -> Result<(), ApiError> {

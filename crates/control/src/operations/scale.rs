@@ -91,12 +91,21 @@ pub(crate) async fn begin(
     Ok(id)
 }
 
-/// The current numbers of replicas and proxies. Only the numbers that the request changes are set.
+/// The numbers of replicas and proxies that a cancellation restores. Only the numbers that the request changes are set.
 fn size_before(state: &State, name: &str, wanted: &ScaleRequest) -> ScaleRequest {
     let now = state.instances.get(name).and_then(|instance| state.description_of(instance));
+    let (replicas, proxies) = now.map(|now| (now.replicas, now.proxies)).unzip();
+    // The instance has never had the size of a scaling that is still running.
+    let running = || {
+        let running = state.operations.running().filter(|it| it.instance.as_deref() == Some(name));
+        running.filter_map(|operation| match &operation.phase {
+            Phase::Scale { before, .. } => Some(before),
+            _ => None,
+        })
+    };
     ScaleRequest {
-        replicas: wanted.replicas.and(now.as_ref().map(|now| now.replicas)),
-        proxies: wanted.proxies.and(now.as_ref().map(|now| now.proxies)),
+        replicas: wanted.replicas.and(running().find_map(|it| it.replicas).or(replicas)),
+        proxies: wanted.proxies.and(running().find_map(|it| it.proxies).or(proxies)),
         ..ScaleRequest::default()
     }
 }
@@ -119,9 +128,13 @@ pub(super) fn take_back(
         commands
             .insert(0, ShardChange::GiveUpScaling { name: name.to_owned(), shards, reason }.into());
     }
+    let slots = state.shards.values().filter(|it| it.instance == name).map(|it| it.slots.len());
+    let slots: Vec<usize> = slots.filter(|count| *count > 0).collect();
+    let (shards, is_even) = (slots.len(), slots.iter().max()? - slots.iter().min()? <= 1);
     let mut left = match wanted.shards {
+        Some(_) if is_even => format!("{name} goes on with {shards} shards"),
         Some(_) => format!(
-            "slots that have moved stay where they are; `pollux instance scale {name} --shards N` evens them out"
+            "slots that have moved stay where they are; `pollux instance scale {name} --shards {shards}` evens them out"
         ),
         None => format!("{name} goes back to its former size"),
     };

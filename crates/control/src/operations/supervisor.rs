@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::{ApiError, ErrorCode, OperationKind};
+use api::{ApiError, OperationKind};
 use base::Tick;
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{Command, State};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::runner::{Runner, conflict};
+use super::runner::{Runner, conflict, is_interruption};
 use super::{backup, cutover, lost_shard, restore, restore_keys, scale, undo, watch};
 use crate::controller::Controller;
 
@@ -69,18 +69,22 @@ async fn carry_out(mut runner: Runner) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn is_interruption(error: &ApiError) -> bool {
-    matches!(error.code, ErrorCode::NotLeader | ErrorCode::NoLeader)
-}
-
 /// Ends an operation whose phase has failed or was cancelled.
 async fn stop(runner: &mut Runner, error: ApiError) -> Result<(), ApiError> {
-    let Some(by) = runner.operation.stopped_by().filter(|_| !runner.ignores_cancel) else {
-        return runner.end(Outcome::Failed(error), Vec::new()).await;
+    let by = runner.operation.stopped_by().filter(|_| !runner.ignores_cancel);
+    let cancelled = |by: &str, left: &str| {
+        Outcome::Cancelled(conflict(format!("{by} has cancelled the operation: {left}")))
     };
+    if let Phase::FenceSource(request) = &runner.operation.phase
+        && runner.operation.kind == OperationKind::Cutover
+    {
+        let left = cutover::give_up(runner, request).await?;
+        let outcome = by.map_or(Outcome::Failed(error.hint(left)), |by| cancelled(by, left));
+        return runner.end(outcome, Vec::new()).await;
+    }
+    let Some(by) = by else { return runner.end(Outcome::Failed(error), Vec::new()).await };
     if let Some((commands, left)) = take_back(runner, &runner.controller.consensus.state(), by) {
-        let error = conflict(format!("{by} has cancelled the operation: {left}"));
-        match runner.end(Outcome::Cancelled(error), commands).await {
+        match runner.end(cancelled(by, &left), commands).await {
             Err(error) if !is_interruption(&error) => {
                 tracing::info!(operation = runner.operation.id, %error, "cancelled too late");
             }
@@ -88,7 +92,7 @@ async fn stop(runner: &mut Runner, error: ApiError) -> Result<(), ApiError> {
         }
     }
     runner.ignores_cancel = true;
-    Ok(())
+    runner.controller.with(|_, observed, _| _ = observed.work.too_late.insert(runner.operation.id))
 }
 
 /// Each function commits the next phase or the end, or returns an error.
@@ -143,7 +147,6 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
                 .contains_key(&name)
                 .then(|| (vec![Command::DeleteInstance { name }], left))
         }
-        Phase::FenceSource(_) => Some((vec![cutover::unfence(&name)], cutover::RESUMED.to_owned())),
         Phase::Scale { wanted, before } => scale::take_back(state, &name, (wanted, before), by),
         Phase::ChangeEdition { before, proxies, .. } => {
             let left = format!("{name} stays of the {before} edition");

@@ -11,7 +11,7 @@ use cluster::restore::model::Undeletion;
 use cluster::restore::recovery::{Damage, stand_in};
 use cluster::restore::recycle_bin::{ended, is_stopped};
 
-use super::restore::{CHOOSING, Loaded, free_endpoint, overfull, until_served};
+use super::restore::{CHOOSING, Loaded, check_not_replaced, free_endpoint, overfull, until_served};
 use super::runner::{Runner, conflict};
 use crate::changes::facts::taken_ports;
 use crate::controller::Controller;
@@ -44,6 +44,7 @@ pub(super) async fn stop_former(
     let ended = until_stopped(controller, number).await?;
     let _choosing = CHOOSING.lock().await;
     runner.instance(&controller.consensus.state())?;
+    check_not_replaced(controller, name)?;
     let undeletion = Undeletion {
         number,
         name: stand_in(name),

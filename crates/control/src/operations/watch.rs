@@ -7,6 +7,7 @@ use cluster::import::progress::{FirstCopy, file_cutover};
 use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase};
 use cluster::resharding::scaling;
+use cluster::restore::awaits_resize;
 use cluster::state::{Command, State};
 use cluster::status::{instance_status, status};
 
@@ -51,7 +52,12 @@ fn replaced(text: String) -> Progress<Outcome> {
 pub(super) async fn scaling(runner: &Runner, wanted: &ScaleRequest) -> Result<(), ApiError> {
     let name = runner.name();
     watch(runner, |state, observed, now| {
-        let instance = runner.instance(state)?;
+        let instance = runner.instance(state).map_err(|error| {
+            error.hint("after an undelete it gets the new replicas and proxies, and spreads its slots over all its shards")
+        })?;
+        if awaits_resize(state, instance) {
+            return Ok(Progress::Waiting(0, format!("waits for the restore of {name}")));
+        }
         let given_up = || {
             let events = state.events.iter().rev();
             let events = events.filter(|event| event.instance.as_deref() == Some(name));

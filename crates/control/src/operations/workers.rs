@@ -12,6 +12,8 @@ use crate::controller::Controller;
 const BEGIN: Duration = Duration::from_secs(30);
 /// A host that is silent for this long, ms, has given up its tasks.
 const SILENT_MS: u64 = 30_000;
+/// The longest wait for a worker to stop a cancelled task.
+const STOP_MAX: Duration = Duration::from_secs(10);
 
 /// A host whose worker can use the store.
 pub(crate) fn worker(controller: &Controller, store: &str) -> Result<String, ApiError> {
@@ -63,7 +65,14 @@ pub(crate) async fn ask<T: DeserializeOwned>(
             (Some(JobResult::Failed(why)), ..) => {
                 return Err(ApiError::new(ErrorCode::Conflict, why));
             }
-            (None, percent, doing) => report(percent, &doing)?,
+            (None, percent, doing) => {
+                if let Err(error) = report(percent, &doing) {
+                    // A cancelled operation must not end while its task still writes.
+                    controller.with(|_, observed, _| observed.work.stop(id))?;
+                    controller.wait(STOP_MAX, |_, observed, _| !observed.work.has_task(id)).await?;
+                    return Err(error);
+                }
+            }
         }
         if silent_ms >= SILENT_MS {
             let seconds = silent_ms / 1000;

@@ -1,7 +1,5 @@
 //! Who may connect to instances: `/v1/instances/{name}/access` and `/v1/access/groups`.
 
-use std::time::Duration;
-
 use api::{
     Access, AccessGroup, AccessGroups, ApiError, ChangeAccess, ChangeGroup, ErrorCode, routes,
 };
@@ -16,14 +14,13 @@ use cluster::state::Command;
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::instances::check_agents;
+use super::settings::{FOLLOW_TIMEOUT, UNCONFIRMED};
 use super::table::Table;
 use crate::changes::commit::{UPGRADE_HINT, check_understood, commit};
 use crate::changes::facts::no_instance;
 
 /// Longest body: 100,000 networks, as text.
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
-/// How long a change waits for nodes and proxies that have not applied it yet.
-const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn routes(table: Table) -> Table {
     table
@@ -68,9 +65,11 @@ async fn change(
     if let Some(change) = change {
         let change = Box::new(change);
         commit_rules(&app, AccessChange::Instance { name: name.clone(), change }).await?;
-        until_followed(&app, std::slice::from_ref(&name)).await?;
     }
-    Ok(Json(shown(&app, &name, &actor)?))
+    let lag = until_followed(&app, std::slice::from_ref(&name)).await?;
+    let mut access = shown(&app, &name, &actor)?;
+    access.warnings.extend(lag);
+    Ok(Json(access))
 }
 
 async fn groups(State(app): State<App>) -> Result<Json<AccessGroups>, Failure> {
@@ -111,8 +110,8 @@ async fn commit_group(
         let networks = state.access.groups.get(&name).map_or(0, |networks| networks.len());
         (networks, state.users_of_group(&name))
     })?;
-    until_followed(app, &instances).await?;
-    Ok(Json(AccessGroup { name, networks, instances }))
+    let warnings = until_followed(app, &instances).await?;
+    Ok(Json(AccessGroup { name, networks, instances, warnings }))
 }
 
 async fn remove_group(
@@ -130,10 +129,14 @@ async fn commit_rules(app: &App, change: AccessChange) -> Result<(), ApiError> {
     commit(&app.controller, command).await.map(drop)
 }
 
-/// Returns when everybody who can be heard goes by the rules of these instances, or after a while: the others will when they are back.
-async fn until_followed(app: &App, instances: &[String]) -> Result<(), ApiError> {
+/// Waits for a while until the processes on hosts that report use the rules of these instances. Returns warnings about the rest.
+async fn until_followed(app: &App, instances: &[String]) -> Result<Vec<String>, ApiError> {
     let followed = app.controller.wait(FOLLOW_TIMEOUT, |state, observed, now| {
         instances.iter().all(|name| access::is_followed(state, observed, name, now))
     });
-    followed.await
+    followed.await?;
+    app.controller.with(|state, observed, now| {
+        let late = instances.iter().filter(|name| !access::is_followed(state, observed, name, now));
+        late.map(|name| format!("{UNCONFIRMED} some nodes or proxies of {name}")).collect()
+    })
 }

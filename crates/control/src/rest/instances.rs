@@ -29,7 +29,7 @@ use super::{conversion, deleted, settings as changing, specs};
 use crate::changes::commit::{after_commit, commit, not_proposed};
 use crate::changes::facts::{hash_seed, no_instance, taken_ports};
 use crate::changes::{fit, free};
-use crate::operations::runner;
+use crate::operations::{cutover, restore, runner};
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<InstanceStatus>>, Failure> {
     let status = app.controller.with(|state, observed, now| status(state, observed, now))?;
@@ -155,7 +155,7 @@ pub(super) async fn change(
     }
     let before = find(&app, &name)?;
     let endpoint = new_endpoint(&app, &name, &request)?;
-    let effects = changing::check(&app, &name, &request).await?;
+    let mut effects = changing::check(&app, &name, &request).await?;
     if request.proxies.is_some() && request.edition != Some(Edition::Cluster) {
         let hint = format!("`pollux instance scale {name} --proxies N` changes their number");
         let text = "proxies go with the edition cluster";
@@ -184,11 +184,11 @@ pub(super) async fn change(
         let moved = tokio::spawn(async move { move_endpoint(&app, &name, endpoint).await }).await;
         moved.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??;
     }
-    changing::change(&app, &name, &request, &effects).await?;
+    let lag = changing::change(&app, &name, &request, &effects).await?;
     for command in commands {
         commit(&app.controller, command).await?;
     }
-    specs::assign(&app, &name, &request, &actor.who).await?;
+    effects.extend(specs::assign(&app, &name, &request, &actor.who).await?.or(lag));
     let operation = conversion::start(&app, &name, &request, &actor.who).await?;
     Ok(Json(InstanceStatus { effects, operation, ..find(&app, &name).map_err(after_commit)? }))
 }
@@ -323,6 +323,7 @@ pub(super) struct Deletion {
 pub(super) async fn delete(
     State(app): State<App>,
     Path(name): Path<String>,
+    Extension(actor): Extension<Actor>,
     Query(Deletion { now }): Query<Deletion>,
 ) -> Result<(StatusCode, Json<InstanceStatus>), Failure> {
     let before = match find(&app, &name) {
@@ -332,18 +333,11 @@ pub(super) async fn delete(
         }
         found => found?,
     };
-    let (is_for_good, other) = app.controller.with(|state, observed, _| {
-        let mut replacing = state.replacing.iter();
-        let other =
-            replacing.find(|(_, replaced)| **replaced == name).map(|(other, _)| other.clone());
-        (now || deleted::has_nothing(state, observed, &name), other)
-    })?;
-    if let Some(other) = other {
-        let text = format!("{other} is about to take the place of {name}");
-        return Err(ApiError::new(ErrorCode::Conflict, text)
-            .hint(format!("`pollux instance delete {other} --yes` ends that"))
-            .into());
-    }
+    restore::check_not_replaced(&app.controller, &name)?;
+    cutover::abandon(&app.controller, &name, &actor.who).await?;
+    let is_for_good = app
+        .controller
+        .with(|state, observed, _| now || deleted::has_nothing(state, observed, &name))?;
     if is_for_good {
         let command = Command::DeleteInstance { name: name.clone() };
         let proposed = app.controller.consensus.propose(command).await;

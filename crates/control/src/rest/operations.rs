@@ -66,6 +66,13 @@ pub(super) struct Filter {
     instance: Option<String>,
 }
 
+/// A clone or a restore is also about the instance that it creates. An ended operation has that name only in its description.
+fn is_about(operation: &Operation, name: &str) -> bool {
+    let creates = matches!(operation.kind, OperationKind::Clone | OperationKind::Restore);
+    operation.instance.as_deref() == Some(name)
+        || creates && operation.description.ends_with(&format!(" as {name}"))
+}
+
 pub(super) async fn list(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
@@ -73,9 +80,11 @@ pub(super) async fn list(
 ) -> Result<Json<Vec<OperationStatus>>, Failure> {
     Ok(Json(app.controller.with(|state, observed, _| {
         let all = operations::list(&state.operations, &observed.work).into_iter();
-        all.filter(|it| is_visible(&actor, it) && (instance.is_none() || it.instance == instance))
-            .filter_map(|operation| operations::status(operation, &observed.work, actor.sees_data))
-            .collect()
+        all.filter(|it| {
+            is_visible(&actor, it) && instance.as_ref().is_none_or(|name| is_about(it, name))
+        })
+        .filter_map(|operation| operations::status(operation, &observed.work, actor.sees_data))
+        .collect()
     })?))
 }
 
@@ -100,9 +109,14 @@ pub(super) async fn cancel(
     Path(id): Path<u64>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Json<OperationStatus>, Failure> {
-    let needed = status(&app, &actor, id)?.kind.role();
+    let OperationStatus { kind, state, ended_ms, .. } = status(&app, &actor, id)?;
+    let needed = kind.role();
     if actor.role < Some(needed) {
         return Err(forbidden(format!("only the role {needed} may cancel operation {id}")).into());
+    }
+    if ended_ms.is_some() {
+        let text = format!("operation {id} has ended already, in the state {state}");
+        return Err(ApiError::new(ErrorCode::Conflict, text).into());
     }
     runner::cancel(&app.controller, id, &actor.who).await?;
     Ok(Json(status(&app, &actor, id)?))

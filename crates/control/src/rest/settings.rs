@@ -8,8 +8,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
-use cluster::placement::model::Proxy;
-use cluster::state::{Command, Node, Rejected};
+use cluster::observed::Observed;
+use cluster::state::{Command, Rejected, State as Desired};
 use protocol::parameters::known_name;
 
 use super::app::App;
@@ -23,10 +23,17 @@ use crate::consensus::ProposeError;
 
 /// Others may change the same settings at the same time; each attempt means that one of them got through.
 const ATTEMPTS_MAX: usize = 20;
-/// How long a change waits for nodes that have not applied it yet.
-const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change waits for nodes that have not applied it yet. Clients, and a CONFIG SET at a node, give up after 10 s.
+pub(super) const FOLLOW_TIMEOUT: Duration = Duration::from_secs(7);
+/// The same for a request that changes nothing. Its client may have waited for a first attempt.
+const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a master may take to open an endpoint.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 /// An agent asks for so long whether another machine has an address that is to go with the master, and some more.
 const VIP_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The beginning of the warning about processes that have not applied a change.
+pub(super) const UNCONFIRMED: &str = "the change is stored, but not yet confirmed by";
 
 pub(super) async fn parameters() -> Json<Vec<ParameterInfo>> {
     Json(ParameterInfo::all())
@@ -100,14 +107,21 @@ pub(super) async fn check(
 }
 
 /// Commits what is new in parameters and users. The event names the `effects`, which a client of CONFIG SET is not told.
+/// Returns the warning of [`until_followed`].
 pub(super) async fn change(
     app: &App,
     name: &str,
     request: &ChangeInstance,
     effects: &[String],
-) -> Result<(), ApiError> {
+) -> Result<Option<String>, ApiError> {
+    if request.set.is_empty() && request.unset.is_empty() && request.users.is_empty() {
+        return Ok(None);
+    }
     for _ in 0..ATTEMPTS_MAX {
-        let Some(mut command) = plan(app, name, request)? else { return Ok(()) };
+        let Some(mut command) = plan(app, name, request)? else {
+            let revision = app.controller.consensus.state().revision;
+            return until_followed(app, name, revision, REPEAT_TIMEOUT).await;
+        };
         if let (Command::ChangeSettings { what, .. }, Some(effect)) =
             (&mut command, effects.first())
         {
@@ -115,7 +129,9 @@ pub(super) async fn change(
         }
         check_understood(&app.controller, &command, UPGRADE_HINT).await?;
         match app.controller.commit(&command).await {
-            Ok(applied) => return until_followed(app, name, applied.revision).await,
+            Ok(applied) => {
+                return until_followed(app, name, applied.revision, FOLLOW_TIMEOUT).await;
+            }
             Err(ProposeError::Rejected(Rejected::Conflict(why))) => {
                 tracing::debug!(why, "planned again");
             }
@@ -126,28 +142,46 @@ pub(super) async fn change(
     Err(ApiError::new(ErrorCode::Conflict, text))
 }
 
-/// Returns when all nodes of the instance that can be heard go by the orders of this revision, and its proxies by its settings, or after
-/// a while: the others will when they are back.
-pub(super) async fn until_followed(app: &App, name: &str, revision: u64) -> Result<(), ApiError> {
-    let followed = app.controller.wait(FOLLOW_TIMEOUT, |state, observed, now| {
-        let is_heard =
-            |host: &str| observed.host_silent_ms(host, now) < state.timing.host_silent_ms;
-        let lags = |node: &Node| {
-            let is_its = state.shards.get(&node.shard).is_some_and(|it| it.instance == name);
-            let seen = observed.nodes.get(&node.id);
-            let runs = seen.filter(|seen| seen.process.running().is_some());
-            let is_late = runs.is_some_and(|seen| seen.revision < revision);
-            is_its && is_late && is_heard(&node.host)
-        };
-        let version = state.instances.get(name).map_or(0, |it| it.settings.version);
-        let proxy_lags = |proxy: &Proxy| {
-            let seen = observed.proxies.get(&proxy.id);
-            let told = seen.filter(|seen| seen.serves()).and_then(|seen| seen.state.as_ref());
-            told.is_some_and(|told| told.settings < version) && is_heard(&proxy.host)
-        };
-        !state.nodes.values().any(lags) && !state.proxies_of(name).any(proxy_lags)
+/// Waits until the nodes and proxies on hosts that report have applied this revision, but no longer than `limit`. Returns a
+/// warning if any process has not applied it.
+pub(super) async fn until_followed(
+    app: &App,
+    name: &str,
+    revision: u64,
+    limit: Duration,
+) -> Result<Option<String>, ApiError> {
+    let followed = app.controller.wait(limit, |state, observed, now| {
+        let is_silent =
+            |host: &str| observed.host_silent_ms(host, now) >= state.timing.host_silent_ms;
+        lagging(state, observed, name, revision).iter().all(|(_, host)| is_silent(host))
     });
-    followed.await
+    followed.await?;
+    app.controller.with(|state, observed, _| {
+        let late = lagging(state, observed, name, revision);
+        let late: Vec<String> = late.into_iter().map(|(process, _)| process).collect();
+        (!late.is_empty()).then(|| format!("{UNCONFIRMED} {}", late.join(", ")))
+    })
+}
+
+/// The running nodes and proxies of an instance that have not applied this revision, each with its host.
+fn lagging<'a>(
+    state: &'a Desired,
+    observed: &Observed,
+    name: &'a str,
+    revision: u64,
+) -> Vec<(String, &'a str)> {
+    let nodes = state.nodes.values().filter(|node| {
+        let is_its = state.shards.get(&node.shard).is_some_and(|it| it.instance == name);
+        let runs = observed.nodes.get(&node.id).filter(|seen| seen.process.running().is_some());
+        is_its && runs.is_some_and(|seen| seen.revision < revision)
+    });
+    let version = state.instances.get(name).map_or(0, |it| it.settings.version);
+    let proxies = state.proxies_of(name).filter(|proxy| {
+        let seen = observed.proxies.get(&proxy.id).filter(|seen| seen.serves());
+        seen.and_then(|seen| seen.state.as_ref()).is_some_and(|told| told.settings < version)
+    });
+    let nodes = nodes.map(|node| (node.id.to_string(), node.host.as_str()));
+    nodes.chain(proxies.map(|proxy| (proxy.id.to_string(), proxy.host.as_str()))).collect()
 }
 
 /// Waits until the master serves at the endpoint of this revision, for a while. Returns why it cannot.
@@ -159,7 +193,7 @@ pub(super) async fn why_not_open(
     let is_vip = app.controller.with(|state, _, _| {
         state.instances.get(name).is_some_and(|instance| instance.vip().is_some())
     })?;
-    let (limit, mut opened) = (if is_vip { VIP_TIMEOUT } else { FOLLOW_TIMEOUT }, Ok(false));
+    let (limit, mut opened) = (if is_vip { VIP_TIMEOUT } else { OPEN_TIMEOUT }, Ok(false));
     let decided = app.controller.wait(limit, |state, observed, now| {
         opened = vip::opened(state, observed, name, revision, now);
         opened != Ok(false)

@@ -13,7 +13,7 @@ use cluster::state::Command;
 use super::app::App;
 use super::failure::{Failure, parse};
 use super::instances::check_agents;
-use super::settings::until_followed;
+use super::settings::{FOLLOW_TIMEOUT, until_followed};
 use crate::changes::commit::commit;
 use crate::changes::facts::no_instance;
 use crate::operations::scale;
@@ -147,14 +147,15 @@ pub(super) fn commands(
 }
 
 /// Gives the instance the specification that is asked for. Its size changes step by step after that; the status tells how far it is.
+/// Returns the warning of [`until_followed`].
 pub(super) async fn assign(
     app: &App,
     name: &str,
     request: &ChangeInstance,
     who: &str,
-) -> Result<(), ApiError> {
+) -> Result<Option<String>, ApiError> {
     let spec = match plan(app, name, request)? {
-        Wanted::Nothing => return Ok(()),
+        Wanted::Nothing => return Ok(None),
         Wanted::NoLimits => None,
         Wanted::Limits(spec, _, plan) if plan.commands.is_empty() && !request.force => Some(spec),
         Wanted::Limits(spec, size, plan) => {
@@ -165,10 +166,10 @@ pub(super) async fn assign(
     let now =
         app.controller.with(|state, _, _| state.limits.get(name).map(|it| it.spec.clone()))?;
     if now == spec {
-        return Ok(());
+        return Ok(None);
     }
     let by = if request.by.is_empty() { "REST" } else { &request.by };
     let change = SpecChange::Limit { instance: name.to_owned(), spec, by: by.to_owned() };
     let revision = commit(&app.controller, change).await?.revision;
-    until_followed(app, name, revision).await
+    until_followed(app, name, revision, FOLLOW_TIMEOUT).await
 }

@@ -2,13 +2,13 @@
 
 use api::client::Client;
 use api::{
-    ChangeHost, Destination, ErrorCode, OperationKind, OperationState, OperationStatus,
-    RestoreRequest, routes,
+    ChangeHost, ChangeInstance, CutoverRequest, Destination, Ending, ErrorCode, ImportRequest,
+    OperationKind, OperationState, OperationStatus, RestoreRequest, Source, SourceState, routes,
 };
 use control::Server;
 
 use crate::recovery::{NAME, Site, newest, running};
-use crate::world::{Single, eventually, leader, options};
+use crate::world::{Host, Single, eventually, instance, leader, options, single_with_host};
 
 async fn with_new_leader(world: Single) -> Single {
     world.server.stop().await;
@@ -115,5 +115,73 @@ async fn a_dry_run_is_not_written_to_raft() {
     let world = with_new_leader(world).await;
     let forgotten = world.client.operation(id).await.expect_err("it ended with its leader");
     assert_eq!(forgotten.code(), Some(ErrorCode::NotFound));
+    world.server.stop().await;
+}
+
+/// An instance whose master follows a source. The source never sends its last write, and never confirms that a fence is lifted.
+async fn following() -> (Single, Host) {
+    let (world, mut host) = single_with_host().await;
+    let (user, password) = (String::new(), String::new());
+    let source = Source { host: "old".into(), port: 6379, user, password, ending: Ending::No };
+    let told = SourceState { link: "connected".into(), ..SourceState::waiting(&source) };
+    let request = ImportRequest { instance: instance(NAME, 0, 7000), source };
+    world.client.import(&request).await.expect("created");
+    eventually("the master to follow", async || {
+        let states = host.nodes.values_mut().filter_map(|node| node.state.as_mut());
+        states.for_each(|state| state.source = Some(told.clone()));
+        host.exchange(&world.client).await.expect("sync");
+        world.client.instance(NAME).await.expect("status").source.filter(SourceState::is_following)
+    })
+    .await;
+    (world, host)
+}
+
+/// Waits until the newest operation is as `is_wanted` says.
+async fn until_newest(client: &Client, is_wanted: impl Fn(&OperationStatus) -> bool) {
+    eventually("the newest operation to get there", async || {
+        let all = client.call(routes::OPERATIONS, &[], &()).await.expect("a list");
+        all.first().is_some_and(&is_wanted).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_deletion_ends_the_cutover_first_which_claims_nothing_without_proof() {
+    let (world, mut host) = following().await;
+    let client = &world.client;
+    let request = CutoverRequest { timeout_ms: Some(600_000), ..CutoverRequest::default() };
+    let delete = async {
+        until_newest(client, |it| it.phase == "waits for the last writes").await;
+        client.delete_instance(NAME).await
+    };
+    let both = async { tokio::join!(client.cutover(NAME, &request), delete) };
+    let (cutover, deletion) = host.during(client, both).await;
+    deletion.expect("deleted");
+    let why = cutover.expect_err("given up").to_string();
+    assert!(why.contains("has cancelled") && why.contains("min-replicas-to-write 0"), "{why}");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_backup_says_that_it_waits_for_the_cutover() {
+    let (world, mut host) = following().await;
+    let client = &world.client;
+    host.during(client, client.create_backup(NAME)).await.expect("it begins");
+    let said = until_newest(client, |it| it.doing.contains("`pollux instance cutover cache`"));
+    host.during(client, said).await;
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_change_names_the_nodes_that_have_not_confirmed_it() {
+    let (world, mut host) = single_with_host().await;
+    let client = &world.client;
+    client.create_instance(&instance(NAME, 0, 7000)).await.expect("created");
+    host.until(client, "a master", |shard| shard.master.is_some()).await;
+    let set = [("timeout".to_owned(), "7".to_owned())].into();
+    let request = ChangeInstance { set, ..ChangeInstance::default() };
+    // The host reports no more.
+    let effects = client.change_instance(NAME, &request).await.expect("stored").effects;
+    assert_eq!(effects, ["the change is stored, but not yet confirmed by node-1"]);
     world.server.stop().await;
 }

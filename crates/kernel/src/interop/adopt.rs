@@ -106,6 +106,7 @@ impl Follower {
             source_keys: findings.keys,
             differing_keys: adoption.differing_keys.filter(|_| is_up),
             is_complete: is_up && adoption.last_op.is_some_and(|op| replication.is_held_by_set(op)),
+            is_unfenced: findings.is_unfenced && adoption.order.ending == Ending::No,
             is_replacing: env.is_loading
                 && self.sink.as_ref().is_some_and(|sink| sink.is_replacing()),
             silent_ms: findings.heard_at.map(|at| monotonic_clock().ms_since(at)),

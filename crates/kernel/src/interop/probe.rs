@@ -60,6 +60,8 @@ pub(super) struct Findings {
     pub(super) master: Option<(String, u16)>,
     /// It took no more writes then: it was fenced, or a person had stopped its writers.
     pub(super) is_silent: bool,
+    /// No server on the way has a fence, and none is ordered.
+    pub(super) is_unfenced: bool,
     /// Its keys when it was last asked; kept when it does not answer any more.
     pub(super) keys: Option<u64>,
     /// When the source, or its master, last said anything.
@@ -137,7 +139,7 @@ impl Probe {
         if std::mem::replace(&mut *self.shared.ending(), ending) != ending {
             // What was said of an earlier order may not be so any more.
             let mut findings = self.shared.findings();
-            (findings.is_silent, findings.values) = (false, None);
+            (findings.is_silent, findings.is_unfenced, findings.values) = (false, false, None);
             self.thread.unpark();
         }
     }
@@ -221,7 +223,11 @@ impl Worker {
             }
             let fenced = set_fences(&mut way, ending);
             let has_changed = fenced == Ok(true);
-            self.shared.findings().problem = fenced.err();
+            let mut findings = self.shared.findings();
+            findings.is_unfenced =
+                fenced.is_ok() && ending == Ending::No && *self.shared.ending() == ending;
+            findings.problem = fenced.err();
+            drop(findings);
             self.note_heard();
             // It fails only when the executor is gone.
             let _ = self.wake.wake();

@@ -95,6 +95,9 @@ pub struct SourceState {
     /// The last write of the source is here, and on every node that is in sync.
     #[serde(default)]
     pub is_complete: bool,
+    /// No cutover is under way, and the source has confirmed that no fence of a cutover stops its writers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unfenced: bool,
     /// Data that the instance had is being replaced by an image of the source.
     #[serde(default)]
     pub is_replacing: bool,

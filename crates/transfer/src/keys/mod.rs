@@ -78,8 +78,16 @@ pub(crate) fn bring_back(
         });
         match worked {
             Err(error) if !request.dry_run => {
+                let when = match done {
+                    0 => "early, perhaps after some keys".to_owned(),
+                    done => format!("after at least {done} keys"),
+                };
+                let error = error.to_string();
+                let is_moved = error.contains("MOVED ") || error.contains("READONLY ");
+                let why =
+                    if is_moved { "a master has changed, or its slots have moved" } else { &error };
                 return Err(TransferError::Refused(format!(
-                    "the restore stopped after at least {done} keys were written or removed, and the same command goes on with the rest: {error}"
+                    "the restore stopped {when} were written or removed, and the same command goes on with the rest: {why}"
                 )));
             }
             worked => worked?,
