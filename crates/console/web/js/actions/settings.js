@@ -80,7 +80,7 @@ export function parameter(name, described, chosen, done) {
     run: async (values) => {
       const { effects = [] } = await instances.change(name, { set: { [nameOf(values)]: String(values.value) } });
       done();
-      return [`${nameOf(values)} is changed on all nodes.`, ...effects].join(" ");
+      return [`${nameOf(values)} is changed.`, ...effects].join(" ");
     },
   });
 }
@@ -173,9 +173,9 @@ export const user = (name, user, done) =>
       const rights = values.rights === "rules" ? words(values.rules) : ["resetkeys", ...keys, "-@all", ...own];
       const password = values.password ? ["resetpass", `>${values.password}`] : [];
       const rules = [...(user ? [] : ["on"]), ...password, ...rights];
-      await instances.change(name, { users: [{ name: user ?? String(values.name), rules }] });
+      const { effects = [] } = await instances.change(name, { users: [{ name: user ?? String(values.name), rules }] });
       done();
-      return "The user is the same on all nodes.";
+      return ["The user is saved.", ...effects].join(" ");
     },
   });
 
