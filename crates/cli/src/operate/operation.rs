@@ -68,6 +68,9 @@ fn print(operation: &OperationStatus, json: bool) {
         Some(at) => say(format_args!("  ended: {}", utc(at.0))),
         None => say(format_args!("  {} %: {}", operation.percent, operation.doing)),
     }
+    if !operation.is_durable && operation.ended_ms.is_none() {
+        say("  it ends if the leading config server changes");
+    }
     if let Some(error) = &operation.error {
         say(format_args!("  {error}"));
     }

@@ -15,6 +15,13 @@ use crate::access::model::InstanceAccess;
 const ENDED_COUNT_MAX: usize = 200;
 /// The most operations that may run at the same time.
 const RUNNING_COUNT_MAX: usize = 1024;
+/// A request to replace data or to stop writers lapses when no leader has attended to it for this long, ms.
+pub const RECENT_MS: u64 = 300_000;
+
+/// Whether a time is close to the present. A time far in the future comes from a wrong clock, and proves nothing.
+pub fn is_recent(time: UnixMs, now: UnixMs) -> bool {
+    time.0.abs_diff(now.0) < RECENT_MS
+}
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Operation {
@@ -189,6 +196,9 @@ pub struct Restore {
     pub shift_ms: u64,
     /// The allow-list of a new instance. `None`: the allow-list that the cluster has for the original instance.
     pub access: Option<InstanceAccess>,
+    /// When a leader last attended to the restore. A long load renews this time, so that only an outage makes it old.
+    #[serde(default)]
+    pub attended: UnixMs,
     pub warnings: Vec<String>,
 }
 
@@ -259,7 +269,9 @@ impl Operations {
         let operation = operation.ok_or_else(|| format!("operation {id} has gone on meanwhile"))?;
         (operation.phase, operation.version) = (phase, version + 1);
         operation.shard = shard.or(operation.shard);
-        self.forget_oldest();
+        if let Phase::Ended { at, .. } = operation.phase {
+            self.forget_oldest(id, at);
+        }
         Ok(())
     }
 
@@ -280,13 +292,16 @@ impl Operations {
     }
 
     /// Drops the operations that ended first, so that the result of a long operation is kept as long as any other result.
-    fn forget_oldest(&mut self) {
-        let ended = self.all().filter_map(|operation| match operation.phase {
-            Phase::Ended { at, .. } => Some((at, operation.id)),
+    /// Results that are dated far in the future go first, and the `newest` result always stays.
+    fn forget_oldest(&mut self, newest: u64, now: UnixMs) {
+        let ended = self.all().filter_map(|Operation { id, phase, .. }| match *phase {
+            Phase::Ended { at, .. } => {
+                Some((*id == newest, at < now || is_recent(at, now), at, *id))
+            }
             _ => None,
         });
-        let ended: BTreeSet<(UnixMs, u64)> = ended.collect();
-        for (_, id) in ended.iter().rev().skip(ENDED_COUNT_MAX) {
+        let ended: BTreeSet<(bool, bool, UnixMs, u64)> = ended.collect();
+        for (.., id) in ended.iter().rev().skip(ENDED_COUNT_MAX) {
             self.0.remove(id);
         }
     }

@@ -2,10 +2,10 @@
 //! After the exchange it gets the size that the replaced instance had last.
 
 use api::{Destination, Edition, ScaleRequest, Spec};
-use base::{ProxyId, Tick};
+use base::{ProxyId, Tick, UnixMs};
 
 use crate::observed::Observed;
-use crate::operations::model::Phase;
+use crate::operations::model::{Phase, is_recent};
 use crate::placement::resources::open_hosts;
 use crate::state::{Command, Instance, Shard, State};
 
@@ -96,6 +96,15 @@ pub fn awaits_resize(desired: &State, instance: &Instance) -> bool {
         matches!(&operation.phase, Phase::LoadInstance(it) if it.request.into == Destination::InPlace)
             && operation.instance.as_ref() == Some(&instance.name)
             && operation.shard.is_some_and(|shard| instance.shards.contains(&shard))
+    })
+}
+
+/// Whether the restore that loads `new` has lapsed. Clients have written since, so `new` must not replace their instance.
+pub fn has_lapsed(desired: &State, new: &Instance, now: UnixMs) -> bool {
+    desired.operations.running().any(|operation| {
+        matches!(&operation.phase, Phase::LoadInstance(it) if !is_recent(it.attended, now))
+            && operation.shard.is_some_and(|shard| new.shards.contains(&shard))
+            && desired.replacing.contains_key(&new.name)
     })
 }
 

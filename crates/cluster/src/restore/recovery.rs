@@ -206,6 +206,7 @@ fn is_as_safe(
     let has_enough = |shard: &Shard| copies(shard) >= shard.nodes_wanted().min(before);
     !new.deleting
         && !old.deleting
+        && !restore::has_lapsed(desired, new, observed.backups.time)
         && serves(desired, observed, new, now)
         && restore::has_same_proxies(desired, observed, new, now)
         && shards(desired, new).all(has_enough)

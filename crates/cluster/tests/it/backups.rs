@@ -10,7 +10,7 @@ use cluster::operations::model::{Operation, Phase};
 use cluster::orders::orders;
 use cluster::resharding::model::SlotChange;
 use cluster::restore::model::{Keep, RecoveryChange, Restoration, SeededShard, Undeletion};
-use cluster::restore::{Resize, recycle_bin, resize};
+use cluster::restore::{Resize, has_lapsed, recycle_bin, resize};
 use cluster::state::{Applied, Command, Mastership, Rejected, State};
 
 use crate::sharded::{self, order, promote};
@@ -246,6 +246,24 @@ fn a_restored_instance_gets_the_size_that_its_predecessor_had_last() {
     let former = state.recycle_bin.values_mut().next().expect("the replaced instance");
     former.instance.edition = Edition::Standard;
     assert_eq!(resize(&state, "shop").and_then(|it| it.edition), Some(Edition::Standard));
+}
+
+#[test]
+fn a_restore_in_place_lapses_when_no_leader_attends_to_it() {
+    let mut state = sharded::world();
+    change(&mut state, restoration("shop.restored", halves(), Some("shop"))).expect("restore");
+    let instance = state.description_of(&state.instances["shop"]).expect("a description");
+    let restore = serde_json::json!({
+        "store": "", "cluster": ClusterId(1), "hosts": {}, "shift_ms": 0, "warnings": [], "attended": 1_000_000,
+        "request": {"target": api::Target::Newest, "into": api::Destination::InPlace},
+        "plan": {"instance": instance, "shards": [], "at_ms": 1, "bytes": 1},
+    });
+    let phase = Phase::LoadInstance(serde_json::from_value(restore).expect("a restore"));
+    let new = state.instances["shop.restored"].clone();
+    let operation = Operation::new(OperationKind::Restore, Some("shop"), String::new(), "", phase);
+    state.operations.begin(Operation { shard: Some(new.shards[0]), ..operation }).expect("begun");
+    let found = [1, 1_299_999, 1_300_000].map(|now| has_lapsed(&state, &new, UnixMs(now)));
+    assert_eq!(found, [true, false, true]);
 }
 
 #[test]

@@ -80,6 +80,17 @@ fn the_result_of_a_long_operation_outlasts_older_results() {
     assert!(advance(&mut state, (long, 0), ended(300), vec![]));
     assert_eq!(state.operations.all().count(), 200);
 
+    let mut after_wrong_clock = state.clone();
+    let mut end_at = |at| {
+        let id = begin(&mut after_wrong_clock, OperationKind::Backup, vec![]).expect("it begins");
+        assert!(advance(&mut after_wrong_clock, (id, 0), ended(at), vec![]));
+        id
+    };
+    (0..200).for_each(|_| _ = end_at(86_400_000));
+    for id in [end_at(301), end_at(302)] {
+        assert!(after_wrong_clock.operations.get(id).is_some(), "results of the future go first");
+    }
+
     let long = state.operations.get(long).expect("its result is kept");
     let shown = |operation, sees_data| json!(status(operation, &LeaderWork::default(), sees_data));
     assert_eq!(shown(long, true)["result"]["examples"]["added"], json!(["secret"]));

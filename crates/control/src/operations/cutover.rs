@@ -187,6 +187,9 @@ async fn until_complete(
     begun: &mut Instant,
 ) -> Result<SourceState, ApiError> {
     let (name, force) = (runner.name(), request.force);
+    if runner.operation.kind == OperationKind::Cutover {
+        runner.check_recent("the cutover is given up")?;
+    }
     let timeout = Duration::from_millis(request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
     let (mut doubt, mut compared): (Option<Instant>, u64) = (None, 0);
     let complete = runner.until(|state, observed, now| {

@@ -15,15 +15,15 @@ use api::{
     ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, Target,
     is_shared,
 };
-use base::UnixMs;
+use base::{UnixMs, clock};
 use cluster::backups;
 use cluster::backups::model::{BackupChange, Backups};
 use cluster::instances::fit;
-use cluster::operations::model::{Phase, Restore};
+use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
 use cluster::placement::ports;
 use cluster::restore::model::RecoveryChange;
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
-use cluster::restore::{Inheritance, inheritance};
+use cluster::restore::{Inheritance, has_lapsed, inheritance};
 use cluster::state::{Command, Instance, State};
 
 use super::restore_plan::{PLANNED, plan_up_to_writes};
@@ -45,6 +45,8 @@ const REPLACED_MAX: Duration = Duration::from_secs(10);
 const UNLED_MAX: Duration = Duration::from_secs(10);
 /// A restore is given up when a host has been in trouble for this long.
 const TROUBLE_MAX: Duration = Duration::from_secs(120);
+/// A load renews [`Restore::attended`] this often. That starts the phase again, so the time must exceed `TROUBLE_MAX`.
+const ATTEND_EVERY: Duration = Duration::from_millis(RECENT_MS / 2);
 /// The longest time that hosts need to remove nodes without data.
 const REMOVED_MAX: Duration = Duration::from_secs(15);
 /// The search for a free port begins here if the origin's port is not known.
@@ -69,6 +71,7 @@ pub(super) async fn plan(
         plan,
         hosts,
         access: None,
+        attended: clock::unix_ms(),
         warnings,
     };
     match &request.into {
@@ -198,7 +201,7 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
             }
             None => BackupChange::Restore(restoration).into(),
         };
-        match runner.advance(Phase::LoadInstance(Box::new(restore.clone())), vec![command]).await {
+        match runner.advance(attend(restore), vec![command]).await {
             // Another request has taken this endpoint since it was chosen.
             Err(error)
                 if named.is_none()
@@ -209,11 +212,36 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     }
 }
 
+fn attend(restore: &Restore) -> Phase {
+    Phase::LoadInstance(Box::new(Restore { attended: clock::unix_ms(), ..restore.clone() }))
+}
+
+fn lapsed(name: &str) -> ApiError {
+    conflict("no config server has attended to the restore for minutes".to_owned())
+        .hint(format!("{name} keeps its data; ask again if you still want it"))
+}
+
 /// Waits for the new instance. If hosts have their own stores and one copy of the data is damaged, tries another copy.
 pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     let (name, new) = (runner.name(), new_name(runner, restore));
     let mut joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
-    let (why, has_copy) = match until_served(runner, &new).await? {
+    let is_lapsed = || {
+        let state = runner.controller.consensus.state();
+        loading(runner, &state).is_some_and(|new| has_lapsed(&state, new, clock::unix_ms()))
+    };
+    if is_lapsed() {
+        let (restore, error) = (Box::new(restore.clone()), Some(lapsed(name)));
+        let delete = vec![Command::DeleteInstance { name: new }];
+        return runner.advance(Phase::RemoveInstance { restore, error }, delete).await;
+    }
+    let Ok(loaded) = tokio::time::timeout(ATTEND_EVERY, until_served(runner, &new)).await else {
+        // This server may have been frozen. The phase then starts again, and finds that the restore has lapsed.
+        return match is_lapsed() {
+            true => Ok(()),
+            false => runner.advance(attend(restore), Vec::new()).await,
+        };
+    };
+    let (why, has_copy) = match loaded? {
         Loaded::Serves(endpoint) => return finish(runner, restore, Some(endpoint)).await,
         Loaded::Troubled(why) => (why, false),
         Loaded::Damaged(damage) => {
@@ -246,6 +274,11 @@ pub(super) async fn remove(
     runner.controller.wait(REMOVED_MAX, |state, _, _| !state.instances.contains_key(&new)).await?;
     match error {
         Some(error) => Err(error.clone()),
+        None if restore.request.into == Destination::InPlace
+            && !is_recent(restore.attended, clock::unix_ms()) =>
+        {
+            Err(lapsed(runner.name()))
+        }
         None => create(runner, restore).await,
     }
 }

@@ -8,7 +8,7 @@ use api::{ApiError, ErrorCode, OperationKind, TransferTask};
 use base::{Tick, clock};
 use cluster::observed::Observed;
 use cluster::operations::find;
-use cluster::operations::model::{Operation, OperationCommand, Outcome, Phase};
+use cluster::operations::model::{Operation, OperationCommand, Outcome, Phase, is_recent};
 use cluster::state::{Command, Instance, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,8 +20,6 @@ use crate::controller::Controller;
 
 /// Every live worker reports to a new leader within this time, ms.
 const WORKERS_HEARD_MS: u64 = 10_000;
-/// See [`Runner::check_recent`], ms.
-const RESUME_MS_MAX: u64 = 300_000;
 
 /// Begins an operation that has no commands yet, and returns its ID. If a config server lacks the capability `Operations`,
 /// the operation is kept in memory, and ends with this leader.
@@ -229,7 +227,7 @@ impl Runner {
 
     /// Refuses to resume a phase that replaces data or stops writers long after the user asked. `left`: the state that remains.
     pub(super) fn check_recent(&self, left: &str) -> Result<(), ApiError> {
-        if !self.is_resumed || clock::unix_ms() < self.operation.begun.plus_ms(RESUME_MS_MAX) {
+        if !self.is_resumed || is_recent(self.operation.begun, clock::unix_ms()) {
             return Ok(());
         }
         let text = "the leading config server has changed, and the request is over 5 minutes old";

@@ -134,7 +134,8 @@ fn the_next_master_begins_with_an_image_and_ends_a_fence_that_it_did_not_make() 
     second.order(&order(&redis, "no"));
     let mut new = second.make_master(2, free_endpoint(), LONG_MS);
     second.until(|state| source(state).is_following());
-    until("the server takes writes again", || ask(&mut old, "DEL gone") == ":1\r\n");
+    second.until(|state| source(state).is_unfenced);
+    assert_eq!(ask(&mut old, "DEL gone"), ":1\r\n", "the server takes writes again");
     let lag = ask(&mut old, "CONFIG GET min-replicas-max-lag");
     assert!(lag.ends_with("\r\n0\r\n"), "it was so before: {lag}");
     ask(&mut old, "INCR counter");
