@@ -86,7 +86,7 @@ impl TypedCommand {
             }
         };
         if role.is_none_or(|role| role < needed) {
-            let text = format!("{title} is for people with the role {needed}");
+            let text = format!("{title} is for users with the role {needed}");
             return Err(ApiError::new(ErrorCode::Forbidden, text));
         }
         if matches!(right(self.spec), Right::Confirmed(_)) && confirm != name {

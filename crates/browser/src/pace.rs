@@ -73,7 +73,7 @@ impl Pace {
         let entered = timeout(QUEUE, Arc::clone(all).acquire_owned()).await;
         let permit = entered.ok().and_then(Result::ok);
         permit.ok_or_else(|| {
-            let text = "too many people look at the data of this instance at the same time";
+            let text = "too many users look at the data of this instance at the same time";
             ApiError::new(ErrorCode::Timeout, text).hint("ask again in a moment")
         })
     }

@@ -135,7 +135,7 @@ impl PeopleState {
         if self.people.len() < PEOPLE_COUNT_MAX {
             return Ok(());
         }
-        Err(Rejected::Conflict(format!("there are {PEOPLE_COUNT_MAX} people; remove one first")))
+        Err(Rejected::Conflict(format!("there are {PEOPLE_COUNT_MAX} users; remove one first")))
     }
 
     fn set(
@@ -170,7 +170,7 @@ impl PeopleState {
 
     fn remove(&mut self, name: &str) -> Result<(), Rejected> {
         if !self.people.contains_key(name) {
-            return Err(Rejected::NotFound(format!("person {name}")));
+            return Err(Rejected::NotFound(format!("user {name}")));
         }
         self.keep_administrator(|next| {
             next.people.remove(name);
@@ -181,7 +181,7 @@ impl PeopleState {
 
     /// Whether `proof` is good for the person, who is added where that is allowed.
     fn accept(&mut self, at: UnixMs, name: &str, proof: &Proof) -> Result<(), Rejected> {
-        let unknown = || Rejected::NotFound(format!("person {name}"));
+        let unknown = || Rejected::NotFound(format!("user {name}"));
         match proof {
             Proof::Password(hash) => {
                 let person = self.people.get(name).ok_or_else(unknown)?;
@@ -260,7 +260,7 @@ impl PeopleState {
 
     fn add_link(&mut self, hash: &str, link: &SignInLink) -> Result<(), Rejected> {
         if !self.people.is_empty() && !self.people.contains_key(&link.person) {
-            return Err(Rejected::NotFound(format!("person {}", link.person)));
+            return Err(Rejected::NotFound(format!("user {}", link.person)));
         }
         while self.links.len() >= LINKS_COUNT_MAX {
             let first = self.links.iter().min_by_key(|(_, link)| link.until);
