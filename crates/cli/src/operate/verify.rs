@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use api::client::Client;
-use api::{NodeStatus, ShardStatus};
+use api::{HostStatus, HostWord, NodeStatus, ShardStatus, StateWord};
 use base::{NodeId, ShardId};
 use serde::Serialize;
 
@@ -96,8 +96,9 @@ async fn outcome(
         let status = client.status().await.map_err(|error| unreachable(&args.at.dir, error))?;
         let found = status.instances.into_iter().find(|instance| instance.name == args.name);
         let shards = found.map(|instance| instance.shards).unwrap_or_default().into_iter();
-        let with_order = |shard: ShardStatus| {
+        let with_order = |mut shard: ShardStatus| {
             let order = *orders.get(&shard.id)?;
+            mark_unreported(&mut shard, &status.hosts);
             Some((shard, order))
         };
         let shards: Vec<(ShardStatus, u64)> = shards.filter_map(with_order).collect();
@@ -128,9 +129,18 @@ async fn outcome(
     }
 }
 
+/// Nodes on a silent host count as down: they may follow their master, but no agent reports their answer.
+fn mark_unreported(shard: &mut ShardStatus, hosts: &[HostStatus]) {
+    for host in hosts.iter().filter(|host| host.state == HostWord::Silent) {
+        for node in shard.nodes.iter_mut().filter(|node| host.nodes.contains(&node.id)) {
+            node.state = StateWord::Down;
+        }
+    }
+}
+
 /// Whether the node's answer is still to come: a replica that does not follow has none.
 fn is_awaited(shard: &ShardStatus, node: &NodeStatus, order: u64) -> bool {
-    use api::StateWord::{Fenced, InSync, Lagging};
+    use StateWord::{Fenced, InSync, Lagging};
     let is_master = shard.master == Some(node.id);
     node.scrub.order < order
         && (is_master || matches!(node.state, InSync | Lagging | Fenced) && node.pid.is_some())
@@ -221,6 +231,18 @@ mod tests {
             ]
         }))
         .unwrap()
+    }
+
+    #[test]
+    fn a_replica_on_a_silent_host_is_not_awaited() {
+        let hosts = serde_json::json!([
+            {"name": "b", "state": "alive", "nodes": ["node-2"]},
+            {"name": "c", "state": "silent", "nodes": ["node-3"]}
+        ]);
+        let mut shard = shard();
+        mark_unreported(&mut shard, &serde_json::from_value::<Vec<HostStatus>>(hosts).unwrap());
+        assert!(is_awaited(&shard, &shard.nodes[1], 3));
+        assert!(!is_awaited(&shard, &shard.nodes[2], 3));
     }
 
     #[test]
