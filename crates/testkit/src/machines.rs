@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use crate::handicap::Handicap;
 use crate::network::{Door, Network};
-use crate::site::{kill_in, pids_in, pids_of_in, signal};
+use crate::site::{kill, kill_in, pids_in, pids_of_in, signal};
 use crate::small_disk::{MountNamespace, SmallDisk};
 use crate::wait::within;
 
@@ -84,7 +84,7 @@ impl Terminal {
     /// Kills the processes of this host that have this role, such as `config`.
     pub fn kill(&self, role: &str) {
         let host = self.dir.parent().expect("the data directory is inside the host's directory");
-        pids_of_in(host, role).into_iter().for_each(|pid| signal(pid, Signal::KILL));
+        pids_of_in(host, role).into_iter().for_each(kill);
     }
 
     /// Kills a node of this host and removes its files, as if its disk had died.

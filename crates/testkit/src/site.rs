@@ -332,6 +332,12 @@ pub fn kill_in(dir: &Path) {
     });
 }
 
+/// Kills a process that the test started, and returns when the process is gone.
+pub fn kill(pid: u32) {
+    signal(pid, Signal::KILL);
+    eventually("the end of the process", || has_ended(pid).then_some(()));
+}
+
 /// A killed process loses its command line first. Its ports and locks stay until its last thread has ended.
 fn has_ended(pid: u32) -> bool {
     let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else { return true };

@@ -255,7 +255,7 @@ fn clock(scene: &mut Scene<'_>) -> Struck {
 
 fn kill_config(scene: &mut Scene<'_>) -> Struck {
     let pids = (0..NAMES.len()).flat_map(|host| scene.machines.pids_of(host, "config"));
-    pids.for_each(|pid| signal(pid, Signal::KILL));
+    pids.for_each(testkit::site::kill);
     scene.all()
 }
 

@@ -9,7 +9,7 @@ use serde_json::Value;
 use testkit::cluster::list;
 use testkit::machines::{Machines, Master, NAMES};
 use testkit::random::Random;
-use testkit::site::signal;
+use testkit::site::{kill, signal};
 
 use super::{INSTANCE, Storm, instance};
 use crate::faults::kinds::{KINDS, Kind, Scene, Struck};
@@ -98,7 +98,7 @@ fn any_process(scene: &mut Scene<'_>) -> Option<(usize, &'static str, u32)> {
 
 fn kill_one(scene: &mut Scene<'_>) -> Struck {
     let Some((host, _, pid)) = any_process(scene) else { return Struck::new() };
-    signal(pid, Signal::KILL);
+    kill(pid);
     scene.on(host)
 }
 
