@@ -199,12 +199,18 @@ fn suspect(
 /// Handles a healthy master: updates the in-sync set, and advances the switchover.
 fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &mut Vec<Command>) {
     if observed.live_master(desired, shard, now).is_some() {
+        let planned = plan.len();
         tend_emptied(desired, observed, shard, plan);
         tend_in_sync(desired, observed, shard, now, plan);
+        // Retiring a node counts the copies in the in-sync set, so it waits for a plan that leaves the set unchanged.
+        let set_changes = plan.len() > planned;
+        let is_early = |step: &Command| set_changes && matches!(step, Command::RetireNode { .. });
         complete_move(desired, observed, shard, now, plan);
         let moves = disk::make_way(desired, observed, shard, now)
             .or_else(|| preference::hand_over(desired, observed, shard, now))
-            .or_else(|| relocation::step(desired, observed, shard, now));
+            .or_else(|| {
+                relocation::step(desired, observed, shard, now).filter(|step| !is_early(step))
+            });
         plan.extend(moves);
     }
     if let Some(switchover) = &shard.switchover {

@@ -98,6 +98,12 @@ fn live_through(seed: u64) -> site::Story {
     site.story
 }
 
+/// With this seed, a replica leaves the in-sync set just when another replica is due to be retired.
+#[test]
+fn no_node_is_retired_while_the_in_sync_set_shrinks() {
+    assert!(live_through(548).moves > 0);
+}
+
 #[test]
 fn masters_come_and_go_and_there_is_never_more_than_one() {
     let number = |name| std::env::var_os(name)?.to_str()?.parse::<u64>().ok();
