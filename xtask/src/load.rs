@@ -20,10 +20,8 @@ use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, cpu_seconds, resident_bytes, scratch};
 
 const VALUE_BYTES: usize = 64;
-/// Loading a checkpoint takes at most this share of the time of redis-server.
-const OWN_SHARE_MAX: f64 = 1.0 / 3.0;
-/// The same for a file of Redis, which is also copied.
-const TAKEN_OVER_SHARE_MAX: f64 = 0.5;
+/// Loading takes at most this share of the time of redis-server.
+const TIME_SHARE_MAX: f64 = 1.0 / 3.0;
 
 /// A server that does not answer for so long is given up.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -34,7 +32,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Measure how long an RDB file takes to load, beside redis-server
 ///
 /// Prints medians: seconds and CPU seconds until the first command is served, and resident memory then.
-/// With the default data, fails unless Pollux is 3 times as fast with its own checkpoint, and twice as fast with a file of Redis.
+/// With the default data, fails unless Pollux is at least 3 times as fast.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// Number of strings
@@ -81,13 +79,10 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     println!("| | s | of redis-server | CPU s | resident MB |");
     println!("|---|---|---|---|---|");
     let redis_seconds = median(by_redis.iter().map(|start| start.seconds));
-    let rows = [
-        ("redis-server", by_redis, None),
-        ("Pollux, taking it over", taken_over, Some(TAKEN_OVER_SHARE_MAX)),
-        ("Pollux", own, Some(OWN_SHARE_MAX)),
-    ];
+    let rows =
+        [("redis-server", by_redis), ("Pollux, taking it over", taken_over), ("Pollux", own)];
     let mut bounds = Bounds::default();
-    for (name, starts, share_max) in rows {
+    for (name, starts) in rows {
         let seconds = median(starts.iter().map(|start| start.seconds));
         let cpu = median(starts.iter().map(|start| start.cpu_seconds));
         let resident = median(starts.iter().map(|start| start.resident_bytes as f64)) / 1e6;
@@ -95,11 +90,9 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
             "| {name} | {seconds:.2} | 1/{:.1} | {cpu:.2} | {resident:.0} |",
             redis_seconds / seconds
         );
-        if options.keys >= KEYS_PROMISED
-            && let Some(share_max) = share_max
-        {
+        if options.keys >= KEYS_PROMISED && name != "redis-server" {
             let what = format!("{name}: time relative to redis-server");
-            bounds.at_most(&what, seconds / redis_seconds, share_max);
+            bounds.at_most(&what, seconds / redis_seconds, TIME_SHARE_MAX);
         }
     }
     bounds.verdict()
