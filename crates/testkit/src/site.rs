@@ -335,6 +335,11 @@ pub fn kill_in(dir: &Path) {
 /// Kills a process that the test started, and returns when the process is gone.
 pub fn kill(pid: u32) {
     signal(pid, Signal::KILL);
+    wait_for_end(pid);
+}
+
+/// Waits until a killed process has released its ports and locks.
+pub fn wait_for_end(pid: u32) {
     eventually("the end of the process", || has_ended(pid).then_some(()));
 }
 

@@ -255,7 +255,10 @@ fn clock(scene: &mut Scene<'_>) -> Struck {
 
 fn kill_config(scene: &mut Scene<'_>) -> Struck {
     let pids = (0..NAMES.len()).flat_map(|host| scene.machines.pids_of(host, "config"));
-    pids.for_each(testkit::site::kill);
+    let pids: Vec<u32> = pids.collect();
+    // All servers get the signal before the first wait, so that they die together.
+    pids.iter().for_each(|pid| signal(*pid, Signal::KILL));
+    pids.into_iter().for_each(testkit::site::wait_for_end);
     scene.all()
 }
 
