@@ -119,7 +119,7 @@ fn measure(bin: &Path, scratch: &Path, keys: u64, connections: usize) -> Result<
         let full = resident_bytes(server.child.id())?;
         let held = open_idle(&server, connections)?;
         let connected = resident_bytes(server.child.id())?;
-        // A checkpoint that the filling has begun is not idle time.
+        // Writing the keys may have started a checkpoint. Wait for its end before measuring idle CPU time.
         crate::stalls::settle(&format!("127.0.0.1:{}", server.port))?;
         let (cpu, start) = (cpu_seconds(server.child.id())?, Instant::now());
         std::thread::sleep(std::time::Duration::from_secs(5));

@@ -129,7 +129,7 @@ async fn outcome(
     }
 }
 
-/// Nodes on a silent host count as down: they may follow their master, but no agent reports their answer.
+/// Marks the nodes of silent hosts as down. Without an agent, the result of a node's comparison never arrives.
 fn mark_unreported(shard: &mut ShardStatus, hosts: &[HostStatus]) {
     for host in hosts.iter().filter(|host| host.state == HostWord::Silent) {
         for node in shard.nodes.iter_mut().filter(|node| host.nodes.contains(&node.id)) {

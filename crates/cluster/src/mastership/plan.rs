@@ -202,7 +202,7 @@ fn tend(desired: &State, observed: &Observed, shard: &Shard, now: Tick, plan: &m
         let planned = plan.len();
         tend_emptied(desired, observed, shard, plan);
         tend_in_sync(desired, observed, shard, now, plan);
-        // Retiring a node counts the copies in the in-sync set, so it waits for a plan that leaves the set unchanged.
+        // Do not retire a node while this plan changes the in-sync set: relocation would count copies in the outdated set.
         let set_changes = plan.len() > planned;
         let is_early = |step: &Command| set_changes && matches!(step, Command::RetireNode { .. });
         complete_move(desired, observed, shard, now, plan);
