@@ -62,6 +62,7 @@ impl Settings {
                 params: order.params.clone(),
                 users: order.users.clone(),
                 endpoint: order.endpoint,
+                remote_nodes: order.remote_nodes.clone(),
             };
             let told = serde_json::to_string(&told).expect("plain data always has a JSON form");
             self.problem = match link.order(Verb::Settings, &[&told]).await {
@@ -111,6 +112,7 @@ fn has_same_settings(said: &NodeOrder, order: &NodeOrder) -> bool {
     said.settings == order.settings
         && said.params == order.params
         && said.users == order.users
+        && said.remote_nodes == order.remote_nodes
         && knows_endpoint(said, order)
 }
 

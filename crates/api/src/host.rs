@@ -428,6 +428,9 @@ pub struct NodeOrder {
     /// Where clients reach the instance's master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<SocketAddr>,
+    /// The nodes of the shard that are in another zone than this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_nodes: Vec<NodeId>,
     /// Whose data the instance takes over: `POLLUX SOURCE`, before the role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
@@ -464,6 +467,7 @@ impl NodeOrder {
             readers: None,
             client: None,
             endpoint: None,
+            remote_nodes: Vec::new(),
             source: None,
             moves: Vec::new(),
             hurried: false,

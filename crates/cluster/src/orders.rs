@@ -4,6 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder};
+use base::NodeId;
 
 use crate::edition::model::Conversion;
 use crate::mastership::switchover::fence_timeout_ms;
@@ -46,6 +47,7 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             readers,
             client,
             endpoint: endpoint_of_master(desired, instance, shard),
+            remote_nodes: remote_nodes(desired, shard, node),
             source: desired.sources.get(&instance.name).cloned(),
             moves,
             hurried,
@@ -54,6 +56,16 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
         })
     };
     desired.nodes_of(host).filter_map(order).chain(at_rest(desired, host)).collect()
+}
+
+/// The nodes of the shard that are known to be in another zone than `node`.
+fn remote_nodes(desired: &State, shard: &Shard, node: &Node) -> Vec<NodeId> {
+    let own = desired.zone_of(node);
+    let is_remote = |other: &NodeId| {
+        let zone = desired.nodes.get(other).map_or("", |other| desired.zone_of(other));
+        !own.is_empty() && !zone.is_empty() && zone != own
+    };
+    shard.nodes.iter().copied().filter(is_remote).collect()
 }
 
 /// What the first node of a restored shard begins with. The others fetch it from there.

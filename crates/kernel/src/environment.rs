@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::{Tick, UnixMs};
+use base::{NodeId, Tick, UnixMs};
 
 use crate::clock::{Clock, wall_clock};
 use crate::config::Config;
@@ -32,6 +32,8 @@ pub struct Environment {
     pub is_active_expire_on: bool,
     /// DEBUG PAUSE-CRON: no periodic work is done.
     pub is_cron_paused: bool,
+    /// The nodes of the shard that are in another zone, as the config servers last said.
+    pub(crate) remote_nodes: Vec<NodeId>,
     /// The health of the log's disk.
     pub(crate) disk: DiskWatch,
     pub(crate) oom: OomScore,
@@ -53,6 +55,7 @@ impl Environment {
             is_loading: false,
             is_active_expire_on: true,
             is_cron_paused: false,
+            remote_nodes: Vec::new(),
             disk: DiskWatch::default(),
             oom: OomScore::default(),
             counters: Stats::default(),

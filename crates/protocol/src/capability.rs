@@ -56,6 +56,12 @@ capabilities! {
     SlotComparison = "slot-comparison", [Node];
     /// Proxies ask nodes for newer routes.
     RouteQueries = "route-queries", [Node, Proxy];
+    /// The Raft commands for instances in two zones, and for the failover of a zone.
+    Zones = "zones", [];
+    /// Addresses that a routing daemon announces.
+    RoutedAddress = "routed-address", [Agent];
+    /// Drills that cut the network.
+    NetworkDrill = "network-drill", [Agent];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

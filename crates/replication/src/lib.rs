@@ -31,3 +31,4 @@ pub mod replicas;
 pub mod sender;
 pub mod slots;
 pub mod snapshot_queue;
+pub mod throttle;

@@ -30,6 +30,7 @@ use crate::handshake::{Answer, ImagePart, SyncRequest};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
 use crate::replicas::Replica;
 use crate::snapshot_queue::{OpenImage, Permit, SnapshotQueue};
+use crate::throttle::Throttle;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(100);
@@ -201,6 +202,7 @@ impl<W: Write> Sender<W> {
     ) -> Result<bool, SendError> {
         match stream.cursor.next(patience)? {
             Step::Records(records) => {
+                self.wait_for_zone_limit(records.bytes().len())?;
                 self.send_both(&frame::records_header(records.bytes()), records.bytes())?;
                 let before = records.first().get() - 1;
                 if let Some(consumer) = &stream.consumer {
@@ -220,6 +222,16 @@ impl<W: Write> Sender<W> {
         self.heartbeat()?;
         self.request_promise()?;
         Ok(true)
+    }
+
+    /// Waits until a replica in another zone may be sent `bytes`. Heartbeats and requests for promises are not limited.
+    fn wait_for_zone_limit(&mut self, bytes: usize) -> Result<(), SendError> {
+        let node = self.replica.node;
+        while self.queue.zones.of(node).is_some_and(|limit| !limit.allow(bytes, HEARTBEAT)) {
+            self.keep_alive()?;
+            self.request_promise()?;
+        }
+        Ok(())
     }
 
     /// Asks for a promise when the config servers are silent. This thread does it, as the executor may be busy for
@@ -364,15 +376,17 @@ impl<W: Write> Sender<W> {
         while done < total {
             self.report(SyncProgress::new(SyncStage::Sending, done, total));
             chunk.clear();
-            let bytes = self.queue.chunk_bytes();
+            let remote = self.queue.zones.of(self.replica.node).map(Throttle::chunk_bytes);
+            let bytes = self.queue.throttle.chunk_bytes().min(remote.unwrap_or(usize::MAX));
             let count = Read::by_ref(&mut image.file).take(bytes as u64).read_to_end(&mut chunk)?;
             if count == 0 {
                 let why = format!("{} is shorter than it was", image.checkpoint.file);
                 return Err(SendError::Checkpoint(why));
             }
-            while !self.queue.allow(count, HEARTBEAT) {
+            while !self.queue.throttle.allow(count, HEARTBEAT) {
                 self.keep_alive()?;
             }
+            self.wait_for_zone_limit(count)?;
             self.send_both(&frame::snapshot_chunk_header(&chunk), &chunk)?;
             crc = crc32c::crc32c_append(crc, &chunk);
             done += count as u64;
@@ -399,7 +413,7 @@ impl<W: Write> Sender<W> {
     /// Sends a heartbeat when one is due; fails if the replica has disconnected.
     fn keep_alive(&mut self) -> Result<(), SendError> {
         if !self.replica.is_connected() {
-            return Err(SendError::Closed("while it waited for a snapshot".to_owned()));
+            return Err(SendError::Closed("while it waited for data".to_owned()));
         }
         self.heartbeat()
     }

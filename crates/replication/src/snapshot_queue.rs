@@ -21,13 +21,10 @@ use std::time::{Duration, Instant};
 use base::NodeId;
 use binlog::{Checkpoint, Consumer, Log};
 
+use crate::throttle::{Throttle, ZoneThrottle};
+
 /// Images that are kept for replicas whose connection was lost.
 const KEPT_COUNT_MAX: usize = 8;
-/// Bytes of a snapshot that are sent at once without a throttle.
-const CHUNK_BYTES_MAX: u64 = 256 << 10;
-const CHUNK_BYTES_MIN: u64 = 1 << 10;
-/// With a throttle, chunks are so small that about this many of them take a second.
-const CHUNKS_PER_SECOND: u64 = 10;
 
 /// The settings of full synchronizations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,8 +106,6 @@ struct State {
     active: Vec<Arc<Transfer>>,
     /// Bytes sent since the start. Waiting replicas see by it that the queue moves.
     sent: u64,
-    /// When the rate allows the next chunk.
-    paid_at: Option<Instant>,
     kept: Vec<Kept>,
 }
 
@@ -122,6 +117,10 @@ type Kept = (NodeId, Instant, OpenImage);
 pub struct SnapshotQueue {
     state: Mutex<State>,
     news: Condvar,
+    /// Limits all transfers together.
+    pub throttle: Throttle,
+    /// Limits snapshots and log for replicas in other zones.
+    pub zones: ZoneThrottle,
 }
 
 /// The place of a ticket in the queue.
@@ -146,10 +145,8 @@ impl SnapshotQueue {
 
     /// Takes effect at once. Transfers that have begun continue, even if there are now too many.
     pub fn set_limits(&self, limits: Limits) {
-        let mut state = self.lock();
-        state.limits = limits;
-        state.paid_at = None;
-        drop(state);
+        self.lock().limits = limits;
+        self.throttle.set_rate(limits.bytes_per_second);
         self.news.notify_all();
     }
 
@@ -164,39 +161,6 @@ impl SnapshotQueue {
             state.waiting.push_back(number);
         }
         Ticket { queue: Arc::clone(self), number }
-    }
-
-    /// Bytes of the next chunk.
-    pub(crate) fn chunk_bytes(&self) -> usize {
-        let bytes = match self.lock().limits.bytes_per_second {
-            0 => CHUNK_BYTES_MAX,
-            rate => (rate / CHUNKS_PER_SECOND).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX),
-        };
-        usize::try_from(bytes).expect("a chunk is small")
-    }
-
-    /// Waits up to `patience` until `bytes` may be sent. False: not yet.
-    pub fn allow(&self, bytes: usize, patience: Duration) -> bool {
-        let deadline = Instant::now() + patience;
-        let mut state = self.lock();
-        loop {
-            let now = Instant::now();
-            let rate = state.limits.bytes_per_second;
-            let paid_at = state.paid_at.unwrap_or(now).max(now);
-            if rate == 0 || paid_at <= now {
-                let cost = Duration::try_from_secs_f64(bytes as f64 / rate as f64);
-                state.paid_at = cost.ok().filter(|_| rate > 0).map(|cost| paid_at + cost);
-                return true;
-            }
-            if now >= deadline {
-                return false;
-            }
-            let pause = paid_at.min(deadline) - now;
-            state = match self.news.wait_timeout(state, pause) {
-                Ok((state, _)) => state,
-                Err(poisoned) => poisoned.into_inner().0,
-            };
-        }
     }
 
     /// Keeps the image of an interrupted transfer.
@@ -324,15 +288,10 @@ mod tests {
 
     const NOW: Duration = Duration::ZERO;
 
-    fn queue(streams_max: usize, bytes_per_second: u64) -> Arc<SnapshotQueue> {
-        let queue = Arc::new(SnapshotQueue::default());
-        queue.set_limits(Limits { streams_max, bytes_per_second, ..Limits::default() });
-        queue
-    }
-
     #[test]
     fn tickets_enter_in_their_order_and_parts_first() {
-        let queue = queue(1, 0);
+        let queue = Arc::new(SnapshotQueue::default());
+        queue.set_limits(Limits { streams_max: 1, ..Limits::default() });
         let (first, second, third) = (queue.join(false), queue.join(false), queue.join(true));
         let permit = third.enter(NOW).unwrap();
         assert_eq!(first.enter(NOW).unwrap_err().place, 1);
@@ -349,28 +308,5 @@ mod tests {
         drop(fourth);
         queue.set_limits(Limits { streams_max: 2, ..Limits::default() });
         let _second = second.enter(NOW).unwrap();
-    }
-
-    #[test]
-    fn what_was_sent_is_paid_for() {
-        let queue = queue(1, 1 << 20);
-        assert_eq!(queue.chunk_bytes(), (1 << 20) / 10);
-        assert!(queue.allow(1 << 30, NOW), "the first is free");
-        assert!(!queue.allow(1, NOW), "a thousand seconds are owed");
-        queue.set_limits(Limits { bytes_per_second: 0, ..Limits::default() });
-        assert!(queue.allow(1 << 30, NOW) && queue.allow(1 << 30, NOW));
-        assert_eq!(queue.chunk_bytes(), 256 << 10);
-    }
-
-    /// The rate holds over many chunks: the time that they took is compared with what they cost.
-    #[test]
-    fn the_rate_holds() {
-        let queue = queue(1, 10 << 20);
-        let begun = Instant::now();
-        for _ in 0..5 {
-            while !queue.allow(256 << 10, Duration::from_millis(5)) {}
-        }
-        // Four chunks of 25 ms are paid for before the fifth goes.
-        assert!(begun.elapsed() >= Duration::from_millis(99), "{:?}", begun.elapsed());
     }
 }

@@ -261,6 +261,9 @@ pub struct Instance {
     /// Masters should be in this zone; empty: wherever.
     #[serde(default)]
     pub prefer_zone: String,
+    /// The zone that has a full copy, for the loss of `prefer_zone`. Empty: the nodes may be in any zone.
+    #[serde(default)]
+    pub standby_zone: String,
     pub shards: Vec<ShardId>,
     /// Of the cluster edition: how many proxies it should have.
     #[serde(default)]

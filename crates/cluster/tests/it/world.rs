@@ -201,6 +201,7 @@ fn instance() -> Instance {
         settings: Default::default(),
         durability: Durability::Async,
         prefer_zone: String::new(),
+        standby_zone: String::new(),
         shards: vec![SHARD],
         proxies: 0,
         share_hosts: false,

@@ -32,6 +32,7 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
     if cx.node.env.config.settings().aclfile.is_empty() || !told.users.is_empty() {
         adopt_users(cx, told, &mut problems);
     }
+    cx.node.env.remote_nodes.clone_from(&told.remote_nodes);
     let instance = cx.node.instance.get_or_insert_default();
     instance.instance.clone_from(&told.instance);
     instance.endpoint = told.endpoint;

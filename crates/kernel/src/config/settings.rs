@@ -272,6 +272,8 @@ pub struct SyncSettings {
 pub struct FullSyncSettings {
     /// What a master sends to all replicas together, of snapshots; 0: no bound.
     pub bytes_per_second: u64,
+    /// Bytes of snapshots and log that a master sends to its replicas in other zones together; 0: no limit.
+    pub zone_bytes_per_second: u64,
     /// How many replicas it sends one at a time.
     pub streams_max: usize,
     /// An attempt of which nothing moves for so long is begun anew.
@@ -513,6 +515,7 @@ impl FullSyncSettings {
     fn read(values: &Values) -> FullSyncSettings {
         FullSyncSettings {
             bytes_per_second: values.number("full-sync-bytes-per-second"),
+            zone_bytes_per_second: values.number("zone-bytes-per-second"),
             streams_max: values.number("full-sync-streams-max"),
             stall_ms: values.number::<u64>("full-sync-stall-seconds") * 1000,
             resume_seconds: values.number("full-sync-resume-seconds"),

@@ -490,7 +490,7 @@ impl Sender {
     }
 
     fn send_part(&mut self, records: &[u8]) -> Result<(), SendError> {
-        while !self.queue.allow(records.len(), HEARTBEAT) {
+        while !self.queue.throttle.allow(records.len(), HEARTBEAT) {
             self.keep_alive()?;
         }
         self.send(&Frame::Records(records))

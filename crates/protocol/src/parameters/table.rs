@@ -358,6 +358,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("unixsocketperm", Kind::Octal { max: 0o777 }, "0").at_start().about("permission bits of `unixsocket`"),
     row("use-exit-on-panic", BOOL, "no").pinned().hidden().about("no effect: the process aborts; for tests of Redis, and shown by its whole name only"),
     row("watchdog-period", NATURAL, "0").pinned().hidden().about("no effect: no watchdog; for tests of Redis, and shown by its whole name only"),
+    row("zone-bytes-per-second", memory(0, SIGNED_MAX), "0").about("Pollux only: bytes of log and snapshots that a master sends to its replicas in other [zones](zones.md) together; 0: no limit"),
     row("zset-max-listpack-entries", LONG, "128").alias("zset-max-ziplist-entries").about("most members of a sorted set in the compact encoding; larger ones take more memory and are faster to change"),
     row("zset-max-listpack-value", LONG, "64").alias("zset-max-ziplist-value").about("longest member of a sorted set in the compact encoding, bytes"),
 ];

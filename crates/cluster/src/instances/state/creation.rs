@@ -136,6 +136,7 @@ impl State {
             settings: Settings::default(),
             durability: *durability,
             prefer_zone: String::new(),
+            standby_zone: String::new(),
             shards: Vec::new(),
             proxies: 0,
             share_hosts: false,
