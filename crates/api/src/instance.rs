@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::Event;
+use super::zone::ZonePair;
 
 /// Body of `POST /v1/instances`. Names and endpoints are unique: one that is taken is refused (409).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -45,6 +46,9 @@ pub struct CreateInstance {
     /// no other reaches.
     #[serde(default)]
     pub share_hosts: bool,
+    /// Two zones: the first has the masters, the second a full copy. Empty: any zones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<String>,
     /// The specification that says its edition and how many replicas, shards and proxies it has, and bounds what it takes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<String>,
@@ -64,6 +68,9 @@ pub struct ChangeInstance {
     /// Its masters should be in this zone; empty: wherever.
     #[serde(default)]
     pub prefer_zone: Option<String>,
+    /// As in [`CreateInstance::zones`]. Nodes and proxies move there while clients work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zones: Option<Vec<String>>,
     /// Of its nodes: among equals the smaller number becomes master; 0: never. 100 unless something else is said.
     #[serde(default)]
     pub priorities: BTreeMap<NodeId, u32>,
@@ -140,6 +147,8 @@ pub enum ValidationError {
     Shaped,
     #[error("params: at most {PARAMS_COUNT_MAX} of them, {PARAM_BYTES_MAX} bytes each")]
     Params,
+    #[error("zones: two different zones, the zone of the masters first")]
+    Zones,
 }
 
 /// How many shards and proxies an instance of the cluster edition can have.
@@ -172,6 +181,7 @@ impl CreateInstance {
         self.edition.check(self.durability)?;
         self.edition.check_bind(&self.bind)?;
         self.check_size()?;
+        ZonePair::parse(&self.zones)?;
         let replicas = self.edition.replicas(self.replicas)?;
         if self.durability == Durability::Strict && replicas == 0 {
             return Err(ValidationError::StrictAlone);

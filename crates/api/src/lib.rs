@@ -45,6 +45,7 @@ mod summons;
 mod trust;
 mod vip;
 mod worker;
+mod zone;
 
 pub use access::{
     Access, AccessGroup, AccessGroups, AccessLimits, AccessRules, CHANGED_NETWORKS_COUNT_MAX,
@@ -116,6 +117,7 @@ pub use store_name::StoreName;
 pub use summons::Summons;
 pub use vip::{Network, Vips};
 pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
+pub use zone::{SwitchZones, ZoneMove, ZonePair, ZonePlan, ZoneStatus, ZoneWay};
 
 pub use self::trust::{AuthorityStatus, Trust, TrustStage, TrustStatus};
 

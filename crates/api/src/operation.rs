@@ -50,6 +50,8 @@ pub enum OperationKind {
     Scale,
     Edition,
     Drain,
+    ZoneFailover,
+    ZoneFailback,
     VerifyBackup,
     ExportBackup,
     DeleteBackup,
@@ -77,9 +79,11 @@ impl OperationKind {
     /// The role that may cancel such an operation: the role that may begin it.
     pub fn role(self) -> PersonRole {
         match self {
-            OperationKind::Import | OperationKind::Drain | OperationKind::Erase => {
-                PersonRole::Administrator
-            }
+            OperationKind::Import
+            | OperationKind::Drain
+            | OperationKind::Erase
+            | OperationKind::ZoneFailover
+            | OperationKind::ZoneFailback => PersonRole::Administrator,
             _ => PersonRole::Operator,
         }
     }

@@ -72,6 +72,9 @@ pub struct InstanceStatus {
     /// Its masters should be in this zone; empty: wherever.
     #[serde(default)]
     pub prefer_zone: String,
+    /// The zone that has a full copy, for the loss of `prefer_zone`. Empty: the nodes may be in any zone.
+    #[serde(default)]
+    pub standby_zone: String,
     pub shards: Vec<ShardStatus>,
     /// Of the cluster edition.
     #[serde(default)]

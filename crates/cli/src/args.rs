@@ -16,6 +16,7 @@ mod spec;
 pub(crate) mod top;
 pub(crate) mod user;
 pub(crate) mod value;
+pub(crate) mod zone;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -85,6 +86,9 @@ pub(crate) enum Command {
     /// Let hosts join the cluster; list, drain and remove them
     #[command(subcommand)]
     Host(Host),
+    /// List zones; move masters to their standby zone, and back
+    #[command(subcommand)]
+    Zone(zone::ZoneCommand),
     /// Cause a real failure of an instance, and report what it cost
     #[command(subcommand)]
     Drill(Drill),

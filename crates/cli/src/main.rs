@@ -92,6 +92,7 @@ fn run(command: Command) -> Result<()> {
         Command::Operation(command) => block_on(operate::operation(command)),
         Command::Spec(command) => block_on(operate::spec(command)),
         Command::Host(command) => block_on(operate::host(command)),
+        Command::Zone(command) => block_on(operate::zone(command)),
         Command::Drill(command) => block_on(operate::drill(command)),
         Command::Events(args) => block_on(operate::events(&args)),
         Command::Top(args) => block_on(operate::top(args)),

@@ -1,4 +1,4 @@
-//! Questions to the person at the terminal whose answers nobody else should read.
+//! Questions to the user at the terminal: confirmations, and passwords that nobody else should read.
 //!
 //! A terminal keeps its modes when a process ends. So each signal that ends this one makes the terminal show again what is typed.
 
@@ -10,13 +10,25 @@ use rustix::process::Signal;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::signal::unix::{self, SignalKind, signal};
 
-use crate::out::Trouble;
+use crate::out::{Trouble, say};
 
 /// Ctrl-C, Ctrl-\, `kill`, and a terminal that is closed.
 const ENDS: [Signal; 4] = [Signal::INT, Signal::QUIT, Signal::TERM, Signal::HUP];
 
 /// The modes that the terminal gets back after a question. `None`: there is no question.
 static BEFORE: Mutex<Option<Termios>> = Mutex::new(None);
+
+/// Prints the warning, and asks the user to type `yes`. False if there is no terminal.
+pub(crate) fn is_confirmed(warning: &str) -> io::Result<bool> {
+    say(warning);
+    if !io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    say("Type yes to go on:");
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(answer.trim() == "yes")
+}
 
 /// Asks twice for a new password. `otherwise`: how to give it where there is no terminal. Only within a runtime of tokio, which
 /// receives the signals while this thread waits for the answer.

@@ -26,3 +26,4 @@ pub mod restore;
 pub mod state;
 pub mod status;
 pub mod users;
+pub mod zones;

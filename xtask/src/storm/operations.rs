@@ -26,6 +26,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "size", what: "more or fewer proxies and replicas", weight: 1, run: size },
     Operation { name: "edition", what: "the standard edition, and back", weight: 1, run: edition },
     Operation { name: "drain", what: "a host is drained and undrained", weight: 1, run: drain },
+    Operation { name: "zones", what: "a zone is failed over and back", weight: 1, run: zones },
     Operation { name: "failover", what: "a master hands over", weight: 2, run: failover },
     Operation { name: "parameter", what: "encodings change", weight: 1, run: parameter },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
@@ -122,6 +123,18 @@ fn drain(operator: &mut Operator<'_>) -> Result<()> {
     let host = *operator.random.pick(&NAMES);
     operator.command(&format!("host drain {host}"))?;
     operator.command(&format!("host undrain {host}"))
+}
+
+fn zones(operator: &mut Operator<'_>) -> Result<()> {
+    // Each host is a zone of the same name, so two zones hold one replica.
+    operator.command(&format!("instance scale {INSTANCE} --replicas 1 --proxies 2"))?;
+    let home = operator.random.between(0, NAMES.len() - 1);
+    let (home, standby) = (NAMES[home], NAMES[(home + 1) % NAMES.len()]);
+    operator.command(&format!("instance set {INSTANCE} --zones {home},{standby}"))?;
+    operator.command(&format!("zone failover {standby}"))?;
+    operator.compare()?;
+    operator.command("zone failback")?;
+    operator.command(&format!("instance set {INSTANCE} --zones any"))
 }
 
 fn failover(operator: &mut Operator<'_>) -> Result<()> {

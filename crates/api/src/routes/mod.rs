@@ -20,6 +20,7 @@ mod operations;
 mod pages;
 pub mod query;
 mod users;
+mod zones;
 
 pub use alarms::*;
 pub use backups::*;
@@ -32,3 +33,4 @@ pub use monitoring::*;
 pub use operations::*;
 pub use pages::*;
 pub use users::*;
+pub use zones::*;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use api::{Edition, HOST_BIND, check_bind};
+use api::{Edition, HOST_BIND, ZonePair, check_bind};
 use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
@@ -30,6 +30,7 @@ pub(crate) enum Instance {
                             pollux instance create jobs --port 6401 --replicas 2 --set appendfsync=always\n  \
                             pollux instance create shop --port 6379 --vip 10.0.0.100\n  \
                             pollux instance create big --edition cluster --shards 3 --proxies 2 --port 6400\n  \
+                            pollux instance create orders --port 6402 --zones a,b\n  \
                             pollux instance create big --spec cluster-64g-8 --port 6400\n  \
                             pollux instance create shop --port 6379 --from redis://old.example.org:6379\n  \
                             pollux instance create shop --port 6379 --from /var/lib/redis/dump.rdb")]
@@ -74,6 +75,7 @@ pub(crate) enum Instance {
                             pollux instance set default --durability sync\n  \
                             pollux instance set cache --durability async\n  \
                             pollux instance set default --prefer-zone a\n  \
+                            pollux instance set default --zones a,b\n  \
                             pollux instance set default --priority node-3=0\n  \
                             pollux instance set default --vip 10.0.0.100\n  \
                             pollux instance set default --edition cluster --proxies 2\n  \
@@ -148,6 +150,9 @@ pub(crate) struct Set {
     /// Zone in which the master should be; `any`: no preference
     #[arg(long, value_name = "ZONE", value_parser = name, group = "change")]
     pub(crate) prefer_zone: Option<String>,
+    /// Two zones: the first has all masters, the second a full copy and proxies; `any`: no fixed zones. Nodes move while clients work
+    #[arg(long, value_name = "HOME,STANDBY", value_parser = zones, group = "change", conflicts_with = "prefer_zone")]
+    pub(crate) zones: Option<Zones>,
     /// Priority of a node: of equally good ones the one with the smallest number becomes master; 0: never. May be given several times
     #[arg(long, value_name = "NODE=N", value_parser = priority, group = "change")]
     pub(crate) priority: Vec<(NodeId, u32)>,
@@ -183,6 +188,21 @@ impl Set {
     /// Parameters to be set, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
         with_read_replicas(&self.params, self.read_replicas)
+    }
+}
+
+/// The value of `--zones`: two names, or none.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Zones(pub(crate) Vec<String>);
+
+fn zones(text: &str) -> Result<Zones, String> {
+    if matches!(keyword(text).as_str(), "any" | "none") {
+        return Ok(Zones::default());
+    }
+    let names: Vec<String> = text.split(',').map(|zone| zone.trim().to_owned()).collect();
+    match ZonePair::parse(&names) {
+        Ok(_) => Ok(Zones(names)),
+        Err(_) => Err("two different zones, such as a,b: first the zone of the masters".into()),
     }
 }
 
@@ -316,6 +336,9 @@ pub(crate) struct Create {
     /// Import the data although it is above maxmemory, so that keys are evicted or writes refused
     #[arg(long, requires = "from")]
     pub(crate) force: bool,
+    /// Two zones: the first has all masters, the second a full copy and proxies
+    #[arg(long, value_name = "HOME,STANDBY", value_parser = zones)]
+    pub(crate) zones: Option<Zones>,
     /// Allow several nodes on one host, if there are fewer hosts than nodes
     #[arg(long)]
     pub(crate) share_hosts: bool,

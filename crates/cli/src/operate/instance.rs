@@ -82,6 +82,7 @@ async fn create(args: args::Create) -> Result<()> {
         params: args.all_params().into_iter().collect::<BTreeMap<_, _>>(),
         durability: args.durability,
         share_hosts: args.share_hosts,
+        zones: args.zones.clone().unwrap_or_default().0,
         spec: args.spec.clone(),
     };
     request.validate()?;

@@ -33,6 +33,7 @@ mod trust;
 mod user;
 mod verify;
 mod watch;
+mod zone;
 
 pub(crate) use access::access;
 pub(crate) use alarm::{alarm, notify};
@@ -51,3 +52,4 @@ pub(crate) use status::status;
 pub(crate) use top::top;
 pub(crate) use trust::trust;
 pub(crate) use user::user;
+pub(crate) use zone::zone;

@@ -235,6 +235,7 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
         params: BTreeMap::new(),
         durability: Durability::Async,
         share_hosts: true,
+        zones: Vec::new(),
         spec: None,
     };
     request.validate()?;

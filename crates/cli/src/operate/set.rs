@@ -72,12 +72,11 @@ async fn confirm(client: &Client, args: &args::Set, request: &ChangeInstance) ->
     if effects.is_empty() {
         return Ok(());
     }
-    say(format_args!("{}\nType yes to go on:", effects.join("\n")));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    match answer.trim() {
-        "yes" => Ok(()),
-        _ => bail!(Trouble::new("nothing was changed", "--force goes on without this question")),
+    match crate::terminal::is_confirmed(&effects.join("\n"))? {
+        true => Ok(()),
+        false => {
+            bail!(Trouble::new("nothing was changed", "--force goes on without this question"))
+        }
     }
 }
 
@@ -88,6 +87,7 @@ fn request(args: &args::Set) -> ChangeInstance {
         durability: args.durability,
         bind: args.vip.clone(),
         prefer_zone: zone.map(|zone| if zone == ANY_ZONE { "" } else { zone }.to_owned()),
+        zones: args.zones.clone().map(|zones| zones.0),
         priorities: args.priority.iter().copied().collect(),
         port: args.port,
         by: match args.spec.is_some() {
@@ -130,6 +130,14 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
     }
     if let Some(zone) = zone {
         say(format_args!("zone of the master of {}: {zone}", args.name));
+    }
+    match args.zones.as_ref().map(|zones| zones.0.as_slice()) {
+        Some([home, standby]) => say(format_args!(
+            "{} is to have its masters in zone {home}, and a copy in zone {standby}; `pollux status` shows nodes that still move",
+            args.name
+        )),
+        Some(_) => say(format_args!("{} has no standby zone", args.name)),
+        None => {}
     }
     if args.spec.is_some() {
         tell_limits(client, args, &instance).await?;

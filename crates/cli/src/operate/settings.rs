@@ -78,6 +78,11 @@ fn text(instance: &InstanceStatus, settings: &InstanceSettings) -> String {
         let (shards, proxies) = (instance.shards.len(), instance.proxies.len());
         write!(text, ", {}", size_text(shards, proxies)).expect("a String takes any text");
     }
+    if !instance.standby_zone.is_empty() {
+        let InstanceStatus { prefer_zone: home, standby_zone: standby, .. } = instance;
+        write!(text, "\nhome zone {home}, standby zone {standby}")
+            .expect("a String takes any text");
+    }
     if let Some(spec) = &settings.spec {
         let limits = spec.limits();
         write!(text, "\nspecification {}: {limits}", spec.name).expect("a String takes any text");

@@ -31,6 +31,7 @@ pub(super) fn request(layout: &Layout, params: BTreeMap<String, String>) -> Crea
         durability: Durability::Async,
         // One host is where everybody begins. The nodes move apart when others join.
         share_hosts: true,
+        zones: Vec::new(),
         spec: None,
     }
 }

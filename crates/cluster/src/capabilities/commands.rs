@@ -13,6 +13,7 @@ use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{AdministrationChange, Command};
 use crate::users::model::PeopleChange;
+use crate::zones::model::ZoneChange;
 
 impl Command {
     /// The capabilities that a config server needs to read this command and the commands inside it.
@@ -150,6 +151,12 @@ impl Command {
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
             Command::SetCapabilities { .. } => Capability::CommonSet.into(),
+            Command::ChangeZones(ZoneChange::Create { instance, .. }) => {
+                instance.capabilities() | Capability::Zones
+            }
+            Command::ChangeZones(ZoneChange::Set { .. } | ZoneChange::Fail { .. }) => {
+                Capability::Zones.into()
+            }
         }
     }
 }

@@ -74,6 +74,7 @@ impl State {
                 return Err(Rejected::Conflict(format!("{name} cannot have {proxies} proxies")));
             }
             (true, false) => {
+                instance.check_proxies_for_zones(proxies)?;
                 homes = self.homes_of_proxies(instance, proxies, silent)?;
                 Some(Conversion::ToCluster)
             }
@@ -146,12 +147,14 @@ impl State {
         proxies: u16,
         silent: &BTreeSet<String>,
     ) -> Result<Vec<String>, Rejected> {
-        let free = self.free_spots(1, true, silent)?;
+        let free = self.free_spots(instance, 1, true, silent)?;
         let shards = || instance.shards.iter().filter_map(|id| self.shards.get(id));
         let masters = shards().filter_map(Shard::master);
         let nodes = masters.chain(shards().flat_map(|shard| shard.nodes.iter().copied()));
         let hosts = nodes.filter_map(|id| Some(self.nodes.get(&id)?.host.as_str()));
         let mut homes: Vec<&str> = Vec::new();
+        // With two zones, the split between the zones decides.
+        let hosts = hosts.filter(|_| !instance.has_two_zones());
         for host in hosts.filter(|host| free.iter().any(|spot| spot.host == *host)) {
             if !homes.contains(&host) {
                 homes.push(host);

@@ -20,7 +20,7 @@ impl State {
     ) -> Result<Option<u64>, Rejected> {
         match command {
             Command::CreateFrom { instance, source } => {
-                let Command::CreateInstance { name, .. } = &**instance else {
+                let Command::CreateInstance { name, .. } = instance.without_zones().0 else {
                     return Err(Rejected::Conflict("only an instance can have a source".into()));
                 };
                 let event = self.create_instance(at, instance)?;

@@ -3,7 +3,7 @@
 use api::{Cause, MoveRecord};
 use base::{NodeId, Tick};
 
-use crate::mastership::failover::{self, Rule, Verdict, choose, timing};
+use crate::mastership::failover::{self, Choice, Rule, Verdict, choose, timing};
 use crate::mastership::in_sync::{tend_emptied, tend_in_sync};
 use crate::mastership::seen::MARGIN_MS;
 use crate::mastership::{disk, preference, switchover};
@@ -64,7 +64,8 @@ fn replace(
     now: Tick,
     plan: &mut Vec<Command>,
 ) {
-    let choice = choose(desired, observed, shard, now, Rule::InSync);
+    let (choice, rule) = choose_successor(desired, observed, shard, now);
+    let cause = if rule == Rule::InSync { cause } else { Cause::Forced };
     let mut record = failover::record(observed, shard, cause, String::new(), now);
     record.candidates = choice.candidates;
     if let Some(since) = observed.shards.get(&shard.id).and_then(|seen| seen.masterless_since) {
@@ -75,6 +76,9 @@ fn replace(
         Verdict::Chosen { node, process } => {
             let chosen = record.candidates.iter().find(|candidate| candidate.node == node);
             let why = match chosen {
+                _ if rule == Rule::AcceptDataLoss => {
+                    "that are left, and a user has accepted the loss"
+                }
                 Some(chosen) if chosen.reason == failover::FOLLOWED => "that followed to the end",
                 Some(_) | None => "in sync",
             };
@@ -95,6 +99,23 @@ fn replace(
             }
         }
     }
+}
+
+/// Chooses among the in-sync set. If no member can take over and a user has accepted the loss, chooses among all nodes.
+fn choose_successor(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+) -> (Choice, Rule) {
+    let choice = choose(desired, observed, shard, now, Rule::InSync);
+    if matches!(choice.verdict, Verdict::Refused(_)) && desired.is_loss_accepted(shard) {
+        let forced = choose(desired, observed, shard, now, Rule::AcceptDataLoss);
+        if matches!(forced.verdict, Verdict::Chosen { .. }) {
+            return (forced, Rule::AcceptDataLoss);
+        }
+    }
+    (choice, Rule::InSync)
 }
 
 /// Whether a possibly live master can stay master through the promises of its replicas, without a lease from this leader.
@@ -188,7 +209,7 @@ fn suspect(
     if let Some((node, process)) = shard.mastership.holder() {
         others.mastership = Mastership::Ending { node, process, cause };
     }
-    let choice = choose(desired, observed, &others, now, Rule::InSync);
+    let (choice, _) = choose_successor(desired, observed, &others, now);
     if !matches!(choice.verdict, Verdict::Refused(_)) {
         let mut record = failover::record(observed, shard, cause, why, now);
         record.candidates = choice.candidates;

@@ -24,7 +24,7 @@ use crate::observed::Observed;
 use crate::placement::ports;
 use crate::state::{Command, Instance, Node, Shard, State};
 
-/// Before another attempt to leave a host that is drained, or where clients do not reach the master.
+/// Before another attempt to leave a host that is drained or that clients do not reach, or a zone that a user fails over.
 const DRAIN_PAUSE_MS: u64 = 2_000;
 /// How long a master may try to open its endpoint before another node takes over, ms: the previous master may still hold it.
 const CLOSED_MS: u64 = 1_000;
@@ -51,6 +51,7 @@ pub(crate) fn hand_over(
     let best = |fits: &dyn Fn(&Node) -> bool| successor(desired, observed, shard, now, fits);
     let closed_since = observed.shards.get(&shard.id).and_then(|seen| seen.closed_since);
     let is_closed = closed_since.is_some_and(|since| now.ms_since(since) >= CLOSED_MS);
+    let pause_ms = if desired.is_switching_zones(shard) { DRAIN_PAUSE_MS } else { PAUSE_MS };
     let (target, reason) = if let Some(why) = why_closed(observed, master).filter(|_| is_closed) {
         let target = best_replica(desired, observed, shard, now, |_| true)?;
         (target, format!("{} does not serve: {why}", master.id))
@@ -62,7 +63,7 @@ pub(crate) fn hand_over(
         && let Some(target) = best(&is_reached)
     {
         (target, reason)
-    } else if rested_ms < PAUSE_MS {
+    } else if rested_ms < pause_ms {
         return None;
     } else if master.priority == 0 {
         (best(&can_serve)?, format!("the priority of {} is 0", master.id))

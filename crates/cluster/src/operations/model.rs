@@ -10,6 +10,7 @@ use base::{ClusterId, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
+use crate::zones::model::ZoneSwitch;
 
 /// The most ended operations that a table keeps.
 const ENDED_COUNT_MAX: usize = 200;
@@ -139,6 +140,8 @@ pub enum Phase {
     Drain {
         host: String,
     },
+    /// The masters of instances with two zones move to the other zone.
+    SwitchZones(ZoneSwitch),
     /// Work that exists only in the memory of one leader.
     Work,
     Ended {
@@ -165,6 +168,7 @@ impl Phase {
             Phase::Scale { .. } => "scales",
             Phase::ChangeEdition { .. } => "changes the edition",
             Phase::Drain { .. } => "moves nodes away",
+            Phase::SwitchZones(_) => "moves masters",
             Phase::Work => "works",
             Phase::Ended { .. } => "ended",
         }

@@ -8,6 +8,9 @@
 //! 3. as few pairs in one zone as possible,
 //! 4. the host with the fewest nodes.
 //!
+//! An instance with [two zones](crate::zones) uses only their hosts. After rule 1, its nodes are split evenly between the zones,
+//! and the home zone gets the odd node.
+//!
 //! A host whose zone is not known counts as a zone of its own.
 //!
 //! With several shards their masters stand in one region, since a client may ask for keys of all of them, and apart from each other: they
@@ -25,13 +28,78 @@ pub(crate) struct Spot<'a> {
     pub(crate) region: &'a str,
     /// Nodes that it has, of any instance.
     pub(crate) nodes: usize,
+    pub(crate) side: Side,
+}
+
+/// The meaning of a host's zone for one instance. A better place for a master is smaller.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Side {
+    /// The instance may be in any zone.
+    Any,
+    Home,
+    Standby,
+    /// The instance has two other zones.
+    Outside,
+}
+
+/// How far nodes or proxies are from an even split between two zones. Smaller is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Imbalance {
+    pub(crate) lacks_home: bool,
+    pub(crate) lacks_standby: bool,
+    /// How many would have to change their zone.
+    misplaced: usize,
+}
+
+impl Side {
+    pub(crate) fn of(instance: &Instance, zone: &str) -> Side {
+        match zone {
+            _ if !instance.has_two_zones() => Side::Any,
+            zone if zone == instance.prefer_zone => Side::Home,
+            zone if zone == instance.standby_zone => Side::Standby,
+            _ => Side::Outside,
+        }
+    }
+
+    /// How many of `count` nodes or proxies belong on this side.
+    pub(crate) fn share_of(self, count: usize) -> usize {
+        match self {
+            Side::Any => count,
+            Side::Home => count.div_ceil(2),
+            Side::Standby => count / 2,
+            Side::Outside => 0,
+        }
+    }
+}
+
+/// See [`Imbalance`].
+pub(crate) fn imbalance(sides: impl IntoIterator<Item = Side>) -> Imbalance {
+    let (mut count, mut home, mut standby) = (0, 0, 0);
+    for side in sides {
+        match side {
+            Side::Any => return Imbalance::default(),
+            Side::Home => home += 1,
+            Side::Standby => standby += 1,
+            Side::Outside => {}
+        }
+        count += 1;
+    }
+    Imbalance {
+        lacks_home: count > 0 && home == 0,
+        lacks_standby: count > 0 && standby == 0,
+        misplaced: Side::Home.share_of(count).saturating_sub(home)
+            + Side::Standby.share_of(count).saturating_sub(standby),
+    }
 }
 
 /// How badly nodes stand together; the smaller the better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Crowding {
+    /// Nodes outside of the two zones of their instance.
+    pub(crate) outside: usize,
     /// Pairs on one host.
     pub(crate) on_host: usize,
+    pub(crate) imbalance: Imbalance,
     /// Nodes that are not in the region of the first.
     pub(crate) abroad: usize,
     /// Pairs in one zone.
@@ -39,20 +107,22 @@ pub(crate) struct Crowding {
 }
 
 impl<'a> Spot<'a> {
-    /// The host `name`, with the number of nodes that it has to keep.
-    pub(crate) fn of(state: &'a State, name: &'a str) -> Spot<'a> {
+    /// The host `name` as a place for `instance`, with the number of nodes that it has to keep.
+    pub(crate) fn of(state: &'a State, name: &'a str, instance: Option<&Instance>) -> Spot<'a> {
         let place = state.hosts.get(name).map(|host| &host.place);
+        let zone = place.map_or("", |place| &place.zone);
         Spot {
             host: name,
-            zone: place.map_or("", |place| &place.zone),
+            zone,
             region: place.map_or("", |place| &place.region),
             nodes: state.nodes_of(name).filter(|node| !node.retired).count(),
+            side: instance.map_or(Side::Any, |instance| Side::of(instance, zone)),
         }
     }
 
     /// Of the host of a node.
     pub(crate) fn under(state: &'a State, node: &'a Node) -> Spot<'a> {
-        Spot::of(state, &node.host)
+        Spot::of(state, &node.host, state.instance_of(node.shard))
     }
 
     fn is_in_zone_of(&self, other: &Spot<'_>) -> bool {
@@ -65,17 +135,21 @@ pub(crate) fn crowding(spots: &[Spot<'_>]) -> Crowding {
     let mut found = Crowding::default();
     for (at, spot) in spots.iter().enumerate() {
         let added = added(spot, &spots[..at]);
+        found.outside += added.outside;
         found.on_host += added.on_host;
+        found.imbalance = added.imbalance;
         found.abroad += added.abroad;
         found.in_zone += added.in_zone;
     }
     found
 }
 
-/// How much worse nodes on `others` stand together with one more on `spot`.
+/// How much worse nodes on `others` stand together with one more on `spot`. The imbalance is that of all of them.
 fn added(spot: &Spot<'_>, others: &[Spot<'_>]) -> Crowding {
     let is_abroad = others.first().is_some_and(|first| spot.region != first.region);
     Crowding {
+        outside: usize::from(spot.side == Side::Outside),
+        imbalance: imbalance(others.iter().chain([spot]).map(|spot| spot.side)),
         on_host: others.iter().filter(|other| spot.host == other.host).count(),
         abroad: usize::from(is_abroad),
         in_zone: others.iter().filter(|other| spot.is_in_zone_of(other)).count(),
@@ -94,8 +168,8 @@ pub(crate) fn best_for_proxy<'a>(
     region: &str,
 ) -> Option<Spot<'a>> {
     let rank = |spot: &&Spot<'a>| {
-        let Crowding { on_host, in_zone, .. } = added(spot, others);
-        (spot.region != region, on_host, in_zone, spot.nodes, spot.host)
+        let Crowding { outside, imbalance, on_host, in_zone, .. } = added(spot, others);
+        (outside, imbalance, spot.region != region, on_host, in_zone, spot.nodes, spot.host)
     };
     free.iter().min_by_key(rank).copied()
 }
@@ -105,7 +179,8 @@ pub(crate) fn spread<'a>(free: &[Spot<'a>], count: usize) -> Vec<Spot<'a>> {
     let mut free = free.to_vec();
     // In a region that is too small the others would have to stand abroad.
     let size = |region: &str| free.iter().filter(|spot| spot.region == region).count();
-    let first = free.iter().min_by_key(|s| (size(s.region) < count, s.nodes, s.host)).copied();
+    let first =
+        free.iter().min_by_key(|s| (s.side, size(s.region) < count, s.nodes, s.host)).copied();
     first.map(|first| spread_from(&mut free, first, count)).unwrap_or_default()
 }
 
@@ -132,8 +207,8 @@ pub(crate) fn spread_to_homes<'a>(
     let mut chosen = Vec::with_capacity(homes.len());
     for home in homes {
         let rank = |(spot, is_small): &(&Spot<'a>, &bool)| {
-            let Crowding { abroad, on_host, in_zone } = added(spot, &masters);
-            (**is_small, abroad, on_host, in_zone, spot.nodes, spot.host)
+            let Crowding { abroad, on_host, in_zone, .. } = added(spot, &masters);
+            (spot.side, **is_small, abroad, on_host, in_zone, spot.nodes, spot.host)
         };
         let is_home = |(spot, _): &(&Spot<'a>, &bool)| home.is_empty() || home.contains(spot.host);
         let first = free.iter().zip(&is_small).filter(is_home).min_by_key(rank);
@@ -170,7 +245,7 @@ pub(crate) fn concern(spots: &[Spot<'_>]) -> Option<String> {
             spot.host
         ));
     }
-    shared(&|a, b| a.is_in_zone_of(b))
+    shared(&|a, b| a.side == Side::Any && a.is_in_zone_of(b))
         .map(|spot| format!("nodes share zone {}: there is no host in another", spot.zone))
 }
 
@@ -194,7 +269,7 @@ mod tests {
                 let (word, nodes) = word.split_once('=').unwrap_or((word, "0"));
                 let (word, region) = word.split_once('/').unwrap_or((word, ""));
                 let (host, zone) = word.split_once('@').unwrap_or((word, ""));
-                Spot { host, zone, region, nodes: nodes.parse().unwrap() }
+                Spot { host, zone, region, nodes: nodes.parse().unwrap(), side: Side::Any }
             })
             .collect()
     }
@@ -246,6 +321,39 @@ mod tests {
             let found: Vec<String> = found.iter().map(|spots| names(spots)).collect();
             assert_eq!(found.join(", "), expect, "{shards} shards of {count} on {hosts}");
         }
+    }
+
+    /// Hosts for an instance whose home zone is 1, and whose standby zone is 2.
+    fn paired(text: &str) -> Vec<Spot<'_>> {
+        let side = |zone| match zone {
+            "1" => Side::Home,
+            "2" => Side::Standby,
+            _ => Side::Outside,
+        };
+        spots(text).into_iter().map(|spot| Spot { side: side(spot.zone), ..spot }).collect()
+    }
+
+    #[test]
+    fn an_instance_with_two_zones_is_split_between_them() {
+        for (hosts, count, expect) in [
+            ("w@3 b@2 a@1=9", 2, "a b"),
+            ("w@3 a@1 c@1=9 b@2 d@2", 3, "a b c"),
+            ("a@1 c@1 e@1 b@2 d@2=9", 4, "a b c d"),
+            // A host of its own is better than an even split.
+            ("a@1 b@2 d@2", 3, "a b d"),
+            // A shared host is better than a third zone.
+            ("w@3 a@1 b@2", 3, "a b a"),
+            ("a@1/x c@1/x b@2/y", 2, "a b"),
+        ] {
+            assert_eq!(names(&spread(&paired(hosts), count)), expect, "{count} on {hosts}");
+        }
+        let shards = spread_shards(&paired("w@3 b@2 a@1 c@1"), 3, 2);
+        assert_eq!(Vec::from_iter(shards.iter().map(|it| names(it))), ["a b", "c b", "a b"]);
+        let mut proxies = Vec::new();
+        for _ in 0..4 {
+            proxies.extend(best_for_proxy(&paired("w@3/x b@2/y a@1/x c@1/x"), &proxies, "x"));
+        }
+        assert_eq!(names(&proxies), "a b c b");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use base::{ProxyId, Tick};
 
 use crate::edition::model::Conversion;
 use crate::observed::{FRESH_MS, Observed};
-use crate::placement::choice::{Spot, best_for_proxy, region};
+use crate::placement::choice::{Imbalance, Side, Spot, best_for_proxy, imbalance, region};
 use crate::placement::model::Proxy;
 use crate::placement::ports;
 use crate::placement::resources::{open_hosts, why_leave};
@@ -66,16 +66,22 @@ fn rearrange(
         return restore::rehome_proxy(desired, instance, &homes);
     }
     let wanted = usize::from(instance.proxies);
-    let why = |proxy: &Proxy| why_leave(desired, observed, &proxy.host, now);
+    let side = |proxy: &Proxy| Spot::of(desired, &proxy.host, Some(instance)).side;
+    let why = |proxy: &Proxy| {
+        let is_outside = side(proxy) == Side::Outside;
+        let outside = is_outside.then(|| format!("host {} is in another zone", proxy.host));
+        why_leave(desired, observed, &proxy.host, now).or(outside)
+    };
     let (stay, leave): (Vec<&Proxy>, Vec<&Proxy>) =
         desired.proxies_of(&instance.name).partition(|proxy| why(proxy).is_none());
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     stay.iter().for_each(|proxy| *counts.entry(&proxy.host).or_default() += 1);
     let count_on = |host: &str| counts.get(host).copied().unwrap_or(0);
-    let best = || {
-        let spots: Vec<Spot<'_>> =
-            stay.iter().map(|proxy| Spot::of(desired, &proxy.host)).collect();
-        let free = free_hosts(desired, observed, instance, now);
+    let spots: Vec<Spot<'_>> =
+        stay.iter().map(|proxy| Spot::of(desired, &proxy.host, Some(instance))).collect();
+    let best = |fits: &dyn Fn(Side) -> bool| {
+        let mut free = free_hosts(desired, observed, instance, now);
+        free.retain(|spot| fits(spot.side));
         best_for_proxy(&free, &spots, region(desired, instance)).map(|spot| spot.host)
     };
     let add = |host: &str, reason: String| Command::AddProxy {
@@ -86,27 +92,42 @@ fn rearrange(
     };
     if stay.len() < wanted {
         let reason = leave.first().and_then(|proxy| why(proxy));
-        return Some(add(best()?, reason.unwrap_or_else(|| "a proxy is missing".to_owned())));
+        return Some(add(
+            best(&|_| true)?,
+            reason.unwrap_or_else(|| "a proxy is missing".to_owned()),
+        ));
     }
     let serving = stay.iter().filter(|proxy| proxy.serves).count();
     if let Some(proxy) = leave.iter().find(|proxy| !proxy.serves || serving >= wanted) {
         let reason = why(proxy).unwrap_or_default();
         return Some(Command::RemoveProxy { proxy: proxy.id, reason });
     }
-    let most = counts.values().copied().max()?;
+    let on_side = |side: Side| spots.iter().filter(|spot| spot.side == side).count();
     if stay.len() > wanted {
         // Where most of them are, one is missed least.
+        let spare = stay.iter().filter(|it| on_side(side(it)) > side(it).share_of(wanted));
+        let most = spare.clone().map(|proxy| count_on(&proxy.host)).max()?;
         let may_go =
             |proxy: &&&Proxy| count_on(&proxy.host) == most && (!proxy.serves || serving > wanted);
-        let gone = stay.iter().filter(may_go).max_by_key(|proxy| (!proxy.serves, proxy.id))?;
+        let gone = spare.filter(may_go).max_by_key(|proxy| (!proxy.serves, proxy.id))?;
         let reason = "the others are enough".to_owned();
         return Some(Command::RemoveProxy { proxy: gone.id, reason });
     }
-    if most == 1 || !leave.is_empty() {
+    if !leave.is_empty() {
+        return None;
+    }
+    if imbalance(spots.iter().map(|spot| spot.side)) != Imbalance::default()
+        && let Some(host) = best(&|side| on_side(side) < side.share_of(wanted))
+    {
+        return Some(add(host, "its zone has too few proxies".to_owned()));
+    }
+    let fullest = spots.iter().max_by_key(|spot| count_on(spot.host))?;
+    let most = count_on(fullest.host);
+    if most == 1 {
         return None;
     }
     // With one more on a host that has nearly as many, one would go there and back for ever.
-    let host = best().filter(|host| count_on(host) + 1 < most)?;
+    let host = best(&|side| side == fullest.side).filter(|host| count_on(host) + 1 < most)?;
     Some(add(host, "its proxies stand apart then".to_owned()))
 }
 
@@ -123,7 +144,8 @@ fn free_hosts<'a>(
         has_one(host) || ports::taken_on(desired, observed, &instance.endpoint, host).is_none()
     };
     let hosts = open_hosts(desired, observed, now).into_iter().filter(is_open);
-    hosts.map(|host| Spot::of(desired, host)).collect()
+    let spots = hosts.map(|host| Spot::of(desired, host, Some(instance)));
+    spots.filter(|spot| spot.side != Side::Outside).collect()
 }
 
 /// An instance that has all of its proxies on these hosts.

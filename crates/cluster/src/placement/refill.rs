@@ -26,7 +26,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Option<Co
         return None;
     }
     let open = resources::open_hosts(desired, observed, now).into_iter();
-    let mut spots: Vec<Spot<'_>> = open.map(|host| Spot::of(desired, host)).collect();
+    let mut spots: Vec<Spot<'_>> = open.map(|host| Spot::of(desired, host, None)).collect();
     spots.sort_by_key(|spot| std::cmp::Reverse(spot.nodes));
     let takes = |spot: &&Spot<'_>| {
         desired.undrained.contains(spot.host)
@@ -54,6 +54,7 @@ fn may_move(
     to: &Spot<'_>,
     now: Tick,
 ) -> bool {
+    let to = &Spot::of(desired, to.host, desired.instance_of(shard.id));
     let mut nodes: Vec<&Node> = shard.nodes.iter().filter_map(|id| desired.nodes.get(id)).collect();
     let is_calm = shard.switchover.is_none()
         && nodes.len() == shard.nodes_wanted()
@@ -74,7 +75,7 @@ fn may_move(
 
 fn spot_of<'a>(desired: &'a State, node: &Node) -> Spot<'a> {
     let name = desired.hosts.get_key_value(&node.host).map_or("", |(name, _)| name);
-    Spot::of(desired, name)
+    Spot::of(desired, name, desired.instance_of(node.shard))
 }
 
 /// Whether this node may make way for one on `to`. A node with a priority of its own stays where an operator knows it.

@@ -17,7 +17,7 @@ use api::{Edition, NodePhase, ProcessState};
 use base::{NodeId, Tick};
 
 use crate::observed::Observed;
-use crate::placement::choice::{self, Crowding, Spot, best, crowding};
+use crate::placement::choice::{self, Crowding, Side, Spot, best, crowding};
 use crate::placement::resources::{self, open_hosts, why_leave};
 use crate::placement::{ports, refill};
 use crate::state::{Command, Instance, Node, Shard, State};
@@ -86,7 +86,10 @@ pub(crate) fn step(
         let reason = why(node).unwrap_or_else(|| "the others stand better".into());
         return Some(Command::RetireNode { shard: id, epoch, node: node.id, reason });
     }
-    let free = free_hosts(desired, observed, shard, now);
+    let free = match keep.len() < wanted {
+        true => hosts_for_missing(desired, observed, shard, &keep, now),
+        false => free_hosts(desired, observed, shard, now),
+    };
     let is_ample = |spot: &Spot<'_>| !resources::is_disk_short(desired, observed, spot.host);
     let ample = || free.iter().copied().filter(is_ample).collect::<Vec<_>>();
     if keep.len() < wanted {
@@ -125,8 +128,19 @@ pub(crate) fn concern(
     shard: &Shard,
     now: Tick,
 ) -> Option<String> {
-    shortage(desired, observed, shard, now)
-        .or_else(|| choice::concern(&spots_of(&kept(desired, observed, shard, now))))
+    shortage(desired, observed, shard, now).or_else(|| {
+        let spots = spots_of(&kept(desired, observed, shard, now));
+        let instance = desired.instance_of(shard.id)?;
+        let imbalance = crowding(&spots).imbalance;
+        let zones = [
+            (imbalance.lacks_home, &instance.prefer_zone),
+            (imbalance.lacks_standby, &instance.standby_zone),
+        ];
+        match zones.into_iter().find(|(lacks, _)| *lacks) {
+            Some((_, zone)) => Some(format!("there is no node in zone {zone} yet")),
+            None => choice::concern(&spots),
+        }
+    })
 }
 
 /// Says so if the shard needs a node for which there is no host.
@@ -139,11 +153,18 @@ pub(crate) fn shortage(
     let (wanted, keep) = (shard.nodes_wanted(), kept(desired, observed, shard, now));
     let is_stuck = keep.len() < wanted
         && shard.nodes.len() <= wanted
-        && free_hosts(desired, observed, shard, now).is_empty();
+        && hosts_for_missing(desired, observed, shard, &keep, now).is_empty();
     is_stuck.then(|| {
         let missing = wanted - keep.len();
+        let paired = desired.instance_of(shard.id).filter(|instance| instance.has_two_zones());
+        let zone = paired.map_or(String::new(), |instance| {
+            let at_home = keep.iter().filter(|seat| seat.spot.side == Side::Home).count();
+            let lacks_home = at_home < Side::Home.share_of(wanted);
+            let zone = if lacks_home { &instance.prefer_zone } else { &instance.standby_zone };
+            format!(" in zone {zone}")
+        });
         format!(
-            "{missing} of {wanted} nodes should be on another host, and no host can take it: let one join"
+            "{missing} of {wanted} nodes should be on another host, and no host{zone} can take it: let one join"
         )
     })
 }
@@ -245,12 +266,45 @@ fn free_hosts<'a>(
     shard: &Shard,
     now: Tick,
 ) -> Vec<Spot<'a>> {
-    let open = open_hosts(desired, observed, now);
-    let is_free = |name: &&str| !desired.nodes_of(name).any(|node| node.shard == shard.id);
-    let free: Vec<&'a str> = open.iter().copied().filter(is_free).collect();
+    let open = open_spots(desired, observed, shard, now);
+    let is_free = |spot: &Spot<'_>| !desired.nodes_of(spot.host).any(|node| node.shard == shard.id);
     let may_share = desired.instance_of(shard.id).is_some_and(|instance| instance.share_hosts);
-    let hosts = if free.is_empty() && may_share { open } else { free };
-    hosts.into_iter().map(|name| Spot::of(desired, name)).collect()
+    let has_free = |side: Side| open.iter().any(|spot| spot.side == side && is_free(spot));
+    let takes = |spot: &Spot<'_>| is_free(spot) || (may_share && !has_free(spot.side));
+    open.iter().copied().filter(takes).collect()
+}
+
+/// The live hosts in the zones of the shard.
+fn open_spots<'a>(
+    desired: &'a State,
+    observed: &Observed,
+    shard: &Shard,
+    now: Tick,
+) -> Vec<Spot<'a>> {
+    let instance = desired.instance_of(shard.id);
+    let open = open_hosts(desired, observed, now).into_iter();
+    let spots = open.map(|host| Spot::of(desired, host, instance));
+    spots.filter(|spot| spot.side != Side::Outside).collect()
+}
+
+/// The free hosts for a node that is missing beside `keep`. While one of two zones is lost, the other gets only its own share.
+fn hosts_for_missing<'a>(
+    desired: &'a State,
+    observed: &Observed,
+    shard: &Shard,
+    keep: &[Seat<'_>],
+    now: Tick,
+) -> Vec<Spot<'a>> {
+    let open = open_spots(desired, observed, shard, now);
+    let is_alive = |side: Side| open.iter().any(|spot| spot.side == side);
+    let are_both_alive = is_alive(Side::Home) && is_alive(Side::Standby);
+    let has_room = |side: Side| {
+        let there = keep.iter().filter(|seat| seat.spot.side == side).count();
+        are_both_alive || there < side.share_of(shard.nodes_wanted())
+    };
+    let mut free = free_hosts(desired, observed, shard, now);
+    free.retain(|spot| has_room(spot.side));
+    free
 }
 
 /// A free host that would make the nodes stand better than they do, if one took the place of another.

@@ -24,6 +24,7 @@ use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{Mismatch, NotedSync, State};
 use crate::users::model::PeopleChange;
+use crate::zones::model::ZoneChange;
 
 /// A command with the wall-clock time at which the leader proposed it, which becomes the time of its events:
 /// applying must not read a clock.
@@ -505,6 +506,8 @@ pub enum Command {
     SetCapabilities {
         common: Capabilities,
     },
+    /// Instances in two zones, and which zones have failed.
+    ChangeZones(ZoneChange),
 }
 
 impl From<InstanceAlarmChange> for Command {

@@ -132,6 +132,9 @@ pub struct State {
     /// Instances that get another edition, or had proxies once.
     #[serde(default)]
     pub conversions: BTreeMap<String, Conversion>,
+    /// Zones whose masters were moved to their standby zones, until a failback.
+    #[serde(default)]
+    pub failed_zones: BTreeSet<String>,
     /// By instance: what is kept of it in a store.
     #[serde(default)]
     pub backups: BTreeMap<String, Backups>,
@@ -505,7 +508,7 @@ impl State {
 
     /// Where the master of the shard should be; empty: wherever.
     pub fn preferred_zone(&self, shard: &Shard) -> &str {
-        self.instances.get(&shard.instance).map_or("", |instance| &instance.prefer_zone)
+        self.instances.get(&shard.instance).map_or("", |it| it.master_zone(&self.failed_zones))
     }
 
     pub fn shard_of(&self, node: NodeId) -> Option<&Shard> {

@@ -64,6 +64,7 @@ pub fn instance_status(
         endpoints,
         durability: instance.durability,
         prefer_zone: instance.prefer_zone.clone(),
+        standby_zone: instance.standby_zone.clone(),
         shards: shards().map(|shard| shard_status(desired, observed, shard, now)).collect(),
         deleting: instance.deleting,
         warnings: shards()
@@ -75,6 +76,7 @@ pub fn instance_status(
             })
             .chain(resharding::concerns(desired, observed, instance, now))
             .chain(proxies::concerns(observed, &proxies))
+            .chain(crate::zones::view::concern(desired, instance))
             .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
             .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))

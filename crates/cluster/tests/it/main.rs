@@ -22,6 +22,7 @@ mod state;
 mod top_keys;
 mod ways_out;
 mod world;
+mod zones;
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -136,6 +137,11 @@ fn disk() {
 #[test]
 fn relocation() {
     check("relocation.txt", plan);
+}
+
+#[test]
+fn two_zones() {
+    check("zones.txt", plan);
 }
 
 #[test]

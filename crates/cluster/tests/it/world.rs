@@ -13,6 +13,8 @@
 //!   host c address 10.0.0.3 listens 0.0.0.0:7000     something there does that is no node of the host
 //!   wanted 2                                  nodes that the shard should have; default as many as there are
 //!   prefer-zone z1
+//!   zones z1 z2                               home and standby
+//!   failed-zone z1
 //!   vip 10.0.0.100                            the address that goes with the master; hosts have theirs by `net 10.0.0.1/24`
 //!   node-1 runs 10 master 3 ready at 3-500 held 5     the version of the set that all hold; the newest is always 5
 //!   node-1 runs 10 master 3 ready at 3-500 acts     takes writes
@@ -58,6 +60,10 @@ fn at_ms(ms: &str) -> Tick {
     Tick(0).plus_ms(ms.parse().expect("ms"))
 }
 
+fn word<'a>(words: &mut impl Iterator<Item = &'a str>) -> String {
+    words.next().expect("one more word").to_owned()
+}
+
 fn process(pid: &str) -> ProcessId {
     ProcessId { pid: pid.parse().expect("pid"), started: 1 }
 }
@@ -76,7 +82,7 @@ impl World {
         let mut hosts = Vec::new();
         let mut proxies = Vec::new();
         let mut proxies_wanted = 0;
-        let mut prefer_zone = String::new();
+        let (mut prefer_zone, mut standby_zone) = (String::new(), String::new());
         let mut endpoint = instance().endpoint;
         let mut wanted = 0;
         for line in text.lines() {
@@ -91,7 +97,11 @@ impl World {
                 }
                 Some("host") => hosts.push(words.collect::<Vec<_>>().join(" ")),
                 Some("wanted") => wanted = words.next().expect("a number").parse().expect("it"),
-                Some("prefer-zone") => prefer_zone = words.next().expect("a zone").to_owned(),
+                Some("prefer-zone") => prefer_zone = word(&mut words),
+                Some("zones") => {
+                    (prefer_zone, standby_zone) = (word(&mut words), word(&mut words));
+                }
+                Some("failed-zone") => _ = desired.failed_zones.insert(word(&mut words)),
                 Some("vip") => endpoint = format!("vip:{}:7000", words.next().expect("an address")),
                 Some("granted") => granted = Some(at_ms(words.next().expect("<ms>"))),
                 Some("shard") => {
@@ -114,7 +124,8 @@ impl World {
             let epoch = desired.shards[&SHARD].epoch;
             observed.leases.note(SHARD, epoch, at);
         }
-        let mut instance = Instance { durability, prefer_zone, endpoint, ..instance() };
+        let mut instance =
+            Instance { durability, prefer_zone, standby_zone, endpoint, ..instance() };
         if proxies_wanted > 0 {
             (instance.edition, instance.proxies) = (Edition::Cluster, proxies_wanted);
         }

@@ -96,6 +96,13 @@ impl Consensus {
             false => voters,
         }
     }
+
+    /// The addresses of the servers that count for majorities.
+    pub(crate) fn voter_addresses(&self) -> Vec<String> {
+        let voters = self.voters();
+        let members = self.servers().members.into_iter();
+        members.filter(|(id, _)| voters.contains(id)).map(|(_, address)| address).collect()
+    }
 }
 
 /// Which of the learners that are ready get votes now, beside `voters` others.

@@ -7,6 +7,7 @@ use api::{ApiError, OperationKind};
 use base::Tick;
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{Command, State};
+use cluster::zones::model::ZoneChange;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
@@ -122,6 +123,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
             watch::edition(runner, *wanted, *before).await
         }
         Phase::Drain { host } => watch::drain(runner, host).await,
+        Phase::SwitchZones(switch) => watch::zones(runner, switch).await,
         Phase::Work | Phase::Ended { .. } => unreachable!("the supervisor runs no such phase"),
     }
 }
@@ -137,6 +139,11 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
             let undrain = Command::DrainHost { host: host.clone(), draining: false };
             let commands = Vec::from_iter(state.is_draining(host).then_some(undrain));
             Some((commands, format!("host {host} takes nodes again")))
+        }
+        Phase::SwitchZones(switch) => {
+            let undo = ZoneChange::Fail { zones: switch.before.clone() }.into();
+            let commands = Vec::from_iter((state.failed_zones == switch.after).then_some(undo));
+            Some((commands, "masters that have moved return within minutes".to_owned()))
         }
         _ if runner.instance(state).is_err() => unchanged(),
         Phase::MakeBackup { id } => Some(backup::take_back(&name, id, by)),

@@ -1,4 +1,5 @@
-//! Operations whose work `reconcile` does: scaling, change of edition, drain and import. Their task only waits for the result.
+//! Operations whose work `reconcile` does: scaling, change of edition, drain, switch of zones, and import.
+//! Their task only waits for the result.
 
 use api::progress::{self, Drain, Progress};
 use api::{ApiError, Edition, Ending, EventKind, ScaleRequest, SourceState};
@@ -10,6 +11,7 @@ use cluster::resharding::scaling;
 use cluster::restore::awaits_resize;
 use cluster::state::{Command, State};
 use cluster::status::{instance_status, status};
+use cluster::zones::{self, model::ZoneSwitch};
 
 use super::runner::{Runner, conflict};
 
@@ -113,6 +115,16 @@ pub(super) async fn drain(runner: &Runner, host: &str) -> Result<(), ApiError> {
             return Ok(replaced(format!("host {host} was undrained meanwhile")));
         }
         drain.judge(host, &status(state, observed, now), now).map(with_text)
+    })
+    .await
+}
+
+pub(super) async fn zones(runner: &Runner, switch: &ZoneSwitch) -> Result<(), ApiError> {
+    watch(runner, |state, observed, now| {
+        Ok(match state.failed_zones == switch.after {
+            true => with_text(zones::plan::progress(state, observed, switch, now)),
+            false => replaced("a later request has sent the masters to another zone".to_owned()),
+        })
     })
     .await
 }

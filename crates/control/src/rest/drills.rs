@@ -19,11 +19,7 @@ pub(super) async fn drill(
     body: Bytes,
 ) -> Result<Json<DrillPlan>, Failure> {
     let request: DrillRequest = parse(&body)?;
-    let consensus = &app.controller.consensus;
-    let ids = consensus.voters();
-    let mut members = consensus.servers().members;
-    members.retain(|id, _| ids.contains(id));
-    let voters: Vec<String> = members.into_values().collect();
+    let voters = app.controller.consensus.voter_addresses();
     let seconds = request.seconds.unwrap_or(SECONDS_DEFAULT);
     let wish = Wish { instance: &name, kind: request.kind, seconds };
     let (drill, mut plan) = app.controller.with(|state, observed, now| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::{
     ApiError, Capability, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus,
-    InstanceSummary, Source, ValidationError, VerifyOrdered, check_bind, is_name,
+    InstanceSummary, Source, ValidationError, VerifyOrdered, ZonePair, check_bind, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -20,6 +20,7 @@ use cluster::mastership::vip;
 use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
+use cluster::zones::model::ZoneChange;
 use serde::Deserialize;
 
 use super::app::App;
@@ -84,6 +85,10 @@ pub(super) async fn create_from(
         hash_seed: hash_seed(),
         share_hosts: request.share_hosts,
         silent,
+    };
+    let command = match zone_pair(&request.zones)? {
+        Some(zones) => ZoneChange::Create { instance: Box::new(command), zones }.into(),
+        None => command,
     };
     let (source, import) = import.unzip();
     let command = match (source, request.edition) {
@@ -172,6 +177,10 @@ pub(super) async fn change(
             return Err(ApiError::new(ErrorCode::Invalid, error).into());
         }
         commands.push(Command::SetDurability { name: name.clone(), durability });
+    }
+    if request.zones.is_some() || request.prefer_zone.is_some() {
+        let after = cluster::instances::fit::after(&app.controller.consensus.state(), &commands);
+        after.map_err(|rejected| fit::refusal(&app.controller, rejected))?;
     }
     if request.dry_run {
         return Ok(Json(InstanceStatus { effects, ..before }));
@@ -271,6 +280,16 @@ fn preferences(
         }
         commands.push(Command::PreferZone { name: name.to_owned(), zone });
     }
+    if let Some(zones) = &request.zones {
+        if request.prefer_zone.is_some() {
+            let text = "zones names the zone of the masters, so leave prefer_zone out";
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        }
+        let zones = zone_pair(zones)?;
+        if zones.is_some() || !before.standby_zone.is_empty() {
+            commands.push(ZoneChange::Set { name: name.to_owned(), zones }.into());
+        }
+    }
     let nodes = || before.shards.iter().flat_map(|shard| &shard.nodes);
     for (&id, &priority) in &request.priorities {
         let Some(node) = nodes().find(|node| node.id == id) else {
@@ -282,6 +301,10 @@ fn preferences(
         }
     }
     Ok(commands)
+}
+
+fn zone_pair(zones: &[String]) -> Result<Option<ZonePair>, ApiError> {
+    ZonePair::parse(zones).map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))
 }
 
 /// Orders a comparison of the replicas of all shards with their masters. Without a master in each of them nothing is ordered.
@@ -368,6 +391,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         endpoints: Vec::new(),
         durability: Durability::default(),
         prefer_zone: String::new(),
+        standby_zone: String::new(),
         shards: Vec::new(),
         proxies: Vec::new(),
         deleting: true,

@@ -51,6 +51,7 @@ mod top_keys;
 mod trail;
 mod trust;
 mod users;
+mod zones;
 
 use std::sync::Arc;
 

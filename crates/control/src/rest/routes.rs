@@ -6,7 +6,7 @@ use super::table::Table;
 use super::{
     access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, health,
     hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft, recovery,
-    scale, servers, settings, sign_in, specs, top_keys, trust, users,
+    scale, servers, settings, sign_in, specs, top_keys, trust, users, zones,
 };
 
 pub(super) fn all() -> Table {
@@ -50,6 +50,9 @@ fn of_cluster(table: Table) -> Table {
         .add(routes::HOSTS, hosts::list)
         .add(routes::CHANGE_HOST, hosts::change)
         .add(routes::REMOVE_HOST, hosts::remove)
+        .add(routes::ZONES, zones::list)
+        .add(routes::ZONE_FAILOVER, zones::failover)
+        .add(routes::ZONE_FAILBACK, zones::failback)
         .add(routes::SETTINGS, hosts::settings)
         .add(routes::CHANGE_SETTINGS, hosts::set)
         .add(routes::ADD_SERVER, servers::add)

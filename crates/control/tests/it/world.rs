@@ -141,6 +141,7 @@ pub(crate) fn instance(name: &str, replicas: u8, port: u16) -> CreateInstance {
         params: BTreeMap::new(),
         durability: base::Durability::Async,
         share_hosts: true,
+        zones: Vec::new(),
         spec: None,
     }
 }

@@ -27,5 +27,6 @@ mod switchover;
 mod trust;
 mod verify;
 mod vip;
+mod zones;
 
 use super::POLLUX;

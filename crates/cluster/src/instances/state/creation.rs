@@ -26,13 +26,15 @@ impl State {
         at: UnixMs,
         command: &Command,
     ) -> Result<Option<u64>, Rejected> {
-        let Command::CreateInstance { replicas, hash_seed, share_hosts, silent, .. } = command
+        let Command::CreateInstance { replicas, hash_seed, share_hosts, silent, .. } =
+            command.without_zones().0
         else {
             unreachable!("{command:?} creates no instance")
         };
         let mut instance = self.new_instance(command)?;
         let count = 1 + usize::from(*replicas);
-        let free = self.free_spots(count, *share_hosts, silent)?;
+        self.check_new_zones(&instance, count, *share_hosts, silent)?;
+        let free = self.free_spots(&instance, count, *share_hosts, silent)?;
         let hosts = spread(&free, count).into_iter();
         let seats: Vec<Seat> = hosts.map(|spot| (spot.host.to_owned(), None)).collect();
         instance.shards = vec![self.add_shard(&instance.name, SlotSet::all(), *hash_seed, seats)];
@@ -49,14 +51,17 @@ impl State {
         else {
             unreachable!("{command:?} creates no cluster")
         };
-        let Command::CreateInstance { replicas, share_hosts, silent, .. } = &**described else {
+        let Command::CreateInstance { replicas, share_hosts, silent, .. } =
+            described.without_zones().0
+        else {
             return Err(Rejected::Conflict("only an instance can have several shards".into()));
         };
         let mut instance = self.new_instance(described)?;
         instance.proxies = *proxies;
         instance.share_hosts = *share_hosts || self.is_one_machine();
         let count = 1 + usize::from(*replicas);
-        let free = self.free_spots(count, *share_hosts, silent)?;
+        self.check_new_zones(&instance, count, *share_hosts, silent)?;
+        let free = self.free_spots(&instance, count, *share_hosts, silent)?;
         let shards = spread_shards(&free, hash_seeds.len(), count);
         let Some(home) = shards.first().and_then(|spots| spots.first()) else {
             return Err(Rejected::Conflict("an instance has at least one shard".into()));
@@ -91,12 +96,12 @@ impl State {
         let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
         let others = instance.shards.iter().filter_map(|id| self.shards.get(id));
         let count = others.map(Shard::nodes_wanted).max().unwrap_or(0).max(1);
-        let free = self.free_spots(count, instance.share_hosts, silent)?;
+        let free = self.free_spots(instance, count, instance.share_hosts, silent)?;
         // A client may ask for keys of all shards.
         let region = region(self, instance);
         let near: Vec<Spot<'_>> =
             free.iter().copied().filter(|spot| spot.region == region).collect();
-        let free = if near.len() >= count { near } else { free };
+        let free = if near.len() >= count && !instance.has_two_zones() { near } else { free };
         let shards = spread_shards(&free, hash_seeds.len(), count);
         let seats = Ports::new(self, instance, taken).seats(&shards)?;
         for (seats, seed) in seats.into_iter().zip(hash_seeds) {
@@ -124,11 +129,12 @@ impl State {
 
     /// The instance that the command describes, without shards, if its name and its endpoint are free.
     pub(crate) fn new_instance(&self, command: &Command) -> Result<Instance, Rejected> {
+        let (command, zones) = command.without_zones();
         let Command::CreateInstance { name, edition, endpoint, params, durability, .. } = command
         else {
             unreachable!("{command:?} describes no instance")
         };
-        let instance = Instance {
+        let mut instance = Instance {
             name: name.clone(),
             edition: *edition,
             endpoint: endpoint.clone(),
@@ -142,6 +148,7 @@ impl State {
             share_hosts: false,
             deleting: false,
         };
+        instance.set_zones(zones);
         if self.instances.contains_key(&instance.name) {
             return Err(Rejected::InstanceExists(instance.name));
         }

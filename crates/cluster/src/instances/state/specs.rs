@@ -148,7 +148,7 @@ impl State {
             }
             other => other,
         };
-        let Command::CreateInstance { name, .. } = described else {
+        let Command::CreateInstance { name, .. } = described.without_zones().0 else {
             return Err(Rejected::Conflict("only an instance can have a specification".into()));
         };
         let event = match instance {

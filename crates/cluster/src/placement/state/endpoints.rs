@@ -11,6 +11,7 @@ use crate::instances::model::SpecChange;
 use crate::placement::addresses::{self, TLS_PORT, is_same_place};
 use crate::placement::model::Proxy;
 use crate::state::{Command, Instance, Node, Rejected, State};
+use crate::zones::model::ZoneChange;
 
 impl Instance {
     /// The address of its endpoint, if it goes with the master from host to host.
@@ -193,6 +194,7 @@ impl State {
             }
             Command::CreateCluster { instance, .. }
             | Command::CreateFrom { instance, .. }
+            | Command::ChangeZones(ZoneChange::Create { instance, .. })
             | Command::ChangeSpecs(SpecChange::Create { instance, .. }) => {
                 self.served_after(instance)
             }

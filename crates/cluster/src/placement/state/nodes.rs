@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use api::{EventKind, ReportNumber};
 use base::{Epoch, Incarnation, NodeId, ShardId, UnixMs};
 
-use crate::placement::choice::Spot;
-use crate::state::{Command, Mastership, Node, Rejected, State};
+use crate::placement::choice::{Side, Spot};
+use crate::state::{Command, Instance, Mastership, Node, Rejected, State};
 
 /// Priority of a node unless someone sets another.
 const PRIORITY_DEFAULT: u32 = 100;
@@ -19,8 +19,10 @@ impl Node {
 
 impl State {
     /// The hosts that can take nodes of new shards, if there is one for each of the `count` nodes of a shard, or that is not asked for.
+    /// Hosts outside of the two zones of an instance do not count, and come last in each choice.
     pub(crate) fn free_spots<'a>(
         &'a self,
+        instance: &Instance,
         count: usize,
         share_hosts: bool,
         silent: &BTreeSet<String>,
@@ -30,7 +32,7 @@ impl State {
             .hosts
             .keys()
             .filter(|name| is_free(name))
-            .map(|name| Spot::of(self, name))
+            .map(|name| Spot::of(self, name, Some(instance)))
             .collect();
         if free.is_empty() && !self.hosts.is_empty() {
             let why = |name: &String| match self.is_draining(name) {
@@ -43,8 +45,9 @@ impl State {
         if free.is_empty() {
             return Err(Rejected::NoHost);
         }
-        if free.len() < count && !share_hosts && !self.is_one_machine() {
-            return Err(Rejected::FewHosts { nodes: count, hosts: free.len() });
+        let hosts = free.iter().filter(|spot| spot.side != Side::Outside).count();
+        if hosts < count && !share_hosts && !self.is_one_machine() {
+            return Err(Rejected::FewHosts { nodes: count, hosts });
         }
         Ok(free)
     }
@@ -172,9 +175,12 @@ impl State {
     ) -> Result<Option<u64>, Rejected> {
         let may_share = self.is_one_machine() || self.shares_hosts(name);
         let hosts = self.hosts.values().filter(|host| !host.draining).count();
+        let nodes = 1 + usize::from(replicas);
+        if let Some(instance) = self.instances.get(name) {
+            self.check_zones(instance, nodes, may_share)?;
+        }
         let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
         let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
-        let nodes = 1 + usize::from(replicas);
         if nodes > hosts && !may_share {
             return Err(Rejected::FewHosts { nodes, hosts });
         }
@@ -263,6 +269,11 @@ impl State {
     fn prefer_zone(&mut self, at: UnixMs, name: &str, zone: &str) -> Result<Option<u64>, Rejected> {
         let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
         let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
+        if instance.has_two_zones() {
+            return Err(Rejected::Conflict(format!(
+                "{name} has two zones: change them with `pollux instance set {name} --zones HOME,STANDBY`"
+            )));
+        }
         instance.prefer_zone = zone.to_owned();
         let masters = if instance.shards.len() > 1 { "masters" } else { "master" };
         let message = match zone {

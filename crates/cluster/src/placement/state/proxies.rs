@@ -61,6 +61,7 @@ impl State {
         let instance = self.instances.get_mut(name).filter(is_its);
         let instance =
             instance.ok_or_else(|| Rejected::NotFound(format!("instance {name} with proxies")))?;
+        instance.check_proxies_for_zones(proxies)?;
         let before = std::mem::replace(&mut instance.proxies, proxies);
         self.renew_limits(name);
         let message = format!("{name} is to have {proxies} proxies (was {before})");

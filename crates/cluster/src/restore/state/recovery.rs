@@ -94,6 +94,11 @@ impl State {
             let mut instance = state.new_instance(&wanted.instance)?;
             if let Some(replaced) = &wanted.replaces {
                 state.begin_replacing(&instance, replaced)?;
+                if let Some(former) = state.instances.get(replaced).filter(|it| it.has_two_zones())
+                {
+                    instance.prefer_zone.clone_from(&former.prefer_zone);
+                    instance.standby_zone.clone_from(&former.standby_zone);
+                }
             }
             check_slots(&wanted.shards)?;
             (instance.proxies, instance.settings.users) = (wanted.proxies, wanted.users.clone());
@@ -131,7 +136,7 @@ impl State {
             unreachable!("{:?} describes no instance", wanted.instance)
         };
         let count = 1 + usize::from(*replicas);
-        let free = self.free_spots(count, *share_hosts, silent)?;
+        let free = self.free_spots(instance, count, *share_hosts, silent)?;
         let homes: Vec<&BTreeSet<String>> =
             wanted.shards.iter().map(|shard| &shard.hosts).collect();
         let spots = spread_to_homes(&free, &homes, count);

@@ -85,7 +85,7 @@ impl State {
             let text = format!("the config servers do not know yet which slots {} has", lost.id);
             return Err(Rejected::Conflict(text));
         }
-        let free = self.free_spots(1, true, &wanted.avoided)?;
+        let free = self.free_spots(instance, 1, true, &wanted.avoided)?;
         let count = lost.nodes_wanted().max(1);
         let may_share = instance.share_hosts || self.is_one_machine();
         let count = if may_share { count } else { count.min(free.len()) };

@@ -5,6 +5,7 @@ import { h } from "../core/view.js";
 import { note, prose } from "../parts/basics.js";
 import { ask } from "../parts/form.js";
 import { FORCE, effectsOf } from "./fit.js";
+import { ZONES_FIELD, parseZones } from "../parts/zones.js";
 
 const DURABILITIES = /** @type {[string, string, string][]} */ ([
   ["async", "async", "Fastest. A failover can lose the writes of the last seconds; it usually loses none."],
@@ -289,17 +290,16 @@ export function edition(instance) {
 
 /** @param {Api.InstanceStatus} instance */
 export const zone = (instance) =>
-  ask(`Zone of the masters of ${instance.name}`, {
-    fields: [
-      {
-        name: "zone",
-        label: "Zone",
-        initial: instance.prefer_zone,
-        optional: true,
-        mono: true,
-        hint: "Masters move there when they can, without losing a write. Empty: wherever.",
-      },
-    ],
+  ask(`Zones of ${instance.name}`, {
+    fields: [{ ...ZONES_FIELD, initial: zonesText(instance) }],
     submit: "Save",
-    run: async ({ zone }) => void (await instances.change(instance.name, { prefer_zone: String(zone) })),
+    run: async (values) => {
+      const zones = parseZones(String(values.zones));
+      if (zones.length > 1 || instance.standby_zone)
+        await instances.change(instance.name, { zones: zones.length > 1 ? zones : [] });
+      if (zones.length < 2) await instances.change(instance.name, { prefer_zone: zones[0] ?? "" });
+    },
   });
+
+/** @param {Api.InstanceStatus} instance */
+export const zonesText = (instance) => [instance.prefer_zone, instance.standby_zone].filter(Boolean).join(", ");

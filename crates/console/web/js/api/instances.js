@@ -95,6 +95,13 @@ export const drain = (host, draining) => patch("/v1/hosts/{host}", { host }, { d
  * @param {boolean} lost
  */
 export const removeHost = (host, lost) => remove("/v1/hosts/{host}", { host, lost });
+export const zones = () => get("/v1/zones");
+/**
+ * @param {string} zone
+ * @param {Api.SwitchZones} request
+ */
+export const failOverZone = (zone, request) => post("/v1/zones/{zone}/failover", { zone }, request);
+export const failBackZones = (/** @type {Api.SwitchZones} */ request) => post("/v1/zones/failback", {}, request);
 export const invites = () => get("/v1/invites");
 /**
  * @param {number} seconds

@@ -8,6 +8,7 @@ import { h, part } from "../core/view.js";
 import { section } from "../parts/basics.js";
 import { Form } from "../parts/form.js";
 import { toast } from "../parts/toast.js";
+import { ZONES_FIELD, parseZones } from "../parts/zones.js";
 
 const PORT_FIRST = 6379;
 
@@ -32,6 +33,7 @@ function requestOf(values) {
       ...(values.memory ? { maxmemory: String(values.memory) } : {}),
     }),
     ...(values.share_hosts === true ? { share_hosts: true } : {}),
+    ...(values.zones ? { zones: parseZones(String(values.zones)) } : {}),
   };
   if (values.spec)
     return {
@@ -175,6 +177,11 @@ const safetyFields = () => [
       ["sync", "sync: an acknowledged write survives any failover"],
       ["strict", "strict: as sync, and no write without a replica"],
     ],
+  },
+  {
+    ...ZONES_FIELD,
+    hint: "Two zones: the first has the masters, the second a full copy. Empty: any zone.",
+    when: () => feeds.status.value?.hosts.some((host) => host.zone) ?? false,
   },
   {
     name: "share_hosts",

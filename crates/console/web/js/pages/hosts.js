@@ -11,6 +11,7 @@ import { badge, button, copyable, empty, meter, section, shown } from "../parts/
 import { openDialog } from "../parts/dialog.js";
 import { act, ask } from "../parts/form.js";
 import { table } from "../parts/table.js";
+import { zoneTable } from "../parts/zones.js";
 
 const MARKS = /** @type {const} */ ({ alive: "well", silent: "down", draining: "look", drained: "idle" });
 /** A certificate that ends within this is worth a look. */
@@ -30,6 +31,7 @@ export const Page = (self) => {
   feeds.cluster.use(self);
   const invites = feed(self, () => instances.invites(), 15_000);
   const trust = feed(self, () => instances.trust(), 60_000);
+  const zones = feed(self, () => instances.zones(), 3000);
   const again = () => void invites.now();
   return () => {
     const isAdmin = may("administrator");
@@ -47,6 +49,7 @@ export const Page = (self) => {
         ),
       ),
       shown(feeds.status, ({ hosts }) => hostTable(hosts), 6),
+      (zones.value ?? []).length > 1 ? section("Zones", zoneTable(zones.value ?? []), { flush: true }) : null,
       h(
         "div",
         { class: "columns" },

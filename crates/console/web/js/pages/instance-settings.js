@@ -213,7 +213,7 @@ function shape(instance, settings, specs, again) {
     ),
     row("Durability", instance.durability, () => change.durability(instance, again)),
     row("Address", h("span", { class: "mono" }, instance.endpoint), () => change.port(instance)),
-    row("Zone of the masters", instance.prefer_zone || "any", () => change.zone(instance)),
+    row("Zones", change.zonesText(instance) || "any", () => change.zone(instance)),
   ]);
 }
 

@@ -312,6 +312,7 @@ function safety(instance) {
     ["Archive lags by", recovery ? format.duration(recovery.lag_ms) : "–"],
     ["Newest tested backup", when(recovery?.newest_verified)],
     instance.prefer_zone && ["Masters should be in", instance.prefer_zone],
+    instance.standby_zone && ["Standby zone", instance.standby_zone],
     instance.shards.some((shard) => shard.placement) && [
       "Placement",
       prose(instance.shards.find((shard) => shard.placement)?.placement ?? ""),

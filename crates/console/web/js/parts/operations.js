@@ -16,7 +16,7 @@ export const REFRESH_MS = 2000;
 /** @type {Record<Api.OperationStatus["state"], string>} */
 const MARKS = { running: "busy", cancelling: "look", done: "well", failed: "down", cancelled: "idle" };
 /** Only administrators may cancel these kinds. */
-const FOR_ADMINISTRATORS = ["drain", "import", "erase"];
+const FOR_ADMINISTRATORS = ["drain", "import", "erase", "zone-failover", "zone-failback"];
 /** @type {Partial<Record<Api.OperationStatus["kind"], string>>} */
 const AFTER_CANCEL = {
   restore: "A new instance that the restore has created is deleted. Keys that a restore of keys has written stay.",
@@ -27,6 +27,8 @@ const AFTER_CANCEL = {
   scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
   edition: "The instance keeps its edition.",
   drain: "The host takes nodes again.",
+  "zone-failover": "Masters that have moved return within minutes.",
+  "zone-failback": "Masters that have moved return within minutes.",
 };
 
 /** @param {Api.OperationStatus} operation */

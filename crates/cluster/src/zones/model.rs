@@ -1,0 +1,60 @@
+//! The commands for zones, and the record of a running failover or failback.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::ZonePair;
+use base::{Epoch, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::state::{Command, Instance};
+
+/// Raft identifies a variant by its position. After a release, add new commands to [`Command`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ZoneChange {
+    /// Stands wherever a `CreateInstance` may stand, and places the new instance in two zones.
+    Create { instance: Box<Command>, zones: ZonePair },
+    /// `None`: the nodes of the instance may be in any zone.
+    Set { name: String, zones: Option<ZonePair> },
+    /// Replaces `State::failed_zones`.
+    Fail { zones: BTreeSet<String> },
+}
+
+impl From<ZoneChange> for Command {
+    fn from(change: ZoneChange) -> Command {
+        Command::ChangeZones(change)
+    }
+}
+
+impl Command {
+    /// Unwraps [`ZoneChange::Create`]. Any other command is returned as it is.
+    pub(crate) fn without_zones(&self) -> (&Command, Option<&ZonePair>) {
+        match self {
+            Command::ChangeZones(ZoneChange::Create { instance, zones }) => (instance, Some(zones)),
+            other => (other, None),
+        }
+    }
+}
+
+/// A failover or failback.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ZoneSwitch {
+    /// The failed zones before the switch. A cancellation restores them.
+    pub before: BTreeSet<String>,
+    pub after: BTreeSet<String>,
+    /// The instances whose masters move.
+    pub instances: BTreeSet<String>,
+    /// The shards for which a user has accepted data loss, each with the epoch of its lost master.
+    pub forced: BTreeMap<ShardId, Epoch>,
+}
+
+impl Instance {
+    /// Whether the instance has a home zone and a standby zone.
+    pub fn has_two_zones(&self) -> bool {
+        !self.standby_zone.is_empty()
+    }
+
+    /// The zone in which the masters belong while these zones have failed. Empty: any zone.
+    pub(crate) fn master_zone(&self, failed: &BTreeSet<String>) -> &str {
+        if failed.contains(&self.prefer_zone) { &self.standby_zone } else { &self.prefer_zone }
+    }
+}

@@ -1,0 +1,174 @@
+//! Instances in two zones: their creation, the guards on later changes, and the failover of a zone.
+
+use std::collections::BTreeSet;
+
+use api::progress::Progress;
+use api::{Cause, OperationKind, Place, ZonePair, ZoneWay};
+use base::{Epoch, ShardId};
+use cluster::operations::model::{Operation, OperationCommand, Phase};
+use cluster::reconcile::decide;
+use cluster::state::{Command, State};
+use cluster::zones::model::{ZoneChange, ZoneSwitch};
+use cluster::zones::{plan, view};
+
+use crate::sharded::create_cluster;
+use crate::state::{apply, create};
+use crate::world::World;
+
+/// The first letter of a host is its zone.
+fn hosts(names: &[&str]) -> State {
+    let mut state = State::default();
+    for (host, last) in names.iter().zip(1..) {
+        let address = Some([10, 0, 0, last].into());
+        let place = Place { address, zone: host[..1].to_owned(), ..Place::default() };
+        apply(&mut state, Command::JoinHost { host: (*host).into(), place }).expect("join");
+    }
+    state
+}
+
+fn pair(home: &str, standby: &str) -> ZonePair {
+    ZonePair { home: home.into(), standby: standby.into() }
+}
+
+fn in_zones(command: Command, zones: ZonePair) -> Command {
+    match command {
+        Command::CreateCluster { instance, hash_seeds, proxies, taken } => {
+            let instance = Box::new(in_zones(*instance, zones));
+            Command::CreateCluster { instance, hash_seeds, proxies, taken }
+        }
+        instance => ZoneChange::Create { instance: Box::new(instance), zones }.into(),
+    }
+}
+
+#[test]
+fn a_new_instance_has_its_masters_at_home_and_a_copy_and_a_proxy_in_the_standby_zone() {
+    let mut state = hosts(&["a1", "b1", "b2", "c1", "c2"]);
+    apply(&mut state, in_zones(create_cluster(3, 2, &[]), pair("b", "a"))).expect("create");
+    apply(&mut state, in_zones(create("cache", 2, "host:7000"), pair("c", "b"))).expect("create");
+    let zones = state.shards.values().map(|shard| {
+        shard.nodes.iter().map(|id| state.zone_of(&state.nodes[id])).collect::<String>()
+    });
+    assert_eq!(Vec::from_iter(zones), ["ba", "ba", "ba", "cbc"]);
+    assert_eq!(String::from_iter(state.proxies.values().map(|proxy| &proxy.host[..1])), "ba");
+}
+
+#[test]
+fn a_change_that_leaves_a_zone_without_a_copy_is_refused() {
+    let mut state = hosts(&["a1", "b1", "c1"]);
+    apply(&mut state, in_zones(create_cluster(1, 2, &[]), pair("a", "b"))).expect("create");
+    let (before, name) = (state.clone(), || "shop".to_owned());
+    for (command, says) in [
+        (in_zones(create("x", 0, "host:7000"), pair("a", "b")), "needs a replica"),
+        (in_zones(create("x", 1, "host:7000"), pair("a", "d")), "zone d has no host"),
+        (Command::SetReplicas { name: name(), replicas: 0 }, "needs a replica"),
+        (Command::SetReplicas { name: name(), replicas: 2 }, "3 hosts in the zones a and b"),
+        (Command::SetProxies { name: name(), proxies: 1 }, "at least 2 proxies"),
+        (Command::PreferZone { name: name(), zone: "c".into() }, "has two zones"),
+        (ZoneChange::Set { name: name(), zones: Some(pair("d", "a")) }.into(), "zone d has no"),
+    ] {
+        let refused = apply(&mut state, command).expect_err(says).to_string();
+        assert!(refused.contains(says), "{refused}");
+        assert_eq!(state, before, "{says}");
+    }
+    apply(&mut state, ZoneChange::Set { name: name(), zones: None }.into()).expect("any zone");
+    apply(&mut state, Command::SetProxies { name: name(), proxies: 1 }).expect("one proxy");
+}
+
+#[test]
+fn a_failover_fails_the_home_zones_of_its_instances() {
+    let mut state = hosts(&["a1", "b1", "c1"]);
+    for (name, port, zones) in [("ab", 1, pair("a", "b")), ("ba", 2, pair("b", "a"))] {
+        let command = in_zones(create(name, 1, &format!("host:{port}")), zones);
+        apply(&mut state, command).expect("create");
+    }
+    for (to, failed) in [("b", "a"), ("a", "b")] {
+        let switch = plan::failover(&state, to).expect("a standby zone");
+        assert_eq!(switch.after, BTreeSet::from([failed.to_owned()]));
+        apply(&mut state, ZoneChange::Fail { zones: switch.after }.into()).expect("fail");
+        assert!(state.shards.values().all(|shard| state.preferred_zone(shard) == to));
+    }
+    let refused = plan::failover(&state, "c").expect_err("no standby zone");
+    assert!(refused.message.contains("standby zone of no instance"), "{refused}");
+}
+
+/// The master in zone a has been silent for 20 s, and the replica in zone b lacks 100 ops.
+fn stranded() -> World {
+    World::read(
+        "now 30000
+         zones a b
+         shard epoch 3 held node-1 pid 10 in-sync node-1
+         node-1 host a1 runs 10 master 3 ready at 3-500 seen 10000 answered 10000
+         node-2 host b1 runs 20 replica 3 ready at 3-400 lag 7000 link-down
+         host a1 zone a silent 20000
+         host b1 zone b",
+    )
+}
+
+fn begin(world: &mut World, switch: &ZoneSwitch) {
+    let phase = Phase::SwitchZones(switch.clone());
+    let operation = Operation::new(OperationKind::ZoneFailover, None, String::new(), "me", phase);
+    let with = vec![ZoneChange::Fail { zones: switch.after.clone() }.into()];
+    let change = OperationCommand::Begin(Box::new(operation));
+    apply(&mut world.desired, Command::Operate { change, with }).expect("begin");
+}
+
+/// The commands that change the mastership, until there are no more.
+fn settle(world: &mut World) -> Vec<Command> {
+    let mut applied = Vec::new();
+    while let Some(command) = decide(&world.desired, &world.observed, world.now)
+        .into_iter()
+        .find(|it| matches!(it, Command::Suspect { .. } | Command::Promote { .. }))
+    {
+        apply(&mut world.desired, command.clone()).expect("a good plan");
+        applied.push(command);
+        if applied.len() == 2 {
+            break;
+        }
+    }
+    applied
+}
+
+#[test]
+fn a_lagging_copy_becomes_master_only_when_a_user_accepts_the_loss_in_this_epoch() {
+    for (accepted_epoch, is_promoted) in [(None, false), (Some(2), false), (Some(3), true)] {
+        let mut world = stranded();
+        let mut switch = plan::failover(&world.desired, "b").expect("a standby zone");
+        let moves = plan::moves(&world.desired, &world.observed, &switch, world.now).expect("b");
+        assert_eq!((moves[0].way, moves[0].lag_ops, moves[0].lag_ms), (ZoneWay::Forced, 100, 7000));
+        switch.forced.extend(accepted_epoch.map(|epoch| (ShardId(0), Epoch(epoch))));
+        begin(&mut world, &switch);
+        match settle(&mut world).as_slice() {
+            [] => assert!(!is_promoted),
+            [Command::Suspect { .. }, Command::Promote { record, .. }] => {
+                assert!(is_promoted && record.cause == Cause::Forced, "{record:?}");
+            }
+            other => panic!("{other:?}"),
+        }
+        let progress = plan::progress(&world.desired, &world.observed, &switch, world.now);
+        assert!(matches!(progress, Progress::Waiting(..)), "no master serves in b: {progress:?}");
+    }
+}
+
+#[test]
+fn a_failback_into_a_silent_zone_is_refused() {
+    let world = stranded();
+    let switch = plan::failback(&world.desired);
+    let refused = plan::moves(&world.desired, &world.observed, &switch, world.now);
+    assert!(refused.expect_err("a is silent").message.contains("zone a, where every host"));
+}
+
+#[test]
+fn the_list_says_whether_a_zone_can_be_lost() {
+    let mut state = hosts(&["a1", "a2", "b1", "c1"]);
+    apply(&mut state, in_zones(create("x", 1, "host:7000"), pair("a", "b"))).expect("create");
+    let world = stranded();
+    let list = |voters: &[u8]| {
+        let voters: Vec<String> = voters.iter().map(|last| format!("10.0.0.{last}:7379")).collect();
+        view::list(&state, &world.observed, &voters, world.now)
+    };
+    let survives =
+        |voters: &[u8]| Vec::from_iter(list(voters).iter().map(|it| it.is_majority_elsewhere));
+    assert_eq!(survives(&[1, 2, 3]), [false, true, true]);
+    assert_eq!(survives(&[1, 3, 4]), [true, true, true]);
+    assert_eq!(list(&[1])[0].only_copy_of, ["x"], "the replica is not in sync yet");
+}
