@@ -435,12 +435,14 @@ impl Keepers {
         }
     }
 
-    /// Addresses that go with their masters.
+    /// Addresses that go with their masters and proxies.
     fn tend_addresses(&mut self) {
         let brief = Brief {
             ordered: self.ordered().filter_map(vip::ordered).collect(),
             reports: self.keepers.values().map(|handle| handle.report.clone()).collect(),
             heard: self.heard,
+            routed: self.orders.as_ref().map(|orders| orders.routed.clone()).unwrap_or_default(),
+            proxies: self.proxies.watch(),
         };
         self.addresses.instruct(brief);
     }

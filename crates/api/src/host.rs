@@ -5,7 +5,7 @@
 //! when the change is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use base::routes::Routes;
 use base::{ClusterId, Epoch, InSyncSet, Incarnation, NodeId, ShardId, UnixMs};
@@ -293,6 +293,9 @@ pub struct HostOrders {
     pub nodes: Vec<NodeOrder>,
     #[serde(default)]
     pub proxies: Vec<ProxyOrder>,
+    /// Routed addresses that this host is to have while a master or a proxy serves at them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub routed: BTreeSet<Ipv4Addr>,
     /// The slot maps of instances of the cluster edition that have nodes or proxies on this host, by name. An instance that is named
     /// neither here nor in `same_routes` goes on with the map that it has.
     #[serde(default)]
@@ -351,6 +354,7 @@ impl HostOrders {
             secret: String::new(),
             nodes: Vec::new(),
             proxies: Vec::new(),
+            routed: BTreeSet::new(),
             routes: BTreeMap::new(),
             same_routes: BTreeMap::new(),
             access: BTreeMap::new(),

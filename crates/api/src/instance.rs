@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::event::Event;
+use super::vip::ROUTED;
 use super::zone::ZonePair;
 
 /// Body of `POST /v1/instances`. Names and endpoints are unique: one that is taken is refused (409).
@@ -33,7 +34,8 @@ pub struct CreateInstance {
     /// Port of the endpoint. In the cluster edition the nodes get ports as well, from 16400 on.
     pub port: u16,
     /// Address of the endpoint; `host` (the default): that of whichever host has the master; `vip:10.0.0.100`: this one, which agents
-    /// bring to the host that has the master.
+    /// bring to the host that has the master; `routed:10.99.0.100`: this one, which agents put on the hosts that serve, for routing
+    /// software to announce.
     #[serde(default = "of_the_host")]
     pub bind: String,
     /// `redis.conf` parameters.
@@ -138,7 +140,7 @@ pub enum ValidationError {
     #[error("the {0} edition has one shard and no proxies: only the cluster edition has more")]
     OneShard(Edition),
     #[error(
-        "proxies of the cluster edition have the addresses of their hosts: none goes from host to host"
+        "proxies of the cluster edition have the addresses of their hosts: none goes from host to host, except a routed address (--routed)"
     )]
     ClusterVip,
     #[error(
@@ -222,9 +224,9 @@ pub fn is_instance_name(name: &str) -> bool {
     starts_well && name.len() <= 48 && name.bytes().all(legal)
 }
 
-/// Whether an endpoint can be at `bind`: an address, `host`, or `vip:` with an address.
+/// Whether an endpoint can be at `bind`: an address, `host`, or `vip:` or `routed:` with an address.
 pub fn check_bind(bind: &str) -> Result<(), ValidationError> {
-    if let Some(address) = bind.strip_prefix(VIP) {
+    if let Some(address) = bind.strip_prefix(VIP).or_else(|| bind.strip_prefix(ROUTED)) {
         let is_of_a_host = |ip: Ipv4Addr| {
             !(ip.is_unspecified() || ip.is_loopback() || ip.is_multicast() || ip.is_broadcast())
         };
@@ -240,7 +242,7 @@ pub fn check_bind(bind: &str) -> Result<(), ValidationError> {
     }
 }
 
-/// `ip:port`, with brackets around an IPv6 address, `host:port` or `vip:ip:port`.
+/// `ip:port`, with brackets around an IPv6 address, `host:port`, `vip:ip:port` or `routed:ip:port`.
 pub fn endpoint(bind: &str, port: u16) -> String {
     match bind.parse::<IpAddr>() {
         Ok(address) => SocketAddr::new(address, port).to_string(),

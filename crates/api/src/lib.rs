@@ -115,7 +115,7 @@ pub use status::{
 };
 pub use store_name::StoreName;
 pub use summons::Summons;
-pub use vip::{Network, Vips};
+pub use vip::{Network, ROUTED, VipStatus, Vips};
 pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
 pub use zone::{SwitchZones, ZoneMove, ZonePair, ZonePlan, ZoneStatus, ZoneWay};
 

@@ -14,6 +14,7 @@ use super::instance::Edition;
 use super::join::Place;
 use super::proxy::{ProxyStatus, ProxyWord};
 use super::scaling::ScalingStatus;
+use super::vip::VipStatus;
 
 /// `GET /v1/status`, and what `pollux status --json` prints.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -105,6 +106,9 @@ pub struct InstanceStatus {
     /// It gets its data from a store, and serves nobody yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restoring: Option<Restoring>,
+    /// The address of the endpoint, if it moves between hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vip: Option<VipStatus>,
 }
 
 impl InstanceStatus {
@@ -122,6 +126,7 @@ impl InstanceStatus {
         };
         let mut proxies = self.proxies.iter();
         self.shards.iter().all(has_master)
+            && (!is_cluster || self.vip.as_ref().is_none_or(|vip| !vip.hosts.is_empty()))
             && (!is_cluster || proxies.any(|proxy| proxy.state == ProxyWord::Serving))
     }
 }

@@ -6,16 +6,32 @@ use std::net::Ipv4Addr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The prefix of a `bind` whose address routers learn from the hosts that serve it: `routed:10.99.0.100`.
+pub const ROUTED: &str = "routed:";
+
+/// The address of an instance that moves between hosts, and where it is now.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct VipStatus {
+    pub address: Ipv4Addr,
+    /// Routing software on the hosts announces the address. Pollux does not know whether routers have learned it.
+    pub routed: bool,
+    /// The hosts that have the address now.
+    pub hosts: Vec<String>,
+}
+
 /// What a host can have, has, and why not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Vips {
     /// The host's own addresses, each with its network.
     #[serde(default)]
     pub networks: Vec<Network>,
+    /// The host's own addresses on its loopback interface, except 127.0.0.0/8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loopback: Vec<Ipv4Addr>,
     /// Why its agent can bring no address here at all.
     #[serde(default)]
     pub obstacle: Option<String>,
-    /// Those that the host has for its masters now.
+    /// Those that the host has for its masters and proxies now.
     #[serde(default)]
     pub held: Vec<Ipv4Addr>,
     /// Those that it should have, and why it has not.
@@ -33,11 +49,8 @@ pub struct Network {
 impl Vips {
     /// Why the host can never have `address`, as things stand.
     pub fn obstacle_to(&self, address: Ipv4Addr) -> Option<String> {
-        if self.networks.iter().any(|own| own.address == address) {
-            return Some("it is an own address of the host".to_owned());
-        }
-        if self.obstacle.is_some() {
-            return self.obstacle.clone();
+        if let Some(obstacle) = self.obstacle_to_any(address) {
+            return Some(obstacle);
         }
         if self.networks.iter().any(|network| network.covers(address)) {
             return None;
@@ -47,6 +60,24 @@ impl Vips {
             [] => "the host is in no network".to_owned(),
             _ => format!("it is in no network of the host ({})", networks.join(", ")),
         })
+    }
+
+    /// The same for a routed address. Neighbours would look for an address of their own network by ARP, and ignore its route.
+    pub fn obstacle_to_routed(&self, address: Ipv4Addr) -> Option<String> {
+        self.obstacle_to_any(address).or_else(|| {
+            let network = self.networks.iter().find(|network| network.covers(address))?;
+            Some(format!(
+                "it is in a network of the host ({network}), whose machines would not ask a router for it"
+            ))
+        })
+    }
+
+    fn obstacle_to_any(&self, address: Ipv4Addr) -> Option<String> {
+        let mut own = self.networks.iter().map(|own| &own.address).chain(&self.loopback);
+        match own.any(|own| *own == address) {
+            true => Some("it is an own address of the host".to_owned()),
+            false => self.obstacle.clone(),
+        }
     }
 }
 
@@ -100,5 +131,17 @@ mod tests {
         vips.obstacle = Some("its agent may not".to_owned());
         assert_eq!(vips.obstacle_to([10, 0, 0, 2].into()).unwrap(), "its agent may not");
         assert_eq!(why(&Vips::default(), 1).unwrap(), "the host is in no network");
+    }
+
+    #[test]
+    fn a_routed_address_must_be_outside_the_networks_of_the_host() {
+        let networks = vec![Network { address: [10, 0, 0, 1].into(), bits: 24 }];
+        let mut vips = Vips { networks, loopback: vec![[10, 9, 0, 1].into()], ..Vips::default() };
+        let why = |vips: &Vips, address: [u8; 4]| vips.obstacle_to_routed(address.into());
+        assert_eq!(why(&vips, [10, 9, 0, 2]), None);
+        assert_eq!(why(&vips, [10, 9, 0, 1]).unwrap(), "it is an own address of the host");
+        assert!(why(&vips, [10, 0, 0, 2]).unwrap().contains("network of the host (10.0.0.1/24)"));
+        vips.obstacle = Some("its agent may not".to_owned());
+        assert_eq!(why(&vips, [10, 9, 0, 2]).unwrap(), "its agent may not");
     }
 }

@@ -31,7 +31,7 @@ pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use instance::{
     CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, Scale, Set, TopKeys,
-    Undelete, User, Verify,
+    Undelete, User, Verify, vip_bind,
 };
 pub(crate) use log_point::LogPoint;
 pub(crate) use operation::{OneOperation, Operation};
@@ -722,6 +722,9 @@ mod tests {
             &["instance", "scale", "x", "--shards", "0"],
             &["instance", "set", "x", "--durability", "always"],
             &["instance", "set", "x", "--vip", "any"],
+            &["instance", "set", "x", "--port", "1", "--routed"],
+            &["instance", "create", "x", "--port", "1", "--routed"],
+            &["instance", "create", "x", "--port", "1", "--routed", "--bind", "10.0.0.9"],
             &["instance", "set", "x", "--edition", "sharded"],
             &["instance", "set", "x", "--proxies", "2"],
             &["instance", "create", "x", "--port", "1", "--spec", "y", "--replicas", "2"],

@@ -478,7 +478,9 @@ impl Observed {
     /// The virtual IP that the node has while it is master, and the virtual IPs that the node's host reports.
     pub(crate) fn vip_of(&self, desired: &State, node: &Node) -> Option<(Ipv4Addr, &Vips)> {
         let instance = desired.instances.get(&desired.shards.get(&node.shard)?.instance)?;
-        Some((instance.vip()?, self.hosts.get(&node.host)?.vips.as_ref()?))
+        // A node with a port of its own leaves the endpoint to the proxies.
+        let address = instance.vip().filter(|_| node.client.is_none())?;
+        Some((address, self.hosts.get(&node.host)?.vips.as_ref()?))
     }
 
     /// Whether clients find this master: the master listens at its endpoint, and its host holds the virtual IP.

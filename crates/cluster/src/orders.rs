@@ -94,10 +94,10 @@ fn endpoint_and_readers(
     instance: &Instance,
     node: &Node,
 ) -> (String, Option<IpAddr>) {
-    if instance.vip().is_some() {
+    if let Some(endpoint) = instance.fixed().filter(|endpoint| endpoint.is_vip) {
         // That one is for the master alone.
         let host = desired.hosts.get(&node.host);
-        return (instance.endpoint.clone(), host.and_then(|host| host.place.address));
+        return (endpoint.to_string(), host.and_then(|host| host.place.address));
     }
     // Beside the endpoint: who reaches the one reaches the other.
     let endpoint = desired.endpoint_on(instance, &node.host);
@@ -126,11 +126,14 @@ pub fn proxy_orders(desired: &State, host: &str) -> Vec<ProxyOrder> {
         if desired.conversions.get(&instance.name) == Some(&Conversion::ToStandard) {
             return None;
         }
+        let mut params = desired.params_of_proxies(instance);
+        // As in redis.conf, `-` marks an address that the host may lack. Users cannot set `bind` for an instance.
+        params.extend(instance.routed().map(|address| ("bind".to_owned(), format!("-{address}"))));
         Some(ProxyOrder {
             proxy: proxy.id,
             instance: instance.name.clone(),
             listen: desired.endpoint_on(instance, host).parse().ok()?,
-            params: desired.params_of_proxies(instance),
+            params,
             users: instance.settings.users.clone(),
             settings: instance.settings.version,
         })

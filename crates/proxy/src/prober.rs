@@ -8,6 +8,9 @@
 //!   nodes have had other routes for 10 s --------+----> the proxy stops listening and closes its clients, until that ends
 //! ```
 //!
+//! A routed address draws clients to its host, so such a proxy also asks nodes for `POLLUX POSITION`. A master without a lease
+//! refuses that, and counts like a silent one after 5 s: the masters of a site that is cut off still answer its own proxies.
+//!
 //! Invariant: the absence of the agent or of the config servers is no reason by itself. Only what nodes say counts.
 
 use std::io::{self, ErrorKind};
@@ -32,6 +35,8 @@ use crate::map::{Layout, parse_layout};
 const PROBE_MS: u64 = 1000;
 /// What a node has said of its routes counts for this long, ms.
 const FRESH_MS: u64 = 5000;
+/// A master that has refused to serve for this long, ms, is not about to get its lease back.
+const REFUSING_MS: u64 = 5000;
 /// A connection needs several turns, which are up to 100 ms apart.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
 
@@ -39,6 +44,8 @@ const OUTDATED: &str = "it takes no clients, because the nodes have newer routes
                         Check that the agent of its host runs and reaches the config servers";
 const CUT_OFF: &str = "it takes no clients, because no master answers. \
                        Check the masters, and the network between their hosts and that of the proxy";
+const NO_MASTER: &str = "it takes no clients, because no master that it reaches serves. \
+                         Check the masters, and the network between their hosts and the config servers";
 
 fn layout(routes: &Routes) -> Layout {
     let master = |node: &NodeRoute| (node.node, node.incarnation);
@@ -61,6 +68,8 @@ struct Probe {
     is_refused: bool,
     /// The version of its routes, if they are newer and differ.
     differs: Option<u64>,
+    /// For how long it has refused `POLLUX POSITION`, ms.
+    refusing_ms: Option<u64>,
 }
 
 impl Probe {
@@ -74,6 +83,7 @@ impl Probe {
             unanswered_ms: 0,
             is_refused: false,
             differs: None,
+            refusing_ms: None,
         }
     }
 
@@ -125,14 +135,18 @@ impl Prober {
         // Time in which this process did not run is not held against the nodes.
         let passed_ms = (now_ms - self.now_ms).min(PROBE_MS);
         self.now_ms = now_ms;
-        self.probes.iter_mut().for_each(|probe| probe.unanswered_ms += passed_ms);
+        for probe in &mut self.probes {
+            probe.unanswered_ms += passed_ms;
+            probe.refusing_ms =
+                probe.refusing_ms.filter(|_| view.settings.is_routed).map(|ms| ms + passed_ms);
+        }
         if !Arc::ptr_eq(&self.routes, &view.routes) {
             self.follow(&view.routes);
         }
         let mut events = Vec::new();
         self.net.wait(Some(Duration::ZERO), &mut events)?;
         events.iter().for_each(|event| self.note(event));
-        self.ask();
+        self.ask(view.settings.is_routed);
         self.net.flush();
         let differs = |probe: &Probe| {
             probe.unanswered_ms < FRESH_MS && probe.differs.is_some_and(|it| it > self.confirmed)
@@ -152,7 +166,11 @@ impl Prober {
         for route in &routes.shards {
             for node in route.master.iter().chain(&route.replicas) {
                 let known = former.iter().position(|probe| probe.node == *node);
-                let known = known.map(|at| Probe { differs: None, ..former.swap_remove(at) });
+                let known = known.map(|at| Probe {
+                    differs: None,
+                    refusing_ms: None,
+                    ..former.swap_remove(at)
+                });
                 self.probes.push(known.unwrap_or_else(|| Probe::new(route.shard, node)));
             }
         }
@@ -179,20 +197,27 @@ impl Prober {
         let (input, mut at) = (self.net.take_input(token), 0);
         while let Ok(Some(length)) = ReplyScanner::default().find_end(&input[at..]) {
             probe.due = probe.due.saturating_sub(1);
+            let reply = &input[at..at + length];
+            at += length;
+            // Only POSITION is answered in these two ways.
+            if reply.starts_with(b"+") || reply.starts_with(b"-CLUSTERDOWN ") {
+                let since = probe.refusing_ms.unwrap_or(0);
+                probe.refusing_ms = reply.starts_with(b"-").then_some(since);
+                continue;
+            }
             // The reply to the greeting has no layout.
-            probe.differs = match parse_layout(&input[at..at + length]) {
+            probe.differs = match parse_layout(reply) {
                 Some((version, theirs)) if theirs == layout(&self.routes) => {
                     self.confirmed = self.confirmed.max(version);
                     None
                 }
                 other => other.map(|(version, _)| version),
             };
-            at += length;
         }
         self.net.put_input(token, input, at);
     }
 
-    fn ask(&mut self) {
+    fn ask(&mut self, is_routed: bool) {
         let down = self.probes.iter().filter(|probe| probe.is_down());
         let mut words = Verb::Probe.words([self.confirmed]);
         words.extend(down.map(|probe| probe.node.node.to_string()));
@@ -223,8 +248,11 @@ impl Prober {
                 write_hello(output.chunk(), own, probe.shard, &probe.node);
             }
             encode_command(output.chunk(), &words);
+            if is_routed {
+                Verb::Position.encode(output.chunk(), &[]);
+            }
             output.release();
-            probe.due = 1 + u32::from(is_new);
+            probe.due = 1 + u32::from(is_new) + u32::from(is_routed);
         }
     }
 
@@ -232,11 +260,19 @@ impl Prober {
         let silent = self.probes.iter().filter(|probe| probe.is_down() && !probe.is_refused);
         let mut silent: Vec<NodeId> = silent.map(|probe| probe.node.node).collect();
         silent.sort_unstable();
-        let mut masters = self.routes.shards.iter().filter_map(|route| route.master.as_ref());
-        let is_cut_off = masters.clone().next().is_some()
-            && masters.all(|master| silent.binary_search(&master.node).is_ok());
+        let masters = self.routes.shards.iter().filter_map(|route| route.master.as_ref());
+        let are_all = |is_so: &dyn Fn(NodeId) -> bool| {
+            masters.clone().next().is_some() && masters.clone().all(|master| is_so(master.node))
+        };
+        let is_silent = |node: NodeId| silent.binary_search(&node).is_ok();
+        let is_refusing = |node: NodeId| {
+            let probe = self.probes.iter().find(|probe| probe.node.node == node);
+            probe.and_then(|probe| probe.refusing_ms).is_some_and(|ms| ms >= REFUSING_MS)
+        };
+        let cut_off = are_all(&is_silent).then_some(CUT_OFF);
+        let no_master = are_all(&|node| is_silent(node) || is_refusing(node)).then_some(NO_MASTER);
         let outdated = (self.outdated_ms >= PATIENCE_MS).then_some(OUTDATED);
-        let unfit = outdated.or(is_cut_off.then_some(CUT_OFF));
+        let unfit = outdated.or(cut_off).or(no_master);
         Health { silent, confirmed: self.confirmed, unfit }
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) version: u64,
     /// Where clients reach the proxy.
     pub(crate) listen: SocketAddr,
+    /// `bind -ADDRESS`: the address is routed. The host gets it only while a proxy listens there.
+    pub(crate) is_routed: bool,
     /// `tls-port`; `None`: it is 0.
     pub(crate) tls: Option<Tls>,
     /// `port 0`: there alone.
@@ -122,6 +124,7 @@ impl Settings {
             is_told: true,
             version: order.settings,
             listen: order.listen,
+            is_routed: values.text("bind") == format!("-{}", order.listen.ip()),
             tls,
             is_tls_only,
             acl,

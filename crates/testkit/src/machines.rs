@@ -36,6 +36,7 @@ const POLL: Duration = Duration::from_millis(250);
 const SHUTDOWN: Duration = Duration::from_secs(30);
 const CONFIG_PORT: u16 = 7379;
 const SENTINEL_PORT: u16 = 26379;
+const PLAIN: Hardware = Hardware { disk_bytes: 1 << 30, has_handicap: false };
 
 /// See the module. Everything is gone with it.
 #[derive(Debug)]
@@ -116,12 +117,20 @@ pub struct Master {
 impl Machines {
     /// A new cluster without an instance. An error says what is missing on this machine.
     pub fn found(binary: &str) -> Result<Machines, String> {
-        Machines::found_on(binary, Hardware { disk_bytes: 1 << 30, has_handicap: false })
+        Machines::found_on(binary, PLAIN)
+    }
+
+    /// The same with each host, and the clients, in a site of its own: see [`Network::routed`].
+    pub fn found_routed(binary: &str) -> Result<Machines, String> {
+        Machines::found_in(Network::routed(NAMES.len() + 1)?, binary, PLAIN)
     }
 
     /// The same on other hardware.
     pub fn found_on(binary: &str, hardware: Hardware) -> Result<Machines, String> {
-        let network = Network::make(NAMES.len() + 1)?;
+        Machines::found_in(Network::make(NAMES.len() + 1)?, binary, hardware)
+    }
+
+    fn found_in(network: Network, binary: &str, hardware: Hardware) -> Result<Machines, String> {
         let mut machines = Vec::new();
         for (host, name) in NAMES.iter().enumerate() {
             let path = network.dir().join(name);

@@ -11,6 +11,8 @@
 //!
 //! A shell that outlives this process takes everything down when it ends, however it ends.
 
+mod routed;
+
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::AsFd as _;
@@ -56,11 +58,20 @@ pub struct Network {
     /// For whatever the hosts need on disk; goes with the network.
     dir: PathBuf,
     guard: Option<Child>,
+    /// See [`Network::routed`].
+    is_routed: bool,
 }
 
 impl Network {
     /// A network of so many hosts, which all reach each other. An error says what is missing on this machine.
     pub fn make(hosts: usize) -> Result<Network, String> {
+        let (network, bridge) = Network::guarded(hosts, false)?;
+        network.join(&bridge)?;
+        Ok(network)
+    }
+
+    /// A network whose namespaces are still to be made, and the name of its bridge.
+    fn guarded(hosts: usize, is_routed: bool) -> Result<(Network, String), String> {
         assert!((1..=200).contains(&hosts), "numbers of one network");
         let id = std::process::id();
         let bridge = format!("pxb{id}");
@@ -75,10 +86,15 @@ impl Network {
         // Before anything else is made, so that there is always somebody who removes it.
         let guard = guard(&dir, &bridge, &spaces);
         let guard = guard.map_err(|error| format!("cannot start sh: {error}"))?;
-        let network = Network { spaces, dir, guard: Some(guard) };
+        Ok((Network { spaces, dir, guard: Some(guard), is_routed }, bridge))
+    }
+
+    /// Makes the namespaces, all on one bridge.
+    fn join(&self, bridge: &str) -> Result<(), String> {
+        let (id, hosts) = (std::process::id(), self.count());
         let mut lines =
             vec![format!("link add {bridge} type bridge"), format!("link set {bridge} up")];
-        for (host, space) in network.spaces.iter().enumerate() {
+        for (host, space) in self.spaces.iter().enumerate() {
             lines.push(format!("netns add {space}"));
             let port = format!("pxp{id}n{host}");
             let card = card(host);
@@ -93,23 +109,26 @@ impl Network {
             )
         })?;
         for host in 0..hosts {
-            let address = network.address(host);
+            let address = self.address(host);
             let mut lines = vec![
                 "link set lo up".to_owned(),
                 format!("addr add {address}/24 dev eth0"),
                 "link set eth0 up".to_owned(),
             ];
             lines.extend(
-                (0..hosts).filter(|to| *to != host).map(|to| network.neighbour(to, &card(to))),
+                (0..hosts).filter(|to| *to != host).map(|to| self.neighbour(to, &card(to))),
             );
-            network.ip_in(host, &lines)?;
+            self.ip_in(host, &lines)?;
         }
-        Ok(network)
+        Ok(())
     }
 
     /// The address of a host.
     pub fn address(&self, host: usize) -> String {
-        format!("{NETWORK}.{}", host + 1)
+        match self.is_routed {
+            true => routed::address(host),
+            false => format!("{NETWORK}.{}", host + 1),
+        }
     }
 
     /// A directory that is removed with the network.
@@ -159,6 +178,7 @@ impl Network {
     }
 
     fn neighbour(&self, to: usize, card: &str) -> String {
+        assert!(!self.is_routed, "hosts of different sites are no neighbours");
         format!("neigh replace {} lladdr {card} dev eth0 nud permanent", self.address(to))
     }
 

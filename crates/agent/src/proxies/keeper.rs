@@ -35,15 +35,19 @@ pub(super) struct Instruction {
     pub access: Option<Arc<AccessRules>>,
     /// The host is to be emptied.
     pub draining: bool,
+    /// The host has a routed address for the proxy.
+    pub is_routed: bool,
     pub loss: Loss,
 }
 
 /// What a keeper knows of its proxy.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Known {
+pub(crate) struct Known {
     pub report: ProxyReport,
     /// Where it hears its agent.
     pub address: Option<SocketAddr>,
+    /// How often it has answered its agent.
+    pub answers: u64,
 }
 
 /// Starts keeping `proxy`.
@@ -162,14 +166,15 @@ impl Keeper {
             error: self.life.error.clone(),
             last_exit: self.life.last_exit.clone(),
         };
-        let mut address = None;
+        let (mut address, mut answers) = (None, 0);
         if self.life.process().is_some() {
             let news = self.courier.news();
             address = news.address.as_ref().and_then(|address| address.parse().ok());
+            answers = news.answers;
             report.state.clone_from(&news.state);
             report.error = news.error.clone().or(report.error);
         }
-        self.host.publish(&self.report, Known { report, address }, is_same_news);
+        self.host.publish(&self.report, Known { report, address, answers }, is_same_news);
     }
 }
 
@@ -177,6 +182,10 @@ impl Keeper {
 fn has_successor(instruction: &Instruction, host: &str) -> bool {
     if instruction.routes.as_ref().is_some_and(|routes| routes.shards.is_empty()) {
         // The master has their endpoint from now on.
+        return false;
+    }
+    if instruction.is_routed {
+        // The route leads new clients here for as long as the proxy runs.
         return false;
     }
     let shards = instruction.routes.iter().flat_map(|routes| &routes.shards);

@@ -11,14 +11,16 @@ mod keeper;
 mod protocol;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::{fs, io};
 
 use api::{HostOrders, ProcessState, ProxyOrder, ProxyReport};
 use base::ProxyId;
 use base::routes::Routes;
-use keeper::{Instruction, Known};
+use keeper::Instruction;
+pub(crate) use keeper::Known;
+use tokio::sync::watch;
 
 use crate::access::Rules;
 use crate::directory::create_private;
@@ -38,6 +40,16 @@ struct Kept {
     handle: Handle<Instruction, Known>,
     /// Of the newest order: clients that are left when it is gone still need the routes.
     instance: String,
+    /// Of the newest order, too: the host has a routed address for this proxy.
+    is_routed: bool,
+}
+
+/// One proxy, for the thread that keeps routed addresses.
+#[derive(Clone, Debug)]
+pub(crate) struct Watched {
+    pub known: watch::Receiver<Option<Known>>,
+    /// The orders name the proxy. Otherwise it is about to end.
+    pub is_ordered: bool,
 }
 
 impl Kept {
@@ -79,6 +91,7 @@ impl Proxies {
         self.kept.entry(proxy).or_insert_with(|| Kept {
             handle: keeper::keep(proxy, Arc::clone(&self.host)),
             instance: String::new(),
+            is_routed: false,
         })
     }
 
@@ -93,7 +106,10 @@ impl Proxies {
     ) {
         let ordered: &[ProxyOrder] = orders.map_or(&[], |orders| orders.proxies.as_slice());
         for order in ordered {
-            self.keep(order.proxy).instance.clone_from(&order.instance);
+            let mut routed = orders.iter().flat_map(|orders| &orders.routed);
+            let kept = self.keep(order.proxy);
+            kept.instance.clone_from(&order.instance);
+            kept.is_routed = routed.any(|address| IpAddr::V4(*address) == order.listen.ip());
         }
         let find = |proxy: &ProxyId| ordered.iter().find(|order| order.proxy == *proxy);
         self.kept.retain(|proxy, kept| find(proxy).is_some() || !kept.is_removed());
@@ -104,6 +120,7 @@ impl Proxies {
                 routes: routes.get(&kept.instance).cloned(),
                 access: access.of(orders, &kept.instance),
                 draining,
+                is_routed: kept.is_routed,
                 loss,
             };
             tell(&kept.handle.instruction, instruction);
@@ -114,6 +131,14 @@ impl Proxies {
     pub(crate) fn reports(&self) -> Vec<ProxyReport> {
         let report = |kept: &Kept| Some(kept.handle.report.borrow().as_ref()?.report.clone());
         self.kept.values().filter_map(report).collect()
+    }
+
+    pub(crate) fn watch(&self) -> Vec<Watched> {
+        let watched = |kept: &Kept| Watched {
+            known: kept.handle.report.clone(),
+            is_ordered: kept.handle.instruction.borrow().order.is_some(),
+        };
+        self.kept.values().map(watched).collect()
     }
 
     /// Where proxies listen, for clients and for their agent.

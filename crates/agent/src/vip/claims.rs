@@ -5,6 +5,8 @@
 //!     ^         |                                                            |
 //!     +---------+------------------- any trouble: AGAIN_MS later ------------+
 //! ```
+//!
+//! A routed address skips the question: the loopback interface has no neighbours.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -37,6 +39,7 @@ pub(super) struct Claims {
     claims: BTreeMap<Ipv4Addr, Claim>,
     surroundings: Surroundings,
     looked: Option<Tick>,
+    routed: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Debug)]
@@ -86,13 +89,23 @@ impl Claims {
         }
     }
 
+    /// Says which addresses are routed.
+    pub(super) fn route(&mut self, routed: &BTreeSet<Ipv4Addr>) {
+        if self.routed != *routed {
+            self.routed.clone_from(routed);
+        }
+    }
+
     /// Takes away what nobody serves at any more. What is `open` and not `wanted` is about to be closed.
     pub(super) fn release(&mut self, open: &BTreeSet<Ipv4Addr>, wanted: &BTreeSet<Ipv4Addr>) {
         self.claims.retain(|address, claim| {
             let Stage::Held { interface, .. } = &claim.stage else {
                 return wanted.contains(address);
             };
-            if open.contains(address) {
+            // An address that changes its kind moves to another interface.
+            let is_misplaced = wanted.contains(address)
+                && interface.is_loopback() != self.routed.contains(address);
+            if open.contains(address) && !is_misplaced {
                 return true;
             }
             match netlink::remove(interface.number(), &interface.label(), *address) {
@@ -124,7 +137,8 @@ impl Claims {
         }
         self.look_around(now);
         for (address, claim) in &mut self.claims {
-            if let Err(trouble) = claim.advance(*address, &self.surroundings, now) {
+            let is_routed = self.routed.contains(address);
+            if let Err(trouble) = claim.advance((*address, is_routed), &self.surroundings, now) {
                 claim.stage = Stage::Idle { until: now.plus_ms(AGAIN_MS) };
                 claim.note(*address, trouble);
                 // Whatever was true of the interfaces is not certain any more.
@@ -148,7 +162,7 @@ impl Claim {
 
     fn advance(
         &mut self,
-        address: Ipv4Addr,
+        (address, is_routed): (Ipv4Addr, bool),
         surroundings: &Surroundings,
         now: Tick,
     ) -> Result<(), Trouble> {
@@ -156,6 +170,10 @@ impl Claim {
             |what: &'static str| move |error: std::io::Error| Trouble(format!("{what}: {error}"));
         match &mut self.stage {
             Stage::Idle { until } if now < *until => Ok(()),
+            Stage::Idle { .. } if is_routed => {
+                let interface = surroundings.loopback_for(address).map_err(Trouble)?;
+                self.take(interface, 0, address, now)
+            }
             Stage::Idle { .. } => {
                 let interface = surroundings.interface_for(address).map_err(Trouble)?;
                 // Left by an earlier agent, or nobody is there who could have it.
@@ -217,7 +235,7 @@ impl Claim {
 
     fn note(&mut self, address: Ipv4Addr, Trouble(trouble): Trouble) {
         if self.trouble.as_ref() != Some(&trouble) {
-            tracing::error!(%address, trouble, "this host does not get the address of its master");
+            tracing::error!(%address, trouble, "this host does not get the address of an instance");
             self.trouble = Some(trouble);
         }
     }

@@ -33,6 +33,7 @@ pub(super) struct Interface {
     /// Its number, and where it has one its hardware address.
     link: LinkAddr,
     has_neighbours: bool,
+    is_loopback: bool,
 }
 
 impl Interface {
@@ -53,6 +54,10 @@ impl Interface {
     /// There may be somebody who has an address, or asks for it.
     pub(super) fn has_neighbours(&self) -> bool {
         self.has_neighbours
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        self.is_loopback
     }
 
     /// Tells the neighbours that `address` is here now.
@@ -138,6 +143,9 @@ impl Ear {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Surroundings {
     interfaces: Vec<(Network, Interface)>,
+    /// The loopback interface, if it is up, and the host's own addresses there.
+    loopback: Option<Interface>,
+    on_loopback: Vec<Ipv4Addr>,
     /// What it has for masters.
     for_masters: Vec<Ipv4Addr>,
     obstacle: Option<String>,
@@ -150,9 +158,10 @@ impl Surroundings {
         for one in &all {
             let is_up = one.flags.contains(InterfaceFlags::IFF_UP);
             let is_loopback = one.flags.contains(InterfaceFlags::IFF_LOOPBACK);
-            let Some(network) = network(one).filter(|_| is_up && !is_loopback) else { continue };
+            let Some(network) = network(one).filter(|_| is_up) else { continue };
             if one.interface_name.ends_with(MARK) {
-                found.for_masters.push(network.address);
+                // A routed address was never checked with the neighbours.
+                found.for_masters.extend(Some(network.address).filter(|_| !is_loopback));
                 continue;
             }
             // An address with a label (`eth0:1`) is listed under that.
@@ -161,9 +170,14 @@ impl Surroundings {
             let link = links.filter_map(|one| one.address?.as_link_addr().copied()).next();
             let Some(link) = link else { continue };
             let has_neighbours =
-                !one.flags.contains(InterfaceFlags::IFF_NOARP) && link.halen() == 6;
-            let interface = Interface { name: name.to_owned(), link, has_neighbours };
-            found.interfaces.push((network, interface));
+                !is_loopback && !one.flags.contains(InterfaceFlags::IFF_NOARP) && link.halen() == 6;
+            let interface = Interface { name: name.to_owned(), link, has_neighbours, is_loopback };
+            if is_loopback {
+                found.loopback = Some(interface);
+                found.on_loopback.extend(Some(network.address).filter(|own| !own.is_loopback()));
+            } else {
+                found.interfaces.push((network, interface));
+            }
         }
         found.obstacle = match netlink::may_change().and_then(|()| may_speak()) {
             Ok(()) => None,
@@ -176,6 +190,7 @@ impl Surroundings {
     pub(super) fn told(&self) -> Vips {
         Vips {
             networks: self.interfaces.iter().map(|(network, _)| *network).collect(),
+            loopback: self.on_loopback.clone(),
             obstacle: self.obstacle.clone(),
             ..Vips::default()
         }
@@ -189,6 +204,14 @@ impl Surroundings {
         let fitting = self.interfaces.iter().filter(|(network, _)| network.covers(address));
         let closest = fitting.max_by_key(|(network, _)| network.bits);
         closest.map(|(_, interface)| interface.clone()).ok_or_else(|| "no interface".to_owned())
+    }
+
+    /// The same for a routed address. An own address of the host must be refused: a claim would give it a lifetime.
+    pub(super) fn loopback_for(&self, address: Ipv4Addr) -> Result<Interface, String> {
+        if let Some(obstacle) = self.told().obstacle_to_routed(address) {
+            return Err(obstacle);
+        }
+        self.loopback.clone().ok_or_else(|| "the loopback interface is down".to_owned())
     }
 
     /// The host has the address already, and not as its own.

@@ -7,8 +7,11 @@
 //!   this agent has died              --> the kernel takes it away
 //! ```
 //!
+//! A routed address goes to the loopback interface instead, without ARP, and routing software announces it from there. In the
+//! cluster edition it follows proxies (proxies.rs).
+//!
 //! Invariants
-//! - A host has the address only while the endpoint is open there and somebody has said lately that its master may act
+//! - A host has the address of a master only while the endpoint is open there and somebody has said lately that its master may act
 //!   as such: the node itself, or the config servers, who name no other before they have said so here.
 //! - The endpoint is closed first. Otherwise those who wait for an answer there would not hear that none comes.
 //! - All of it happens on a thread of its own: whatever else holds the agent up, addresses do not outlive their
@@ -17,6 +20,7 @@
 mod claims;
 mod interface;
 mod netlink;
+mod proxies;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -29,9 +33,11 @@ use api::{NodeOrder, NodeReport, Role, Vips};
 use base::clock::tick;
 use base::{Endpoint, NodeId, Tick};
 use claims::Claims;
+use proxies::Sightings;
 use tokio::sync::watch;
 
 use crate::keeper::Host;
+use crate::proxies::Watched;
 use crate::task::tell;
 
 /// Between two looks while there are such addresses, and while there are none.
@@ -49,6 +55,16 @@ pub(crate) struct Brief {
     pub reports: Vec<watch::Receiver<Option<NodeReport>>>,
     /// When the config servers said so.
     pub heard: Tick,
+    /// The routed addresses that the host may have.
+    pub routed: BTreeSet<Ipv4Addr>,
+    /// All proxies of the host.
+    pub proxies: Vec<Watched>,
+}
+
+impl Brief {
+    fn is_empty(&self) -> bool {
+        self.ordered.is_empty() && self.routed.is_empty()
+    }
 }
 
 /// The address that belongs on this host while this node serves, if one does.
@@ -91,7 +107,7 @@ impl Addresses {
     }
 
     pub(crate) fn instruct(&mut self, brief: Brief) {
-        let is_busy = !brief.ordered.is_empty();
+        let is_busy = !brief.is_empty();
         if (is_busy || self.is_busy)
             && let Some(briefs) = &self.briefs
         {
@@ -125,8 +141,9 @@ fn keep(
     host: &Host,
 ) {
     let (mut brief, mut masterships) = (Brief::default(), Masterships::default());
+    let mut sightings = Sightings::default();
     loop {
-        let is_idle = brief.ordered.is_empty() && claims.is_empty();
+        let is_idle = brief.is_empty() && claims.is_empty();
         let is_last = match inbox.recv_timeout(if is_idle { LOOK_IDLE } else { LOOK }) {
             Ok(newer) => {
                 brief = inbox.try_iter().last().unwrap_or(newer);
@@ -138,8 +155,11 @@ fn keep(
         let now = tick();
         let open = masterships.open(&brief, now);
         let wanted = brief.ordered.iter().filter(|(node, address)| open.get(node) == Some(address));
-        let wanted: BTreeSet<Ipv4Addr> = wanted.map(|(_, address)| *address).collect();
-        claims.release(&open.into_values().collect(), &wanted);
+        let mut wanted: BTreeSet<Ipv4Addr> = wanted.map(|(_, address)| *address).collect();
+        let mut open: BTreeSet<Ipv4Addr> = open.into_values().collect();
+        sightings.add(&brief, now, &mut open, &mut wanted);
+        claims.route(&brief.routed);
+        claims.release(&open, &wanted);
         if is_last {
             return;
         }

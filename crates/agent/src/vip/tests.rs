@@ -236,3 +236,72 @@ fn an_address_follows_the_endpoint_that_is_open() {
     node.send_replace(None);
     assert!(!is_open(&brief, 20_001), "it is dead");
 }
+
+#[test]
+fn a_routed_address_is_on_the_loopback_interface_and_ends_without_its_agent() {
+    let name = "a_routed_address_is_on_the_loopback_interface_and_ends_without_its_agent";
+    if !is_inside(name, "ip link set lo up; ip addr add 10.77.0.1/32 dev lo") {
+        return;
+    }
+    let own = Ipv4Addr::new(10, 77, 0, 1);
+    let (both, mut claims) = (BTreeSet::from([own, ADDRESS]), Claims::default());
+    claims.route(&both);
+    claims.advance(&both, at(0));
+    assert_eq!(claims.told().held, [ADDRESS]);
+    assert_eq!(claims.told().troubles[&own], "it is an own address of the host");
+    assert!(run("ip addr show lo").contains("10.77.0.100/32 scope global dynamic lo:pollux"));
+    close(&mut claims);
+    assert!(!can_bind());
+
+    serve(&mut claims, at(100));
+    assert!(can_bind());
+    claims.route(&BTreeSet::new());
+    serve(&mut claims, at(200));
+    assert!(!can_bind(), "it is not routed any more, and the host is in no network");
+
+    // The next agent does not take an address of the last one for the host's own.
+    for _ in 0..2 {
+        let mut claims = Claims::default();
+        claims.route(&both);
+        serve(&mut claims, at(0));
+        assert_eq!(claims.told().held, [ADDRESS]);
+    }
+    eventually("the kernel takes it away", || (!can_bind()).then_some(()));
+    assert!(TcpListener::bind((own, 0)).is_ok(), "what is the host's own stays");
+}
+
+#[test]
+fn a_routed_address_follows_a_proxy_that_serves() {
+    let known = |answers: u64, state: serde_json::Value| {
+        let process = ProcessState::Running { process: ProcessId { pid: 7, started: 1 } };
+        let report = serde_json::json!({"proxy": "proxy-1", "process": process, "state": state});
+        let report = serde_json::from_value(report).unwrap();
+        Some(crate::proxies::Known { report, address: None, answers })
+    };
+    let serving = |answers| known(answers, serde_json::json!({"listens": "10.77.0.100:6379"}));
+    let draining =
+        |clients: u64| known(9, serde_json::json!({"draining": true, "clients": clients}));
+    let (proxy, watched) = watch::channel(known(1, serde_json::json!({})));
+    let proxies = vec![Watched { known: watched, is_ordered: true }];
+    let mut brief = Brief { routed: BTreeSet::from([ADDRESS]), proxies, ..Brief::default() };
+    let mut sightings = Sightings::default();
+    let mut keeps_and_takes = |brief: &Brief, ms| {
+        let (mut open, mut wanted) = (BTreeSet::new(), BTreeSet::new());
+        sightings.add(brief, at(ms), &mut open, &mut wanted);
+        (open.contains(&ADDRESS), wanted.contains(&ADDRESS))
+    };
+    assert_eq!(keeps_and_takes(&brief, 0), (false, false), "it does not listen yet");
+    proxy.send_replace(serving(2));
+    assert_eq!(keeps_and_takes(&brief, 0), (true, true));
+    assert_eq!(keeps_and_takes(&brief, proxies::SILENT_MS), (false, false), "it hangs");
+    proxy.send_replace(serving(3));
+    assert_eq!(keeps_and_takes(&brief, 10_000), (true, true));
+    brief.routed.clear();
+    assert_eq!(keeps_and_takes(&brief, 10_000), (false, false), "its zone is the standby");
+    brief.proxies[0].is_ordered = false;
+    assert_eq!(keeps_and_takes(&brief, 10_000), (true, false), "it is about to drain");
+    proxy.send_replace(draining(1));
+    assert_eq!(keeps_and_takes(&brief, 10_000), (true, false), "a client waits for a reply");
+    proxy.send_replace(draining(0));
+    assert_eq!(keeps_and_takes(&brief, 10_000), (false, false));
+}

@@ -279,7 +279,10 @@ fn longer_by(work_ms: u64) -> Timeouts {
 
 /// Checking whether another machine holds a virtual IP address takes some seconds. So does the wait for slow nodes.
 fn for_change(request: &ChangeInstance) -> Timeouts {
-    let is_slow = request.bind.as_ref().is_some_and(|bind| bind.starts_with(VIP));
+    let is_slow = request
+        .bind
+        .as_ref()
+        .is_some_and(|bind| bind.starts_with(VIP) || bind.starts_with(crate::ROUTED));
     let turn_away = is_slow.then_some(ANSWER_TIMEOUT);
     Timeouts { answer: 2 * ANSWER_TIMEOUT, turn_away, ..AWAIT_LEADER }
 }

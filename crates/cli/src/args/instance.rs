@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use api::{Edition, HOST_BIND, ZonePair, check_bind};
+use api::{Edition, HOST_BIND, ROUTED, ZonePair, check_bind};
 use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
@@ -29,6 +29,7 @@ pub(crate) enum Instance {
     #[command(after_help = "Examples:\n  pollux instance create cache --port 6400\n  \
                             pollux instance create jobs --port 6401 --replicas 2 --set appendfsync=always\n  \
                             pollux instance create shop --port 6379 --vip 10.0.0.100\n  \
+                            pollux instance create shop --port 6379 --vip 10.99.0.100 --routed\n  \
                             pollux instance create big --edition cluster --shards 3 --proxies 2 --port 6400\n  \
                             pollux instance create orders --port 6402 --zones a,b\n  \
                             pollux instance create big --spec cluster-64g-8 --port 6400\n  \
@@ -160,6 +161,9 @@ pub(crate) struct Set {
     /// connections
     #[arg(long, value_name = "IP", value_parser = vip_or_none, group = "change")]
     pub(crate) vip: Option<String>,
+    /// With `--vip`: the address is outside the networks of the hosts, and routing software such as BIRD announces it
+    #[arg(long, requires = "vip")]
+    pub(crate) routed: bool,
     /// `cluster`: proxies at the same address, and more shards with `pollux instance scale`; `standard`: one shard without proxies.
     /// Clients lose their connections
     #[arg(long, value_parser = edition, group = "change")]
@@ -322,6 +326,9 @@ pub(crate) struct Create {
     /// Address of the endpoint that moves with the master from host to host: a free IPv4 address in the network of all hosts
     #[arg(long, value_name = "IP", value_parser = vip, conflicts_with = "bind")]
     pub(crate) vip: Option<String>,
+    /// With `--vip`: the address is outside the networks of the hosts, and routing software such as BIRD announces it
+    #[arg(long, requires = "vip", conflicts_with = "bind")]
+    pub(crate) routed: bool,
     #[command(flatten)]
     pub(crate) shape: ShapeArgs,
     /// Specification with the size and the limits of the instance: see `pollux spec list`
@@ -494,6 +501,11 @@ fn vip(text: &str) -> Result<String, String> {
     let bind = format!("{VIP}{text}");
     check_bind(&bind).map_err(|error| error.to_string())?;
     Ok(bind)
+}
+
+/// The `bind` for `--vip` and `--routed` together.
+pub(crate) fn vip_bind(vip: Option<&str>, is_routed: bool) -> Option<String> {
+    vip.map(|bind| if is_routed { bind.replacen(VIP, ROUTED, 1) } else { bind.to_owned() })
 }
 
 fn vip_or_none(text: &str) -> Result<String, String> {

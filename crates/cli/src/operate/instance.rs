@@ -74,9 +74,7 @@ async fn create(args: args::Create) -> Result<()> {
         shards,
         proxies,
         port: args.port,
-        bind: args
-            .vip
-            .clone()
+        bind: args::vip_bind(args.vip.as_deref(), args.routed)
             .or(args.bind.map(|bind| bind.to_string()))
             .unwrap_or_else(|| HOST_BIND.to_owned()),
         params: args.all_params().into_iter().collect::<BTreeMap<_, _>>(),

@@ -35,6 +35,12 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
     if args.json {
         keep_for_json();
     }
+    if args.routed && args.vip.as_deref() == Some(api::HOST_BIND) {
+        bail!(Trouble::usage(
+            "--routed needs an address",
+            "name one with --vip, or leave out --routed"
+        ));
+    }
     let client = connect(&args.at.dir)?;
     let request = request(args);
     confirm(&client, args, &request).await?;
@@ -85,7 +91,7 @@ fn request(args: &args::Set) -> ChangeInstance {
     let set: BTreeMap<String, String> = args.all_params().into_iter().collect();
     ChangeInstance {
         durability: args.durability,
-        bind: args.vip.clone(),
+        bind: args::vip_bind(args.vip.as_deref(), args.routed),
         prefer_zone: zone.map(|zone| if zone == ANY_ZONE { "" } else { zone }.to_owned()),
         zones: args.zones.clone().map(|zones| zones.0),
         priorities: args.priority.iter().copied().collect(),
@@ -232,6 +238,7 @@ async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
         let instance = watch::look(client, &args.name).await?;
         if instance.is_served() {
             say(format_args!("endpoint of {}: {}", args.name, instance.endpoint));
+            tell_if_routed(&instance);
             return Ok(());
         }
         if Instant::now() >= deadline {
@@ -261,13 +268,28 @@ async fn wait_for_endpoint(client: &Client, args: &args::Set) -> Result<()> {
 /// Says when clients of a new instance are served. A large one may load its data for longer than anybody wants to wait here.
 pub(super) async fn tell_when_served(client: &Client, name: &str) {
     let deadline = Instant::now() + ENDPOINT_PATIENCE;
-    while !client.instance(name).await.is_ok_and(|instance| instance.is_served()) {
+    let instance = loop {
+        if let Some(served) = client.instance(name).await.ok().filter(InstanceStatus::is_served) {
+            break served;
+        }
         if Instant::now() >= deadline {
             return say("it does not serve yet; see `pollux status` for when it does");
         }
         tokio::time::sleep(LOOK_EVERY).await;
-    }
+    };
     say("it serves clients");
+    tell_if_routed(&instance);
+}
+
+/// Pollux cannot see whether routers have learned a routed address.
+fn tell_if_routed(instance: &InstanceStatus) {
+    if let Some(vip) = instance.vip.as_ref().filter(|vip| vip.routed) {
+        say(format_args!(
+            "{} is on the interface lo of {}; clients reach it when routing software there announces it",
+            vip.address,
+            vip.hosts.join(", ")
+        ));
+    }
 }
 
 /// Returns when the masters go by it.

@@ -105,6 +105,10 @@ fn instance_text(instance: &InstanceStatus) -> String {
         "{} ({}{deleting}{becomes})  endpoint {}  durability {}\n",
         instance.name, instance.edition, instance.endpoint, instance.durability
     );
+    if let Some(vip) = instance.vip.as_ref().filter(|vip| vip.routed) {
+        let hosts = if vip.hosts.is_empty() { "no host".to_owned() } else { vip.hosts.join(", ") };
+        text.push_str(&format!("  routed address {} on {hosts}\n", vip.address));
+    }
     if let Some(source) = &instance.source {
         text.push_str(&format!("  {source}\n"));
     }

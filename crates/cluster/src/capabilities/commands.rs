@@ -2,7 +2,7 @@
 //!
 //! No match here has a wildcard, so a new command does not compile until it names its capability.
 
-use api::{Capabilities, Capability};
+use api::{Capabilities, Capability, ROUTED};
 
 use crate::access::model::AccessChange;
 use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
@@ -21,6 +21,12 @@ impl Command {
     pub fn capabilities(&self) -> Capabilities {
         let release_0_2 = Capabilities::from(Capability::Release02);
         match self {
+            // An older config server would read these, and give nodes an endpoint that they refuse.
+            Command::CreateInstance { endpoint, .. } | Command::SetEndpoint { endpoint, .. }
+                if endpoint.starts_with(ROUTED) =>
+            {
+                Capability::RoutedAddress.into()
+            }
             Command::JoinHost { .. }
             | Command::AdmitHost { .. }
             | Command::PlaceHost { .. }

@@ -6,6 +6,7 @@ mod in_sync;
 pub mod lease;
 pub(crate) mod plan;
 pub(crate) mod preference;
+pub mod routed;
 pub mod seen;
 mod state;
 pub(crate) mod successor;

@@ -1,34 +1,93 @@
 //! Whether clients find a master at an address that goes with it (endpoint `vip`). What agents have not told counts as good.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use api::{Capability, Edition, VipStatus};
 use base::{NodeId, Tick};
 
+use crate::mastership::routed;
 use crate::observed::{FRESH_MS, Observed};
-use crate::state::{Node, State};
+use crate::state::{Instance, Node, State};
 
 /// Why this address cannot be the endpoint of an instance: its master may be on any host, now or later.
 pub fn refusal(
     desired: &State,
     observed: &Observed,
-    address: Ipv4Addr,
+    (address, is_routed): (Ipv4Addr, bool),
     now: Tick,
 ) -> Option<String> {
     let is_there = |host: &&String| {
         !desired.is_draining(host)
             && observed.host_silent_ms(host, now) < desired.timing.host_silent_ms
     };
-    desired.hosts.keys().filter(is_there).find_map(|host| {
-        let why = observed.hosts.get(host)?.vips.as_ref()?.obstacle_to(address)?;
-        Some(format!("host {host} cannot have {address}: {why}"))
-    })
+    let mut hosts = desired.hosts.keys().filter(is_there);
+    hosts.find_map(|host| obstacle_on(observed, host, (address, is_routed)))
+}
+
+/// Why the host can never have the address.
+fn obstacle_on(
+    observed: &Observed,
+    host: &str,
+    (address, is_routed): (Ipv4Addr, bool),
+) -> Option<String> {
+    let vips = || observed.hosts.get(host)?.vips.as_ref();
+    let why = match is_routed {
+        true if observed.agent_lacks(host, Capability::RoutedAddress) => {
+            "its agent is of an older version, which knows no routed addresses".to_owned()
+        }
+        true => vips()?.obstacle_to_routed(address)?,
+        false => vips()?.obstacle_to(address)?,
+    };
+    Some(format!("host {host} cannot have {address}: {why}"))
 }
 
 /// Why the node is no good as master: its host can never have the address.
 pub(crate) fn obstacle(desired: &State, observed: &Observed, node: &Node) -> Option<String> {
-    let (address, vips) = observed.vip_of(desired, node)?;
-    let why = vips.obstacle_to(address)?;
-    Some(format!("host {} cannot have {address}: {why}", node.host))
+    let (address, _) = observed.vip_of(desired, node)?;
+    let is_routed = desired.instance_of(node.shard)?.routed().is_some();
+    obstacle_on(observed, &node.host, (address, is_routed))
+}
+
+/// The address of the instance and the hosts that have it. An address ends with its agent, so a silent host does not count.
+pub(crate) fn status(observed: &Observed, instance: &Instance, now: Tick) -> Option<VipStatus> {
+    let address = instance.vip()?;
+    let holders = observed.hosts.iter().filter(|(host, seen)| {
+        observed.host_silent_ms(host, now) <= FRESH_MS
+            && seen.vips.as_ref().is_some_and(|vips| vips.held.contains(&address))
+    });
+    let hosts = holders.map(|(host, _)| host.clone()).collect();
+    Some(VipStatus { address, routed: instance.routed().is_some(), hosts })
+}
+
+/// Why hosts lack the routed address of the instance. [`concern`] has the other reasons of a master.
+pub(crate) fn routed_concerns(
+    desired: &State,
+    observed: &Observed,
+    instance: &Instance,
+    now: Tick,
+) -> Vec<String> {
+    let is_sure = |_: &Ipv4Addr| !desired.unsure.contains(&instance.name);
+    let Some(address) = instance.routed().filter(is_sure) else { return Vec::new() };
+    if instance.edition != Edition::Cluster {
+        let is_silent =
+            |host: &&str| observed.host_silent_ms(host, now) >= desired.timing.host_silent_ms;
+        let text = |host| {
+            format!(
+                "no host has {address} while the agent of host {host} is silent: start that agent"
+            )
+        };
+        return routed::hosts(desired, instance).into_iter().filter(is_silent).map(text).collect();
+    }
+    let concern = |host: &str| {
+        let why = obstacle_on(observed, host, (address, true)).or_else(|| {
+            let why = observed.hosts.get(host)?.vips.as_ref()?.troubles.get(&address)?;
+            Some(format!("host {host} does not get {address}: {why}"))
+        })?;
+        Some(format!("clients do not reach the proxies on one host: {why}"))
+    };
+    let hosts: BTreeSet<&str> = desired.proxies_of(&instance.name).map(|it| &*it.host).collect();
+    hosts.into_iter().filter_map(concern).collect()
 }
 
 /// What a person should know of it.
@@ -77,6 +136,13 @@ pub fn opened(
             _ if state.listens == wanted => {}
             Some(why) => return Err(why.clone()),
             None => return Ok(false),
+        }
+        let vips = observed.hosts.get(&proxy.host).and_then(|seen| seen.vips.as_ref());
+        if let Some((address, vips)) = known.routed().zip(vips)
+            && routed::hosts(desired, known).contains(proxy.host.as_str())
+            && !vips.held.contains(&address)
+        {
+            return vips.troubles.get(&address).cloned().map_or(Ok(false), Err);
         }
     }
     Ok(true)

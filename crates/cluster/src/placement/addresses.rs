@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use api::HOST_BIND;
+use api::{HOST_BIND, ROUTED};
 use base::Endpoint;
 
 use crate::hosts::model::Host;
@@ -67,7 +67,15 @@ pub(crate) fn place(endpoint: &str, host: &Host) -> Option<SocketAddr> {
             let address = host.place.address.unwrap_or(Ipv4Addr::LOCALHOST.into());
             Some(SocketAddr::new(address, port))
         }
-        None => endpoint.parse().ok().map(|endpoint: Endpoint| endpoint.address),
+        None => fixed(endpoint).map(|endpoint| endpoint.address),
+    }
+}
+
+/// The endpoint as a node is told it, if it is the same on all hosts. To a node a routed address is a `vip` like any other.
+pub(crate) fn fixed(endpoint: &str) -> Option<Endpoint> {
+    match endpoint.strip_prefix(ROUTED) {
+        Some(address) => Some(Endpoint { address: address.parse().ok()?, is_vip: true }),
+        None => endpoint.parse().ok(),
     }
 }
 

@@ -253,7 +253,7 @@ impl Default for Timing {
 pub struct Instance {
     pub name: String,
     pub edition: Edition,
-    /// `ip:port`, `host:port` or `vip:ip:port`: see [`State::endpoint_on`].
+    /// `ip:port`, `host:port`, `vip:ip:port` or `routed:ip:port`: see [`State::endpoint_on`].
     pub endpoint: String,
     pub params: BTreeMap<String, String>,
     #[serde(default)]

@@ -77,6 +77,7 @@ pub fn instance_status(
             .chain(resharding::concerns(desired, observed, instance, now))
             .chain(proxies::concerns(observed, &proxies))
             .chain(crate::zones::view::concern(desired, instance))
+            .chain(vip::routed_concerns(desired, observed, instance, now))
             .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
             .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))
@@ -90,6 +91,7 @@ pub fn instance_status(
         becomes: desired.becomes(instance),
         recovery,
         restoring: is_restoring.then_some(Restoring { replaces }),
+        vip: vip::status(observed, instance, now),
     }
 }
 

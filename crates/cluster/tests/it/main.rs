@@ -13,6 +13,7 @@ mod masters;
 mod operations;
 mod recall;
 mod rotation;
+mod routed;
 mod settings;
 mod sharded;
 mod simulation;

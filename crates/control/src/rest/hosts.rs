@@ -86,6 +86,7 @@ pub(super) async fn sync(
                 .chain(removals(state, &report))
                 .collect(),
             proxies: proxy_orders(state, &host),
+            routed: cluster::mastership::routed::addresses(state, &host),
             routes: maps.new,
             same_routes: maps.same,
             access: access.new,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::{
     ApiError, Capability, ChangeInstance, CreateInstance, Edition, ErrorCode, InstanceStatus,
-    InstanceSummary, Source, ValidationError, VerifyOrdered, ZonePair, check_bind, is_name,
+    InstanceSummary, ROUTED, Source, ValidationError, VerifyOrdered, ZonePair, check_bind, is_name,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -258,12 +258,21 @@ async fn move_endpoint(app: &App, name: &str, endpoint: String) -> Result<(), Ap
 
 /// Refuses an address that could not go with a master to every host.
 fn check_vip(app: &App, bind: &str) -> Result<(), ApiError> {
-    let Some(address) = bind.strip_prefix(VIP).and_then(|address| address.parse().ok()) else {
-        return Ok(());
-    };
-    let refusal =
-        app.controller.with(|state, observed, now| vip::refusal(state, observed, address, now))?;
-    refusal.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::Conflict, why)))
+    let address = bind.strip_prefix(VIP).or_else(|| bind.strip_prefix(ROUTED));
+    let Some(address) = address.and_then(|address| address.parse().ok()) else { return Ok(()) };
+    let is_routed = bind.starts_with(ROUTED);
+    let [refusal, of_other_kind] = app.controller.with(|state, observed, now| {
+        [is_routed, !is_routed].map(|kind| vip::refusal(state, observed, (address, kind), now))
+    })?;
+    let Some(why) = refusal else { return Ok(()) };
+    let error = ApiError::new(ErrorCode::Conflict, why);
+    Err(match (of_other_kind, is_routed) {
+        (Some(_), _) => error,
+        (None, true) => {
+            error.hint("all hosts are in the network of this address: leave out --routed")
+        }
+        (None, false) => error.hint("add --routed if routing software on the hosts announces it"),
+    })
 }
 
 /// What is new in the wishes for the masters of an instance.
@@ -403,6 +412,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         becomes: None,
         recovery: None,
         restoring: None,
+        vip: None,
     };
     (StatusCode::ACCEPTED, Json(gone))
 }

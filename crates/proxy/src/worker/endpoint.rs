@@ -116,6 +116,7 @@ fn open_listener(
         // Other workers and other proxies of this host listen at the same address.
         shares_address: true,
         is_guarded: true,
+        without_address: env.view.settings.is_routed,
         ..TcpOptions::default()
     };
     let listener = match acceptor {

@@ -19,6 +19,7 @@ mod operate;
 mod refusals;
 mod restart;
 mod restore;
+mod routed;
 mod sentinel;
 mod serve;
 mod settings;

@@ -20,14 +20,14 @@ const OTHER: &str = "10.77.0.101";
 const PORT: &str = "6402";
 
 /// Hosts that have the address, all at one time: they are asked one after the other, and then again.
-fn holders(machines: &Machines, address: &str) -> Vec<usize> {
+pub(super) fn holders(machines: &Machines, address: &str) -> Vec<usize> {
     let has_it =
         |host: &usize| machines.network.on(*host, || TcpListener::bind((address, 0)).is_ok());
     let found: Vec<usize> = (0..NAMES.len()).filter(has_it).collect();
     found.into_iter().filter(has_it).collect()
 }
 
-fn refusal(machines: &Machines, args: &[&str]) -> String {
+pub(super) fn refusal(machines: &Machines, args: &[&str]) -> String {
     let output = machines.pollux_on(0, args);
     assert!(!output.status.success(), "{args:?}");
     String::from_utf8(output.stderr).unwrap()

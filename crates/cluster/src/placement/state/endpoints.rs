@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use api::{Edition, EventKind, HOST_BIND, endpoint};
+use api::{Edition, EventKind, HOST_BIND, ROUTED, endpoint};
 use base::endpoint::VIP;
 use base::{Endpoint, UnixMs};
 
@@ -14,12 +14,17 @@ use crate::state::{Command, Instance, Node, Rejected, State};
 use crate::zones::model::ZoneChange;
 
 impl Instance {
-    /// The address of its endpoint, if it goes with the master from host to host.
+    /// The address of its endpoint, if it moves between hosts: in one network, or routed.
     pub fn vip(&self) -> Option<Ipv4Addr> {
         match self.fixed()? {
             Endpoint { address: SocketAddr::V4(address), is_vip: true } => Some(*address.ip()),
             Endpoint { .. } => None,
         }
+    }
+
+    /// The address of its endpoint, if it is routed.
+    pub fn routed(&self) -> Option<Ipv4Addr> {
+        self.vip().filter(|_| self.endpoint.starts_with(ROUTED))
     }
 
     /// Port of its endpoint.
@@ -46,16 +51,16 @@ impl Instance {
     }
 
     /// The endpoint, if it is the same on whichever host the master is.
-    fn fixed(&self) -> Option<Endpoint> {
-        self.endpoint.parse().ok()
+    pub(crate) fn fixed(&self) -> Option<Endpoint> {
+        addresses::fixed(&self.endpoint)
     }
 }
 
 impl State {
     /// `ip:port` at which clients find the master of the instance while it is on `host`, or the proxies there.
     pub fn endpoint_on(&self, instance: &Instance, host: &str) -> String {
-        if let Some(endpoint) = instance.endpoint.strip_prefix(VIP) {
-            return endpoint.to_owned();
+        if let Some(endpoint) = instance.fixed().filter(|endpoint| endpoint.is_vip) {
+            return endpoint.address.to_string();
         }
         let port =
             instance.endpoint.strip_prefix(HOST_BIND).and_then(|rest| rest.strip_prefix(':'));
@@ -101,21 +106,22 @@ impl State {
         let is_served = self.proxies_of(&instance.name).any(|proxy| proxy.serves);
         let named = self.proxies_of(&instance.name).filter(|proxy| proxy.serves || !is_served);
         let hosts: BTreeSet<&str> = named.map(|proxy| proxy.host.as_str()).collect();
-        hosts.into_iter().map(|host| self.proxies_at(instance, host)).collect()
+        let count = if instance.routed().is_some() { 1 } else { hosts.len() };
+        hosts.into_iter().take(count).map(|host| self.proxies_at(instance, host)).collect()
     }
 
     /// `ip:port` at which clients reach the proxies of the instance on `host`.
     pub(crate) fn proxies_at(&self, instance: &Instance, host: &str) -> String {
-        match self.reached_on(instance, host) {
+        match self.reached_on(instance, host).filter(|_| instance.routed().is_none()) {
             Some(address) => address.to_string(),
             None => self.endpoint_on(instance, host),
         }
     }
 
-    /// The endpoint on `host`; where it is at all addresses of the host, the one by which other hosts know it.
+    /// The endpoint on `host`; where it is at all addresses of the host, or at a routed one, the address by which other hosts know it.
     pub(crate) fn reached_on(&self, instance: &Instance, host: &str) -> Option<SocketAddr> {
         let mut endpoint: SocketAddr = self.endpoint_on(instance, host).parse().ok()?;
-        if endpoint.ip().is_unspecified() {
+        if endpoint.ip().is_unspecified() || instance.routed().is_some() {
             let address = self.hosts.get(host).and_then(|host| host.place.address);
             endpoint.set_ip(address.unwrap_or(Ipv4Addr::LOCALHOST.into()));
         }
@@ -155,7 +161,8 @@ impl State {
         }
         for other in self.instances.values().filter(|other| other.name != instance.name) {
             if self.is_same_endpoint(other, instance) {
-                let endpoint = instance.endpoint.trim_start_matches(VIP).to_owned();
+                let endpoint =
+                    instance.endpoint.trim_start_matches(VIP).trim_start_matches(ROUTED).to_owned();
                 return Err(Rejected::EndpointTaken { endpoint, owner: other.name.clone() });
             }
             if let Some(address) = parted(instance, other) {

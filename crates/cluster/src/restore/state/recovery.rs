@@ -192,7 +192,8 @@ impl State {
         new: &Instance,
         replaced: &str,
     ) -> Result<(), Rejected> {
-        let address = self.check_known(replaced)?.vip();
+        let known = self.check_known(replaced)?;
+        let address = known.vip().filter(|_| known.routed().is_none());
         if let Some(address) = address.filter(|_| new.edition == Edition::Cluster) {
             return Err(Rejected::Conflict(format!(
                 "{replaced} was of the cluster edition then, whose proxies cannot have {address}: restore it as a new instance"

@@ -218,6 +218,41 @@ export const port = (instance) =>
     },
   });
 
+/** @param {Api.InstanceStatus} instance */
+export const vip = (instance) =>
+  ask(`Moving address of ${instance.name}`, {
+    fields: [
+      {
+        name: "address",
+        label: "IPv4 address",
+        initial: instance.vip?.address ?? "",
+        optional: true,
+        mono: true,
+        hint: "It moves to the hosts that serve. Empty: clients use the addresses of the hosts.",
+      },
+      {
+        name: "routed",
+        label: "Routed",
+        type: "check",
+        initial: instance.vip?.routed ?? instance.edition === "cluster",
+        hint: "The address is outside the networks of the hosts, and routing software there announces it.",
+      },
+    ],
+    about: () => note("look", "Clients lose their connections, and find the instance at the new address only."),
+    submit: "Move it",
+    run: async ({ address, routed }) => {
+      const bind = address ? `${routed ? "routed" : "vip"}:${address}` : "host";
+      const changed = await instances.change(instance.name, { bind });
+      return `${instance.name} is at ${changed.endpoint} now.`;
+    },
+  });
+
+/** @param {Api.InstanceStatus} instance */
+export function vipText({ vip }) {
+  if (!vip) return "none";
+  return `${vip.address}${vip.routed ? ", routed" : ""}, on ${vip.hosts.join(", ") || "no host"}`;
+}
+
 /**
  * @param {Api.InstanceStatus} instance
  * @param {Api.Spec[]} specs

@@ -214,6 +214,7 @@ function shape(instance, settings, specs, again) {
     row("Durability", instance.durability, () => change.durability(instance, again)),
     row("Address", h("span", { class: "mono" }, instance.endpoint), () => change.port(instance)),
     row("Zones", change.zonesText(instance) || "any", () => change.zone(instance)),
+    row("Moving address", change.vipText(instance), () => change.vip(instance)),
   ]);
 }
 

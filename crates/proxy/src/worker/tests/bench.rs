@@ -56,6 +56,8 @@ pub(super) struct Shard {
     pub(super) map: &'static str,
     /// It takes connections, and reads nothing.
     pub(super) is_frozen: bool,
+    /// It refuses POLLUX POSITION, as a master without a lease does.
+    pub(super) has_no_lease: bool,
 }
 
 impl Shard {
@@ -72,6 +74,7 @@ impl Shard {
             position: 0,
             map: "$-1\r\n",
             is_frozen: false,
+            has_no_lease: false,
         }
     }
 
@@ -94,7 +97,9 @@ impl Shard {
         for link in self.links.iter_mut().filter(|_| !self.is_frozen) {
             link.has_ended |= receive(&mut link.stream, &mut link.input);
             while let Some(words) = next_request(&mut link.input) {
-                let reply = if words == "POLLUX POSITION" {
+                let reply = if words == "POLLUX POSITION" && self.has_no_lease {
+                    Some("-CLUSTERDOWN this node answers for nobody at present\r\n".to_owned())
+                } else if words == "POLLUX POSITION" {
                     // It cannot follow an answer that has not come.
                     (!link.is_waiting).then(|| format!("+1-{}\r\n", self.position))
                 } else if words.starts_with("POLLUX MAP ") || words.starts_with("POLLUX PROBE ") {

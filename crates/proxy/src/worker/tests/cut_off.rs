@@ -124,3 +124,25 @@ fn a_proxy_that_reaches_no_master_has_no_clients_until_one_answers() {
     bench.shards[1].is_frozen = false;
     bench.pass_seconds_until("it listens again", listens);
 }
+
+#[test]
+fn a_proxy_at_a_routed_address_stops_listening_when_no_master_has_a_lease() {
+    let pass = |bench: &mut Bench| {
+        let until_ms = bench.hub.now_ms() + 15_000;
+        bench.pass_seconds_until("time passes", |bench| bench.hub.now_ms() > until_ms);
+    };
+    let mut plain = Bench::new(&[]);
+    plain.shards.iter_mut().for_each(|shard| shard.has_no_lease = true);
+    pass(&mut plain);
+    assert!(listens(&plain), "no route leads clients to it");
+
+    let mut bench = Bench::new(&[("bind", "-127.0.0.1")]);
+    bench.shards[..2].iter_mut().for_each(|shard| shard.has_no_lease = true);
+    pass(&mut bench);
+    assert!(listens(&bench), "one master serves");
+    bench.shards[2].has_no_lease = true;
+    bench.pass_seconds_until("it stops listening", |bench| !listens(bench));
+    assert!(bench.hub.reports().trouble.is_some_and(|text| text.contains("it reaches serves")));
+    bench.shards[0].has_no_lease = false;
+    bench.pass_seconds_until("it listens again", listens);
+}
