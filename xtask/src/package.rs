@@ -135,6 +135,7 @@ fn debian(root: &Path, tree: &Path, out: &Path, effort: Effort) -> Result<PathBu
          Installed-Size: {kilobytes}\n\
          Depends: libc6 (>= {glibc}), libgcc-s1, adduser\n\
          Recommends: ca-certificates\n\
+         Suggests: nftables\n\
          Section: database\n\
          Priority: optional\n\
          Description: highly available, Redis-compatible in-memory database\n \

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "drill.json";
 /// Whatever an order says: 10 minutes.
-const MS_MAX: u64 = 600_000;
+pub(crate) const MS_MAX: u64 = 600_000;
 
 /// What a drill takes from a host at present.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -32,6 +32,7 @@ use trust::{IdentityError, Name};
 use crate::access::Rules;
 use crate::certificates::{Certificates, Wishes};
 use crate::courier::Assignment;
+use crate::cut::Cuts;
 use crate::decide::Patience;
 use crate::directory::{DirectoryLock, LockError, create_private};
 use crate::drill::Drills;
@@ -228,6 +229,7 @@ struct Keepers {
     wishes: watch::Sender<Wishes>,
     draining: Draining,
     drills: Drills,
+    cuts: Cuts,
     addresses: Addresses,
     listeners: Listeners,
     transfers: Transfers,
@@ -296,6 +298,7 @@ impl Keepers {
             wishes: watch::Sender::new(Wishes::default()),
             draining: Draining::No,
             drills: Drills::open(&options.dir),
+            cuts: Cuts::begin(&options.dir, options.cluster, options.listen),
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
             transfers: Transfers::begin(Arc::clone(&host)),
@@ -548,6 +551,7 @@ impl Keepers {
             listeners: self.listeners.told(tick()),
             time: Some(unix_ms()),
             isolation: Some(self.observers.isolation()),
+            cut: self.cuts.report(),
             routes: self.orders.as_ref().map(orders::kept_routes).unwrap_or_default(),
             held_routes: self.orders.as_ref().map(orders::route_versions).unwrap_or_default(),
             held_access: self.access.versions(),
@@ -600,6 +604,7 @@ impl Keepers {
         if let Err(error) = self.drills.hear(orders.drill.as_ref(), unix_ms()) {
             tracing::error!(%error, "a drill is left out: it could not be written down");
         }
+        self.cuts.order(orders.drill.as_ref());
         let is_new = orders.revision > held;
         let held_servers = self.orders.as_ref().map(|orders| &orders.config_servers);
         if is_new || held_servers != Some(&orders.config_servers) {

@@ -8,6 +8,7 @@
 //!    |- proxies (one keeper each) the same for proxies
 //!    |- transfers --------------- the worker that archives, backs up and restores
 //!    |- metrics ----------------- figures of host and processes, for every config server
+//!    |- cut --------------------- drops the packets of Pollux in a drill
 //!    `- isolation --------------- a control group for each instance
 //! ```
 //!
@@ -20,6 +21,7 @@ mod backup;
 mod certificates;
 mod conversation;
 mod courier;
+mod cut;
 pub mod decide;
 pub mod directory;
 mod drill;

@@ -1,5 +1,8 @@
 //! Failures that a person provokes, to see what they cost.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
 use base::{NodeId, ShardId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,6 +42,9 @@ pub struct DrillRequest {
     /// Only say what would be taken away, or why that must not be.
     #[serde(default)]
     pub check_only: bool,
+    /// For a host or zone: the processes stay alive, and their packets to and from other machines are dropped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cut_network: bool,
 }
 
 /// Answer of the same: what is taken away. The events tell the rest.
@@ -60,22 +66,94 @@ pub struct DrillPlan {
     pub others: Vec<String>,
     /// `ip:port` of the config servers that are gone with their hosts.
     pub config_servers: Vec<String>,
+    /// The hosts are cut off from the network, and their processes stay alive.
+    #[serde(default)]
+    pub cut_network: bool,
+    /// The addresses of the hosts.
+    #[serde(default)]
+    pub addresses: Vec<IpAddr>,
 }
 
 /// What an agent is to take away. Not part of the revision, and not kept: handed out for some seconds after the start only, so
 /// that a host that returns later does not fail once more.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DrillOrder {
     /// Grows with each drill; one that was obeyed is not obeyed again.
     pub drill: u64,
     pub victim: Victim,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "is", rename_all = "lowercase")]
 pub enum Victim {
     /// Exactly this process.
     Process { process: ProcessId },
     /// All nodes of the host, and the agent's voice, for so long.
     Host { ms: u64 },
+    /// The packets of Pollux between this host and the outside. Only for agents with the capability `network-drill`.
+    Network(NetworkCut),
+}
+
+/// The packets that a host drops in a drill. An unspecified address stands for all addresses of the host.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkCut {
+    /// The duration of the cut.
+    pub ms: u64,
+    /// The hosts that are cut off together. Packets between them pass.
+    pub inside: BTreeSet<IpAddr>,
+    /// The TCP sockets at which Pollux listens on this host.
+    pub own_tcp: BTreeSet<SocketAddr>,
+    /// The same for UDP.
+    pub own_udp: BTreeSet<SocketAddr>,
+    /// The TCP sockets outside to which the processes of this host connect. Endpoints are not among them.
+    pub peers: BTreeSet<SocketAddr>,
+}
+
+/// What an agent reports about cuts of the network.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CutReport {
+    /// Why the agent cannot cut the network. `None`: it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<CutObstacle>,
+    /// The newest drill whose cut is over on this host, and the result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<(u64, CutResult)>,
+}
+
+/// Why an agent cannot cut the network.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema, thiserror::Error,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum CutObstacle {
+    #[error("it uses a loopback address, so no network is between it and other hosts")]
+    Loopback,
+    #[error("the program nft is not installed")]
+    NoTool,
+    #[error("its agent lacks the capability CAP_NET_ADMIN")]
+    NoRight,
+}
+
+/// The result of a cut on one host. A Raft command contains this type.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CutResult {
+    /// The cut lasted for the whole time, and the kernel dropped this many packets.
+    DroppedPackets(u64),
+    /// The cut did not begin, or ended early, for this reason.
+    Failed(String),
+}
+
+impl CutResult {
+    /// The packets that all hosts have dropped. An error unless the cut took effect on each host.
+    pub fn total(cuts: &BTreeMap<String, CutResult>) -> Result<u64, String> {
+        if cuts.is_empty() {
+            return Err("no host has confirmed the cut".to_owned());
+        }
+        cuts.iter().try_fold(0_u64, |total, (host, result)| match result {
+            CutResult::DroppedPackets(0) => Err(format!("host {host} has dropped no packet")),
+            CutResult::DroppedPackets(packets) => Ok(total.saturating_add(*packets)),
+            CutResult::Failed(why) => Err(format!("host {host}: {why}")),
+        })
+    }
 }

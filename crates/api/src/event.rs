@@ -1,9 +1,13 @@
 //! Records of what happened and why. Each change of a master, and each refusal to make one, leaves an event
 //! from which the decision can be understood without a log file.
 
+use std::collections::BTreeMap;
+
 use base::{Epoch, NodeId, Position, ShardId, UnixMs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::drill::CutResult;
 
 /// Something that happened. Config servers keep events for 90 days, and the leader has the newest 512 in its memory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -26,6 +30,9 @@ pub struct Event {
     /// It happened while this drill was under way, to what the drill concerns: no accident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<u64>,
+    /// At the end of a drill that cuts the network: the result on each host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cuts: BTreeMap<String, CutResult>,
 }
 
 impl Event {

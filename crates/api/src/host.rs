@@ -17,7 +17,7 @@ use trust::{CertificateStatus, Name};
 
 use super::access::AccessRules;
 use super::backup::{ArchiveOrder, LogNeed, Seed, TransferJob};
-use super::drill::DrillOrder;
+use super::drill::{CutReport, DrillOrder};
 use super::join::Place;
 use super::proxy::ProxyReport;
 use super::vip::Vips;
@@ -89,6 +89,9 @@ pub struct HostReport {
     /// Whether control groups keep the instances of the host apart: `on`, or what is missing. `None`: 0.1.0 does not say it.
     #[serde(default)]
     pub isolation: Option<String>,
+    /// For drills that cut the network.
+    #[serde(default)]
+    pub cut: CutReport,
     /// Slot maps that the host goes by and that are not of its newest orders: the config servers know an older state, and have none
     /// to give.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -117,6 +120,7 @@ impl HostReport {
             listeners: Vec::new(),
             time: None,
             isolation: None,
+            cut: CutReport::default(),
             routes: BTreeMap::new(),
             held_routes: BTreeMap::new(),
             held_access: BTreeMap::new(),

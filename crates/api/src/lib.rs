@@ -70,7 +70,10 @@ pub use browse::{
     DeleteKeys, FindPrefixes, HashItem, Items, KeyInfo, KeyPage, KeysDeleted, ListItem, Prefix,
     Prefixes, Reply, ScoredItem, SlowCommand, StreamGroup, StreamItem, ValuePage,
 };
-pub use drill::{DrillKind, DrillOrder, DrillPlan, DrillRequest, Victim};
+pub use drill::{
+    CutObstacle, CutReport, CutResult, DrillKind, DrillOrder, DrillPlan, DrillRequest, NetworkCut,
+    Victim,
+};
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
 pub use health::{Health, HealthWord, InstanceHealth, Live};

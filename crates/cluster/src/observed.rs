@@ -113,6 +113,7 @@ pub struct SeenHost {
     pub time: Option<UnixMs>,
     /// See [`HostReport::isolation`].
     pub isolation: Option<String>,
+    pub cut: api::CutReport,
 }
 
 /// A node that the state does not know, as it says of itself.
@@ -263,6 +264,7 @@ impl Observed {
             listeners: report.listeners.clone(),
             time: report.time,
             isolation: report.isolation.clone(),
+            cut: report.cut.clone(),
         };
         self.hosts.insert(report.host.clone(), seen);
         self.recall.hear(desired, report);

@@ -46,7 +46,8 @@ impl Absences {
         self.newest = drill.id;
         let left = drill.at.plus_ms(drill.ms).0.saturating_sub(now.0).min(drill.ms);
         let is_there = drills::addresses(state, &drill.hosts).contains(&own);
-        (is_there && left > 0).then(|| Duration::from_millis(left))
+        // In a cut of the network the server goes on, and the agent of its host drops its packets.
+        (is_there && left > 0 && !state.is_network_drill()).then(|| Duration::from_millis(left))
     }
 }
 
@@ -91,6 +92,8 @@ mod tests {
         assert_eq!(look(&first, 19_000), None, "it has been");
         assert_eq!(look(&order(9, "b"), 500), None, "another host");
         assert_eq!(look(&order(12, "a"), 20_000), None, "it is over");
+        let cut = State { network_drill: Some(13), ..order(13, "a") };
+        assert_eq!(look(&cut, 500), None, "only the network is cut");
         assert_eq!(
             Absences::default().look(&order(13, "a"), own, UnixMs(0)).unwrap().as_secs(),
             20

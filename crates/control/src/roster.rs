@@ -3,6 +3,7 @@
 //! Every server calls all others once a second, also while there is no leader: then people need to know most.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -33,6 +34,9 @@ pub(crate) struct Member {
     /// Index of the newest entry in its log. Older versions do not say it.
     #[serde(default)]
     pub(crate) last_index: Option<u64>,
+    /// Where the server answers DNS queries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dns: Option<SocketAddr>,
 }
 
 impl Member {
@@ -71,6 +75,8 @@ pub(crate) struct Roster {
     /// The time of each server's last answer, and its capabilities. `None`: no answer yet; the time is that of the first call.
     seen: Mutex<BTreeMap<ServerId, (Awake, Option<Capabilities>)>>,
     lags: Mutex<Lags>,
+    /// The DNS socket in each server's last answer.
+    dns: Mutex<BTreeMap<ServerId, Option<SocketAddr>>>,
     has_looked: AtomicBool,
 }
 
@@ -80,6 +86,7 @@ impl Roster {
             peers,
             seen: Mutex::default(),
             lags: Mutex::default(),
+            dns: Mutex::default(),
             has_looked: AtomicBool::new(false),
         }
     }
@@ -116,7 +123,16 @@ impl Roster {
         let mut lags = self.lags();
         lags.servers.retain(|id, _| members.contains_key(id));
         lags.note(ends.chain([(servers.own_id, consensus.last_index())]));
+        let mut dns = self.dns.lock().unwrap_or_else(PoisonError::into_inner);
+        dns.extend(answers.iter().map(|member| (member.server, member.dns)));
+        dns.retain(|id, _| members.contains_key(id));
         self.has_looked.store(true, Ordering::Relaxed);
+    }
+
+    /// Where the other servers answer DNS queries.
+    pub(crate) fn dns(&self) -> Vec<SocketAddr> {
+        let dns = self.dns.lock().unwrap_or_else(PoisonError::into_inner);
+        dns.values().flatten().copied().collect()
     }
 
     /// Whether all others were called since the start.
@@ -155,6 +171,7 @@ impl Roster {
                 level: 0,
                 capabilities: Capabilities::NONE,
                 last_index: None,
+                dns: None,
             });
         }
         let member: Member = answer.json().await.ok()?;

@@ -14,21 +14,23 @@ pub(crate) enum Drill {
     Process(Target),
     /// Take the host of the master offline for a while: its nodes are killed, its agent and its config server do not answer
     #[command(
-        after_help = "Example:\n  pollux drill host default --for 30s\n\nThe host comes back by itself, even if this command is stopped."
+        after_help = "Examples:\n  pollux drill host default --for 30s\n  pollux drill host default --cut-network\n\nThe host comes back by itself, even if this command is stopped."
     )]
     Host {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
-        time: Time,
+        outage: Outage,
     },
     /// Take all hosts in the zone of the master offline for a while
-    #[command(after_help = "Example:\n  pollux drill zone default --for 1m")]
+    #[command(
+        after_help = "Examples:\n  pollux drill zone default --for 1m\n  pollux drill zone default --cut-network"
+    )]
     Zone {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
-        time: Time,
+        outage: Outage,
     },
 }
 
@@ -53,8 +55,12 @@ pub(crate) struct Target {
 }
 
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Time {
+pub(crate) struct Outage {
     /// How long the hosts are offline: 10s to 10m
     #[arg(long = "for", default_value = "20s", value_name = "TIME", value_parser = duration(SECONDS_MIN..=SECONDS_MAX))]
     pub(crate) seconds: u64,
+    /// Leave the processes alive, and drop the packets of Pollux between these hosts and all other machines. The hosts need nftables
+    /// and CAP_NET_ADMIN. Run the command on another host
+    #[arg(long)]
+    pub(crate) cut_network: bool,
 }

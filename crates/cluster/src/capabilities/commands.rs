@@ -7,6 +7,7 @@ use api::{Capabilities, Capability, ROUTED};
 use crate::access::model::AccessChange;
 use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
+use crate::drills::model::NetworkDrillChange;
 use crate::instances::model::SpecChange;
 use crate::operations::model::OperationCommand;
 use crate::resharding::model::SlotChange;
@@ -139,6 +140,9 @@ impl Command {
             Command::ChangeContacts(
                 ContactChange::AddWebhook { .. } | ContactChange::SetMail { .. },
             ) => Capability::ContactOptions.into(),
+            Command::ChangeNetworkDrill(
+                NetworkDrillChange::Start { .. } | NetworkDrillChange::End { .. },
+            ) => Capability::NetworkDrill.into(),
             Command::ChangeShards(
                 ShardChange::Replace(_)
                 | ShardChange::ForceScaling { .. }

@@ -1,6 +1,8 @@
 //! A drill as it is stored.
 
-use api::{DrillKind, ProcessId};
+use std::collections::BTreeMap;
+
+use api::{CutResult, DrillKind, ProcessId};
 use base::{NodeId, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
@@ -20,4 +22,18 @@ pub struct Drill {
     pub hosts: Vec<String>,
     /// The duration of the failure.
     pub ms: u64,
+}
+
+/// The commands of a drill that cuts its hosts off from the network, instead of stopping them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum NetworkDrillChange {
+    Start {
+        drill: Drill,
+    },
+    /// `cuts` has a result for each host of the drill.
+    End {
+        id: u64,
+        is_back: bool,
+        cuts: BTreeMap<String, CutResult>,
+    },
 }

@@ -9,10 +9,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use api::{DrillKind, DrillOrder, Victim};
+use api::{Capability, CutObstacle, DrillKind, DrillOrder, Victim};
 use base::{Durability, NodeId, ShardId, Tick, UnixMs};
 
-use crate::drills::model::Drill;
+use crate::drills::model::{Drill, NetworkDrillChange};
+use crate::drills::network::{self, ServerSockets};
 use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::observed::{FRESH_MS, Observed};
 use crate::placement::proxies;
@@ -25,6 +26,8 @@ pub const SECONDS_MIN: u64 = 10;
 pub const SECONDS_MAX: u64 = 600;
 /// Agents hear of a drill within this, or not at all.
 const ORDER_MS: u64 = 10_000;
+/// A cut is ordered this long after the start. The leader may be inside the cut, and its response to the user must leave first.
+const CUT_DELAY_MS: u64 = 500;
 /// Beyond the failure itself, until everything is back in its place: nodes load their data.
 const RETURN_MS: u64 = 60_000;
 
@@ -55,6 +58,12 @@ pub enum Refused {
     NoMajority { gone: usize, all: usize, hosts: String },
     #[error("replicas on a host that is silent for {0} s are made anew elsewhere")]
     Replaced(u64),
+    #[error("the network can be cut only for a host or a zone")]
+    CutOfProcess,
+    #[error("the agent of host {0} runs an older version, which cannot cut the network")]
+    OldAgent(String),
+    #[error("host {0} cannot cut the network: {1}")]
+    CannotCut(String, CutObstacle),
 }
 
 impl Refused {
@@ -79,6 +88,13 @@ impl Refused {
                 "a real failure would do the same: let config servers join on other hosts, see `pollux config --help`"
             }
             Refused::Replaced(_) => "say a shorter time, or change `pollux host replace-after`",
+            Refused::CutOfProcess => "choose a drill of the host or the zone",
+            Refused::OldAgent(_) => "upgrade that host, or leave out --cut-network",
+            Refused::CannotCut(_, CutObstacle::Loopback) => "leave out --cut-network",
+            Refused::CannotCut(_, CutObstacle::NoTool) => "install the package nftables there",
+            Refused::CannotCut(_, CutObstacle::NoRight) => {
+                "add AmbientCapabilities=CAP_NET_ADMIN to its systemd unit, and restart the unit"
+            }
         }
     }
 }
@@ -89,6 +105,8 @@ pub struct Wish<'a> {
     pub instance: &'a str,
     pub kind: DrillKind,
     pub seconds: u64,
+    /// The hosts are cut off from the network instead of stopped.
+    pub cut_network: bool,
 }
 
 /// What would be taken away: the master of the first shard that can do without it. `voters`: `ip:port` of the config servers that count
@@ -133,6 +151,7 @@ fn plan_for(
         return Err(Refused::NoMaster(shard.id));
     }
     let (hosts, ms) = match wish.kind {
+        DrillKind::Process if wish.cut_network => return Err(Refused::CutOfProcess),
         DrillKind::Process => (Vec::new(), 0),
         DrillKind::Host | DrillKind::Zone => {
             if !(SECONDS_MIN..=SECONDS_MAX).contains(&wish.seconds) {
@@ -160,7 +179,19 @@ fn plan_for(
         let hosts = drill.hosts.join(", ");
         return Err(Refused::NoMajority { gone, all: voters.len(), hosts });
     }
+    if wish.cut_network {
+        drill.hosts.iter().try_for_each(|host| check_cut(observed, host))?;
+    }
     Ok(drill)
+}
+
+/// Whether the agent of `host` can cut the network.
+fn check_cut(observed: &Observed, host: &str) -> Result<(), Refused> {
+    if observed.agent_lacks(host, Capability::NetworkDrill) {
+        return Err(Refused::OldAgent(host.to_owned()));
+    }
+    let obstacle = observed.hosts.get(host).and_then(|seen| seen.cut.obstacle);
+    obstacle.map_or(Ok(()), |obstacle| Err(Refused::CannotCut(host.to_owned(), obstacle)))
 }
 
 /// The hosts that will be gone.
@@ -248,7 +279,13 @@ pub fn addresses(desired: &State, hosts: &[String]) -> Vec<IpAddr> {
 }
 
 /// What the agent of `host` is to take away now.
-pub fn order(desired: &State, observed: &Observed, host: &str, now: Tick) -> Option<DrillOrder> {
+pub fn order(
+    desired: &State,
+    observed: &Observed,
+    host: &str,
+    servers: &ServerSockets,
+    now: Tick,
+) -> Option<DrillOrder> {
     let drill = desired.drill.as_ref()?;
     let (_, since) = observed.drill.filter(|(id, _)| *id == drill.id)?;
     if now.ms_since(since) > ORDER_MS {
@@ -261,7 +298,13 @@ pub fn order(desired: &State, observed: &Observed, host: &str, now: Tick) -> Opt
         }
         DrillKind::Host | DrillKind::Zone => {
             drill.hosts.iter().find(|name| *name == host)?;
-            Victim::Host { ms: drill.ms }
+            if !desired.is_network_drill() {
+                Victim::Host { ms: drill.ms }
+            } else if now.ms_since(since) >= CUT_DELAY_MS && check_cut(observed, host).is_ok() {
+                Victim::Network(network::cut(desired, observed, drill, host, servers))
+            } else {
+                return None;
+            }
         }
     };
     Some(DrillOrder { drill: drill.id, victim })
@@ -272,15 +315,24 @@ pub(crate) fn end(desired: &State, observed: &Observed, now: Tick) -> Option<Com
     let drill = desired.drill.as_ref()?;
     let (id, since) = observed.drill?;
     let seen = observed.nodes.get(&drill.node);
-    // The agent speaks of it only after the failure, and before that nothing is missing.
-    let has_failed = seen.is_some_and(|seen| seen.process.proves_death_of(drill.process));
+    // Agents report the failure only after it, and before that nothing is missing.
+    let has_failed = match desired.is_network_drill() {
+        true => drill.hosts.iter().all(|host| network::result(observed, drill, host).is_some()),
+        false => seen.is_some_and(|seen| seen.process.proves_death_of(drill.process)),
+    };
     let is_heard = |host: &String| observed.host_silent_ms(host, now) <= FRESH_MS;
     let is_back = has_failed
         && drill.hosts.iter().all(is_heard)
         && drill.hosts.iter().flat_map(|host| desired.proxies_on(host)).all(|proxy| proxy.serves)
         && drill.shards(desired).all(|shard| is_well(desired, observed, shard, now));
     let is_late = now.ms_since(since) > drill.ms + RETURN_MS;
-    (id == drill.id && (is_back || is_late)).then_some(Command::EndDrill { id, is_back })
+    (id == drill.id && (is_back || is_late)).then(|| match desired.is_network_drill() {
+        true => {
+            let cuts = network::results(observed, drill);
+            Command::ChangeNetworkDrill(NetworkDrillChange::End { id, is_back, cuts })
+        }
+        false => Command::EndDrill { id, is_back },
+    })
 }
 
 fn is_well(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> bool {

@@ -117,6 +117,7 @@ mod tests {
                 listeners: Vec::new(),
                 time: Some(UnixMs(TODAY.0.saturating_add_signed(*ahead_ms))),
                 isolation: None,
+                cut: api::CutReport::default(),
             };
             observed.hosts.insert(name.to_owned(), seen);
         }

@@ -99,6 +99,7 @@ impl State {
             | Command::RecallOwner { .. }
             | Command::Settle { .. } => self.change_restored(at, command),
             Command::StartDrill { .. } | Command::EndDrill { .. } => self.change_drill(at, command),
+            Command::ChangeNetworkDrill(change) => self.change_network_drill(at, change),
             Command::FoundTrust { authority } => self.found_trust(authority),
             Command::RotateTrust { authority } => self.rotate_trust(at, authority),
             Command::AdvanceTrust { stage, newest } => self.advance_trust(at, *stage, newest),

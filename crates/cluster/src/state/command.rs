@@ -16,7 +16,7 @@ use crate::access::model::AccessChange;
 use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
 use crate::config_recovery::model::EndpointOwner;
-use crate::drills::model::Drill;
+use crate::drills::model::{Drill, NetworkDrillChange};
 use crate::hosts::model::Invite;
 use crate::instances::model::SpecChange;
 use crate::operations::model::OperationCommand;
@@ -508,6 +508,8 @@ pub enum Command {
     },
     /// Instances in two zones, and which zones have failed.
     ChangeZones(ZoneChange),
+    /// A drill that cuts the network starts or ends.
+    ChangeNetworkDrill(NetworkDrillChange),
 }
 
 impl From<InstanceAlarmChange> for Command {

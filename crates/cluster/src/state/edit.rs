@@ -1,5 +1,7 @@
 //! The helpers that all commands share: they look up a shard or node to change, and append events.
 
+use std::collections::BTreeMap;
+
 use api::{Event, EventKind};
 use base::{Epoch, NodeId, ShardId, UnixMs};
 
@@ -44,6 +46,7 @@ impl State {
             message,
             record: None,
             drill,
+            cuts: BTreeMap::new(),
         });
         while self.events.len() > EVENTS_COUNT_MAX {
             self.events.pop_front();

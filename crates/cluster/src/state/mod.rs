@@ -156,6 +156,9 @@ pub struct State {
     /// The failure that a person provokes at present.
     #[serde(default)]
     pub drill: Option<Drill>,
+    /// The number of the newest drill that cuts the network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_drill: Option<u64>,
     /// Config servers of groups that were lost, should one of them come back: `ip:port`.
     #[serde(default)]
     pub former_servers: BTreeSet<String>,

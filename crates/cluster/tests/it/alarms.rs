@@ -119,6 +119,7 @@ impl Scene {
                     message: format!("event {id}"),
                     record: rest.contains(&"restart").then(restart),
                     drill,
+                    cuts: std::collections::BTreeMap::new(),
                 });
             }
             ["mismatch", node] => {

@@ -95,6 +95,7 @@ fn each_master_that_was_too_slow_to_start_doubles_the_time_of_the_next() {
             message: String::new(),
             record: Some(MoveRecord { to: Some(NodeId(1)), ..state::record(Cause::MasterHung) }),
             drill: None,
+            cuts: std::collections::BTreeMap::new(),
         }));
         let moving = Moving { event: 0, decided: world.now, committed: world.now };
         world.observed.shards.entry(ShardId(0)).or_default().moving = is_starting.then_some(moving);

@@ -173,8 +173,9 @@ fn read_host(desired: &mut State, observed: &mut Observed, line: &str, now: Tick
     let listeners =
         after("listens").map(|at| at.parse().expect("an address")).into_iter().collect();
     let (certificates, nodes) = (Vec::new(), BTreeMap::new());
-    let (time, isolation) = (None, None);
-    let seen = SeenHost { agent, place, at, certificates, vips, nodes, listeners, time, isolation };
+    let (time, isolation, cut) = (None, None, api::CutReport::default());
+    let seen =
+        SeenHost { agent, place, at, certificates, vips, nodes, listeners, time, isolation, cut };
     observed.hosts.insert(name, seen);
 }
 

@@ -1,6 +1,7 @@
 //! The state that all handlers share.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use auth::Auth;
@@ -34,6 +35,8 @@ pub(super) struct App {
     pub(super) secret: Arc<str>,
     /// The password of the Sentinel ports.
     pub(super) sentinel_password: Option<Arc<str>>,
+    /// Where this server answers DNS queries.
+    pub(super) dns: Option<SocketAddr>,
     /// `None`: links inside of the cluster are plain.
     pub(super) signer: Option<Arc<Signer>>,
     pub(super) peers: Peers,

@@ -72,6 +72,7 @@ pub(super) async fn sync(
     let pause = if is_hurried { PARK_HURRIED } else { PARK };
     park(app.controller.consensus.watch(), report.revision, pause).await;
     let leases = controller.grant_leases(&host).await;
+    let servers = super::drills::server_sockets(&app);
     // Orders are made by the leader only, so that an agent never hears of a state that was left behind.
     let orders = controller.with(|state, observed, now| {
         let maps = observed.slot_maps.for_agent(state, &host, &report.held_routes);
@@ -94,7 +95,7 @@ pub(super) async fn sync(
             config_servers: app.config_servers(),
             trust: app.signer.as_ref().and_then(|_| trust_order(state)),
             leases,
-            drill: drills::order(state, observed, &host, now),
+            drill: drills::order(state, observed, &host, &servers, now),
             top_keys: observed.top_keys.wanted(state, &host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),

@@ -95,6 +95,7 @@ pub(crate) fn router(
         cluster: options.cluster,
         secret: options.secret.as_str().into(),
         sentinel_password: options.sentinel.password.as_deref().map(Into::into),
+        dns: options.sentinel.dns.as_ref().map(|dns| dns.listen),
         signer,
         peers,
         successors,

@@ -24,6 +24,7 @@ pub(super) async fn member(State(app): State<App>) -> Json<Member> {
         level: LEVEL_OF_0_2,
         capabilities: Capabilities::ALL,
         last_index,
+        dns: app.dns,
     })
 }
 

@@ -6,6 +6,8 @@
 //!
 //! The failure itself is the config server's affair and the agents', and ends by itself also when this command does not see it.
 
+mod dialer;
+mod outside;
 mod prober;
 mod report;
 
@@ -14,9 +16,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use api::client::Client;
-use api::{DrillKind, DrillPlan, DrillRequest, Event, EventKind};
+use api::{DrillKind, DrillPlan, DrillRequest, Event, EventKind, InstanceStatus};
+use base::{Slot, SlotSet};
+use outside::Witness;
 use prober::{Access, Prober, login_remedy};
-use report::Report;
+use report::{CutReport, Report};
 
 use super::connection::{connect, unreachable};
 use crate::args;
@@ -25,6 +29,8 @@ use crate::out::{Trouble, say, say_json, time_of_day};
 
 /// Writes that must succeed before anything is broken.
 const WRITES_BEFORE: usize = 20;
+/// Enough keys to find one in any single slot.
+const KEYS_TRIED_MAX: u32 = 1_000_000;
 /// They take a tenth of a second.
 const WRITES_PATIENCE: Duration = Duration::from_secs(10);
 /// Between two looks at the events.
@@ -33,18 +39,23 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) async fn drill(command: args::Drill) -> Result<()> {
-    let (kind, target, seconds) = match command {
+    let (kind, target, outage) = match command {
         args::Drill::Process(target) => (DrillKind::Process, target, None),
-        args::Drill::Host { target, time } => (DrillKind::Host, target, Some(time.seconds)),
-        args::Drill::Zone { target, time } => (DrillKind::Zone, target, Some(time.seconds)),
+        args::Drill::Host { target, outage } => (DrillKind::Host, target, Some(outage)),
+        args::Drill::Zone { target, outage } => (DrillKind::Zone, target, Some(outage)),
     };
     let dir = &target.at.dir;
     let client = connect(dir)?;
-    let request = DrillRequest { kind, seconds, check_only: true };
+    let seconds = outage.map(|outage| outage.seconds);
+    let cut_network = outage.is_some_and(|outage| outage.cut_network);
+    let request = DrillRequest { kind, seconds, check_only: true, cut_network };
     let plan = client.drill(&target.name, &request).await;
     let plan = plan.map_err(|error| unreachable(dir, error))?;
+    outside::check(&plan)?;
     confirm(&target, &plan)?;
-    let mut prober = start_prober(&client, &target).await?;
+    let instance = client.instance(&target.name).await.map_err(|error| unreachable(dir, error))?;
+    let mut prober = start_prober(&instance, &plan, &target).await?;
+    let witness = cut_network.then(|| Witness::start(&plan, &instance.endpoints));
     let began = Instant::now();
     let ordered = client.drill(&target.name, &DrillRequest { check_only: false, ..request }).await;
     let plan = ordered.map_err(|error| unreachable(dir, error))?;
@@ -52,10 +63,19 @@ pub(crate) async fn drill(command: args::Drill) -> Result<()> {
     // So that there is a write behind the last gap. If there is none, the report says so.
     drop(wait_for_writes(&prober, 1).await);
     let lost = tokio::task::block_in_place(|| prober.finish());
-    let report = Report::new(&plan, &events, &prober.writes(), began, lost.as_ref().ok().copied());
+    let report = Report {
+        network: witness.map(|witness| CutReport::new(&plan, &events, witness.silence())),
+        ..Report::new(&plan, &events, &prober.writes(), began, lost.as_ref().ok().copied())
+    };
     match target.json {
         true => say_json(&report),
         false => say(&report),
+    }
+    if let Some(why) = report.network.and_then(|network| network.failure) {
+        bail!(Trouble::new(
+            format!("the cut of the network is not proven: {why}"),
+            format!("see the log of the agent on {}", plan.hosts.join(", "))
+        ));
     }
     if let Err(error) = lost {
         bail!(Trouble::new(
@@ -97,8 +117,9 @@ fn plan_text(plan: &DrillPlan) -> String {
             format!("{}, {master}, master of {instance}, is killed", plan.process)
         }
         DrillKind::Host | DrillKind::Zone => format!(
-            "{} will be gone for {} s, and with it {master}, master of {instance}",
+            "{} will be {} for {} s, and with it {master}, master of {instance}",
             plan.hosts.join(", "),
+            if plan.cut_network { "cut off from the network" } else { "gone" },
             plan.seconds
         ),
     };
@@ -112,18 +133,32 @@ fn plan_text(plan: &DrillPlan) -> String {
 }
 
 /// Writes begin, and succeed: what fails now fails for another reason.
-async fn start_prober(client: &Client, target: &Target) -> Result<Prober> {
-    let instance = client.instance(&target.name).await;
-    let instance = instance.map_err(|error| unreachable(&target.at.dir, error))?;
-    let access = Access {
-        endpoints: instance.endpoints,
-        user: target.user.clone(),
-        password: target.password.clone(),
+async fn start_prober(
+    instance: &InstanceStatus,
+    plan: &DrillPlan,
+    target: &Target,
+) -> Result<Prober> {
+    // The prober begins at a proxy that the drill takes away, if there is one: those clients wait longest.
+    let mut endpoints = instance.endpoints.clone();
+    endpoints.sort_by_key(|endpoint| outside::on_hosts_of(plan, endpoint).is_none());
+    let access = Access { endpoints, user: target.user.clone(), password: target.password.clone() };
+    let shard = instance.shards.iter().find(|shard| shard.id == plan.shard);
+    let token = base::random::token::<16>()?;
+    let Some(key) = shard.and_then(|shard| key_in(&shard.slots, &token)) else {
+        bail!(Trouble::new(
+            format!("nothing was done: {} has no slots to write to", plan.shard),
+            "wait until the scaling is over"
+        ));
     };
-    let key = format!("pollux:drill:{}", base::random::token::<16>()?);
     let prober = Prober::start(access, key);
     wait_for_writes(&prober, WRITES_BEFORE).await?;
     Ok(prober)
+}
+
+/// A key in one of `slots`, so that the writes go to the shard that loses its master.
+fn key_in(slots: &SlotSet, token: &str) -> Option<String> {
+    let mut keys = (0..KEYS_TRIED_MAX).map(|number| format!("pollux:drill:{token}:{number}"));
+    keys.find(|key| slots.contains(Slot::of(key.as_bytes())))
 }
 
 /// Returns when so many more writes were acknowledged.
@@ -173,4 +208,18 @@ async fn follow(client: &Client, plan: &DrillPlan, is_quiet: bool) -> Vec<Event>
     }
     let all = client.events(drill - 1).await.unwrap_or_default();
     all.into_iter().filter(|event| event.drill == Some(drill)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_belongs_to_the_shard_that_fails() {
+        for (index, count) in [(0, 1), (0, 2), (1, 2), (77, Slot::COUNT)] {
+            let slots = SlotSet::part(index, count);
+            let key = key_in(&slots, "token").unwrap();
+            assert!(key.starts_with("pollux:drill:") && slots.contains(Slot::of(key.as_bytes())));
+        }
+    }
 }

@@ -1,10 +1,10 @@
 //! A client of the instance that writes all the time, as applications do, and can tell afterwards what became of it.
 //!
 //! It appends numbers to one list, which it removes at the end; if it cannot, the list expires by itself. After an error it goes on
-//! with the next number at the next endpoint, so that no number is written twice.
+//! with the next number at an endpoint that accepts it, so that no number is written twice.
 
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -13,10 +13,14 @@ use std::time::{Duration, Instant};
 use protocol::client::Client;
 use wire::resp::response::{Response, ResponseLimits};
 
+use super::dialer::{Dialer, connect};
+
 /// Between two writes: so exactly is an interruption measured.
 const PACE: Duration = Duration::from_millis(5);
 /// An endpoint that has not answered by then is tried anew.
 const ANSWER: Duration = Duration::from_millis(500);
+/// How long the prober tries to read its writes back.
+const READ_BACK: Duration = Duration::from_secs(10);
 /// What is left behind when even the removal fails lasts for so long, s.
 const EXPIRY_SECONDS: &str = "3600";
 /// Numbers that are read back at once.
@@ -103,25 +107,26 @@ impl Prober {
     /// Ends, and counts the writes that were acknowledged and are not there. Then its key is gone.
     pub(super) fn finish(&mut self) -> io::Result<usize> {
         self.end();
-        let mut session = Session::open_any(&self.access)?;
-        let mut found = Vec::new();
-        loop {
-            let (first, last) = (found.len().to_string(), (found.len() + PAGE - 1).to_string());
-            let page = match session.call(&["LRANGE", &self.key, &first, &last])? {
-                Response::Array(page) => page,
-                other => return Err(io::Error::other(format!("unexpected reply {other:?}"))),
-            };
-            let numbers = page.iter().filter_map(Response::as_bytes);
-            let numbers = numbers.filter_map(|text| std::str::from_utf8(text).ok()?.parse().ok());
-            found.extend(numbers.collect::<Vec<u64>>());
-            if page.len() < PAGE {
-                break;
-            }
-        }
-        session.call(&["DEL", &self.key])?;
+        let mut found = self.insist(|session| session.numbers(&self.key))?;
+        self.insist(|session| session.call(&["DEL", &self.key]))?;
         found.sort_unstable();
         let is_lost = |(number, _): &&(u64, Instant)| found.binary_search(number).is_err();
         Ok(self.writes().acknowledged.iter().filter(is_lost).count())
+    }
+
+    /// Repeats a step on new connections, because the master may be moving back to its preferred zone.
+    fn insist<T>(&self, step: impl Fn(&mut Session) -> io::Result<T>) -> io::Result<T> {
+        let deadline = Instant::now() + READ_BACK;
+        loop {
+            let outcome = Session::open_any(&self.access).and_then(|mut session| {
+                session.stream.set_read_timeout(Some(READ_BACK / 2))?;
+                step(&mut session)
+            });
+            if outcome.is_ok() || Instant::now() >= deadline {
+                return outcome;
+            }
+            std::thread::sleep(ANSWER / 5);
+        }
     }
 
     fn end(&mut self) {
@@ -150,9 +155,12 @@ impl Drop for Prober {
 
 fn write(access: &Access, key: &str, writes: &Mutex<Writes>, stop: &AtomicBool) {
     let mut number = 0;
+    let mut dialer = Dialer::new(&access.endpoints, ANSWER);
     while !stop.load(Ordering::Relaxed) {
-        for endpoint in &access.endpoints {
-            let written = write_some(access, endpoint, key, &mut number, writes, stop);
+        for (endpoint, stream) in dialer.round(PACE) {
+            let session = stream.and_then(|stream| Session::on(stream, access));
+            let written =
+                session.and_then(|session| write_some(session, key, &mut number, writes, stop));
             if let Err(error) = written {
                 let mut writes = writes.lock().unwrap_or_else(PoisonError::into_inner);
                 writes.failed += 1;
@@ -163,20 +171,17 @@ fn write(access: &Access, key: &str, writes: &Mutex<Writes>, stop: &AtomicBool) 
                 }
             }
         }
-        std::thread::sleep(PACE);
     }
 }
 
 /// Writes at one endpoint until it fails, or enough is written.
 fn write_some(
-    access: &Access,
-    endpoint: &str,
+    mut session: Session,
     key: &str,
     number: &mut u64,
     writes: &Mutex<Writes>,
     stop: &AtomicBool,
 ) -> io::Result<()> {
-    let mut session = Session::open(access, endpoint)?;
     let mut is_new = true;
     while !stop.load(Ordering::Relaxed) {
         *number += 1;
@@ -198,9 +203,8 @@ struct Session {
 }
 
 impl Session {
-    fn open(access: &Access, endpoint: &str) -> io::Result<Session> {
-        let address: SocketAddr = endpoint.parse().map_err(io::Error::other)?;
-        let stream = TcpStream::connect_timeout(&address, ANSWER)?;
+    /// Signs in on a new connection.
+    fn on(stream: TcpStream, access: &Access) -> io::Result<Session> {
         stream.set_read_timeout(Some(ANSWER))?;
         stream.set_write_timeout(Some(ANSWER))?;
         stream.set_nodelay(true)?;
@@ -217,12 +221,30 @@ impl Session {
     fn open_any(access: &Access) -> io::Result<Session> {
         let mut last = io::Error::other("there is no endpoint");
         for endpoint in &access.endpoints {
-            match Session::open(access, endpoint) {
+            match connect(endpoint, ANSWER).and_then(|stream| Session::on(stream, access)) {
                 Ok(session) => return Ok(session),
                 Err(error) => last = error,
             }
         }
         Err(last)
+    }
+
+    /// The numbers in the list at `key`.
+    fn numbers(&mut self, key: &str) -> io::Result<Vec<u64>> {
+        let mut found = Vec::new();
+        loop {
+            let (first, last) = (found.len().to_string(), (found.len() + PAGE - 1).to_string());
+            let page = match self.call(&["LRANGE", key, &first, &last])? {
+                Response::Array(page) => page,
+                other => return Err(io::Error::other(format!("unexpected reply {other:?}"))),
+            };
+            let numbers = page.iter().filter_map(Response::as_bytes);
+            let numbers = numbers.filter_map(|text| std::str::from_utf8(text).ok()?.parse().ok());
+            found.extend(numbers.collect::<Vec<u64>>());
+            if page.len() < PAGE {
+                return Ok(found);
+            }
+        }
     }
 
     /// An error reply is an error.

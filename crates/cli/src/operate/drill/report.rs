@@ -1,8 +1,9 @@
 //! What a drill has cost: the words of the config servers, and what a client saw.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::{DrillKind, DrillPlan, Event, EventKind, PhaseTiming};
+use api::{CutResult, DrillKind, DrillPlan, Event, EventKind, PhaseTiming};
 use base::{Epoch, NodeId};
 use serde::Serialize;
 
@@ -34,6 +35,47 @@ pub(super) struct Report {
     /// Until everything was in its place again.
     pub(super) recovery_ms: Option<u64>,
     pub(super) is_back: bool,
+    /// Only of a drill with `--cut-network`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) network: Option<CutReport>,
+}
+
+/// The evidence that the network was cut.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct CutReport {
+    /// Every host has confirmed the cut, and this command saw nothing that contradicts it.
+    pub(super) is_cut: bool,
+    /// Why `is_cut` is false.
+    pub(super) failure: Option<String>,
+    /// The result on each host.
+    pub(super) hosts: BTreeMap<String, CutResult>,
+    /// How long the endpoints on these hosts left this command without any answer. `None`: no endpoint has their addresses.
+    pub(super) silent_ms: Option<u64>,
+}
+
+impl CutReport {
+    /// `silence`: see [`Witness::silence`](super::outside::Witness::silence).
+    pub(super) fn new(plan: &DrillPlan, events: &[Event], silence: Option<Duration>) -> CutReport {
+        let end = events.iter().find(|event| !event.cuts.is_empty());
+        let hosts = end.map(|event| event.cuts.clone()).unwrap_or_default();
+        let silent_ms = silence.map(ms);
+        // Half of the time leaves room for attempts that overlap the beginning and the end.
+        let leak = silent_ms.filter(|ms| *ms < plan.seconds * 500).map(|ms| {
+            format!("an endpoint there was silent for only {ms} ms of {} s", plan.seconds)
+        });
+        let failure = CutResult::total(&hosts).err().or(leak);
+        CutReport { is_cut: failure.is_none(), failure, hosts, silent_ms }
+    }
+}
+
+impl std::fmt::Display for CutReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(why) = &self.failure {
+            return write!(f, "FAILED: {why}");
+        }
+        write!(f, "cut: {} packets dropped", CutResult::total(&self.hosts).unwrap_or_default())?;
+        self.silent_ms.map_or(Ok(()), |ms| write!(f, ", no answer to this command for {ms} ms"))
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -92,6 +134,7 @@ impl Report {
             discarded_ops: discarded.or(end.map(|_| 0)),
             recovery_ms: end.and_then(|event| since_start(event.at_ms.0)),
             is_back: end.is_some(),
+            network: None,
         }
     }
 }
@@ -105,6 +148,9 @@ impl std::fmt::Display for Report {
         let or = |ms: Option<u64>, none: &str| ms.map_or(none.to_owned(), |ms| format!("{ms} ms"));
         let number = self.drill.unwrap_or_default();
         writeln!(f, "\ndrill #{number} ({} of the master of {})", self.kind, self.instance)?;
+        if let Some(network) = &self.network {
+            writeln!(f, "  network                {network}")?;
+        }
         // The order has to reach the agent first, so this may be more than clients had to wait.
         writeln!(f, "  detected after         {}, from the order on", or(self.detection_ms, "-"))?;
         match (self.new_master, self.epoch) {
@@ -158,6 +204,40 @@ mod tests {
             seconds: 20,
             others: Vec::new(),
             config_servers: Vec::new(),
+            cut_network: false,
+            addresses: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_report_says_cut_only_if_hosts_and_witness_agree() {
+        use CutResult::{DroppedPackets, Failed};
+        let says = |results: &[CutResult], silent_ms: Option<u64>| {
+            let mut end = event("drill-ended", 26_000, &serde_json::Value::Null);
+            end.cuts = ["a", "b"].map(String::from).into_iter().zip(results.to_vec()).collect();
+            let report = CutReport::new(&plan(), &[end], silent_ms.map(Duration::from_millis));
+            assert_eq!(report.is_cut, report.to_string().starts_with("cut: "), "{report}");
+            report.to_string()
+        };
+        let both = [DroppedPackets(3), DroppedPackets(4)];
+        for (found, expected) in [
+            (
+                says(&both, Some(19_500)),
+                "cut: 7 packets dropped, no answer to this command for 19500 ms",
+            ),
+            (says(&both, None), "cut: 7 packets dropped"),
+            (
+                says(&both, Some(500)),
+                "FAILED: an endpoint there was silent for only 500 ms of 20 s",
+            ),
+            (says(&[], Some(20_000)), "FAILED: no host has confirmed the cut"),
+            (
+                says(&[DroppedPackets(3), DroppedPackets(0)], None),
+                "FAILED: host b has dropped no packet",
+            ),
+            (says(&[DroppedPackets(3), Failed("why".into())], Some(20_000)), "FAILED: host b: why"),
+        ] {
+            assert_eq!(found, expected);
         }
     }
 

@@ -1,11 +1,19 @@
 //! Failures that are provoked on purpose: what is broken, what is reported, and what is refused.
 
-use std::process::Output;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Command, Output};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use serde_json::Value;
+use testkit::client::Client;
+use testkit::cluster::list;
 use testkit::hosts::Hosts;
-use testkit::site::{Site, master};
-use testkit::wait::eventually;
+use testkit::machines::{CLIENTS, Machines, NAMES};
+use testkit::needs::needs;
+use testkit::site::{Site, kill, master};
+use testkit::wait::{DEADLINE, eventually};
 use wire::resp::response::Response;
 
 use super::POLLUX;
@@ -93,4 +101,123 @@ fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
     let printed = hosts.everything_printed();
     assert!(printed.contains("this server is gone with its host"), "{printed}");
     assert!(printed.contains("this host is as good as gone"), "{printed}");
+}
+
+const PORT: u16 = 6401;
+const CUT: [&str; 8] =
+    ["drill", "zone", "shop", "--cut-network", "--for", "10s", "--yes", "--json"];
+
+/// Three zones, each with a config server and a node of every shard of the instance `shop`. Its masters are on the host `inside`.
+fn three_zones(inside: usize, options: &[&str]) -> Option<Machines> {
+    needs("nftables", Command::new("nft").arg("--version").output())?;
+    let mut machines = needs("three hosts", Machines::found(POLLUX))?;
+    let port = PORT.to_string();
+    let create = ["instance", "create", "shop", "--port", &port, "--replicas", "2"];
+    machines.run(&[&create[..], &["--set", "protected-mode=no"], options].concat()).unwrap();
+    machines.run(&["instance", "set", "shop", "--prefer-zone", NAMES[inside]]).unwrap();
+    let is_ready = |shard: &Value| {
+        let is_well = |node: &Value| node["state"] == "in-sync" && node["in_sync"] == true;
+        list(&shard["nodes"]).iter().all(is_well) && master(shard)["host"] == NAMES[inside]
+    };
+    let ready = machines.wait("all masters in the zone", DEADLINE, |machines| {
+        let check = machines.status()?;
+        let (shop, shards) = (&check["instances"][0], list(&check["instances"][0]["shards"]));
+        let is_served = list(&shop["proxies"]).iter().all(|proxy| proxy["state"] == "serving");
+        (is_served && shards.iter().all(|it| !it["master"].is_null() && is_ready(it))).then_some(())
+    });
+    ready.unwrap();
+    Some(machines)
+}
+
+/// Runs the drill on the host `outside`, and returns when the host `inside` has the table of the cut.
+fn begin_cut(machines: &Machines, inside: usize, outside: usize) -> JoinHandle<Output> {
+    let terminal = machines.terminal(outside);
+    let drill = thread::spawn(move || terminal.pollux(&CUT, 3 * DEADLINE));
+    eventually("the cut", || (has_table(machines, inside) || drill.is_finished()).then_some(()));
+    drill
+}
+
+fn has_table(machines: &Machines, host: usize) -> bool {
+    let tables =
+        machines.network.on(host, || Command::new("nft").args(["list", "tables"]).output());
+    String::from_utf8_lossy(&tables.unwrap().stdout).contains("pollux-drill")
+}
+
+/// Whether attempts of a client to connect to this port get no answer at all.
+fn vanishes(machines: &Machines, host: usize, port: u16) -> bool {
+    let address = machines.endpoints(port)[host].parse().unwrap();
+    let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(300));
+    let outcome = machines.network.on(CLIENTS, connect);
+    outcome.is_err_and(|error| error.kind() == io::ErrorKind::TimedOut)
+}
+
+/// The report of a cut that took effect, and that the instance has survived.
+fn proven_cut(machines: &Machines, drill: JoinHandle<Output>) -> Value {
+    let events = || String::from_utf8_lossy(&machines.pollux(&["events"]).stdout).into_owned();
+    let report = report(&drill.join().unwrap(), events);
+    println!("{report}");
+    assert_eq!((&report["network"]["is_cut"], &report["is_back"]), (&true.into(), &true.into()));
+    assert!(report["network"]["silent_ms"].as_u64().unwrap() >= 5_000, "{report}");
+    assert!(report["new_master"].is_string() && report["new_master"] != report["old_master"]);
+    // No other master may write before the lease of the old one has ended.
+    assert!(report["without_write_ms"].as_u64().unwrap() >= 1_000, "{report}");
+    report
+}
+
+/// The config server of host a has founded the cluster, so as a rule the leader is inside the cut.
+#[test]
+fn a_cut_drops_only_the_packets_of_pollux_and_the_old_master_sets_its_writes_aside() {
+    let (inside, outside) = (0, 1);
+    let Some(machines) = three_zones(inside, &[]) else { return };
+    refused(&machines.pollux_on(inside, &CUT), 1, "this machine would be inside the cut");
+    let pids = |role| machines.pids_of(inside, role);
+    let before = ["node", "config", "agent"].map(pids);
+    let other = &machines.endpoints(22)[inside];
+    let listener = machines.network.on(inside, || TcpListener::bind(other)).unwrap();
+    let mut remote = machines.network.on(CLIENTS, || TcpStream::connect(other)).unwrap();
+    let (mut local, _) = listener.accept().unwrap();
+    // An application inside the zone writes until the old master steps down.
+    let endpoint = &machines.endpoints(PORT)[inside];
+    let mut application = machines.network.on(inside, || Client::connect(endpoint)).unwrap();
+    let application = thread::spawn(move || {
+        while let Ok(Response::Integer(_)) = application.call(&[b"INCR", b"inside"]) {
+            thread::sleep(Duration::from_millis(2));
+        }
+    });
+
+    let drill = begin_cut(&machines, inside, outside);
+    remote.write_all(b"?").unwrap();
+    local.write_all(b"!").unwrap();
+    for stream in [&mut local, &mut remote] {
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+    }
+    for port in [PORT, 7379, 26379] {
+        assert!(vanishes(&machines, inside, port), "the bytes passed while {port} was cut");
+    }
+
+    let report = proven_cut(&machines, drill);
+    application.join().unwrap();
+    let discarded = report["discarded_ops"].as_u64().unwrap();
+    assert!(report["writes"]["lost"].as_u64().unwrap() < discarded, "{report}");
+    assert_eq!(["node", "config", "agent"].map(pids), before, "all processes stay alive");
+    assert!(!has_table(&machines, inside));
+}
+
+#[test]
+fn a_cut_of_a_sharded_instance_loses_no_sync_write_and_ends_without_its_agent() {
+    let (inside, outside) = (1, 2);
+    let options = ["--shards", "2", "--proxies", "3", "--durability", "sync"];
+    let Some(mut machines) = three_zones(inside, &options) else { return };
+    let drill = begin_cut(&machines, inside, outside);
+    let [agent] = machines.pids_of(inside, "agent")[..] else { panic!("one agent runs there") };
+    kill(agent);
+    assert!(vanishes(&machines, inside, PORT), "the cut outlives the agent");
+    eventually("the end of the cut", || (!vanishes(&machines, inside, PORT)).then_some(()));
+    assert!(machines.pids_of(inside, "agent").is_empty() && has_table(&machines, inside));
+
+    machines.start(inside);
+    let report = proven_cut(&machines, drill);
+    assert_eq!(report["writes"]["lost"], 0, "{report}");
+    assert!(!has_table(&machines, inside), "the next agent removes the table");
 }

@@ -118,23 +118,30 @@ export function drill(instance) {
         max: 600,
         when: ({ kind }) => kind !== "process",
       },
+      {
+        name: "cut",
+        label: "Cut the network instead",
+        type: "check",
+        hint: "The processes stay alive, and their packets to and from other machines vanish. This page may hang meanwhile.",
+        when: ({ kind }) => kind !== "process",
+      },
     ],
     about: () =>
       note(
         "look",
         "This is a real failure: clients notice it. Everything comes back by itself, and the events tell how long each step took.",
       ),
-    below: ({ kind, seconds }) =>
+    below: ({ kind, seconds, cut }) =>
       part(Preview, {
-        of: `${kind} ${seconds}`,
-        load: () => instances.drill(instance.name, { ...drillOf(kind, seconds), check_only: true }),
+        of: `${kind} ${seconds} ${cut}`,
+        load: () => instances.drill(instance.name, { ...drillOf(kind, seconds, cut), check_only: true }),
         show: planOf,
       }),
     submit: "Start the drill",
     danger: true,
     confirm: instance.name,
-    run: async ({ kind, seconds }) => {
-      const plan = await instances.drill(instance.name, drillOf(kind, seconds));
+    run: async ({ kind, seconds, cut }) => {
+      const plan = await instances.drill(instance.name, drillOf(kind, seconds, cut));
       return `Drill #${plan.drill} has begun: the charts and events show what comes of it.`;
     },
   });
@@ -143,21 +150,23 @@ export function drill(instance) {
 /**
  * @param {string | boolean} kind
  * @param {string | boolean} seconds
+ * @param {string | boolean} cut
  * @returns {Api.DrillRequest}
  */
-const drillOf = (kind, seconds) => ({
+const drillOf = (kind, seconds, cut) => ({
   kind: /** @type {Api.DrillRequest["kind"]} */ (kind),
   ...(kind === "process" ? {} : { seconds: Number(seconds) }),
+  ...(kind !== "process" && cut === true ? { cut_network: true } : {}),
 });
 
 /** @param {Api.DrillPlan} plan */
 const planOf = (plan) =>
   note(
     "info",
-    h("p", null, "It will take away:"),
+    h("p", null, plan.cut_network ? "It will cut off from the network:" : "It will take away:"),
     list([
       `the process of ${plan.master}, which is master now`,
-      ...plan.hosts.map((host) => `everything on ${host}, for ${plan.seconds} s`),
+      ...plan.hosts.map((host) => `all of Pollux on ${host}, for ${plan.seconds} s`),
       ...plan.others.map((other) => `nodes of ${other}`),
       ...plan.config_servers.map((server) => `the config server at ${server}`),
     ]),

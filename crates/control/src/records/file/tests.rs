@@ -133,6 +133,7 @@ fn the_file_follows_the_state() {
         message: message.to_owned(),
         record: None,
         drill: None,
+        cuts: std::collections::BTreeMap::new(),
     };
     let entry = AuditEntry {
         number: 1,
