@@ -42,6 +42,7 @@ mod spec;
 mod status;
 mod store_name;
 mod summons;
+mod takeover;
 mod trust;
 mod vip;
 mod worker;
@@ -118,6 +119,7 @@ pub use status::{
 };
 pub use store_name::StoreName;
 pub use summons::Summons;
+pub use takeover::{SurvivingCopy, TakeoverPlan, TakeoverRequest, TakeoverShard};
 pub use vip::{Network, ROUTED, VipStatus, Vips};
 pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
 pub use zone::{SwitchZones, ZoneMove, ZonePair, ZonePlan, ZoneStatus, ZoneWay};

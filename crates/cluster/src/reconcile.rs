@@ -6,7 +6,7 @@
 use base::Tick;
 
 use crate::certificates::rotation;
-use crate::config_recovery::{recall, settle};
+use crate::config_recovery::{recall, settle, takeover};
 use crate::import::cutover;
 use crate::mastership::plan::look_after;
 use crate::mastership::preference;
@@ -61,6 +61,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
             plan.push(Command::PurgeInstance { name: instance.name.clone() });
         }
     }
+    plan.retain(|command| !takeover::drops_writes(desired, observed, command, now));
     if plan.is_empty() {
         let next = refill::step(desired, observed, now);
         plan.extend(next.or_else(|| preference::spread(desired, observed, now)));

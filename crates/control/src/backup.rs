@@ -121,7 +121,23 @@ pub async fn restore(options: &Options, backup: Backup, from: String) -> Result<
     }
     // Servers of the lost group that come back belong to another one.
     let io = |source| DirectoryError::Io { path: options.dir.clone(), source };
-    directory.group_file().write(GroupId::random().map_err(io)?).map_err(io)?;
+    let group = GroupId::random().map_err(io)?;
+    let mut state = backup.state;
+    state.servers_made = state.servers_made.max(backup.highest_server);
+    state.former_servers.extend(backup.config_servers);
+    let command = Command::Restore { state: Box::new(state.after_loss()), from };
+    found(&directory, options, group, vec![command]).await
+}
+
+/// Writes the first log of `group` in an empty directory: one that begins with `commands`.
+pub(crate) async fn found(
+    directory: &Directory,
+    options: &Options,
+    group: GroupId,
+    commands: Vec<Command>,
+) -> Result<(), RestoreError> {
+    let io = |source| DirectoryError::Io { path: options.dir.clone(), source };
+    directory.group_file().write(group).map_err(io)?;
     let identity = Identity::open(options.server_id, Some(directory.group_file())).map_err(io)?;
     // There is nobody to call yet.
     let peers = Peers::new(options.cluster, &options.secret, None).map_err(OpenError::Http)?;
@@ -134,24 +150,23 @@ pub async fn restore(options: &Options, backup: Backup, from: String) -> Result<
     )
     .await?;
     directory.note_log()?;
-    let restored = found(&consensus, backup, from).await;
+    let restored = commit_all(&consensus, commands).await;
     consensus.shutdown().await;
     restored
 }
 
-async fn found(consensus: &Consensus, backup: Backup, from: String) -> Result<(), RestoreError> {
+async fn commit_all(consensus: &Consensus, commands: Vec<Command>) -> Result<(), RestoreError> {
     let leads = async {
         while !consensus.leads_with_newest_state().await {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
     tokio::time::timeout(LEAD_TIMEOUT, leads).await.map_err(|_| RestoreError::NoLeader)?;
-    let mut state = backup.state;
-    state.servers_made = state.servers_made.max(backup.highest_server);
-    state.former_servers.extend(backup.config_servers);
-    let command = Command::Restore { state: Box::new(state.after_loss()), from };
-    let taken = consensus.propose(command).await;
-    taken.map(drop).map_err(|error| RestoreError::Refused(error.to_string()))
+    for command in commands {
+        let taken = consensus.propose(command).await;
+        taken.map_err(|error| RestoreError::Refused(error.to_string()))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! ```text
 //!   lock            held (flock) while a process uses the directory; holds its pid for the error message
 //!   identity.json   cluster id, server id, and whether there is a log
-//!   group           the group of config servers that it belongs to, written once
+//!   group           the group of config servers that it belongs to; only a takeover changes it (takeover.rs)
 //!   raft.redb       Raft's log, vote and snapshot
 //!   records.redb    events and audit entries; may be lost
 //! ```
@@ -20,7 +20,7 @@ use crate::consensus::GroupId;
 
 const FORMAT: u32 = 1;
 const IDENTITY_FILE: &str = "identity.json";
-const LOG_FILE: &str = "raft.redb";
+pub(crate) const LOG_FILE: &str = "raft.redb";
 const GROUP_FILE: &str = "group";
 
 /// Whose directory this is.

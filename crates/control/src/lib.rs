@@ -34,6 +34,7 @@ mod server;
 mod servers;
 mod signer;
 mod superseded;
+mod takeover;
 
 pub use callers::calling_cluster;
 pub use consensus::{GroupId, Members, OpenError, ServerId};

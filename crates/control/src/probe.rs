@@ -15,7 +15,7 @@ use crate::controller::Controller;
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// Connections at the same time.
-const PROBES_COUNT_MAX: usize = 128;
+pub(crate) const PROBES_COUNT_MAX: usize = 128;
 /// The first byte of an alert of TLS (RFC 8446, section 5.1): the answer of a port with TLS to plain text.
 const TLS_ALERT: u8 = 21;
 

@@ -1,6 +1,7 @@
 //! Reconnects agents that still call the config servers of a lost group: the leader sends them the new addresses.
 //!
 //! The config servers of the lost group are notified too, in case one of them comes back (see `superseded`).
+//! After a takeover they are asked to rejoin instead (see `takeover`), until they answer as members of this group.
 //! Only hosts that have never reported to this leader are called, so the calls end when all hosts have reported.
 
 use std::net::SocketAddr;
@@ -14,8 +15,10 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::consensus::Consensus;
 use crate::controller::Controller;
 use crate::peers::Peers;
+use crate::takeover::NewGroup;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of a call. It is short because a live process answers at once.
@@ -30,6 +33,32 @@ pub(crate) struct Successors {
     pub(crate) revision: u64,
     /// `ip:port`
     pub(crate) config_servers: Vec<String>,
+    /// The group was founded by a takeover, and the receiver is to join it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rejoin: Option<NewGroup>,
+}
+
+/// The message for each config server of a lost group that does not belong to this group, by `ip:port`.
+fn messages(consensus: &Consensus) -> Vec<(String, Successors)> {
+    let (state, members) = (consensus.state(), consensus.servers().members);
+    let message = |address: &String| {
+        let rejoining = state.rejoining_servers().find(|(_, known)| *known == address);
+        let rejoin = match rejoining {
+            Some((id, _)) if id == consensus.servers().own_id => return None,
+            Some((id, _)) if consensus.roster().known(id).is_some() => return None,
+            Some((id, _)) if members.contains_key(&id) => {
+                let (group, members) = (consensus.group()?, members.clone());
+                Some(NewGroup { group, revision: state.revision, members })
+            }
+            // The leader is about to add it as a learner.
+            Some(_) => return None,
+            None if members.values().any(|known| known == address) => return None,
+            None => None,
+        };
+        let config_servers = members.values().cloned().collect();
+        Some((address.clone(), Successors { revision: state.revision, config_servers, rejoin }))
+    };
+    state.former_servers.iter().filter_map(message).collect()
 }
 
 /// Runs until the future is dropped; does nothing while this server does not lead.
@@ -48,16 +77,13 @@ pub(crate) async fn run(
                 Some(SocketAddr::new(host.place.address?, host.place.port?))
             };
             let missing = missing.filter_map(|(_, host)| address(host)).take(CALLS_MAX);
-            (state.revision, state.former_servers.clone(), missing.collect::<Vec<SocketAddr>>())
+            missing.collect::<Vec<SocketAddr>>()
         });
-        let Ok((revision, former, missing)) = known else { continue };
+        let Ok(missing) = known else { continue };
         let servers: Vec<String> = controller.consensus.servers().members.into_values().collect();
-        let former = former.iter().filter(|address| !servers.contains(address));
-        let successors = Successors { revision, config_servers: servers.clone() };
-        let notify_server = |address: &String| {
-            let request = peers.request(api::routes::SERVER_SUPERSEDED, address);
+        let notify_server = |(address, successors): (String, Successors)| {
+            let request = peers.request(api::routes::SERVER_SUPERSEDED, &address);
             let request = request.timeout(ANSWER).json(&successors);
-            let address = address.clone();
             async move {
                 if request.send().await.is_ok_and(|answer| answer.status().is_success()) {
                     tracing::warn!(
@@ -81,7 +107,7 @@ pub(crate) async fn run(
             }
         };
         tokio::join!(
-            join_all(former.map(notify_server)),
+            join_all(messages(&controller.consensus).into_iter().map(notify_server)),
             join_all(missing.into_iter().map(notify_agent)),
         );
     }

@@ -37,6 +37,9 @@ pub(crate) struct Member {
     /// Where the server answers DNS queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dns: Option<SocketAddr>,
+    /// The revision of its state. Older versions do not say it.
+    #[serde(default)]
+    pub(crate) revision: Option<u64>,
 }
 
 impl Member {
@@ -112,7 +115,10 @@ impl Roster {
         let servers = consensus.servers();
         let others = servers.members.into_iter().filter(|(id, _)| *id != servers.own_id);
         let ask = |(id, address): (ServerId, String)| async move { self.ask(id, &address).await };
-        let answers: Vec<Member> = join_all(others.map(ask)).await.into_iter().flatten().collect();
+        let mut answers: Vec<Member> =
+            join_all(others.map(ask)).await.into_iter().flatten().collect();
+        // After a takeover a server of the old group has the same number. It counts as silent until it has rejoined.
+        answers.retain(|member| member.group.zip(consensus.group()).is_none_or(|(a, b)| a == b));
         let (now, members) = (clock::awake(), consensus.servers().members);
         self.note(
             now,
@@ -172,6 +178,7 @@ impl Roster {
                 capabilities: Capabilities::NONE,
                 last_index: None,
                 dns: None,
+                revision: None,
             });
         }
         let member: Member = answer.json().await.ok()?;

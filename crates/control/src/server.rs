@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
 use crate::rest::{self, Services};
+use crate::takeover::{self, Departure};
 use crate::{alarm_watch, rediscovery, servers, superseded};
 
 /// How long requests that are being answered may take after the order to stop.
@@ -40,7 +42,7 @@ pub struct Server {
     metrics: Arc<Metrics>,
     records: Arc<Records>,
     stop: watch::Sender<bool>,
-    successors: watch::Receiver<Vec<String>>,
+    departure: watch::Receiver<Option<Departure>>,
     /// Dropped last: its lock keeps others out while anything of this server is alive.
     _directory: Directory,
 }
@@ -92,6 +94,7 @@ impl Server {
             Members::Known(_) => Directory::open_again,
         };
         let directory = open(&options.dir, options.cluster, options.server_id)?;
+        let members = takeover::finish(&directory, &options.dir)?;
         let group = |source| DirectoryError::Io { path: options.dir.clone(), source };
         let identity = Identity::open(options.server_id, Some(directory.group_file()));
         let identity = Arc::new(identity.map_err(group)?);
@@ -105,21 +108,21 @@ impl Server {
         let consensus = Consensus::open(
             &directory.database(),
             identity,
-            &options.members,
+            members.as_ref().unwrap_or(&options.members),
             options.cluster,
             peers.clone(),
         )
         .await?;
         directory.note_log()?;
         let controller = Controller::new(consensus.clone(), options.cluster);
-        let (successors, told) = watch::channel(Vec::new());
+        let (departure, told) = watch::channel(None);
         let (metrics, records) =
             (Metrics::open(&options.dir).map_err(group)?, Records::new(&options.dir));
         let services = Services {
             controller,
             signer: signer.clone(),
             peers,
-            successors,
+            departure,
             metrics: Arc::clone(&metrics),
             records: Arc::clone(&records),
         };
@@ -142,7 +145,7 @@ impl Server {
             metrics,
             records,
             stop,
-            successors: told,
+            departure: told,
             _directory: directory,
         })
     }
@@ -178,6 +181,15 @@ impl Server {
     }
 }
 
+/// Writes down what the server is from its next start on.
+fn depart(dir: &Path, departure: &Departure) -> io::Result<()> {
+    match departure {
+        Departure::Superseded(servers) => superseded::write(dir, servers),
+        Departure::Founds(new) => new.commit(dir),
+        Departure::Rejoins(new) => new.stage_empty(dir).and_then(|()| new.commit(dir)),
+    }
+}
+
 /// Runs until `stop` is ready.
 pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(), StartError> {
     let mut stop = std::pin::pin!(stop);
@@ -191,7 +203,7 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
         }
         let mut server = Server::start(options.clone()).await?;
         let state = server.consensus.watch();
-        let mut successors = server.successors.clone();
+        let mut departure = server.departure.clone();
         let absence = tokio::select! {
             () = &mut stop => {
                 server.stop().await;
@@ -199,9 +211,8 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
             }
             error = server.failed() => return Err(error),
             absence = absences.next(state, options.listen.ip()) => absence,
-            told = successors.wait_for(|servers| !servers.is_empty()) => {
-                let servers = told.map(|servers| servers.clone()).unwrap_or_default();
-                superseded::write(&options.dir, &servers).map_err(StartError::Serve)?;
+            Some(departure) = async { departure.wait_for(Option::is_some).await.ok()?.clone() } => {
+                depart(&options.dir, &departure).map_err(StartError::Serve)?;
                 server.stop().await;
                 continue;
             }

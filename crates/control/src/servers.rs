@@ -30,6 +30,14 @@ pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<Server
         {
             tracing::debug!(%error, "Sentinel ports are not told yet");
         }
+        // The state is read after the members: a server that is removed leaves the state first, and is not added again.
+        let state = controller.consensus.state();
+        for (id, address) in state.rejoining_servers().filter(|(id, _)| !members.contains_key(id)) {
+            if let Err(error) = controller.consensus.add_learner(id, address).await {
+                tracing::warn!(%error, id, "a config server cannot rejoin yet");
+            }
+        }
+        drop(state);
         if let Err(error) = controller.consensus.promote_learners(last_index).await {
             tracing::warn!(%error, "a config server waits for its vote");
         }

@@ -122,15 +122,25 @@ impl Machines {
 
     /// The same with each host, and the clients, in a site of its own: see [`Network::routed`].
     pub fn found_routed(binary: &str) -> Result<Machines, String> {
-        Machines::found_in(Network::routed(NAMES.len() + 1)?, binary, PLAIN)
+        Machines::found_with(Network::routed(NAMES.len() + 1)?, binary, PLAIN, NAMES)
+    }
+
+    /// The same with the zone of each host.
+    pub fn found_in(binary: &str, zones: [&str; 3]) -> Result<Machines, String> {
+        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, PLAIN, zones)
     }
 
     /// The same on other hardware.
     pub fn found_on(binary: &str, hardware: Hardware) -> Result<Machines, String> {
-        Machines::found_in(Network::make(NAMES.len() + 1)?, binary, hardware)
+        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, hardware, NAMES)
     }
 
-    fn found_in(network: Network, binary: &str, hardware: Hardware) -> Result<Machines, String> {
+    fn found_with(
+        network: Network,
+        binary: &str,
+        hardware: Hardware,
+        zones: [&str; 3],
+    ) -> Result<Machines, String> {
         let mut machines = Vec::new();
         for (host, name) in NAMES.iter().enumerate() {
             let path = network.dir().join(name);
@@ -145,7 +155,7 @@ impl Machines {
         let first = machines.network.address(0);
         machines.give(
             0,
-            &["up", "--listen", &first, "--name", NAMES[0], "--zone", NAMES[0]],
+            &["up", "--listen", &first, "--name", NAMES[0], "--zone", zones[0]],
             "data",
         );
         let token = machines.invite()?;
@@ -153,7 +163,7 @@ impl Machines {
         for (host, name) in NAMES.iter().enumerate().skip(1) {
             let address = machines.network.address(host);
             let join = ["--join", &server, "--token", &token, "--listen", &address];
-            let place = ["--name", name, "--zone", name];
+            let place = ["--name", name, "--zone", zones[host]];
             machines.give(host, &[&["agent"], &join[..], &place].concat(), "data");
             machines.give(host, &[&["config"], &join[..]].concat(), "config");
         }

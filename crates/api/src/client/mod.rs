@@ -16,6 +16,7 @@ mod answer;
 pub mod audit;
 mod methods;
 mod search;
+mod takeover;
 mod target;
 
 use std::collections::VecDeque;

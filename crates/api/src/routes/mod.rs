@@ -19,6 +19,7 @@ mod monitoring;
 mod operations;
 mod pages;
 pub mod query;
+mod takeover;
 mod users;
 mod zones;
 
@@ -32,5 +33,6 @@ pub use internal::*;
 pub use monitoring::*;
 pub use operations::*;
 pub use pages::*;
+pub use takeover::*;
 pub use users::*;
 pub use zones::*;

@@ -27,6 +27,7 @@ mod settings;
 mod sharded;
 mod spec;
 mod status;
+mod takeover;
 mod top;
 mod top_keys;
 mod trust;

@@ -1,12 +1,14 @@
 //! `pollux zone`: lists zones, and moves masters between the two zones of their instances.
 
 use anyhow::{Result, bail};
-use api::client::Client;
-use api::{OperationStatus, SwitchZones, ZoneMove, ZonePlan, ZoneStatus, ZoneWay, routes};
+use api::client::{Client, ClientError};
+use api::{
+    OperationStatus, SwitchZones, ZoneMove, ZonePlan, ZoneStatus, ZoneWay, majority, routes,
+};
 use serde_json::Value;
 
 use super::connection::{connect, unreachable};
-use super::watch;
+use super::{takeover, watch};
 use crate::args::zone::{ZoneCommand, ZoneFailover, ZoneSwitch};
 use crate::out::{Trouble, keep_for_json, say, say_json, table, trimmed};
 use crate::terminal;
@@ -28,14 +30,22 @@ pub(crate) async fn zone(command: ZoneCommand) -> Result<()> {
     }
 }
 
-async fn failover(ZoneFailover { zone, yes, switch: args }: &ZoneFailover) -> Result<()> {
+async fn failover(failover: &ZoneFailover) -> Result<()> {
+    let ZoneFailover { zone, yes, switch: args } = failover;
     if args.json {
         keep_for_json();
     }
     let client = connect(&args.at.dir)?;
     let ask = async |request| client.call(routes::ZONE_FAILOVER, &[("zone", zone)], &request).await;
     let failed = |error| unreachable(&args.at.dir, error);
-    let plan = ask(SwitchZones { dry_run: true, accept_data_loss: false }).await.map_err(failed)?;
+    if majority::losses_left(&client.cluster().await.map_err(failed)?).is_none() {
+        return takeover::take_over(&client, failover).await;
+    }
+    let plan = match ask(SwitchZones { dry_run: true, accept_data_loss: false }).await {
+        // The other zone was lost a moment ago, and its config servers did not count as silent yet.
+        Err(ClientError::Leaderless { .. }) => return takeover::take_over(&client, failover).await,
+        plan => plan.map_err(failed)?,
+    };
     say(plan_text(&plan.moves));
     if args.dry_run {
         return finish(&client, args, &plan).await;

@@ -22,3 +22,12 @@ pub enum EndpointOwner {
         taken: BTreeSet<u16>,
     },
 }
+
+/// The takeover by which the present group of config servers was founded.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Takeover {
+    /// The hosts that were silent.
+    pub lost_hosts: BTreeSet<String>,
+    /// The instances that had a copy on the other hosts.
+    pub instances: BTreeSet<String>,
+}

@@ -55,7 +55,10 @@ pub fn newer(desired: &State, report: &HostReport) -> Option<Newer> {
 /// show that it is one: so all of them are heard first, or given the time for it.
 pub fn may_name(desired: &State, observed: &Observed, start: Tick, now: Tick) -> bool {
     now.ms_since(start) >= desired.timing.gather_ms
-        || desired.hosts.keys().all(|host| observed.hosts.contains_key(host))
+        || desired
+            .hosts
+            .keys()
+            .all(|host| observed.hosts.contains_key(host) || desired.is_given_up(host))
 }
 
 #[cfg(test)]

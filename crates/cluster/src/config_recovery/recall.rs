@@ -18,14 +18,13 @@ use base::routes::{NodeRoute, ShardRoute};
 use base::{NodeId, ShardId, Tick};
 
 use crate::config_recovery::model::EndpointOwner;
-use crate::config_recovery::settle;
+use crate::config_recovery::takeover::acts_as_master;
 use crate::observed::Observed;
 use crate::placement::ports;
 use crate::state::{Command, Instance, Shard, State};
 
 /// Takes over what the hosts remember, as soon as enough of them have been heard.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
-    let is_whole = is_whole(desired, observed);
     let recall = |name: &String| {
         let recall_slots = |shards: &[ShardRoute]| {
             let slots = shards.iter().map(|route| (route.shard, route.slots.clone())).collect();
@@ -44,24 +43,31 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
                 let shard = only_shard(desired, observed, instance, now).filter(|_| is_clear)?;
                 Some(recall_owner(EndpointOwner::Master(shard)))
             }
-            (true, shards) => is_whole.then(|| recall_slots(shards.unwrap_or_default())),
+            (true, shards) => {
+                let is_whole = unheard_host(desired, observed, name).is_none();
+                is_whole.then(|| recall_slots(shards.unwrap_or_default()))
+            }
         }
     };
     desired.unsure.iter().filter_map(recall).collect()
 }
 
-fn is_whole(desired: &State, observed: &Observed) -> bool {
-    desired.hosts.keys().all(|host| observed.recall.heard.contains(host))
+/// A host that may have a newer map of the instance, and has not reported yet.
+fn unheard_host<'a>(desired: &'a State, observed: &Observed, name: &str) -> Option<&'a String> {
+    let mut awaited = desired.hosts.keys().filter(|host| !desired.goes_on_without(name, host));
+    awaited.find(|host| !observed.recall.heard.contains(*host))
 }
 
 /// Whether it is clear who has the endpoint of the instance: a master acts, and goes by what its host remembers, or all hosts were heard.
 fn is_clear(desired: &State, observed: &Observed, instance: &Instance, now: Tick) -> bool {
     let acts = |id: &NodeId| {
         let host = desired.nodes.get(id).map(|node| &node.host);
+        let host = host.filter(|host| !desired.goes_on_without(&instance.name, host));
         host.is_some_and(|host| observed.recall.heard.contains(host))
-            && observed.live_state(desired, *id, now).is_some_and(settle::acts_as_master)
+            && observed.live_state(desired, *id, now).is_some_and(acts_as_master)
     };
-    is_whole(desired, observed) || shards(desired, instance).flat_map(|it| &it.nodes).any(acts)
+    unheard_host(desired, observed, &instance.name).is_none()
+        || shards(desired, instance).flat_map(|it| &it.nodes).any(acts)
 }
 
 fn shards<'a>(desired: &'a State, instance: &'a Instance) -> impl Iterator<Item = &'a Shard> {
@@ -115,7 +121,7 @@ fn only_shard(
     }
     let is_left = |id: &NodeId| {
         let state = observed.live_state(desired, *id, now);
-        state.is_some_and(|state| state.opid > 0 || settle::acts_as_master(state))
+        state.is_some_and(|state| state.opid > 0 || acts_as_master(state))
     };
     let mut left = shards(desired, instance).filter(|shard| shard.nodes.iter().any(is_left));
     let first = left.next()?.id;
@@ -130,7 +136,7 @@ pub(crate) fn concern(desired: &State, observed: &Observed, name: &str) -> Optio
         return None;
     }
     let known = "the config servers know an older state, and not which shard has which slots now";
-    match desired.hosts.keys().find(|host| !observed.recall.heard.contains(*host)) {
+    match unheard_host(desired, observed, name) {
         Some(host) => Some(format!(
             "{known}; they wait for host {host} to report. If it is lost for good, say `pollux host remove {host} --lost`"
         )),

@@ -27,7 +27,7 @@ impl Recall {
             self.heard.insert(report.host.clone());
             for (name, routes) in &report.routes {
                 let known = self.maps.get(name).map_or(0, |known| known.version);
-                if known < routes.version {
+                if known < routes.version && !desired.goes_on_without(name, &report.host) {
                     self.maps.insert(name.clone(), routes.clone());
                 }
             }

@@ -12,10 +12,16 @@
 //!
 //! Why nothing is lost that was acknowledged: with all nodes of the shard there, the last master is among them, or one that has what
 //! he had. With one missing nobody knows, and a person has to say that it is lost (`pollux host remove --lost`).
+//!
+//! After a [takeover](super::takeover) only the surviving hosts count, if they have a copy. That copy is always named in a new epoch,
+//! even if it acts as master: the lost side may have gone on to later epochs.
 
-use api::{NodePhase, NodeRole, NodeState, ProcessId};
+use api::{NodePhase, NodeState, ProcessId};
 use base::{Epoch, NodeId, Tick};
 
+use crate::config_recovery::takeover::{
+    Survivors, acts_as_master, host_to_report, newest_epoch, survivors,
+};
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State};
 
@@ -49,13 +55,20 @@ pub(crate) fn step(
     }
     let states: Vec<&NodeState> =
         shard.nodes.iter().filter_map(|id| observed.live_state(desired, *id, now)).collect();
-    let known = |state: &&NodeState| state.epoch.max(state.opid_epoch);
-    let newest = states.iter().map(known).max().unwrap_or_default().max(shard.epoch);
+    let newest = newest_epoch(shard, &states);
     let settle = |epoch: Epoch, node: NodeId, acts: Option<ProcessId>, reason: String| {
         let (shard, from_epoch) = (shard.id, shard.epoch);
         let report = observed.newest_report(desired, node);
         Command::Settle { shard, from_epoch, epoch, node, acts, report, reason }
     };
+    match survivors(desired, observed, shard, now) {
+        Survivors::Pending(_) => return None,
+        Survivors::Copy(node, epoch) => {
+            let reason = format!("{node} has the newest history outside of the lost zone");
+            return Some(settle(epoch, node, None, reason));
+        }
+        Survivors::Undecided => {}
+    }
     if let Some(master) = states.iter().find(|state| acts_as_master(state)) {
         // Somebody was named after him. He gets no more promises, and his mastership ends soon.
         if master.epoch < newest {
@@ -74,21 +87,12 @@ pub(crate) fn step(
     Some(settle(newest, best.node, None, reason))
 }
 
-/// Takes writes at this moment.
-pub(crate) fn acts_as_master(state: &NodeState) -> bool {
-    state.role == NodeRole::Master
-        && state.endpoint_bound
-        && state.lease_ms_left.is_some_and(|ms| ms > 0)
-}
-
 /// What has to happen before somebody may be named master.
 fn why_unsettled(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> Option<String> {
     // Nodes that the backup does not know may stand on any of them.
     for host in desired.hosts.keys() {
         if !observed.hosts.contains_key(host) {
-            return Some(format!(
-                "host {host} to report; if it is lost for good, say `pollux host remove {host} --lost`"
-            ));
+            return Some(host_to_report(host));
         }
     }
     for id in &shard.nodes {
@@ -114,7 +118,11 @@ pub(crate) fn concern(
     if !shard.unsettled {
         return None;
     }
-    let what = why_unsettled(desired, observed, shard, now);
+    let what = match survivors(desired, observed, shard, now) {
+        Survivors::Pending(what) => Some(what),
+        Survivors::Copy(..) => None,
+        Survivors::Undecided => why_unsettled(desired, observed, shard, now),
+    };
     let what = what.unwrap_or_else(|| "the leases of the old config servers to end".to_owned());
     Some(format!(
         "the config servers were founded anew and do not know its master; they wait for {what}"

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use api::{ProcessState, ProxyStatus, ProxyWord};
 use base::{ProxyId, Tick};
 
+use crate::config_recovery::takeover;
 use crate::edition::model::Conversion;
 use crate::observed::{FRESH_MS, Observed};
 use crate::placement::choice::{Imbalance, Side, Spot, best_for_proxy, imbalance, region};
@@ -96,6 +97,9 @@ fn rearrange(
             best(&|_| true)?,
             reason.unwrap_or_else(|| "a proxy is missing".to_owned()),
         ));
+    }
+    if let Some(removal) = takeover::lost_proxy(desired, observed, &instance.name, now) {
+        return Some(removal);
     }
     let serving = stay.iter().filter(|proxy| proxy.serves).count();
     if let Some(proxy) = leave.iter().find(|proxy| !proxy.serves || serving >= wanted) {

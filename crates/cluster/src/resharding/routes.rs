@@ -112,7 +112,10 @@ pub(crate) fn is_known(desired: &State, instance: &Instance) -> bool {
     let mut shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
     // A shard without slots is no matter to clients.
     let is_settled = |shard: &Shard| !shard.unsettled || shard.slots.is_empty();
-    !desired.unsure.contains(&instance.name) && shards.all(is_settled)
+    // After a takeover the old maps name masters that are lost, and a shard without a copy must not hold up the others.
+    let takeover = desired.takeover.as_ref();
+    let is_taken_over = takeover.is_some_and(|it| it.instances.contains(&instance.name));
+    !desired.unsure.contains(&instance.name) && (is_taken_over || shards.all(is_settled))
 }
 
 fn of_shard(desired: &State, shard: &Shard) -> ShardRoute {

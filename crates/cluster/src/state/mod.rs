@@ -44,6 +44,7 @@ use crate::access::model::AccessState;
 use crate::alarms::model::AlarmState;
 use crate::backups::model::Backups;
 use crate::capabilities::model::CapabilityState;
+use crate::config_recovery::model::Takeover;
 use crate::drills::model::Drill;
 use crate::edition::model::Conversion;
 use crate::hosts::model::{Host, Invite, InviteUse, Machine};
@@ -166,6 +167,9 @@ pub struct State {
     /// they are left alone.
     #[serde(default)]
     pub unknown_nodes: Option<(NodeId, NodeId)>,
+    /// Set if these config servers were founded by a takeover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub takeover: Option<Takeover>,
     /// Who may operate the cluster.
     #[serde(default)]
     pub people: PeopleState,

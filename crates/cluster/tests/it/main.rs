@@ -20,6 +20,7 @@ mod simulation;
 mod slots;
 mod specs;
 mod state;
+mod takeover;
 mod top_keys;
 mod ways_out;
 mod world;

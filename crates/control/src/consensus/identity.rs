@@ -6,7 +6,7 @@
 //! | founded | identity |
 //! |---|---|
 //! | by `pollux up` | [`GroupId::FIRST`] |
-//! | from a backup | random, with the top bit |
+//! | from a backup, or by a takeover | random, with the top bit |
 //! | from a backup, by a version that named no groups | made of what the state keeps of the lost group, without the top bit |
 //!
 //! Servers of that version name nothing. They are heard where a group has members of that version, and nowhere else.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::{ApiError, ErrorCode};
 use auth::Auth;
 use base::{ClusterId, Tick};
 use browser::Browser;
@@ -12,9 +13,11 @@ use tokio::sync::{Mutex, watch};
 use super::table::Routes;
 use crate::controller::Controller;
 use crate::metrics::Metrics;
+use crate::options::Options;
 use crate::peers::Peers;
 use crate::records::Records;
 use crate::signer::Signer;
+use crate::takeover::{Departure, LastReports};
 
 /// The parts of the config server that run on their own, and that handlers use.
 #[derive(Debug)]
@@ -22,7 +25,7 @@ pub(crate) struct Services {
     pub(crate) controller: Arc<Controller>,
     pub(crate) signer: Option<Arc<Signer>>,
     pub(crate) peers: Peers,
-    pub(crate) successors: watch::Sender<Vec<String>>,
+    pub(crate) departure: watch::Sender<Option<Departure>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) records: Arc<Records>,
 }
@@ -40,8 +43,11 @@ pub(super) struct App {
     /// `None`: links inside of the cluster are plain.
     pub(super) signer: Option<Arc<Signer>>,
     pub(super) peers: Peers,
-    /// Receives the addresses of the config servers that have replaced this server.
-    pub(super) successors: watch::Sender<Vec<String>>,
+    pub(super) options: Arc<Options>,
+    /// Set once, when this server is to leave its group.
+    pub(super) departure: watch::Sender<Option<Departure>>,
+    /// For the preview of a takeover.
+    pub(super) reports: Arc<LastReports>,
     pub(super) routes: Routes,
     /// Metrics of the last 30 days.
     pub(super) metrics: Arc<Metrics>,
@@ -58,5 +64,16 @@ impl App {
     /// `ip:port` of all config servers.
     pub(super) fn config_servers(&self) -> Vec<String> {
         self.controller.config_servers()
+    }
+
+    /// Has this server leave its group. Only the first call counts.
+    pub(super) fn depart(&self, departure: Departure) -> Result<(), ApiError> {
+        let is_first = self.departure.send_if_modified(|known| {
+            let is_first = known.is_none();
+            known.get_or_insert(departure);
+            is_first
+        });
+        let text = "this config server is leaving its group already";
+        is_first.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Conflict, text))
     }
 }

@@ -9,8 +9,10 @@ use base::clock;
 
 use super::app::App;
 use super::failure::{Failure, parse};
+use super::takeover;
 use crate::backup::Backup;
 use crate::rediscovery::Successors;
+use crate::takeover::Departure;
 
 /// By the leader; without one any server gives what it has.
 pub(super) async fn backup(State(app): State<App>) -> Result<Json<String>, Failure> {
@@ -35,13 +37,15 @@ pub(super) async fn backup(State(app): State<App>) -> Result<Json<String>, Failu
     Ok(Json(backup.encode()))
 }
 
-/// Others were founded from a backup, because this server was taken for lost.
+/// Others were founded from a backup or by a takeover, because this server was taken for lost.
 pub(super) async fn superseded(State(app): State<App>, body: Bytes) -> Result<Json<()>, Failure> {
     let told: Successors = parse(&body)?;
+    if let Some(new) = told.rejoin {
+        return Ok(Json(takeover::rejoin(&app, new)?));
+    }
     // Of two groups the one that was founded later counts, whichever of them speaks first.
-    if told.revision <= app.controller.consensus.state().revision {
+    if told.revision <= takeover::known_revision(&app)? {
         return Err(ApiError::new(ErrorCode::Stale, "this server has a newer state").into());
     }
-    app.successors.send_replace(told.config_servers);
-    Ok(Json(()))
+    Ok(Json(app.depart(Departure::Superseded(told.config_servers))?))
 }

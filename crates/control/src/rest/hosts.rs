@@ -58,6 +58,7 @@ pub(super) async fn sync(
     check_names(&host, [&report.place.zone, &report.place.region])?;
     let controller = &app.controller;
     let machine = machine_of(&headers);
+    keep_report(&app, &host, machine, &body);
     check_machine(&app, &host, machine)?;
     resume_if_older(&app, &report).await?;
     controller.accept(&report)?;
@@ -105,6 +106,14 @@ pub(super) async fn sync(
         }
     })?;
     Ok(Json(orders))
+}
+
+/// Keeps the report for the preview of a takeover, whether this server leads or not.
+fn keep_report(app: &App, host: &str, machine: Option<&str>, body: &Bytes) {
+    let state = app.controller.consensus.state();
+    if state.speaker(host, machine) != Speaker::Former {
+        app.reports.note(host, body, |host| state.hosts.contains_key(host));
+    }
 }
 
 /// Identity of the machine that calls, if it names one.

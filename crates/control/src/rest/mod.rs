@@ -47,6 +47,7 @@ mod sign_in;
 mod specs;
 mod stores;
 mod table;
+mod takeover;
 mod top_keys;
 mod trail;
 mod trust;
@@ -88,7 +89,7 @@ pub(crate) fn router(
     auth: Arc<Auth>,
     browser: Arc<Browser>,
 ) -> Router {
-    let Services { controller, signer, peers, successors, metrics, records } = services;
+    let Services { controller, signer, peers, departure, metrics, records } = services;
     let (handlers, routes) = table();
     let app = App {
         controller,
@@ -98,7 +99,9 @@ pub(crate) fn router(
         dns: options.sentinel.dns.as_ref().map(|dns| dns.listen),
         signer,
         peers,
-        successors,
+        options: Arc::new(options.clone()),
+        departure,
+        reports: Arc::default(),
         routes,
         metrics,
         records,

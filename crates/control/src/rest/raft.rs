@@ -25,6 +25,7 @@ pub(super) async fn member(State(app): State<App>) -> Json<Member> {
         capabilities: Capabilities::ALL,
         last_index,
         dns: app.dns,
+        revision: Some(consensus.state().revision),
     })
 }
 

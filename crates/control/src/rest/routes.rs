@@ -6,7 +6,7 @@ use super::table::Table;
 use super::{
     access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, health,
     hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft, recovery,
-    scale, servers, settings, sign_in, specs, top_keys, trust, users, zones,
+    scale, servers, settings, sign_in, specs, takeover, top_keys, trust, users, zones,
 };
 
 pub(super) fn all() -> Table {
@@ -57,6 +57,8 @@ fn of_cluster(table: Table) -> Table {
         .add(routes::CHANGE_SETTINGS, hosts::set)
         .add(routes::ADD_SERVER, servers::add)
         .add(routes::REMOVE_SERVER, servers::remove)
+        .add(routes::PREVIEW_TAKEOVER, takeover::preview)
+        .add(routes::TAKE_OVER, takeover::take_over)
         .add(routes::INVITES, join::invites)
         .add(routes::INVITE, join::invite)
         .add(routes::WITHDRAW_INVITE, join::withdraw)

@@ -11,7 +11,7 @@ mod outside;
 mod prober;
 mod report;
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -101,12 +101,11 @@ fn confirm(target: &Target, plan: &DrillPlan) -> Result<()> {
     if !io::stdin().is_terminal() {
         bail!(Trouble::usage(format!("this would be real: {text}"), "say --yes if that is meant"));
     }
-    say(format_args!("This is real: {text}.\nIts clients will notice. Type yes to go on:"));
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    match answer.trim() {
-        "yes" => Ok(()),
-        _ => bail!("nothing was done"),
+    match crate::terminal::is_confirmed(&format!(
+        "This is real: {text}.\nIts clients will notice."
+    ))? {
+        true => Ok(()),
+        false => bail!("nothing was done"),
     }
 }
 

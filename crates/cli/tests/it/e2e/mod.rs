@@ -25,6 +25,7 @@ mod serve;
 mod settings;
 mod specs;
 mod switchover;
+mod takeover;
 mod trust;
 mod verify;
 mod vip;

@@ -11,7 +11,7 @@ use api::EventKind;
 use base::{Epoch, NodeId, UnixMs};
 
 use crate::capabilities::model::CapabilityState;
-use crate::config_recovery::model::REVISIONS_MAX;
+use crate::config_recovery::model::{REVISIONS_MAX, Takeover};
 use crate::state::{Command, Mastership, Rejected, Shard, State};
 
 /// Nodes, shards and proxies that may have been made after a backup: so many of each.
@@ -34,6 +34,7 @@ impl State {
         // They belong to the group that is lost.
         self.servers.clear();
         self.sentinels.clear();
+        self.takeover = None;
         self.invites.clear();
         self.invite_uses.clear();
         self.capabilities = CapabilityState::default();
@@ -54,6 +55,10 @@ impl State {
         self.audit.made += EVENTS_MAX * many;
         self.forget_moves(EVENTS_MAX * many);
         self.drill = None;
+        // Hosts that were lost then may have the newest data now.
+        if let Some(takeover) = &mut self.takeover {
+            *takeover = Takeover::default();
+        }
         self.operations.forget_running();
         self.people.forget_sessions();
         // An instance may have taken writes since, which the source's image would remove.

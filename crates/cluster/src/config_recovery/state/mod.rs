@@ -2,3 +2,4 @@
 
 pub(crate) mod after_loss;
 pub(crate) mod recall;
+pub(crate) mod takeover;
