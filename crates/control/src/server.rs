@@ -181,7 +181,7 @@ impl Server {
     }
 }
 
-/// Writes down what the server is from its next start on.
+/// Stores the departure, which takes effect at the next start.
 fn depart(dir: &Path, departure: &Departure) -> io::Result<()> {
     match departure {
         Departure::Superseded(servers) => superseded::write(dir, servers),

@@ -58,7 +58,7 @@ capabilities! {
     RouteQueries = "route-queries", [Node, Proxy];
     /// The Raft commands for instances in two zones, and for the failover of a zone.
     Zones = "zones", [];
-    /// Addresses that a routing daemon announces.
+    /// Addresses that routing software announces.
     RoutedAddress = "routed-address", [Agent];
     /// Drills that cut the network.
     NetworkDrill = "network-drill", [Agent];

@@ -2,6 +2,7 @@
 //!
 //! Invariant: all threads together send at most the rate, plus one chunk each.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -81,22 +82,30 @@ impl Throttle {
 #[derive(Debug, Default)]
 pub struct ZoneThrottle {
     throttle: Throttle,
-    /// Empty while there is no limit.
-    limited_nodes: Mutex<Vec<NodeId>>,
+    /// Without a limit, neither the executor nor a sender takes a lock.
+    has_limit: AtomicBool,
+    remote_nodes: Mutex<Vec<NodeId>>,
 }
 
 impl ZoneThrottle {
-    /// Takes effect at once. A rate of 0 means no limit.
+    fn remote_nodes(&self) -> MutexGuard<'_, Vec<NodeId>> {
+        self.remote_nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes effect at once. A rate of 0 means no limit. The executor calls this in every turn.
+    #[inline]
     pub fn set(&self, bytes_per_second: u64, remote_nodes: &[NodeId]) {
-        let limited = if bytes_per_second == 0 { &[] } else { remote_nodes };
-        limited.clone_into(&mut self.limited_nodes.lock().unwrap_or_else(PoisonError::into_inner));
-        self.throttle.set_rate(bytes_per_second);
+        if bytes_per_second > 0 || self.has_limit.load(Ordering::Relaxed) {
+            remote_nodes.clone_into(&mut self.remote_nodes());
+            self.throttle.set_rate(bytes_per_second);
+            self.has_limit.store(bytes_per_second > 0, Ordering::Relaxed);
+        }
     }
 
     /// The throttle of the link to `node`, if the link has a limit.
     pub(crate) fn of(&self, node: NodeId) -> Option<&Throttle> {
-        let limited = self.limited_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        limited.contains(&node).then_some(&self.throttle)
+        (self.has_limit.load(Ordering::Relaxed) && self.remote_nodes().contains(&node))
+            .then_some(&self.throttle)
     }
 }
 

@@ -163,7 +163,7 @@ impl Cutter {
             match self.table.list().await {
                 Ok(listed) if listed.is_cutting => sleep(POLL).await,
                 Ok(listed) => return CutResult::DroppedPackets(listed.dropped_packets),
-                Err(why) => return CutResult::Failed(format!("the cut has ended early: {why}")),
+                Err(why) => return CutResult::Failed(format!("its table was gone early ({why})")),
             }
         }
     }

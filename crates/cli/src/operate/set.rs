@@ -139,7 +139,7 @@ async fn follow(client: &Client, args: &args::Set, instance: InstanceStatus) -> 
     }
     match args.zones.as_ref().map(|zones| zones.0.as_slice()) {
         Some([home, standby]) => say(format_args!(
-            "{} is to have its masters in zone {home}, and a copy in zone {standby}; `pollux status` shows nodes that still move",
+            "{}: masters move to zone {home}, with a copy in zone {standby}; `pollux status` shows nodes that still move",
             args.name
         )),
         Some(_) => say(format_args!("{} has no standby zone", args.name)),

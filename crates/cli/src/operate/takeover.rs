@@ -51,7 +51,7 @@ pub(super) async fn take_over(client: &Client, failover: &ZoneFailover) -> Resul
     if !down.is_empty() {
         bail!(Trouble::new(
             format!("the takeover is done, but these have no copy here: {}", down.join(", ")),
-            "they serve again when their hosts return; `pollux status` shows other ways out",
+            "they serve again when all silent hosts are back or removed: see `pollux status`",
         ));
     }
     Ok(())
@@ -106,7 +106,7 @@ fn plan_text(plan: &TakeoverPlan) -> String {
     format!(
         "The config servers have no majority. Zone {zone} can take over from zone {lost}, with the state of config server {}.\n\
          silent hosts: {}\nsilent config servers: {}\n\n{}\n\n{warnings}\
-         With two sites nobody can tell a dead zone from one that is cut off: your word stands in for a third site.\n\
+         With two sites, Pollux cannot tell a dead zone from a zone that is cut off.\n\
          If zone {lost} is only cut off, nothing can stop it from serving its own clients. Switch it off, or keep clients away from it.\n\
          When it returns, the writes that only it has are set aside in files, and not merged.",
         plan.server,
@@ -118,9 +118,7 @@ fn plan_text(plan: &TakeoverPlan) -> String {
 
 fn loss_text(copy: &SurvivingCopy) -> String {
     match (copy.lag_ops, copy.complete_ms_ago) {
-        _ if copy.is_master => {
-            "it is the master: only writes to a successor in the lost zone".into()
-        }
+        _ if copy.is_master => "nothing, unless the lost zone has promoted another master".into(),
         (Some(ops), Some(ms)) => {
             format!("any write of the last {ms} ms; it lagged by {ops} ops at the last contact")
         }

@@ -16,6 +16,8 @@ use crate::state::{Command, Instance, Shard, State};
 
 /// The moment of a [`Survey`] on the clock of its [`Observed`]. Hosts without a report have been silent since 0.
 const NOW: Tick = Tick(3_600_000_000_000);
+/// The last answer of a config server may be this much older than the last report of its host, ms.
+const ROSTER_LAG_MS: u64 = 2_000;
 
 /// What one config server can find out without a leader.
 #[derive(Clone, Debug)]
@@ -74,6 +76,8 @@ pub enum Refusal {
     NothingLost,
     #[error("the master of {instance} on host {host} is still reachable, and not lost")]
     MasterAlive { instance: String, host: String },
+    #[error("{0} runs and has not answered its agent, so its data is not known")]
+    SlowNode(NodeId),
 }
 
 impl Refusal {
@@ -81,7 +85,7 @@ impl Refusal {
     pub fn advice(&self) -> &'static str {
         match self {
             Refusal::Majority(_) => {
-                "with a majority no takeover is needed; if it was lost just now, ask again in 5 s"
+                "with a majority no takeover is needed; if it was lost just now, ask again in 7 s"
             }
             Refusal::Newer { .. } => "take over with that config server",
             Refusal::UnknownZone(_) => "name a zone that was given to hosts with --zone",
@@ -91,6 +95,7 @@ impl Refusal {
             Refusal::NothingLost => {
                 "start the config servers again, or replace them: see `pollux config restore --help`"
             }
+            Refusal::SlowNode(_) => "ask again in some seconds",
             Refusal::MasterAlive { .. } => {
                 "start the config servers of its zone again, or switch that host off first"
             }
@@ -114,6 +119,13 @@ pub fn plan(desired: &State, survey: &Survey, zone: &str) -> Result<TakeoverPlan
             let live = |id: &NodeId| survey.observed.live_state(desired, *id, NOW);
             let states: Vec<&NodeState> = shard.nodes.iter().filter_map(live).collect();
             let copy = best_copy(desired, shard, &states);
+            let is_slow = |id: &&NodeId| {
+                let seen = survey.observed.nodes.get(id).filter(|_| live(id).is_none());
+                seen.is_some_and(|seen| seen.process.running().is_some() && !seen.lost_data)
+            };
+            if let Some(node) = shard.nodes.iter().find(is_slow).filter(|_| copy.is_none()) {
+                return Err(Refusal::SlowNode(*node));
+            }
             is_single |= copy.is_some() && states.len() == 1;
             shards.push(TakeoverShard {
                 instance: instance.name.clone(),
@@ -143,10 +155,10 @@ pub fn plan(desired: &State, survey: &Survey, zone: &str) -> Result<TakeoverPlan
 }
 
 fn check_servers(desired: &State, survey: &Survey) -> Result<(), Refusal> {
-    // As long as a host's silence takes: by then every surviving agent has reported here, and the reports of the others are too old.
+    // Wait until the reports of the lost hosts have expired. By then every surviving agent has reported here.
     let has_majority = |view: &&ClusterStatus| {
         let voters = || view.members.iter().filter(|member| member.voter);
-        let is_recent = |ms: u64| ms < desired.timing.host_silent_ms;
+        let is_recent = |ms: u64| ms < desired.timing.host_silent_ms + ROSTER_LAG_MS;
         let heard = voters().filter(|member| member.silent_ms.is_none_or(is_recent));
         heard.count() > voters().count() / 2
     };
@@ -270,7 +282,7 @@ fn best_copy<'a>(
 pub(super) enum Survivors {
     /// Not known yet. The text says what is waited for.
     Pending(String),
-    /// This node becomes master, in an epoch after this one and after all that the lost side may use.
+    /// This node becomes master. Its epoch will exceed the given epoch, and every epoch of the lost zone.
     Copy(NodeId, Epoch),
     /// The shard was not taken over, has no surviving copy, or its master is back already. It is settled like a restored shard.
     Undecided,
@@ -317,10 +329,8 @@ pub(crate) fn lost_proxy(
     name: &str,
     now: Tick,
 ) -> Option<Command> {
-    let is_away = |host: &str| {
-        desired.is_given_up(host)
-            && (!observed.hosts.contains_key(host) || observed.host_silent_ms(host, now) > FRESH_MS)
-    };
+    let is_away =
+        |host: &str| desired.is_given_up(host) && observed.host_silent_ms(host, now) > FRESH_MS;
     let proxy = desired.proxies_of(name).last()?.id;
     let reason = || "all proxies of its instance were in the lost zone".to_owned();
     let are_away = desired.proxies_of(name).all(|proxy| is_away(&proxy.host));
@@ -335,13 +345,18 @@ pub(crate) fn drops_writes(
     command: &Command,
     now: Tick,
 ) -> bool {
-    let Command::RetireNode { node, .. } = command else { return false };
-    let (Some(node), Some(shard)) = (desired.nodes.get(node), desired.shard_of(*node)) else {
+    matches!(command, Command::RetireNode { node, .. } if may_hold_writes(desired, observed, *node, now))
+}
+
+/// Whether this is a node of the lost zone that has not yet set aside the writes which only it may have.
+pub(crate) fn may_hold_writes(desired: &State, observed: &Observed, id: NodeId, now: Tick) -> bool {
+    let (Some(node), Some(shard)) = (desired.nodes.get(&id), desired.shard_of(id)) else {
         return false;
     };
     let state = observed.live_state(desired, node.id, now);
     let follows = state.is_some_and(|state| state.followed >= shard.epoch);
     desired.is_given_up(&node.host)
+        && !node.retired
         && !desired.is_draining(&node.host)
         && !shard.in_sync.contains(&node.id)
         && !follows

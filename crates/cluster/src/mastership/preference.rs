@@ -21,6 +21,7 @@ use crate::mastership::successor::{best_replica, successor};
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::mastership::vip;
 use crate::observed::Observed;
+use crate::placement::choice::{Side, Spot};
 use crate::placement::ports;
 use crate::state::{Command, Instance, Node, Shard, State};
 
@@ -68,8 +69,16 @@ pub(crate) fn hand_over(
     } else if master.priority == 0 {
         (best(&can_serve)?, format!("the priority of {} is 0", master.id))
     } else if !zone.is_empty() && !is_there(master) {
-        let target = best(&|node| is_there(node) && is_reached(node))?;
-        (target, format!("the master should be in zone {zone}"))
+        // A master outside of the two zones of its instance goes to either, so that its node can be replaced.
+        let is_outside = |node: &Node| Spot::under(desired, node).side == Side::Outside;
+        let is_inside = |node: &Node| is_outside(master) && !is_outside(node);
+        match best(&|node| is_there(node) && is_reached(node)) {
+            Some(target) => (target, format!("the master should be in zone {zone}")),
+            None => (
+                best(&|node| is_inside(node) && is_reached(node))?,
+                format!("host {} is in another zone", master.host),
+            ),
+        }
     } else {
         return None;
     };

@@ -47,7 +47,7 @@ pub(crate) enum Side {
 pub(crate) struct Imbalance {
     pub(crate) lacks_home: bool,
     pub(crate) lacks_standby: bool,
-    /// How many would have to change their zone.
+    /// The number of nodes or proxies in the wrong zone.
     misplaced: usize,
 }
 

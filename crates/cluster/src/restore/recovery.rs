@@ -10,6 +10,7 @@ use api::{Description, Edition, KeysOutcome, NodePhase, RecoveryPlan, Seed, Shar
 use base::{NodeId, ShardId, SlotSet, Tick, UnixMs};
 
 use crate::backups::model::BackupChange;
+use crate::mastership::vip;
 use crate::observed::Observed;
 use crate::restore;
 use crate::restore::model::{Restoration, SeededShard};
@@ -224,6 +225,7 @@ pub fn serves(desired: &State, observed: &Observed, instance: &Instance, now: Ti
     let is_reached = || {
         let mut proxies = desired.proxies_of(&instance.name);
         proxies.any(|proxy| observed.proxies.get(&proxy.id).is_some_and(|seen| seen.serves()))
+            && vip::status(observed, instance, now).is_none_or(|vip| !vip.hosts.is_empty())
     };
     shards(desired, instance).all(has_master) && (!is_cluster || is_reached())
 }

@@ -11,7 +11,7 @@ use crate::state::{Command, Instance};
 /// Raft identifies a variant by its position. After a release, add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ZoneChange {
-    /// Stands wherever a `CreateInstance` may stand, and places the new instance in two zones.
+    /// Wraps a `CreateInstance`, and places the instance in two zones.
     Create { instance: Box<Command>, zones: ZonePair },
     /// `None`: the nodes of the instance may be in any zone.
     Set { name: String, zones: Option<ZonePair> },

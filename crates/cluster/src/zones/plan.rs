@@ -6,6 +6,7 @@ use api::progress::Progress;
 use api::{ApiError, Cause, Edition, ErrorCode, NodePhase, ZoneMove, ZoneWay};
 use base::Tick;
 
+use crate::config_recovery::takeover::may_hold_writes;
 use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::mastership::switchover::is_complete;
 use crate::observed::Observed;
@@ -75,6 +76,7 @@ pub fn moves(
     switch: &ZoneSwitch,
     now: Tick,
 ) -> Result<Vec<ZoneMove>, ApiError> {
+    check_returned(desired, observed, switch, now)?;
     let open = open_hosts(desired, observed, now).into_iter();
     let alive: BTreeSet<&str> =
         open.filter_map(|host| Some(desired.hosts.get(host)?.place.zone.as_str())).collect();
@@ -90,6 +92,26 @@ pub fn moves(
         Ok(plan_shard(desired, observed, shard, zone, now))
     };
     shards(desired, switch).map(plan).collect()
+}
+
+/// A zone stays failed over until its nodes have set aside their writes from before a takeover. Until then no node there is removed.
+fn check_returned(
+    desired: &State,
+    observed: &Observed,
+    switch: &ZoneSwitch,
+    now: Tick,
+) -> Result<(), ApiError> {
+    let mut returning =
+        desired.nodes.values().filter(|node| !switch.after.contains(desired.zone_of(node)));
+    let Some(Node { id, host, .. }) =
+        returning.find(|node| may_hold_writes(desired, observed, node.id, now))
+    else {
+        return Ok(());
+    };
+    let text = format!("{id} on host {host} has not rejoined since the takeover");
+    Err(ApiError::new(ErrorCode::Conflict, text).hint(format!(
+        "ask again when it has caught up; if the host is lost for good, say `pollux host remove {host} --lost`"
+    )))
 }
 
 fn plan_shard(
@@ -145,6 +167,23 @@ fn nodes_in<'a>(
 ) -> impl Iterator<Item = &'a Node> {
     let nodes = shard.nodes.iter().filter_map(|id| desired.nodes.get(id));
     nodes.filter(move |node| desired.zone_of(node) == zone)
+}
+
+/// Fails when a master that was given up answers again. The accepted loss must not apply to a later failure of that master.
+pub fn check_still_lost(
+    desired: &State,
+    observed: &Observed,
+    switch: &ZoneSwitch,
+    now: Tick,
+) -> Result<(), ApiError> {
+    let is_back = |shard: &&Shard| {
+        switch.forced.get(&shard.id) == Some(&shard.epoch)
+            && observed.live_master(desired, shard, now).is_some()
+    };
+    let Some(shard) = desired.shards.values().find(is_back) else { return Ok(()) };
+    let text = format!("the master of {} answers again, so its writes are not given up", shard.id);
+    Err(ApiError::new(ErrorCode::Conflict, text)
+        .hint("order the failover again to see the new plan"))
 }
 
 /// Done when each master serves in its zone, and a proxy of each cluster instance serves there too.

@@ -36,9 +36,7 @@ impl State {
         self.instances.insert(name.to_owned(), instance);
         let message = match zones {
             Some(ZonePair { home, standby }) => {
-                format!(
-                    "{name} is to have its masters in zone {home}, and a copy in zone {standby}"
-                )
+                format!("{name}: masters move to zone {home}, with a copy in zone {standby}")
             }
             None => format!("{name} may be in any zone"),
         };
@@ -51,6 +49,13 @@ impl State {
         let back = self.failed_zones.difference(zones);
         let back = back.map(|zone| format!("masters return to zone {zone}"));
         let message = left.chain(back).collect::<Vec<String>>().join("; ");
+        if let Some(takeover) = &mut self.takeover {
+            // A later failover of the same zone gives no host up.
+            let is_back = |zone: &String| self.failed_zones.contains(zone) && !zones.contains(zone);
+            let has_returned =
+                |host: &String| self.hosts.get(host).is_some_and(|it| is_back(&it.place.zone));
+            takeover.lost_hosts.retain(|host| !has_returned(host));
+        }
         self.failed_zones.clone_from(zones);
         (!message.is_empty()).then(|| self.leave_event(at, EventKind::Preferred, None, message))
     }
@@ -97,7 +102,7 @@ impl State {
         }
     }
 
-    /// The same for a new instance, which needs a live host in each zone at once.
+    /// Like [`State::check_zones`], and also requires a live host in each zone.
     pub(crate) fn check_new_zones(
         &self,
         instance: &Instance,

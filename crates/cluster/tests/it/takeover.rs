@@ -83,8 +83,8 @@ fn a_takeover_is_refused_unless_the_other_zone_is_lost_with_the_majority() {
     let newer = Refusal::Newer { server: 2, address: "10.0.0.2:7379".into() };
     let alone = || view(2, [9_000, 0, 9_000]);
     for (own, other, expect) in [
-        ([4_900, 9_000, 0], None, Some(Refusal::Majority(3))),
-        ([5_000, 9_000, 0], None, None),
+        ([6_900, 9_000, 0], None, Some(Refusal::Majority(3))),
+        ([7_000, 9_000, 0], None, None),
         ([9_000, 9_000, 0], Some((view(2, [0, 0, 9_000]), 0)), Some(Refusal::Majority(2))),
         ([9_000, 9_000, 0], Some((alone(), 1)), Some(newer)),
         ([9_000, 9_000, 0], Some((alone(), 0)), None),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::progress::Progress;
 use api::{Cause, OperationKind, Place, ZonePair, ZoneWay};
 use base::{Epoch, ShardId};
+use cluster::config_recovery::model::Takeover;
 use cluster::operations::model::{Operation, OperationCommand, Phase};
 use cluster::reconcile::decide;
 use cluster::state::{Command, State};
@@ -171,4 +172,44 @@ fn the_list_says_whether_a_zone_can_be_lost() {
     assert_eq!(survives(&[1, 2, 3]), [false, true, true]);
     assert_eq!(survives(&[1, 3, 4]), [true, true, true]);
     assert_eq!(list(&[1])[0].only_copy_of, ["x"], "the replica is not in sync yet");
+}
+
+#[test]
+fn an_accepted_loss_ends_when_the_master_answers_again() {
+    let lost = stranded();
+    let mut switch = plan::failover(&lost.desired, "b").expect("a standby zone");
+    switch.forced.insert(ShardId(0), Epoch(3));
+    let check = |it: &World| plan::check_still_lost(&it.desired, &it.observed, &switch, it.now);
+    assert!(check(&lost).is_ok());
+    let back = World::read(
+        "shard epoch 3 held node-1 pid 10 in-sync node-1
+         node-1 host a1 runs 10 master 3 ready at 3-900 acts",
+    );
+    assert!(check(&back).expect_err("it is back").message.contains("answers again"));
+}
+
+#[test]
+fn a_failback_waits_for_the_nodes_that_a_takeover_gave_up() {
+    let world = |old_master: &str| {
+        let mut world = World::read(&format!(
+            "zones a b
+             failed-zone a
+             shard epoch 9 held node-2 pid 20 in-sync node-2
+             node-1 host a1 {old_master}
+             node-2 host b1 runs 20 master 9 ready at 9-600 acts
+             host a1 zone a
+             host b1 zone b"
+        ));
+        let lost_hosts = BTreeSet::from(["a1".to_owned()]);
+        world.desired.takeover = Some(Takeover { lost_hosts, ..Takeover::default() });
+        world
+    };
+    let moves =
+        |it: &World| plan::moves(&it.desired, &it.observed, &plan::failback(&it.desired), it.now);
+    let refused = moves(&world("runs 10 master 3 ready at 3-700")).expect_err("it has writes");
+    assert!(refused.message.contains("node-1 on host a1 has not rejoined"), "{refused}");
+    let mut rejoined = world("runs 10 replica 9 ready at 9-600");
+    assert_eq!(moves(&rejoined).expect("it follows")[0].way, ZoneWay::Switchover);
+    apply(&mut rejoined.desired, ZoneChange::Fail { zones: BTreeSet::new() }.into()).expect("back");
+    assert_eq!(rejoined.desired.takeover, Some(Takeover::default()));
 }

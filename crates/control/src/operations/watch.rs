@@ -121,6 +121,7 @@ pub(super) async fn drain(runner: &Runner, host: &str) -> Result<(), ApiError> {
 
 pub(super) async fn zones(runner: &Runner, switch: &ZoneSwitch) -> Result<(), ApiError> {
     watch(runner, |state, observed, now| {
+        zones::plan::check_still_lost(state, observed, switch, now)?;
         Ok(match state.failed_zones == switch.after {
             true => with_text(zones::plan::progress(state, observed, switch, now)),
             false => replaced("a later request has sent the masters to another zone".to_owned()),

@@ -66,7 +66,7 @@ impl App {
         self.controller.config_servers()
     }
 
-    /// Has this server leave its group. Only the first call counts.
+    /// Makes this server leave its group. Only the first call counts.
     pub(super) fn depart(&self, departure: Departure) -> Result<(), ApiError> {
         let is_first = self.departure.send_if_modified(|known| {
             let is_first = known.is_none();

@@ -114,8 +114,6 @@ pub(super) struct Mastership {
     /// Replicas that wait for a snapshot.
     queue: Arc<SnapshotQueue>,
     limits: Option<Limits>,
-    /// The rate and the nodes that the queue's zone throttle has.
-    zone_limit: (u64, Vec<NodeId>),
     business: Business,
     /// `min-replicas-to-write` asks for more than there are.
     lacks_replicas: bool,
@@ -152,7 +150,6 @@ impl Mastership {
             replicas: Replicas::new(CLOCKS),
             queue: Arc::default(),
             limits: None,
-            zone_limit: (0, Vec::new()),
             business: Business::default(),
             lacks_replicas: false,
             good_replicas: 0,
@@ -246,14 +243,6 @@ impl Mastership {
     #[cfg(test)]
     pub(super) fn peer_promises(&self) -> SharedPromises {
         self.peer_promises.clone()
-    }
-
-    /// Passes the limit for replicas in other zones on to the sender threads.
-    fn set_zone_limit(&mut self, bytes_per_second: u64, remote_nodes: &[NodeId]) {
-        if self.zone_limit.0 != bytes_per_second || self.zone_limit.1 != remote_nodes {
-            self.zone_limit = (bytes_per_second, remote_nodes.to_vec());
-            self.queue.zones.set(bytes_per_second, remote_nodes);
-        }
     }
 
     /// Passes the settings of full synchronizations on.
@@ -463,7 +452,7 @@ impl Replication {
         let full_sync = &around.env.config.settings().full_sync;
         let is_busy = mastership.business.judge(now, around.env.counters.waited_ns);
         mastership.set_limits(limits(full_sync, is_busy));
-        mastership.set_zone_limit(full_sync.zone_bytes_per_second, &around.env.remote_nodes);
+        mastership.queue.zones.set(full_sync.zone_bytes_per_second, &around.env.remote_nodes);
         for _ in 0..mastership.replicas.close_stalled(awake_clock(), full_sync.stall_ms) {
             self.full_syncs.count_restart(SyncRestart::Stalled(SyncStage::Sending));
         }

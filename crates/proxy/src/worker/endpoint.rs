@@ -117,7 +117,6 @@ fn open_listener(
         shares_address: true,
         is_guarded: true,
         without_address: env.view.settings.is_routed,
-        ..TcpOptions::default()
     };
     let listener = match acceptor {
         None => net.listen(address, &options),

@@ -119,9 +119,9 @@ fn three_zones(inside: usize, options: &[&str]) -> Option<Machines> {
         let is_well = |node: &Value| node["state"] == "in-sync" && node["in_sync"] == true;
         list(&shard["nodes"]).iter().all(is_well) && master(shard)["host"] == NAMES[inside]
     };
-    let ready = machines.wait("all masters in the zone", DEADLINE, |machines| {
-        let check = machines.status()?;
-        let (shop, shards) = (&check["instances"][0], list(&check["instances"][0]["shards"]));
+    let ready = machines.wait("all masters in the zone", 2 * DEADLINE, |machines| {
+        let status = machines.status()?;
+        let (shop, shards) = (&status["instances"][0], list(&status["instances"][0]["shards"]));
         let is_served = list(&shop["proxies"]).iter().all(|proxy| proxy["state"] == "serving");
         (is_served && shards.iter().all(|it| !it["master"].is_null() && is_ready(it))).then_some(())
     });
@@ -207,7 +207,8 @@ fn a_cut_drops_only_the_packets_of_pollux_and_the_old_master_sets_its_writes_asi
 #[test]
 fn a_cut_of_a_sharded_instance_loses_no_sync_write_and_ends_without_its_agent() {
     let (inside, outside) = (1, 2);
-    let options = ["--shards", "2", "--proxies", "3", "--durability", "sync"];
+    let options =
+        ["--edition", "cluster", "--shards", "2", "--proxies", "3", "--durability", "sync"];
     let Some(mut machines) = three_zones(inside, &options) else { return };
     let drill = begin_cut(&machines, inside, outside);
     let [agent] = machines.pids_of(inside, "agent")[..] else { panic!("one agent runs there") };

@@ -112,7 +112,16 @@ impl Sites {
 
     /// The host of the first master, when every node is in sync.
     fn master(&mut self) -> usize {
-        self.machines.wait_ready(PATIENCE).unwrap().remove(0).host
+        let find = |machines: &Machines| {
+            let status = machines.status()?;
+            let shard = &status["instances"][0]["shards"][0];
+            let nodes = shard["nodes"].as_array()?;
+            let master = nodes.iter().find(|node| node["id"] == shard["master"])?;
+            let is_ready =
+                nodes.iter().all(|node| node["state"] == "in-sync" && node["in_sync"] == true);
+            NAMES.iter().position(|name| is_ready && master["host"] == *name)
+        };
+        self.machines.wait("all nodes in sync", PATIENCE, find).unwrap()
     }
 
     /// Parts the host from the other hosts. Clients and the router still reach it.

@@ -1,5 +1,6 @@
 //! Two sites. Zone a has hosts a and c, and so two of the three config servers; zone b takes over without them.
 
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -101,7 +102,7 @@ fn take_over(machines: &Machines) {
     assert_eq!(plan["silent_hosts"], serde_json::json!(["a", "c"]), "{plan}");
     assert_eq!(list(&plan["shards"]).filter(|it| it["copy"]["host"] == "b").count(), 3, "{plan}");
     let begin = Instant::now();
-    let output = machines.pollux_on(B, &["zone", "failover", "b", "--yes"]);
+    let output = until_decided(machines, &["b", "--yes"]);
     let [said, error] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
     assert!(output.status.success() && said.contains("3 of 3 shards"), "{said}{error}");
     println!("{said}");
@@ -113,8 +114,17 @@ fn take_over(machines: &Machines) {
     assert_eq!(count(machines, &[B], "before"), [KEYS; 2]);
 }
 
+/// Runs `zone failover` in zone b. A node that is slow at this moment makes the command say "ask again".
+fn until_decided(machines: &Machines, args: &[&str]) -> Output {
+    let ask = || {
+        let output = machines.pollux_on(B, &[&["zone", "failover"], args].concat());
+        (!String::from_utf8_lossy(&output.stderr).contains("ask again in")).then_some(output)
+    };
+    within(PATIENCE, POLL, "a decision", ask).unwrap()
+}
+
 fn refusal(machines: &Machines, args: &[&str]) -> String {
-    let output = machines.pollux_on(B, &[&["zone", "failover"], args].concat());
+    let output = until_decided(machines, args);
     assert!(!output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -55,6 +55,10 @@ fn cut_off_a(machines: &Machines) {
     }
 }
 
+fn ok() -> Response {
+    Response::Simple("OK".into())
+}
+
 fn connect(machines: &Machines, host: usize, port: u16) -> Client {
     machines.network.on(CLIENTS, || Client::connect(&machines.endpoints(port)[host])).unwrap()
 }
@@ -121,15 +125,17 @@ fn a_throttled_copy_takes_over_only_when_the_loss_is_accepted() {
         .unwrap();
     wait_for_places(&mut machines, &["ab"]);
     let mut old = connect(&machines, A, 6401);
-    old.ask("SET early 1");
+    assert_eq!(old.say("SET early 1"), ok());
     assert_eq!(old.say("WAIT 1 0"), Response::Integer(1));
     // The first large value uses the limit up for 15 minutes.
-    old.ask("CONFIG SET zone-bytes-per-second 1kb");
+    assert_eq!(old.say("CONFIG SET zone-bytes-per-second 1kb"), ok());
     old.call(&[b"SET", b"large", &vec![b'x'; 900 << 10]]).unwrap();
     assert_eq!(old.say("WAIT 1 0"), Response::Integer(1));
-    old.ask("SET late 1");
-    wait_for_places(&mut machines, &["a"]);
-    assert!(pollux(&machines, "zone list").unwrap().contains("no in-sync copy of one"));
+    assert_eq!(old.say("SET late 1"), ok());
+    let is_out = |machines: &Machines| {
+        pollux(machines, "zone list").ok()?.contains("no in-sync copy of one").then_some(())
+    };
+    machines.wait("a copy that is out of sync", PATIENCE, is_out).unwrap();
 
     cut_off_a(&machines);
     let is_forced = |machines: &Machines| {
@@ -143,7 +149,7 @@ fn a_throttled_copy_takes_over_only_when_the_loss_is_accepted() {
     let mut new = connect(&machines, B, 6401);
     assert_eq!(new.say("EXISTS early"), Response::Integer(1));
     assert_eq!(new.say("EXISTS late"), Response::Integer(0));
-    new.ask("SET after 1");
+    assert_eq!(new.say("SET after 1"), ok());
 
     pollux(&machines, "instance set one --unset zone-bytes-per-second").unwrap();
     machines.network.mend_all();

@@ -14,7 +14,7 @@ use api::{Edition, EventKind};
 use base::{Epoch, ShardId, SlotSet, UnixMs};
 
 use crate::instances::state::creation::{Ports, Seat};
-use crate::placement::choice::spread_to_homes;
+use crate::placement::choice::{Side, spread_to_homes};
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Replacement, SeededShard, ShardChange};
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
@@ -88,7 +88,8 @@ impl State {
         let free = self.free_spots(instance, 1, true, &wanted.avoided)?;
         let count = lost.nodes_wanted().max(1);
         let may_share = instance.share_hosts || self.is_one_machine();
-        let count = if may_share { count } else { count.min(free.len()) };
+        let hosts = free.iter().filter(|spot| spot.side != Side::Outside).count().max(1);
+        let count = if may_share { count } else { count.min(hosts) };
         let homes = wanted.data.as_ref().map(|data| data.hosts.clone()).unwrap_or_default();
         let spots = spread_to_homes(&free, &[&homes], count);
         let seats = match instance.edition {
