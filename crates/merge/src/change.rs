@@ -1,0 +1,174 @@
+//! A change: one write of one key, in a form that means the same in every region and in every order of arrival.
+//!
+//! An effect says "pop the head" or "add 1". A change says which element, and what the writer had seen.
+//! All values but lists are maps from names to values:
+//!
+//! | kind | name | value |
+//! |---|---|---|
+//! | string | empty | the text |
+//! | hash | the field | its text |
+//! | set | the member | empty |
+//! | sorted set | the member | the score: 8 bytes, little-endian |
+//! | stream | the 16 bytes of an ID | the entry's fields and values, as a list |
+//! | stream | empty | empty. It says that the stream exists, also without entries |
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use base::UnixMs;
+use store::Kind;
+use wire::effect::End;
+
+use crate::amount::Amount;
+use crate::codec::{fields, variants};
+use crate::plain;
+use crate::stamp::Stamp;
+
+pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
+
+/// A push has fewer elements than 2 to this power, and so has a list.
+pub(crate) const OFFSET_BITS: u32 = 40;
+
+/// One write of one key.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Change<'a> {
+    pub stamp: Stamp,
+    /// What was stable for the writer. It had seen all writes up to this stamp, and so has every receiver.
+    pub(crate) horizon: Stamp,
+    pub db: u16,
+    pub key: &'a [u8],
+    pub(crate) edits: Vec<Edit<'a>>,
+}
+
+/// A field, a member, an entry of a stream, or the text of a string.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Element<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) name: Bytes<'a>,
+}
+
+impl<'a> Element<'a> {
+    pub(crate) fn new(kind: Kind, name: impl Into<Bytes<'a>>) -> Element<'a> {
+        Element { kind, name: name.into() }
+    }
+
+    /// The text of a string, or the existence of a stream.
+    pub(crate) fn unnamed(kind: Kind) -> Element<'a> {
+        Element { kind, name: Cow::Borrowed(&[]) }
+    }
+}
+
+/// How far a run of increments has come.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub(crate) struct Tally {
+    /// The stamp of the newest increment.
+    pub(crate) last: Stamp,
+    /// The sum of all increments up to that one.
+    pub(crate) total: Amount,
+}
+
+/// Neighbouring elements of a list.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Stretch {
+    /// By their indexes in the list as it was at the change's horizon.
+    Stable(Range<u64>),
+    /// By the push that made them, which is above the horizon.
+    Pushed { stamp: Stamp, end: End, offsets: Range<u64> },
+}
+
+/// A part of a change.
+///
+/// `as_of` is the stamp with which an edit competes. For a client's write it is the change's own. Expiry and eviction
+/// use the newest stamp that they have seen, so that they lose against every later write.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Edit<'a> {
+    /// A field loses its deadline unless `keeps_deadline`. The deadline of a key is not concerned.
+    Put {
+        element: Element<'a>,
+        value: Bytes<'a>,
+        keeps_deadline: bool,
+    },
+    Remove {
+        element: Element<'a>,
+        as_of: Stamp,
+    },
+    /// Removes all elements but those of a list.
+    Clear {
+        as_of: Stamp,
+    },
+    /// Sets or removes the deadline of a field, or without one that of the key.
+    Deadline {
+        field: Option<Bytes<'a>>,
+        at: Option<UnixMs>,
+        as_of: Stamp,
+    },
+    /// The run of increments that began at `run` has come to `total` with this change.
+    Add {
+        element: Element<'a>,
+        run: Stamp,
+        total: Amount,
+    },
+    /// The writer has seen the run this far, and replaces that much. These edits come first.
+    Seen {
+        element: Element<'a>,
+        run: Stamp,
+        tally: Tally,
+    },
+    /// At most one in a change.
+    Push {
+        end: End,
+        values: Vec<Bytes<'a>>,
+    },
+    /// Removes elements of a list.
+    Pull(Stretch),
+    /// Gives the first element of the stretch another value.
+    Replace {
+        stretch: Stretch,
+        value: Bytes<'a>,
+    },
+}
+
+impl Change<'_> {
+    /// Whether the store can hold what this change makes. Checked for all that is decoded.
+    pub(crate) fn is_sound(&self) -> bool {
+        let is_past = |stamp: &Stamp| *stamp <= self.stamp;
+        let is_counter = |element: &Element<'_>| {
+            matches!(element.kind, Kind::String | Kind::Hash | Kind::Zset)
+                && plain::is_name(element)
+        };
+        let is_stretch = |stretch: &Stretch| match stretch {
+            Stretch::Stable(indexes) => indexes.end < 1 << OFFSET_BITS,
+            Stretch::Pushed { stamp, offsets, .. } => {
+                self.horizon < *stamp && is_past(stamp) && offsets.end < 1 << OFFSET_BITS
+            }
+        };
+        let is_edit = |edit: &Edit<'_>| match edit {
+            Edit::Put { element, value, .. } => plain::is_value(element, value),
+            Edit::Remove { element, as_of } => plain::is_name(element) && is_past(as_of),
+            Edit::Clear { as_of } | Edit::Deadline { as_of, .. } => is_past(as_of),
+            Edit::Add { element, run, .. } => is_counter(element) && is_past(run),
+            Edit::Seen { element, run, tally } => {
+                is_counter(element) && *run <= tally.last && is_past(&tally.last)
+            }
+            Edit::Push { values, .. } => !values.is_empty(),
+            Edit::Pull(stretch) | Edit::Replace { stretch, .. } => is_stretch(stretch),
+        };
+        self.horizon < self.stamp && self.edits.iter().all(is_edit)
+    }
+}
+
+fields!(Change<'a> { stamp, horizon, db, key, edits });
+fields!(Element<'a> { kind, name });
+fields!(Tally { last, total });
+variants!(Stretch { 0 => Stable(indexes), 1 => Pushed { stamp, end, offsets } });
+variants!(Edit<'a> {
+    0 => Put { element, value, keeps_deadline },
+    1 => Remove { element, as_of },
+    2 => Clear { as_of },
+    3 => Deadline { field, at, as_of },
+    4 => Add { element, run, total },
+    5 => Seen { element, run, tally },
+    6 => Push { end, values },
+    7 => Pull(stretch),
+    8 => Replace { stretch, value },
+});

@@ -1,0 +1,163 @@
+//! A change in the making. It adds to each write what the writer has seen.
+
+use std::ops::Range;
+
+use base::UnixMs;
+use store::{Kind, Value};
+use wire::effect::End;
+
+use super::KeyStamps;
+use crate::amount::Amount;
+use crate::change::{Bytes, Edit, Element};
+use crate::plain;
+use crate::stamp::Stamp;
+
+/// Who writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    Client,
+    /// Expiry or eviction. It removes only what this region has seen, so a concurrent write outlasts it.
+    Cleanup,
+}
+
+pub(crate) struct Draft<'k, 'a> {
+    key: &'k mut KeyStamps,
+    /// The value before the change.
+    pub(crate) stored: Option<Value<'k>>,
+    stamp: Stamp,
+    horizon: Stamp,
+    /// Edits that must come first.
+    seen: Vec<Edit<'a>>,
+    edits: Vec<Edit<'a>>,
+}
+
+impl<'k, 'a> Draft<'k, 'a> {
+    pub(crate) fn new(
+        key: &'k mut KeyStamps,
+        stored: Option<Value<'k>>,
+        stamp: Stamp,
+        horizon: Stamp,
+    ) -> Self {
+        Draft { key, stored, stamp, horizon, seen: Vec::new(), edits: Vec::new() }
+    }
+
+    /// The edits. None if nothing was written.
+    pub(crate) fn finish(mut self) -> Vec<Edit<'a>> {
+        let creates = |edit: &Edit<'_>| {
+            matches!(edit, Edit::Put { .. } | Edit::Add { .. } | Edit::Push { .. })
+        };
+        if self.stored.is_none() && self.edits.iter().any(creates) {
+            // The new key does not inherit the deadline of an earlier one, but takes one that is set concurrently.
+            let as_of = self.key.deadline.as_of.max(self.horizon);
+            self.seen.push(Edit::Deadline { field: None, at: None, as_of });
+        }
+        self.seen.append(&mut self.edits);
+        self.seen
+    }
+
+    pub(crate) fn put(
+        &mut self,
+        element: Element<'a>,
+        value: impl Into<Bytes<'a>>,
+        keeps_deadline: bool,
+    ) {
+        self.see_runs(&element);
+        if keeps_deadline {
+            self.begin_field(&element);
+        }
+        self.edits.push(Edit::Put { element, value: value.into(), keeps_deadline });
+    }
+
+    pub(crate) fn remove(&mut self, element: Element<'a>, cause: Cause) {
+        if plain::contains(self.stored, &element) {
+            self.see_runs(&element);
+            let written = self.key.cells.get(&*element.name).map(|cell| cell.written);
+            let as_of = self.as_of(cause, written.unwrap_or_default());
+            self.edits.push(Edit::Remove { element, as_of });
+        }
+    }
+
+    pub(crate) fn add(&mut self, element: Element<'a>, amount: Amount) {
+        self.begin_field(&element);
+        let is_open =
+            |began: Stamp, last| began.region() == self.stamp.region() && last > self.horizon;
+        let open = self.key.runs(&element).find(|(began, run)| is_open(*began, run.counted.last));
+        let (run, total) = match open {
+            Some((began, run)) => (began, run.counted.total.plus(amount)),
+            None => (self.stamp, amount),
+        };
+        self.edits.push(Edit::Add { element, run, total });
+    }
+
+    pub(crate) fn delete(&mut self, cause: Cause) {
+        let Some(stored) = self.stored else { return };
+        let counted = self.key.cells.iter().filter(|(_, cell)| cell.counter.is_some());
+        let names: Vec<Vec<u8>> = counted.map(|(name, _)| name.to_vec()).collect();
+        names.into_iter().for_each(|name| self.see_runs(&Element::new(stored.kind(), name)));
+        self.pull(0..u64::MAX);
+        self.edits.push(Edit::Clear { as_of: self.as_of(cause, self.key.newest) });
+        // After an expiry the deadline stays, so that a concurrent increment does not live for ever.
+        if cause == Cause::Client {
+            self.expire(None);
+        }
+    }
+
+    /// Sets or removes the deadline of the key.
+    pub(crate) fn expire(&mut self, at: Option<UnixMs>) {
+        self.edits.push(Edit::Deadline { field: None, at, as_of: self.stamp });
+    }
+
+    pub(crate) fn expire_field(&mut self, field: &'a [u8], at: Option<UnixMs>) {
+        if plain::contains(self.stored, &Element::new(Kind::Hash, field)) {
+            self.edits.push(Edit::Deadline { field: Some(field.into()), at, as_of: self.stamp });
+        }
+    }
+
+    /// Says that the key is a stream, which unlike other values may be empty.
+    pub(crate) fn keep_stream(&mut self) {
+        self.put(Element::unnamed(Kind::Stream), &[], false);
+    }
+
+    pub(crate) fn push(&mut self, end: End, values: Vec<Bytes<'a>>) {
+        if !values.is_empty() {
+            self.edits.push(Edit::Push { end, values });
+        }
+    }
+
+    /// Removes the elements of a list that are at these indexes before the change.
+    pub(crate) fn pull(&mut self, indexes: Range<u64>) {
+        if let Some(list) = &mut self.key.list {
+            self.edits.extend(list.name(indexes, self.horizon).into_iter().map(Edit::Pull));
+        }
+    }
+
+    pub(crate) fn replace(&mut self, index: u64, value: &'a [u8]) {
+        let Some(list) = &mut self.key.list else { return };
+        let stretch = list.name(index..index.saturating_add(1), self.horizon).pop();
+        self.edits.extend(stretch.map(|stretch| Edit::Replace { stretch, value: value.into() }));
+    }
+
+    /// The stamp of a removal, given the newest write that it removes.
+    fn as_of(&self, cause: Cause, written: Stamp) -> Stamp {
+        match cause {
+            Cause::Client => self.stamp,
+            // Another region may still know the stamp of what is at rest here. It is not above the horizon.
+            Cause::Cleanup => written.max(self.horizon),
+        }
+    }
+
+    fn see_runs(&mut self, element: &Element<'a>) {
+        for (began, run) in self.key.runs(element) {
+            self.seen.push(Edit::Seen { element: element.clone(), run: began, tally: run.counted });
+        }
+    }
+
+    /// A new field does not inherit the deadline of an earlier one.
+    fn begin_field(&mut self, element: &Element<'a>) {
+        if element.kind == Kind::Hash && !plain::contains(self.stored, element) {
+            let known = self.key.cells.get(&*element.name).map(|cell| cell.deadline.as_of);
+            let as_of = known.unwrap_or_default().max(self.horizon);
+            self.edits.push(Edit::Deadline { field: Some(element.name.clone()), at: None, as_of });
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! The stamps of one key that has unsettled writes.
+//!
+//! | rule | kept in |
+//! |---|---|
+//! | the latest write decides the type, and removes all that was written before the latest write of another type | `kind`, `newest`, `retyped` |
+//! | DEL removes what was written before it, but not increments and pushes that it has not seen | `cleared` |
+//! | the latest write of an element wins, and increments add to it | `cells` |
+//! | a list keeps every push | `list` |
+//! | the latest deadline wins | `deadline` |
+//!
+//! Invariants
+//! - The value of the key is a function of the *set* of changes: not of their order, and not of when stamps are forgotten.
+//! - What has lost can never win again. So the store holds all values that still matter, except the base of a counter.
+//! - An element without a cell is at rest, and loses against every change that can still arrive.
+
+mod cell;
+mod counter;
+mod draft;
+mod list;
+mod merging;
+mod unsent;
+
+use std::collections::BTreeMap;
+
+use store::{Entry, Kind, Value};
+
+use crate::change::Element;
+use crate::codec::fields;
+use crate::plain;
+use crate::stamp::Stamp;
+use cell::{Cell, Deadline};
+use counter::{Counter, Run};
+pub use draft::Cause;
+pub(crate) use draft::Draft;
+use list::ListOrder;
+pub(crate) use unsent::Receipted;
+pub use unsent::Unsent;
+
+#[derive(Clone, Debug)]
+pub(crate) struct KeyStamps {
+    /// The newest change of the key.
+    latest: Stamp,
+    /// The type of the latest write, also if nothing is left of the value.
+    kind: Option<Kind>,
+    /// The stamp of that write. A run of increments counts as written when it began.
+    newest: Stamp,
+    /// Nothing is left that was written up to here: the latest write of another type, or flush.
+    retyped: Stamp,
+    /// No value of a cell is left that was written up to here. At least `retyped`.
+    cleared: Stamp,
+    deadline: Deadline,
+    cells: BTreeMap<Box<[u8]>, Cell>,
+    list: Option<Box<ListOrder>>,
+}
+
+/// The short form for a key that was only set and deleted. It is what a cache needs for most of its keys.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub(crate) struct Brief {
+    /// The latest SET, or zero.
+    pub(crate) set: Stamp,
+    /// The latest DEL, or zero.
+    pub(crate) deleted: Stamp,
+}
+
+impl Brief {
+    pub(crate) fn latest(self) -> Stamp {
+        self.set.max(self.deleted)
+    }
+
+    pub(crate) fn fits(self, stored: Option<&Entry>) -> bool {
+        self.set == Stamp::ZERO || stored.is_none_or(|entry| entry.kind() == Kind::String)
+    }
+}
+
+impl KeyStamps {
+    /// The long form. With the default `Brief` it is that of a key at rest.
+    pub(crate) fn new(brief: Brief, stored: Option<&Entry>, flushed: Stamp) -> KeyStamps {
+        let value = stored.map(Entry::value);
+        let mut stamps = KeyStamps {
+            latest: brief.latest(),
+            kind: if brief.set > Stamp::ZERO {
+                Some(Kind::String)
+            } else {
+                stored.map(Entry::kind)
+            },
+            newest: brief.set,
+            retyped: flushed,
+            cleared: brief.deleted.max(flushed),
+            deadline: Deadline {
+                as_of: brief.latest().max(flushed),
+                at: stored.and_then(Entry::expiry),
+            },
+            cells: BTreeMap::new(),
+            list: list_len(value).map(|len| Box::new(ListOrder::at_rest(len))),
+        };
+        if brief.set > stamps.cleared {
+            let text = Cell::at_rest(value, &Element::unnamed(Kind::String));
+            stamps
+                .cells
+                .insert(Box::default(), Cell { latest: brief.set, written: brief.set, ..text });
+        }
+        stamps
+    }
+
+    /// The short form, if it says the same.
+    pub(crate) fn to_brief(&self, flushed: Stamp) -> Option<Brief> {
+        let brief = Brief { set: self.newest, deleted: self.cleared };
+        let is_text =
+            |cell: &Cell| cell.written == brief.set && cell.has_value && cell.counter.is_none();
+        let has_same_value = match self.cells.values().next() {
+            Some(text) => is_text(text),
+            None => brief.set <= brief.deleted && self.deadline.at.is_none(),
+        };
+        let is_same = has_same_value
+            && (self.kind == Some(Kind::String) || self.newest == Stamp::ZERO)
+            && self.list.is_none()
+            && self.retyped <= flushed
+            && [self.latest, self.deadline.as_of] == [brief.latest(); 2];
+        is_same.then_some(brief)
+    }
+
+    pub(crate) fn latest(&self) -> Stamp {
+        self.latest
+    }
+
+    /// The runs of increments of an element, by the stamps at which they began.
+    fn runs(&self, element: &Element<'_>) -> impl Iterator<Item = (Stamp, Run)> + use<'_> {
+        let cell = self.cells.get(&*element.name).filter(|_| self.kind == Some(element.kind));
+        cell.and_then(|cell| cell.counter.as_deref()).into_iter().flat_map(Counter::runs)
+    }
+
+    /// Forgets what is settled. Returns whether anything is left.
+    pub(crate) fn collect(&mut self, settled: Stamp) -> bool {
+        if let Some(kind) = self.kind.filter(|_| self.latest > settled) {
+            self.cells.retain(|_, cell| cell.collect(kind, settled));
+            self.list.iter_mut().for_each(|list| list.collect(settled));
+        }
+        self.latest > settled
+    }
+
+    /// Whether these can be the stamps of this value. Checked for all that is decoded.
+    pub(crate) fn fits(&self, stored: Option<Value<'_>>) -> bool {
+        let is_cell = |(name, cell): (&[u8], &Cell)| {
+            self.kind.is_some_and(|kind| {
+                let element = Element::new(kind, name);
+                let is_counter = |counter: &Counter| {
+                    matches!(kind, Kind::String | Kind::Hash | Kind::Zset)
+                        && counter.base.iter().all(|base| plain::is_value(&element, base))
+                };
+                plain::is_name(&element) && cell.counter.as_deref().is_none_or(is_counter)
+            })
+        };
+        let has_order = match &self.list {
+            Some(list) => self.kind == Some(Kind::List) && list.fits(list_len(stored).unwrap_or(0)),
+            None => list_len(stored).is_none(),
+        };
+        has_order
+            && stored.is_none_or(|stored| Some(stored.kind()) == self.kind)
+            && self.cells.iter().map(|(name, cell)| (&**name, cell)).all(is_cell)
+    }
+
+    /// About what the allocations of these stamps take.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let cells = self.cells.iter().map(|(name, cell)| name.len() + cell.heap_bytes());
+        tree_bytes::<(Box<[u8]>, Cell)>(self.cells.len())
+            + cells.sum::<usize>()
+            + self.list.as_ref().map_or(0, |list| size_of::<ListOrder>() + list.heap_bytes())
+    }
+}
+
+fn list_len(stored: Option<Value<'_>>) -> Option<u64> {
+    let Value::List(list) = stored? else { return None };
+    Some(list.len() as u64)
+}
+
+/// About what a `BTreeMap` takes: its nodes have room for 11 items, and hold at least 6 when keys come in order.
+fn tree_bytes<Item>(len: usize) -> usize {
+    len.div_ceil(6) * 11 * size_of::<Item>()
+}
+
+fields!(KeyStamps { latest, kind, newest, retyped, cleared, deadline, cells, list });
+fields!(Brief { set, deleted });

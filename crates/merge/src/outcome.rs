@@ -1,0 +1,236 @@
+//! The outcome of a merge: what must happen to a value, and the ordinary effects that do it.
+
+use std::borrow::Cow;
+
+use base::UnixMs;
+use store::{Entry, Kind, Value};
+use wire::effect::{Effect, End, Expiry};
+use wire::listpack::TextBuffer;
+use wire::stream::StreamId;
+
+use crate::change::{Bytes, Element};
+use crate::host::{Conflict, Host};
+use crate::plain;
+
+#[derive(Debug)]
+pub(crate) struct Outcome<'c> {
+    pub(crate) steps: Vec<Step<'c>>,
+    /// The deadline of the key afterwards, if the key exists then.
+    pub(crate) deadline: Option<UnixMs>,
+}
+
+#[derive(Debug)]
+pub(crate) enum Step<'c> {
+    /// Removes all elements but these, whose names are sorted.
+    KeepOnly(Vec<Box<[u8]>>),
+    Put {
+        element: Element<'c>,
+        value: Bytes<'c>,
+    },
+    Remove(Element<'c>),
+    FieldDeadline {
+        field: Bytes<'c>,
+        at: Option<UnixMs>,
+    },
+    List(ListStep<'c>),
+    /// This write has lost against a later one.
+    Lost {
+        element: &'c Element<'c>,
+        value: &'c [u8],
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum ListStep<'c> {
+    Insert { index: u64, values: Vec<&'c [u8]> },
+    Remove { index: u64, count: u64 },
+    Set { index: u64, value: &'c [u8] },
+}
+
+impl Outcome<'_> {
+    pub(crate) fn carry_out(self, host: &mut dyn Host, db: u16, key: &[u8]) {
+        let mut target = Target { host, db, key };
+        for step in self.steps {
+            match step {
+                Step::KeepOnly(names) => target.keep_only(&names),
+                Step::Put { element, value } => target.put(&element, &value, self.deadline),
+                Step::Remove(element) if plain::contains(target.value(), &element) => {
+                    target.remove(element.kind, vec![&element.name]);
+                }
+                Step::Remove(_) => {}
+                Step::FieldDeadline { field, at } => target.expire_field(&field, at),
+                Step::List(ListStep::Insert { index, values }) => target.insert(index, values),
+                Step::List(ListStep::Remove { index, count }) => target.pull(index, count),
+                Step::List(ListStep::Set { index, value }) => {
+                    target.apply(&Effect::ListSet { key, index, value });
+                }
+                Step::Lost { element, value } => target.report(element, value),
+            }
+        }
+        if target.entry().is_some_and(|entry| entry.expiry() != self.deadline) {
+            target.apply(
+                &self.deadline.map_or(Effect::Persist { key }, |at| Effect::ExpireAt { key, at }),
+            );
+        }
+    }
+}
+
+/// Elements that one effect removes at most.
+const NAMES_PER_EFFECT: usize = 1024;
+
+/// A key and the means to change it.
+struct Target<'t> {
+    host: &'t mut dyn Host,
+    db: u16,
+    key: &'t [u8],
+}
+
+impl Target<'_> {
+    fn entry(&self) -> Option<&Entry> {
+        self.host.store().db(self.db).get(self.key)
+    }
+
+    fn value(&self) -> Option<Value<'_>> {
+        self.entry().map(Entry::value)
+    }
+
+    fn apply(&mut self, effect: &Effect<'_>) {
+        self.host.apply(self.db, effect);
+    }
+
+    fn report(&mut self, element: &Element<'_>, lost: &[u8]) {
+        if plain::get(self.value(), element).is_none_or(|winner| winner != lost) {
+            let (db, key, Element { kind, name }) = (self.db, self.key, element);
+            self.host.report(&Conflict { db, key, kind: *kind, element: name, lost });
+        }
+    }
+
+    fn keep_only(&mut self, kept: &[Box<[u8]>]) {
+        let Some(value) = self.value() else { return };
+        if kept.is_empty() {
+            return self.apply(&Effect::Delete { key: self.key });
+        }
+        let (kind, mut names) = (value.kind(), plain::names(value));
+        names.retain(|name| kept.binary_search_by(|kept| (**kept).cmp(name)).is_err());
+        for names in names.chunks(NAMES_PER_EFFECT) {
+            self.remove(kind, names.iter().map(Vec::as_slice).collect());
+        }
+    }
+
+    fn put(&mut self, element: &Element<'_>, value: &[u8], deadline: Option<UnixMs>) {
+        let (key, name) = (self.key, &*element.name);
+        match element.kind {
+            Kind::String => {
+                let expiry = deadline.map_or(Expiry::Clear, Expiry::At);
+                self.apply(&Effect::SetString { key, value, expiry });
+            }
+            Kind::Hash if plain::field_deadline(self.value(), name).is_some() => {
+                self.apply(&Effect::HashSetAndKeep { key, pairs: vec![name, value] });
+            }
+            Kind::Hash => self.apply(&Effect::HashSet { key, pairs: vec![name, value] }),
+            Kind::Set => self.apply(&Effect::SetAdd { key, members: vec![name] }),
+            Kind::Zset => {
+                let score =
+                    plain::score_of(value).expect("values are checked when they are decoded");
+                self.apply(&Effect::ZsetAdd { key, members: vec![(score, name)] });
+            }
+            Kind::Stream => match plain::id_of(name) {
+                Some(id) => self.put_entry(id, value),
+                None if self.entry().is_none() => self.set_stream(StreamId::MIN, StreamId::MIN, 0),
+                None => {}
+            },
+            Kind::List => unreachable!("the elements of a list have no names"),
+        }
+    }
+
+    fn remove(&mut self, kind: Kind, names: Vec<&[u8]>) {
+        let key = self.key;
+        self.apply(&match kind {
+            Kind::String | Kind::List => Effect::Delete { key },
+            Kind::Hash => Effect::HashDelete { key, fields: names },
+            Kind::Set => Effect::SetRemove { key, members: names },
+            Kind::Zset => Effect::ZsetRemove { key, members: names },
+            Kind::Stream => match names.into_iter().map(plain::id_of).collect() {
+                Some(ids) => Effect::StreamDelete { key, ids },
+                None => Effect::Delete { key },
+            },
+        });
+    }
+
+    fn expire_field(&mut self, field: &[u8], at: Option<UnixMs>) {
+        let (key, Some(Value::Hash(hash))) = (self.key, self.value()) else { return };
+        if hash.deadline(field) != at && hash.contains(field) {
+            self.apply(&match at {
+                Some(at) => Effect::HashExpire { key, fields: vec![(at, field)] },
+                None => Effect::HashPersist { key, fields: vec![field] },
+            });
+        }
+    }
+
+    fn list_len(&self) -> u64 {
+        if let Some(Value::List(list)) = self.value() { list.len() as u64 } else { 0 }
+    }
+
+    fn insert(&mut self, index: u64, mut values: Vec<&[u8]>) {
+        let key = self.key;
+        if index == self.list_len() {
+            self.apply(&Effect::ListPush { key, end: End::Tail, values });
+        } else if index == 0 {
+            values.reverse();
+            self.apply(&Effect::ListPush { key, end: End::Head, values });
+        } else {
+            for (index, value) in (index..).zip(values) {
+                self.apply(&Effect::ListInsert { key, index, value });
+            }
+        }
+    }
+
+    /// No effect removes by index. So elements in the middle get a value that no other has, which is then removed.
+    fn pull(&mut self, index: u64, count: u64) {
+        let key = self.key;
+        if index == 0 || index + count == self.list_len() {
+            let end = if index == 0 { End::Head } else { End::Tail };
+            return self.apply(&Effect::ListPop { key, end, count });
+        }
+        let Some(Value::List(list)) = self.value() else { return };
+        let mut room = TextBuffer::default();
+        let zeros = list.iter().take(index as usize).filter_map(|element| {
+            let text = element.text(&mut room);
+            text.iter().all(|byte| *byte == 0).then_some(text.len())
+        });
+        let value = &vec![0; zeros.max().unwrap_or(0) + 1];
+        (index..index + count).for_each(|index| self.apply(&Effect::ListSet { key, index, value }));
+        self.apply(&Effect::ListRemove { key, count: count.cast_signed(), value });
+    }
+
+    /// A stream only grows at its end. So the entries after a late one are removed and added again.
+    fn put_entry(&mut self, id: StreamId, value: &[u8]) {
+        let key = self.key;
+        let mut entries = vec![(id, Cow::Borrowed(value))];
+        let mut before = None;
+        if let Some(Value::Stream(stream)) = self.value()
+            && id <= stream.last_id()
+        {
+            let added = stream.entries_added().saturating_add(stream.entry(id).is_none().into());
+            before = Some((stream.last_id(), stream.max_deleted(), added));
+            let later = stream.range(id, StreamId::MAX).filter(|entry| entry.id > id);
+            entries.extend(later.map(|entry| (entry.id, plain::value_of_entry(&entry).into())));
+            self.apply(&Effect::StreamDelete {
+                key,
+                ids: entries.iter().map(|(id, _)| *id).collect(),
+            });
+            self.set_stream(id.previous().expect("no entry has the ID 0-0"), StreamId::MIN, 0);
+        }
+        for (id, value) in &entries {
+            let pairs = plain::pairs_of(value).expect("values are checked when they are decoded");
+            self.apply(&Effect::StreamAdd { key, id: *id, pairs });
+        }
+        if let Some((last_id, max_deleted, entries_added)) = before {
+            self.set_stream(last_id, max_deleted, entries_added);
+        }
+    }
+
+    fn set_stream(&mut self, last_id: StreamId, max_deleted: StreamId, entries_added: u64) {
+        self.apply(&Effect::StreamSet { key: self.key, last_id, max_deleted, entries_added });
+    }
+}

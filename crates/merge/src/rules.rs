@@ -1,0 +1,271 @@
+//! The rule for each effect, and the change that it becomes.
+
+use std::ops::Range;
+
+use store::{Kind, List, Value};
+use wire::effect::{Effect, End, Expiry};
+use wire::listpack::{Listpack, TextBuffer};
+use wire::stream::{Node, StreamId};
+
+use crate::change::{Bytes, Element};
+use crate::key::{Cause, Draft};
+use crate::plain;
+
+/// What APPEND, SETRANGE and LINSERT may send of a value that is there already (bytes).
+pub const RESENT_BYTES_MAX: usize = 4 << 20;
+
+/// What a global instance does with an effect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule<'a> {
+    /// It becomes a change of this key.
+    Merged(&'a [u8]),
+    /// It becomes a flush.
+    Flush,
+    /// It stays in its region.
+    Local,
+    /// The caller writes other effects instead: a `Delete` of the target, those that build the value there, and a
+    /// `Delete` of the source unless it is a copy.
+    Unfolded,
+    Refused(Refusal),
+}
+
+/// Why a write is refused. Nothing has changed then.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error(
+        "this region of the global instance is read-only. Write in another region, or promote this one"
+    )]
+    ReadOnly,
+    #[error(
+        "the clock of this region differs from the others by more than {} minutes. Correct it, or write in another region",
+        crate::SKEW_MS_MAX / 60_000
+    )]
+    ClockOff,
+    #[error(
+        "SWAPDB is not possible in a global instance: writes from other regions would reach the wrong database"
+    )]
+    SwapDb,
+    #[error(
+        "a global instance would have to send more than {} MiB of this value again. Use several smaller keys",
+        RESENT_BYTES_MAX >> 20
+    )]
+    TooLarge,
+    #[error("counters of a global instance stay between -1.7e21 and 1.7e21")]
+    OutOfRange,
+}
+
+pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
+    match *effect {
+        Effect::Delete { key }
+        | Effect::ExpireAt { key, .. }
+        | Effect::Persist { key }
+        | Effect::SetString { key, .. }
+        | Effect::Append { key, .. }
+        | Effect::SetRange { key, .. }
+        | Effect::IncrBy { key, .. }
+        | Effect::ListPush { key, .. }
+        | Effect::ListPop { key, .. }
+        | Effect::ListSet { key, .. }
+        | Effect::ListInsert { key, .. }
+        | Effect::ListTrim { key, .. }
+        | Effect::ListRemove { key, .. }
+        | Effect::HashSet { key, .. }
+        | Effect::HashDelete { key, .. }
+        | Effect::HashSetAndKeep { key, .. }
+        | Effect::HashExpire { key, .. }
+        | Effect::HashPersist { key, .. }
+        | Effect::SetAdd { key, .. }
+        | Effect::SetRemove { key, .. }
+        | Effect::ZsetAdd { key, .. }
+        | Effect::ZsetRemove { key, .. }
+        | Effect::StreamAdd { key, .. }
+        | Effect::StreamAddNode { key, .. }
+        | Effect::StreamDelete { key, .. }
+        | Effect::StreamTrim { key, .. }
+        // Of these two, other regions only learn that they have created the stream.
+        | Effect::StreamSet { key, .. }
+        | Effect::StreamSetGroup { key, .. } => Rule::Merged(key),
+        Effect::FlushDb | Effect::FlushAll => Rule::Flush,
+        Effect::Rename { .. } | Effect::Copy { .. } | Effect::Move { .. } => Rule::Unfolded,
+        Effect::SwapDb { .. } => Rule::Refused(Refusal::SwapDb),
+        Effect::StreamRemoveGroup { .. }
+        | Effect::StreamSetConsumer { .. }
+        | Effect::StreamRemoveConsumer { .. }
+        | Effect::StreamDeliver { .. }
+        | Effect::StreamClaim { .. }
+        | Effect::StreamAck { .. }
+        | Effect::FunctionLoad { .. }
+        | Effect::FunctionDelete { .. }
+        | Effect::FunctionFlush
+        | Effect::SetClock { .. }
+        | Effect::DigestBegin { .. }
+        | Effect::DigestEnd { .. }
+        | Effect::Owns { .. }
+        | Effect::Cut { .. } => Rule::Local,
+    }
+}
+
+/// Writes an effect with the rule `Merged` into a draft. The effect fits the value.
+pub(crate) fn translate<'a>(
+    effect: &Effect<'a>,
+    cause: Cause,
+    draft: &mut Draft<'_, 'a>,
+) -> Result<(), Refusal> {
+    let (text, exists) = (Element::unnamed(Kind::String), draft.stored.is_some());
+    match *effect {
+        Effect::Delete { .. } => draft.delete(cause),
+        Effect::ExpireAt { at, .. } if exists => draft.expire(Some(at)),
+        Effect::Persist { .. } if exists => draft.expire(None),
+        Effect::SetString { value, expiry, .. } => {
+            draft.put(text, value, false);
+            match expiry {
+                Expiry::Clear => draft.expire(None),
+                Expiry::At(at) => draft.expire(Some(at)),
+                Expiry::Keep => {}
+            }
+        }
+        Effect::Append { value, .. } => overwrite(draft, None, value)?,
+        Effect::SetRange { offset, value, .. } if !value.is_empty() => {
+            overwrite(draft, Some(offset), value)?
+        }
+        Effect::IncrBy { delta, .. } => draft.add(text, delta.into()),
+        Effect::HashSet { ref pairs, .. } | Effect::HashSetAndKeep { ref pairs, .. } => {
+            let keeps_deadline = matches!(effect, Effect::HashSetAndKeep { .. });
+            for [field, value] in pairs.as_chunks().0 {
+                draft.put(Element::new(Kind::Hash, *field), *value, keeps_deadline);
+            }
+        }
+        Effect::HashExpire { ref fields, .. } => {
+            fields.iter().for_each(|(at, field)| draft.expire_field(field, Some(*at)));
+        }
+        Effect::HashPersist { ref fields, .. } => {
+            fields.iter().for_each(|field| draft.expire_field(field, None));
+        }
+        Effect::SetAdd { ref members, .. } => {
+            members
+                .iter()
+                .for_each(|member| draft.put(Element::new(Kind::Set, *member), &[], false));
+        }
+        Effect::ZsetAdd { ref members, .. } => {
+            for (score, member) in members {
+                draft.put(Element::new(Kind::Zset, *member), score.to_le_bytes().to_vec(), false);
+            }
+        }
+        Effect::HashDelete { ref fields, .. } => remove(draft, Kind::Hash, fields, cause),
+        Effect::SetRemove { ref members, .. } => remove(draft, Kind::Set, members, cause),
+        Effect::ZsetRemove { ref members, .. } => remove(draft, Kind::Zset, members, cause),
+        Effect::ListPush { end, ref values, .. } => {
+            draft.push(end, values.iter().copied().map(Bytes::Borrowed).collect());
+        }
+        _ => match draft.stored {
+            Some(Value::List(list)) => translate_list(effect, list, draft)?,
+            _ => translate_stream(effect, draft),
+        },
+    }
+    Ok(())
+}
+
+fn remove<'a>(draft: &mut Draft<'_, 'a>, kind: Kind, names: &[&'a [u8]], cause: Cause) {
+    names.iter().for_each(|name| draft.remove(Element::new(kind, *name), cause));
+}
+
+/// Writes into a string at an offset, or at its end. Other regions get the whole result.
+fn overwrite(draft: &mut Draft<'_, '_>, offset: Option<u64>, value: &[u8]) -> Result<(), Refusal> {
+    let old_len = if let Some(Value::String(string)) = draft.stored { string.len() } else { 0 };
+    let start = offset.map_or(old_len, |offset| offset.try_into().unwrap_or(usize::MAX));
+    if old_len.max(start) > RESENT_BYTES_MAX {
+        return Err(Refusal::TooLarge);
+    }
+    let element = Element::unnamed(Kind::String);
+    let mut text = plain::get(draft.stored, &element).unwrap_or_default();
+    text.resize(old_len.max(start + value.len()), 0);
+    text[start..][..value.len()].copy_from_slice(value);
+    draft.put(element, text, false);
+    Ok(())
+}
+
+fn translate_list<'a>(
+    effect: &Effect<'a>,
+    list: &List,
+    draft: &mut Draft<'_, 'a>,
+) -> Result<(), Refusal> {
+    let len = list.len() as u64;
+    match *effect {
+        Effect::ListPop { end: End::Head, count, .. } => draft.pull(0..count),
+        Effect::ListPop { end: End::Tail, count, .. } => draft.pull(len.saturating_sub(count)..len),
+        Effect::ListSet { index, value, .. } => draft.replace(index, value),
+        Effect::ListTrim { start, count, .. } => {
+            draft.pull(0..start);
+            draft.pull(start.saturating_add(count)..u64::MAX);
+        }
+        Effect::ListRemove { count, value, .. } => {
+            matches_of(list, count, value)
+                .into_iter()
+                .for_each(|index| draft.pull(index..index + 1));
+        }
+        // Elements only have a place at an end. So those on the shorter side are removed and pushed again.
+        Effect::ListInsert { index, value, .. } => {
+            let (end, side) =
+                if index <= len / 2 { (End::Head, 0..index) } else { (End::Tail, index..len) };
+            let mut values = copy_of(list, &side)?;
+            if end == End::Head {
+                values.reverse();
+            }
+            values.insert(0, value.into());
+            draft.pull(side);
+            draft.push(end, values);
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// The indexes of the elements that LREM removes.
+fn matches_of(list: &List, count: i64, value: &[u8]) -> Vec<u64> {
+    let (last, mut room) = (list.len() - 1, TextBuffer::default());
+    let walk = if count < 0 { list.iter_back_from(last) } else { list.iter() };
+    let found = walk.enumerate().filter(|(_, element)| element.text(&mut room) == value);
+    let indexes = found.map(|(steps, _)| if count < 0 { last - steps } else { steps } as u64);
+    indexes.take(if count == 0 { usize::MAX } else { count.unsigned_abs() as usize }).collect()
+}
+
+fn copy_of(list: &List, indexes: &Range<u64>) -> Result<Vec<Bytes<'static>>, Refusal> {
+    let mut bytes = 0;
+    let elements = list.iter_from(indexes.start as usize).take(indexes.clone().count());
+    let copies = elements.map(|element| {
+        bytes += element.text_len() + size_of::<Bytes<'_>>();
+        (bytes <= RESENT_BYTES_MAX).then(|| element.to_vec().into()).ok_or(Refusal::TooLarge)
+    });
+    copies.collect()
+}
+
+fn translate_stream<'a>(effect: &Effect<'a>, draft: &mut Draft<'_, 'a>) {
+    let entry = |id| Element::new(Kind::Stream, plain::name_of(id));
+    match (effect, draft.stored) {
+        (Effect::StreamAdd { id, pairs, .. }, _) => {
+            draft.keep_stream();
+            draft.put(entry(*id), plain::value_of_pairs(pairs), false);
+        }
+        (Effect::StreamAddNode { first, listpack, .. }, _) => {
+            let node =
+                Listpack::from_bytes(listpack).and_then(|pack| Node::from_listpack(*first, pack));
+            let node = node.expect("the caller has looked at the node");
+            let view = node.view(*first);
+            let entries =
+                std::iter::successors(view.entry(view.first()), |at| view.entry(at.end()));
+            draft.keep_stream();
+            for added in entries.filter(|added| !added.is_deleted) {
+                draft.put(entry(added.id), plain::value_of_entry(&added), false);
+            }
+        }
+        (Effect::StreamDelete { ids, .. }, _) => {
+            ids.iter().for_each(|id| draft.remove(entry(*id), Cause::Client));
+        }
+        (Effect::StreamTrim { count, .. }, Some(Value::Stream(stream))) => {
+            let oldest = stream.range(StreamId::MIN, StreamId::MAX).take(*count as usize);
+            oldest.for_each(|old| draft.remove(entry(old.id), Cause::Client));
+        }
+        (Effect::StreamSet { .. } | Effect::StreamSetGroup { .. }, None) => draft.keep_stream(),
+        _ => {}
+    }
+}

@@ -1,0 +1,175 @@
+//! The writes that begin in this region.
+
+use base::UnixMs;
+use store::{Entry, Kind, Place};
+use wire::effect::{Effect, Expiry};
+
+use super::Shard;
+use crate::amount::Amount;
+use crate::change::{Change, Edit, Element};
+use crate::host::Host;
+use crate::key::{Cause, Draft};
+use crate::note::{Flush, Note, Slots};
+use crate::plain;
+use crate::rules::{Refusal, Rule, rule, translate};
+use crate::stamp::Stamp;
+use crate::table::Row;
+
+/// What an increment adds to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Counted<'a> {
+    String,
+    Field(&'a [u8]),
+    Score(&'a [u8]),
+}
+
+/// Who applies a change of this region to the data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Applier {
+    /// The caller has an effect that does the same.
+    Caller,
+    Merge,
+}
+
+impl Shard {
+    /// Stamps an effect and writes its note. The caller applies the effect right afterwards, unless it is refused.
+    ///
+    /// Panics for an effect with [`Rule::Unfolded`].
+    pub fn write(
+        &mut self,
+        host: &mut dyn Host,
+        db: u16,
+        effect: &Effect<'_>,
+        cause: Cause,
+        now: UnixMs,
+    ) -> Result<(), Refusal> {
+        match rule(effect) {
+            Rule::Merged(key) if self.write_set(host, db, key, effect, now) => Ok(()),
+            Rule::Merged(key) => self
+                .begin(host, db, key, now, Applier::Caller, |draft| translate(effect, cause, draft))
+                .map(drop),
+            Rule::Flush => self.flush(host, (*effect == Effect::FlushDb).then_some(db), now),
+            Rule::Local => Ok(()),
+            Rule::Refused(refusal) => Err(refusal),
+            Rule::Unfolded => panic!("the caller unfolds {effect:?}"),
+        }
+    }
+
+    /// Adds to a counter and applies the result. The effects of INCRBYFLOAT, HINCRBY and ZINCRBY hold only a result,
+    /// so these commands call this instead, and reply with what the store has afterwards.
+    ///
+    /// Returns `false`, and does nothing, if the key stays in this region. The key is missing or of the right type.
+    pub fn add(
+        &mut self,
+        host: &mut dyn Host,
+        db: u16,
+        key: &[u8],
+        counted: Counted<'_>,
+        amount: Amount,
+        now: UnixMs,
+    ) -> Result<bool, Refusal> {
+        let element = match counted {
+            Counted::String => Element::unnamed(Kind::String),
+            Counted::Field(field) => Element::new(Kind::Hash, field),
+            Counted::Score(member) => Element::new(Kind::Zset, member),
+        };
+        let stamp = self.begin(host, db, key, now, Applier::Merge, |draft| {
+            let text = plain::get(draft.stored, &element).filter(|_| element.kind != Kind::Zset);
+            if text.is_some_and(|text| {
+                !Amount::parse(&text).is_some_and(|old| old.has_room_for(amount))
+            }) {
+                return Err(Refusal::OutOfRange);
+            }
+            draft.add(element, amount);
+            Ok(())
+        });
+        Ok(stamp?.is_some())
+    }
+
+    /// Makes a change of the edits that `edit` drafts. Returns its stamp; `None` if there is nothing to send.
+    pub(super) fn begin<'a>(
+        &mut self,
+        host: &mut dyn Host,
+        db: u16,
+        key: &'a [u8],
+        now: UnixMs,
+        applier: Applier,
+        edit: impl FnOnce(&mut Draft<'_, 'a>) -> Result<(), Refusal>,
+    ) -> Result<Option<Stamp>, Refusal> {
+        let place = Place::of(key);
+        let Some(progress) = self.progress_of(place.slot, key) else { return Ok(None) };
+        let (horizon, flushed) = (progress.stable, progress.flushed(db));
+        self.check_mode()?;
+        let stamp = self.clock.next(self.member.region, now);
+        let stored = host.store().db(db).get_at(place, key);
+        let stamps = self.table.row(db, place, key).lengthen(stored, flushed);
+        let mut draft = Draft::new(stamps, stored.map(Entry::value), stamp, horizon);
+        edit(&mut draft)?;
+        let change = Change { stamp, horizon, db, key, edits: draft.finish() };
+        if change.edits.is_empty() {
+            return Ok(None);
+        }
+        self.log_and_merge(host, place, change, applier);
+        Ok(Some(stamp))
+    }
+
+    /// The short way for the most common write: a SET of a key with a short row. Returns whether it is one.
+    fn write_set(
+        &mut self,
+        host: &mut dyn Host,
+        db: u16,
+        key: &[u8],
+        effect: &Effect<'_>,
+        now: UnixMs,
+    ) -> bool {
+        let (value, at) = match *effect {
+            Effect::SetString { value, expiry: Expiry::Clear, .. } => (value, None),
+            Effect::SetString { value, expiry: Expiry::At(at), .. } => (value, Some(at)),
+            _ => return false,
+        };
+        let place = Place::of(key);
+        let progress = self.progress_of(place.slot, key).filter(|_| self.check_mode().is_ok());
+        let Some(horizon) = progress.map(|progress| progress.stable) else { return false };
+        let Row::Short { brief, .. } = self.table.row(db, place, key) else { return false };
+        let stamp = self.clock.next(self.member.region, now);
+        (self.clock, brief.set) = (stamp, stamp);
+        let edits = vec![
+            Edit::Put {
+                element: Element::unnamed(Kind::String),
+                value: value.into(),
+                keeps_deadline: false,
+            },
+            Edit::Deadline { field: None, at, as_of: stamp },
+        ];
+        host.note(&Note::Change(Change { stamp, horizon, db, key, edits }));
+        true
+    }
+
+    fn flush(&mut self, host: &mut dyn Host, db: Option<u16>, now: UnixMs) -> Result<(), Refusal> {
+        self.check_mode()?;
+        let own: Vec<Slots> = self.progress.iter().map(|(slots, _)| slots).collect();
+        for slots in own {
+            let flush = Flush { stamp: self.clock.next(self.member.region, now), db, slots };
+            self.note_flush(host.store(), &flush);
+            host.note(&Note::Flush(flush));
+        }
+        Ok(())
+    }
+
+    pub(super) fn log_and_merge(
+        &mut self,
+        host: &mut dyn Host,
+        place: Place,
+        change: Change<'_>,
+        applier: Applier,
+    ) {
+        let note = Note::Change(change);
+        host.note(&note);
+        let Note::Change(change) = &note else { unreachable!("it was made a line ago") };
+        if let Some(outcome) = self.note_change(host.store(), place, change)
+            && applier == Applier::Merge
+        {
+            outcome.carry_out(host, change.db, change.key);
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The part of a global instance that one shard of one region keeps: its clock, its stamps, and its progress.
+//!
+//! | file | calls for |
+//! |---|---|
+//! | `local.rs` | the writes of this region |
+//! | `remote.rs` | batches from other regions |
+//! | `image.rs` | checkpoints, slot moves and joins |
+//! | `rejoin.rs` | a member that was shut out |
+//!
+//! Invariants
+//! - A master changes its `Shard` only in ways that it writes as notes, so [`Shard::replay`] leads to an equal one.
+//!   The exception is [`Shard::collect`], which changes the result of no merge.
+//! - Everything is kept by slot. Regions need not have the same shards.
+
+mod image;
+mod local;
+mod rejoin;
+mod remote;
+
+use base::{Slot, UnixMs};
+use store::{Entry, Kind, Place, Store};
+
+use crate::change::{Change, Edit};
+use crate::host::Host;
+use crate::note::{Flush, Mark, Membership, Note, Slots};
+use crate::outcome::{Outcome, Step};
+use crate::progress::Progress;
+use crate::ranges::Ranges;
+use crate::rules::Refusal;
+use crate::stamp::{Member, Stamp};
+use crate::table::{Row, Table};
+pub use image::LoadError;
+pub use local::Counted;
+pub use rejoin::Receipt;
+pub use remote::{Hold, Via};
+
+/// Which keys the regions share: those that match one of the patterns, or all if there is none.
+/// It is the same for all members, and does not change.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeyFilter(pub Vec<Box<[u8]>>);
+
+impl KeyFilter {
+    pub fn shares(&self, key: &[u8]) -> bool {
+        self.0.is_empty() || self.0.iter().any(|pattern| base::glob::matches(pattern, key, false))
+    }
+}
+
+/// Whether a region begins writes. It merges those of others in every mode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mode {
+    Writable,
+    ReadOnly,
+    /// See [`is_clock_off`](crate::is_clock_off).
+    ClockOff,
+}
+
+#[derive(Clone, Debug)]
+pub struct Shard {
+    member: Member,
+    filter: KeyFilter,
+    /// An order of the config servers, so it is in no note and no image.
+    pub mode: Mode,
+    /// The highest stamp that this shard has made or seen.
+    clock: Stamp,
+    /// The slots that are global. Keys of other slots stay in this region.
+    progress: Ranges<u16, Progress>,
+    table: Table,
+}
+
+impl Shard {
+    /// A shard without global slots. It gets them by [`Membership::Found`] or [`Shard::load`].
+    pub fn new(member: Member, filter: KeyFilter) -> Shard {
+        let (progress, table) = Default::default();
+        Shard { member, filter, mode: Mode::Writable, clock: Stamp::ZERO, progress, table }
+    }
+
+    /// The global slots, with the positions of their channels.
+    pub fn progress(&self) -> impl Iterator<Item = (Slots, &Progress)> {
+        self.progress.iter()
+    }
+
+    pub fn stamped_keys(&self) -> usize {
+        self.table.len()
+    }
+
+    /// About the memory of the stamps, as of the last round of [`Shard::collect`].
+    pub fn stamp_bytes(&self) -> usize {
+        self.table.bytes()
+    }
+
+    /// Whether clients may write now.
+    pub fn check_mode(&self) -> Result<(), Refusal> {
+        match self.mode {
+            Mode::Writable => Ok(()),
+            Mode::ReadOnly => Err(Refusal::ReadOnly),
+            Mode::ClockOff => Err(Refusal::ClockOff),
+        }
+    }
+
+    /// Whether no region can still have extended this deadline in time. Until then the expiry cycle leaves the key alone.
+    pub fn is_deadline_final(&self, key: &[u8], at: UnixMs) -> bool {
+        self.progress_of(Slot::of(key), key).is_none_or(|progress| progress.applied.time() > at)
+    }
+
+    /// Ends the batch of this shard's writes. Without writes the mark is a heartbeat.
+    pub fn mark(&mut self, host: &mut dyn Host, now: UnixMs) {
+        // A wrong time would push the clocks of all regions ahead.
+        let now = if self.mode == Mode::ClockOff { UnixMs(0) } else { now };
+        let mark = self.note_own_mark(self.clock.next(self.member.region, now));
+        host.note(&Note::Mark(mark));
+    }
+
+    pub fn change_membership(&mut self, host: &mut dyn Host, step: Membership) {
+        self.note_membership(&step);
+        host.note(&Note::Membership(step));
+    }
+
+    /// Forgets settled stamps of about `budget` keys. Masters and replicas call it, each in its own time.
+    /// Returns whether it has ended a round through the table.
+    pub fn collect(&mut self, budget: usize) -> bool {
+        let settled_in =
+            |slot| self.progress.get(slot).map_or(Stamp::ZERO, |progress| progress.settled);
+        self.table.collect(budget, settled_in)
+    }
+
+    /// Follows a note of the log, on a replica or in recovery. `store` has the effects before the note, and no others.
+    pub fn replay(&mut self, store: &Store, note: &Note<'_>) -> Result<(), LoadError> {
+        match note {
+            Note::Change(change) if change.db >= store.databases() => {
+                return Err(LoadError::Mismatch);
+            }
+            Note::Change(change) => drop(self.note_change(store, Place::of(change.key), change)),
+            Note::Flush(flush) => drop(self.note_flush(store, flush)),
+            Note::Mark(mark) if mark.member == self.member => drop(self.note_own_mark(mark.stamp)),
+            Note::Mark(mark) => self.note_peer_mark(mark),
+            Note::Membership(step) => self.note_membership(step),
+            Note::Load(image) => self.restore(store, image)?,
+            Note::Release(slots) => self.note_release(slots),
+        }
+        Ok(())
+    }
+
+    /// `None`: the key stays in this region.
+    fn progress_of(&self, slot: Slot, key: &[u8]) -> Option<&Progress> {
+        self.progress.get(slot.get()).filter(|_| self.filter.shares(key))
+    }
+
+    /// Merges a change into the stamps. `None`: its slot is not here.
+    fn note_change<'c>(
+        &mut self,
+        store: &Store,
+        place: Place,
+        change: &'c Change<'_>,
+    ) -> Option<Outcome<'c>> {
+        self.clock = self.clock.max(change.stamp);
+        let progress = self.progress.get(place.slot.get())?;
+        let flushed = progress.flushed(change.db);
+        let row = self.table.row(change.db, place, change.key);
+        // The latest SET of a key with a short row needs neither the long form nor a look at the store.
+        if let Row::Short { brief, .. } = row
+            && let [Edit::Put { element, value, .. }, Edit::Deadline { field: None, at, as_of }] =
+                &change.edits[..]
+            && (element.kind, *as_of) == (Kind::String, change.stamp)
+            && change.stamp > brief.latest().max(flushed)
+        {
+            brief.set = change.stamp;
+            let put = Step::Put { element: element.clone(), value: value[..].into() };
+            return Some(Outcome { steps: vec![put], deadline: *at });
+        }
+        let stored = store.db(change.db).get_at(place, change.key);
+        let outcome =
+            row.lengthen(stored, flushed).merge(change, stored.map(Entry::value), progress.settled);
+        row.shorten(flushed);
+        Some(outcome)
+    }
+
+    /// Merges a flush into the stamps. Returns the outcomes for keys with later writes; all other keys go.
+    fn note_flush(
+        &mut self,
+        store: &Store,
+        flush: &Flush,
+    ) -> Vec<(u16, Box<[u8]>, Outcome<'static>)> {
+        self.clock = self.clock.max(flush.stamp);
+        let mut outcomes = Vec::new();
+        for (slots, progress) in self.progress.within(flush.slots.clone()) {
+            self.table.retain(&slots, |db, row| {
+                if flush.db.is_some_and(|flushed| flushed != db) {
+                    return true;
+                }
+                let is_later = row.latest() > flush.stamp;
+                if is_later {
+                    let stamps = row.lengthen(store.db(db).get(row.key()), progress.flushed(db));
+                    let outcome = stamps.flush(flush.stamp);
+                    row.shorten(progress.flushed(db).max(flush.stamp));
+                    outcomes.push((db, row.key().into(), outcome));
+                }
+                is_later
+            });
+        }
+        self.progress
+            .within_mut(flush.slots.clone())
+            .for_each(|progress| progress.flush(flush.db, flush.stamp));
+        outcomes
+    }
+
+    fn note_own_mark(&mut self, stamp: Stamp) -> Mark {
+        self.clock = self.clock.max(stamp);
+        let reports =
+            self.progress.iter_mut().map(|(slots, progress)| progress.mark(slots, stamp)).collect();
+        self.progress.coalesce();
+        Mark { member: self.member, stamp, reports }
+    }
+
+    fn note_peer_mark(&mut self, mark: &Mark) {
+        self.clock = self.clock.max(mark.stamp);
+        for report in &mark.reports {
+            for progress in self.progress.within_mut(report.slots.clone()) {
+                progress.receive(self.member, mark.member, mark.stamp, report);
+            }
+        }
+    }
+
+    fn note_membership(&mut self, step: &Membership) {
+        if let Membership::Found(slots) = step {
+            for gap in self.progress.gaps(slots.clone()) {
+                self.progress.insert(gap, Progress::founded());
+            }
+        }
+        for (_, progress) in self.progress.iter_mut() {
+            match *step {
+                Membership::Admit(member) if member.region != self.member.region => {
+                    progress.admit(member)
+                }
+                Membership::Seal(member) => {
+                    progress.peer_mut(member).into_iter().for_each(|peer| peer.is_sealed = true)
+                }
+                Membership::Retire(member) => progress.retire(member),
+                Membership::Admit(_) | Membership::Found(_) => {}
+            }
+        }
+    }
+
+    fn note_release(&mut self, slots: &Slots) {
+        self.progress.remove(slots.clone());
+        self.table.retain(slots, |_, _| false);
+    }
+}

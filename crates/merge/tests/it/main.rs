@@ -1,0 +1,9 @@
+//! Regions behind the crate's public interface, on real stores.
+#![allow(
+    clippy::unwrap_used,
+    reason = "the node and the simulation are test code outside of test functions"
+)]
+
+mod commands;
+mod node;
+mod simulation;
