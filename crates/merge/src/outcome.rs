@@ -1,6 +1,7 @@
 //! The outcome of a merge: what must happen to a value, and the ordinary effects that do it.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use base::UnixMs;
 use store::{Entry, Kind, Value};
@@ -21,8 +22,8 @@ pub(crate) struct Outcome<'c> {
 
 #[derive(Debug)]
 pub(crate) enum Step<'c> {
-    /// Removes all elements but these, whose names are sorted.
-    KeepOnly(Vec<Box<[u8]>>),
+    /// Removes all elements but those with these names.
+    KeepOnly(BTreeSet<Box<[u8]>>),
     Put {
         element: Element<'c>,
         value: Bytes<'c>,
@@ -105,13 +106,13 @@ impl Target<'_> {
         }
     }
 
-    fn keep_only(&mut self, kept: &[Box<[u8]>]) {
+    fn keep_only(&mut self, kept: &BTreeSet<Box<[u8]>>) {
         let Some(value) = self.value() else { return };
         if kept.is_empty() {
             return self.apply(&Effect::Delete { key: self.key });
         }
         let (kind, mut names) = (value.kind(), plain::names(value));
-        names.retain(|name| kept.binary_search_by(|kept| (**kept).cmp(name)).is_err());
+        names.retain(|name| !kept.contains(&name[..]));
         for names in names.chunks(NAMES_PER_EFFECT) {
             self.remove(kind, names.iter().map(Vec::as_slice).collect());
         }

@@ -112,6 +112,7 @@ impl Check {
             Check::Fences => "fences",
             Check::Moves => "moves",
             Check::CrashStates => "crash-states",
+            Check::Regions => "regions",
         }
     }
 
@@ -125,6 +126,7 @@ impl Check {
             Check::Images => ("kernel", &["synchronization::a_damaged_image"]),
             Check::Fences | Check::Moves => ("kernel", &["moves::"]),
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
+            Check::Regions => ("merge", &["simulation"]),
         }
     }
 
@@ -135,6 +137,7 @@ impl Check {
             Check::Mastership => Some(("SEEDS", "600")),
             Check::Replication => Some(("CUTS_SEEDS", "1000")),
             Check::CrashStates => Some(("CRASH_STATES", "10000")),
+            Check::Regions => Some(("SEEDS", "5000")),
         }
     }
 

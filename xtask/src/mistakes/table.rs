@@ -20,6 +20,8 @@ pub(super) enum Check {
     Moves,
     /// `binlog::it crash`: what a crash may leave of a log.
     CrashStates,
+    /// `merge::it simulation`: three regions that all take writes.
+    Regions,
 }
 
 pub(super) struct Mistake {
@@ -306,5 +308,82 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "kernel/src/moves/comparison.rs",
         right: "found.is_empty()",
         wrong: "true",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "stamps are forgotten as soon as they are stable",
+        file: "merge/src/progress.rs",
+        right: "least(|peer| peer.stable, stable)",
+        wrong: "stable",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a write is stable when one region has it",
+        file: "merge/src/progress.rs",
+        right: "least(|peer| peer.applied, applied)",
+        wrong: "applied",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a batch is merged although the one before it is missing",
+        file: "merge/src/shard/remote.rs",
+        right: "received != report.since",
+        wrong: "false",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a member that was shut out goes on merging",
+        file: "merge/src/shard/remote.rs",
+        right: "report.peers.contains(&self.member)",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "the clock of a region ignores the stamps that it receives",
+        file: "merge/src/shard/mod.rs",
+        right: "self.clock.max(mark.stamp)",
+        wrong: "self.clock",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "increments are folded into a value that is not settled",
+        file: "merge/src/key/cell.rs",
+        right: "self.written <= settled",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a write leaves increments that its region had folded",
+        file: "merge/src/key/merging.rs",
+        right: "began > horizon",
+        wrong: "began > horizon.min(Stamp::ZERO)",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "increments are added to a score in the order of their arrival",
+        file: "merge/src/key/counter.rs",
+        right: "self.runs.sort_unstable_by_key(|(_, run)| run.counted.last)",
+        wrong: "()",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "of two removals of an element of a list, the one that arrives last counts",
+        file: "merge/src/key/list.rs",
+        right: "stamp.min(*earliest)",
+        wrong: "stamp",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "an eviction removes later writes of other regions",
+        file: "merge/src/key/draft.rs",
+        right: "written.max(self.horizon)",
+        wrong: "self.stamp",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a member that returns repeats increments that the others have",
+        file: "merge/src/key/unsent.rs",
+        right: "(others.tally)(began)",
+        wrong: "Some(Tally::default())",
     },
 ];

@@ -71,7 +71,7 @@ impl<'k, 'a> Draft<'k, 'a> {
     pub(crate) fn remove(&mut self, element: Element<'a>, cause: Cause) {
         if plain::contains(self.stored, &element) {
             self.see_runs(&element);
-            let written = self.key.cells.get(&*element.name).map(|cell| cell.written);
+            let written = self.key.cells.get(&element.name).map(|cell| cell.written);
             let as_of = self.as_of(cause, written.unwrap_or_default());
             self.edits.push(Edit::Remove { element, as_of });
         }
@@ -155,7 +155,7 @@ impl<'k, 'a> Draft<'k, 'a> {
     /// A new field does not inherit the deadline of an earlier one.
     fn begin_field(&mut self, element: &Element<'a>) {
         if element.kind == Kind::Hash && !plain::contains(self.stored, element) {
-            let known = self.key.cells.get(&*element.name).map(|cell| cell.deadline.as_of);
+            let known = self.key.cells.get(&element.name).map(|cell| cell.deadline.as_of);
             let as_of = known.unwrap_or_default().max(self.horizon);
             self.edits.push(Edit::Deadline { field: Some(element.name.clone()), at: None, as_of });
         }

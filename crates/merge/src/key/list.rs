@@ -40,6 +40,9 @@ pub(crate) struct ListOrder {
     replaced: BTreeMap<Position, Stamp>,
     /// The list at recent horizons. The past does not change, so these last until positions are renumbered or cut.
     pasts: Vec<Past>,
+    /// The position of the latest insertion or removal, and its index. After a cut between regions, the pushes of one
+    /// land in the middle of the list, each near the one before.
+    finger: (Position, Option<u64>),
 }
 
 /// A list as it was at a horizon.
@@ -153,19 +156,24 @@ impl ListOrder {
         let replaced = self.replaced.iter().filter(|(_, stamp)| **stamp > settled);
         self.replaced = replaced.map(|(at, stamp)| (moved(*at..at + 1).start, *stamp)).collect();
         self.pasts.clear();
+        self.finger.1 = None;
     }
 
-    /// The live elements whose push `is_wanted`: the end that they were pushed to, and their indexes.
-    pub(crate) fn pushes(&self, is_wanted: impl Fn(Stamp) -> bool) -> Vec<(End, Range<u64>)> {
+    /// The indexes of the live elements that were pushed to an end with a stamp that `is_wanted`.
+    pub(crate) fn pushes(&self, end: End, is_wanted: impl Fn(Stamp) -> bool) -> Vec<Range<u64>> {
         let (mut pushes, mut index) = (Vec::new(), 0);
         for (piece, ()) in self.live.iter() {
-            let end = if piece.start < 0 { End::Head } else { End::Tail };
-            if is_wanted(pushed_at(piece.start)) {
-                pushes.push((end, index..index + count(&piece)));
+            if (piece.start < 0) == (end == End::Head) && is_wanted(pushed_at(piece.start)) {
+                pushes.push(index..index + count(&piece));
             }
             index += count(&piece);
         }
         pushes
+    }
+
+    /// The stamps of the removals and LSETs.
+    pub(crate) fn edits(&self) -> impl Iterator<Item = Stamp> {
+        self.gone.iter().map(|(_, stamp)| stamp).chain(self.replaced.values()).copied()
     }
 
     /// Whether this can be the order of a list with `len` elements. Checked for all that is decoded.
@@ -197,6 +205,7 @@ impl ListOrder {
     fn insert<'c>(&mut self, piece: Positions, values: Vec<&'c [u8]>) -> ListStep<'c> {
         let index = self.index_of(piece.start);
         self.len += count(&piece);
+        self.finger = (piece.start, Some(index));
         self.live.insert(piece, ());
         ListStep::Insert { index, values }
     }
@@ -205,20 +214,29 @@ impl ListOrder {
         let count: u64 = self.live.within(positions.clone()).map(|(piece, ())| count(&piece)).sum();
         let index = (count > 0).then(|| self.index_of(positions.start))?;
         self.len -= count;
+        self.finger = (positions.start, Some(index));
         self.live.remove(positions.clone());
         self.replaced.extract_if(positions, |_, _| true).for_each(drop);
         Some(ListStep::Remove { index, count })
     }
 
-    /// The number of live elements before a position. It walks from both ends, so it is cheap near either.
+    /// The number of live elements before a position. It walks from both ends and from the finger at once.
     fn index_of(&self, position: Position) -> u64 {
-        let (mut before, mut after) = (0, 0);
+        let (finger, before_finger) = self.finger;
+        let mut from_finger = self.live.within(finger.min(position)..finger.max(position));
+        let (mut before, mut after, mut between) = (0, 0, 0);
         for ((low, ()), (high, ())) in self.live.iter().zip(self.live.iter().rev()) {
             if position < low.end {
                 return before + count(&(low.start..position));
             }
             if position >= high.start {
                 return self.len - after - count(&(position..high.end));
+            }
+            match (from_finger.next(), before_finger) {
+                (Some((piece, ())), _) => between += count(&piece),
+                (None, Some(index)) if position < finger => return index - between,
+                (None, Some(index)) => return index + between,
+                (None, None) => {}
             }
             (before, after) = (before + count(&low), after + count(&high));
         }
@@ -335,4 +353,4 @@ fn up_to(stamp: Stamp) -> Positions {
     1 - beyond..beyond
 }
 
-fields!(ListOrder { live, len, gone, replaced; pasts });
+fields!(ListOrder { live, len, gone, replaced; pasts, finger });

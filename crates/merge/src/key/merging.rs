@@ -11,6 +11,7 @@ use store::{Kind, Value};
 
 use super::KeyStamps;
 use super::cell::Cell;
+use super::cells::Cells;
 use super::counter::{Counter, Run};
 use super::list::ListOrder;
 use crate::change::{Change, Edit, Element, Stretch, Tally};
@@ -129,9 +130,9 @@ impl<'k, 'c> Merging<'k, 'c> {
             key.retyped = key.retyped.max(key.newest);
             key.cleared = key.cleared.max(key.retyped);
             (key.kind, key.list) = (Some(kind), None);
-            key.cells.clear();
+            key.cells = Cells::default();
             self.at_rest = None;
-            self.steps.push(Step::KeepOnly(Vec::new()));
+            self.steps.push(Step::KeepOnly(BTreeSet::new()));
         }
         self.key.newest = self.key.newest.max(stamp);
         true
@@ -141,13 +142,13 @@ impl<'k, 'c> Merging<'k, 'c> {
     fn retype_up_to(&mut self, floor: Stamp) {
         self.key.retyped = floor;
         self.steps.extend(self.key.list.as_mut().and_then(|list| list.cut(floor)).map(Step::List));
-        let counters = self.key.cells.values_mut().filter_map(|cell| cell.counter.as_mut());
+        let counters = self.key.cells.iter_mut().filter_map(|(_, cell)| cell.counter.as_mut());
         counters.for_each(|counter| counter.retain(|began| began > floor));
         self.clear_up_to(floor);
     }
 
     fn clear(&mut self, as_of: Stamp) {
-        for (name, cell) in &mut self.key.cells {
+        for (name, cell) in self.key.cells.iter_mut() {
             forget_folded(cell, name, self.horizon, &self.seen);
         }
         self.clear_up_to(as_of);
@@ -159,11 +160,11 @@ impl<'k, 'c> Merging<'k, 'c> {
         key.cleared = key.cleared.max(floor);
         let Some(kind) = key.kind.filter(|kind| *kind != Kind::List) else { return };
         self.at_rest = None;
-        let (mut kept, mut shown) = (Vec::new(), Vec::new());
+        let (mut kept, mut shown) = (BTreeSet::new(), Vec::new());
         key.cells.retain(|name, cell| {
             cell.cut(floor);
             if cell.has_value || cell.counter.is_some() {
-                kept.push(name.clone());
+                kept.insert(name.into());
                 show(cell, Element::new(kind, name.to_vec()), None, &mut shown);
             }
             !cell.is_below(floor)
@@ -178,7 +179,7 @@ impl<'k, 'c> Merging<'k, 'c> {
             return false;
         }
         let is_above_floor = as_of > self.key.cleared;
-        if !is_above_floor && !self.key.cells.contains_key(&*element.name) {
+        if !is_above_floor && self.key.cells.get(&element.name).is_none() {
             return false;
         }
         let cell = cell_of(self.key, self.at_rest, element, self.stamp);
@@ -229,8 +230,7 @@ fn cell_of<'k>(
     element: &Element<'_>,
     stamp: Stamp,
 ) -> &'k mut Cell {
-    let cell = key.cells.entry(Box::from(&*element.name));
-    let cell = cell.or_insert_with(|| Cell::at_rest(at_rest, element));
+    let cell = key.cells.get_or_insert_with(&element.name, || Cell::at_rest(at_rest, element));
     cell.latest = cell.latest.max(stamp);
     cell
 }

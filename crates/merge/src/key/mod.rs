@@ -14,13 +14,12 @@
 //! - An element without a cell is at rest, and loses against every change that can still arrive.
 
 mod cell;
+mod cells;
 mod counter;
 mod draft;
 mod list;
 mod merging;
 mod unsent;
-
-use std::collections::BTreeMap;
 
 use store::{Entry, Kind, Value};
 
@@ -29,6 +28,7 @@ use crate::codec::fields;
 use crate::plain;
 use crate::stamp::Stamp;
 use cell::{Cell, Deadline};
+use cells::Cells;
 use counter::{Counter, Run};
 pub use draft::Cause;
 pub(crate) use draft::Draft;
@@ -49,7 +49,7 @@ pub(crate) struct KeyStamps {
     /// No value of a cell is left that was written up to here. At least `retyped`.
     cleared: Stamp,
     deadline: Deadline,
-    cells: BTreeMap<Box<[u8]>, Cell>,
+    cells: Cells,
     list: Option<Box<ListOrder>>,
 }
 
@@ -90,14 +90,16 @@ impl KeyStamps {
                 as_of: brief.latest().max(flushed),
                 at: stored.and_then(Entry::expiry),
             },
-            cells: BTreeMap::new(),
+            cells: Cells::default(),
             list: list_len(value).map(|len| Box::new(ListOrder::at_rest(len))),
         };
         if brief.set > stamps.cleared {
             let text = Cell::at_rest(value, &Element::unnamed(Kind::String));
-            stamps
-                .cells
-                .insert(Box::default(), Cell { latest: brief.set, written: brief.set, ..text });
+            stamps.cells.get_or_insert_with(&[], || Cell {
+                latest: brief.set,
+                written: brief.set,
+                ..text
+            });
         }
         stamps
     }
@@ -107,8 +109,8 @@ impl KeyStamps {
         let brief = Brief { set: self.newest, deleted: self.cleared };
         let is_text =
             |cell: &Cell| cell.written == brief.set && cell.has_value && cell.counter.is_none();
-        let has_same_value = match self.cells.values().next() {
-            Some(text) => is_text(text),
+        let has_same_value = match self.cells.iter().next() {
+            Some((_, text)) => is_text(text),
             None => brief.set <= brief.deleted && self.deadline.at.is_none(),
         };
         let is_same = has_same_value
@@ -125,7 +127,7 @@ impl KeyStamps {
 
     /// The runs of increments of an element, by the stamps at which they began.
     fn runs(&self, element: &Element<'_>) -> impl Iterator<Item = (Stamp, Run)> + use<'_> {
-        let cell = self.cells.get(&*element.name).filter(|_| self.kind == Some(element.kind));
+        let cell = self.cells.get(&element.name).filter(|_| self.kind == Some(element.kind));
         cell.and_then(|cell| cell.counter.as_deref()).into_iter().flat_map(Counter::runs)
     }
 
@@ -156,14 +158,12 @@ impl KeyStamps {
         };
         has_order
             && stored.is_none_or(|stored| Some(stored.kind()) == self.kind)
-            && self.cells.iter().map(|(name, cell)| (&**name, cell)).all(is_cell)
+            && self.cells.iter().all(is_cell)
     }
 
     /// About what the allocations of these stamps take.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let cells = self.cells.iter().map(|(name, cell)| name.len() + cell.heap_bytes());
-        tree_bytes::<(Box<[u8]>, Cell)>(self.cells.len())
-            + cells.sum::<usize>()
+        self.cells.heap_bytes()
             + self.list.as_ref().map_or(0, |list| size_of::<ListOrder>() + list.heap_bytes())
     }
 }

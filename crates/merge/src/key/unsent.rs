@@ -4,7 +4,7 @@ use base::UnixMs;
 use store::{Kind, Value};
 use wire::effect::End;
 
-use super::{Cause, Draft, KeyStamps, Run};
+use super::{Cause, Cell, Draft, KeyStamps, Run};
 use crate::amount::Amount;
 use crate::change::{Bytes, Element, Tally};
 use crate::plain;
@@ -17,6 +17,12 @@ pub(crate) struct Receipted<'r> {
     pub(crate) position: Stamp,
     /// How far they have counted the run that began at a stamp.
     pub(crate) tally: &'r dyn Fn(Stamp) -> Option<Tally>,
+}
+
+impl Receipted<'_> {
+    fn lack(&self, stamp: Stamp) -> bool {
+        stamp.region() == self.region && stamp > self.position
+    }
 }
 
 /// A write that no other member has received.
@@ -35,6 +41,8 @@ enum Write {
     Add(Element<'static>, Amount),
     Expire(Option<Bytes<'static>>, Option<UnixMs>),
     Push(End, Vec<Vec<u8>>),
+    /// Pops and LSETs. The others no longer know which elements they name.
+    ListEdits,
 }
 
 impl Unsent {
@@ -44,15 +52,20 @@ impl Unsent {
             Write::Put(element, _) | Write::Remove(element) | Write::Add(element, _) => {
                 Some(&element.name)
             }
-            Write::Delete | Write::Expire(..) | Write::Push(..) => None,
+            Write::Delete | Write::Expire(..) | Write::Push(..) | Write::ListEdits => None,
         }
+    }
+
+    /// Whether it can be made again. If not, the caller sets this region's value aside before it takes the copy.
+    pub fn is_repeatable(&self) -> bool {
+        self.write != Write::ListEdits
     }
 
     /// Whether making it again would remove or replace something of this value.
     pub fn displaces(&self, stored: Value<'_>) -> bool {
         match &self.write {
             Write::Delete => true,
-            Write::Expire(..) => false,
+            Write::Expire(..) | Write::ListEdits => false,
             Write::Push(..) => stored.kind() != Kind::List,
             Write::Add(element, _) => stored.kind() != element.kind,
             Write::Remove(element) => plain::contains(Some(stored), element),
@@ -76,7 +89,7 @@ impl Unsent {
             Write::Add(element, amount) => draft.add(element.clone(), *amount),
             Write::Expire(Some(field), at) => draft.expire_field(field, *at),
             Write::Expire(None, at) if draft.stored.is_some() => draft.expire(*at),
-            Write::Expire(..) => {}
+            Write::Expire(..) | Write::ListEdits => {}
             Write::Push(end, values) => draft.push(*end, values.iter().map(Bytes::from).collect()),
         }
     }
@@ -85,8 +98,11 @@ impl Unsent {
 impl KeyStamps {
     /// How far the runs of a region are counted here, by the stamps at which they began.
     pub(crate) fn tallies(&self, region: Region) -> impl Iterator<Item = (Stamp, Tally)> {
-        let runs =
-            self.cells.values().flat_map(|cell| &cell.counter).flat_map(|counter| counter.runs());
+        let runs = self
+            .cells
+            .iter()
+            .flat_map(|(_, cell)| &cell.counter)
+            .flat_map(|counter| counter.runs());
         runs.filter(move |(began, _)| began.region() == region)
             .map(|(began, run)| (began, run.counted))
     }
@@ -99,56 +115,65 @@ impl KeyStamps {
         stored: Option<Value<'_>>,
         others: &Receipted<'_>,
     ) -> Vec<Unsent> {
-        let is_unsent = |stamp: Stamp| stamp.region() == others.region && stamp > others.position;
-        // A flush is never made again, and a write of another type removes the value by itself.
-        let is_removal = |stamp: Stamp, floor: Stamp| is_unsent(stamp) && stamp > floor;
-        let mut writes = Vec::new();
-        writes.extend(is_removal(self.cleared, self.retyped).then_some(Write::Delete));
-        for (name, cell) in &self.cells {
-            let Some(kind) = self.kind else { break };
-            let element = Element::new(kind, name.to_vec());
-            if is_removal(cell.written, self.cleared) {
-                let value = match &cell.counter {
-                    Some(counter) => counter.base.as_deref().map(Vec::from),
-                    None => plain::get(stored, &element),
-                };
-                writes.push(match value {
-                    Some(value) => Write::Put(element.clone(), value),
-                    None => Write::Remove(element.clone()),
-                });
-            }
-            for (began, mut run) in
-                self.runs(&element).filter(|(_, run)| is_unsent(run.counted.last))
-            {
-                // Without a tally the others have removed the run, as they do with a key of another type.
-                let has =
-                    if is_unsent(began) { Some(Tally::default()) } else { (others.tally)(began) };
-                let Some(has) = has else { continue };
-                run.advance(Run { counted: has, replaced: has });
-                writes.extend(run.amount().map(|amount| Write::Add(element.clone(), amount)));
-            }
-            if kind == Kind::Hash && is_removal(cell.deadline.as_of, self.cleared) {
-                writes.push(Write::Expire(Some(element.name), cell.deadline.at));
+        // A stamp at `retyped` is that of a flush, which is never made again, or of a write that has lost.
+        let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.retyped;
+        let mut writes = Vec::from_iter(is_owed(self.cleared).then_some(Write::Delete));
+        if let Some(kind) = self.kind {
+            for (name, cell) in self.cells.iter() {
+                let element = Element::new(kind, name.to_vec());
+                self.unsent_of_cell(cell, element, stored, others, &mut writes);
             }
         }
-        if let (Some(order), Some(Value::List(list))) = (&self.list, stored) {
-            let (mut heads, mut tails) = (Vec::new(), Vec::new());
-            for (end, indexes) in order.pushes(is_unsent) {
-                let elements = list.iter_from(indexes.start as usize).take(indexes.count());
-                let values = if end == End::Head { &mut heads } else { &mut tails };
-                values.extend(elements.map(|element| element.to_vec()));
-            }
-            heads.reverse();
-            let pushes = [(End::Head, heads), (End::Tail, tails)].into_iter();
-            writes.extend(
-                pushes
-                    .filter(|(_, values)| !values.is_empty())
-                    .map(|(end, values)| Write::Push(end, values)),
-            );
+        if let Some(order) = &self.list {
+            writes.extend(order.edits().any(is_owed).then_some(Write::ListEdits));
+            writes.extend([End::Head, End::Tail].into_iter().filter_map(|end| {
+                let Value::List(list) = stored? else { return None };
+                let pushes = order.pushes(end, is_owed).into_iter();
+                let elements =
+                    pushes.flat_map(|at| list.iter_from(at.start as usize).take(at.count()));
+                let mut values: Vec<Vec<u8>> = elements.map(|element| element.to_vec()).collect();
+                if end == End::Head {
+                    values.reverse();
+                }
+                (!values.is_empty()).then_some(Write::Push(end, values))
+            }));
         }
-        if is_removal(self.deadline.as_of, self.retyped) && stored.is_some() {
+        if is_owed(self.deadline.as_of) && stored.is_some() {
             writes.push(Write::Expire(None, self.deadline.at));
         }
         writes.into_iter().map(|write| Unsent { db, key: key.into(), write }).collect()
+    }
+
+    fn unsent_of_cell(
+        &self,
+        cell: &Cell,
+        element: Element<'static>,
+        stored: Option<Value<'_>>,
+        others: &Receipted<'_>,
+        writes: &mut Vec<Write>,
+    ) {
+        let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.cleared;
+        if is_owed(cell.written) {
+            let value = match &cell.counter {
+                Some(counter) => counter.base.as_deref().map(Vec::from),
+                None => plain::get(stored, &element),
+            };
+            writes.push(match value {
+                Some(value) => Write::Put(element.clone(), value),
+                None => Write::Remove(element.clone()),
+            });
+        }
+        for (began, mut run) in self.runs(&element).filter(|(_, run)| others.lack(run.counted.last))
+        {
+            let has =
+                if others.lack(began) { Some(Tally::default()) } else { (others.tally)(began) };
+            // Without a tally, a flush or a write of another type has removed the run.
+            let Some(has) = has else { continue };
+            run.advance(Run { counted: has, replaced: has });
+            writes.extend(run.amount().map(|amount| Write::Add(element.clone(), amount)));
+        }
+        if element.kind == Kind::Hash && is_owed(cell.deadline.as_of) {
+            writes.push(Write::Expire(Some(element.name), cell.deadline.at));
+        }
     }
 }

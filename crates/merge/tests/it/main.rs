@@ -4,6 +4,9 @@
     reason = "the node and the simulation are test code outside of test functions"
 )]
 
+mod channels;
 mod commands;
+mod conflicts;
 mod node;
 mod simulation;
+mod trio;

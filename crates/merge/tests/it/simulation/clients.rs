@@ -50,7 +50,7 @@ const WILD_COMMANDS: [&[&str]; 7] = [
         "HPERSIST K FIELDS 1 F",
         "expire K F",
     ],
-    &["SADD K F F", "SREM K F"],
+    &["SADD K F F", "SADD K V V V F", "SREM K F"],
     &[
         "ZADD K N F",
         "ZADD K 1e17 F",

@@ -1,0 +1,268 @@
+//! What a receiver takes and refuses, and what stays in its region.
+
+use base::UnixMs;
+use merge::{
+    ALL_SLOTS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode, Note, SKEW_MS_MAX,
+    Shard, Via,
+};
+use store::{Db, Rng, Value};
+use wire::effect::Effect;
+use wire::stream::StreamId;
+
+use crate::node::{Node, Record, data_of, member};
+use crate::trio::{A, B, C, START, Trio};
+
+fn trio() -> Trio {
+    Trio::new(&KeyFilter::default())
+}
+
+fn order(node: &mut Node, step: Membership) {
+    node.shard.change_membership(&mut node.data, step);
+}
+
+#[test]
+fn a_batch_counts_once_and_only_in_its_turn() {
+    let mut trio = trio();
+    trio.settle();
+    for _ in 0..2 {
+        trio.run(A, "RPUSH k a");
+        trio.nodes[A].mark();
+    }
+    let batches = trio.nodes[A].batches(member(A, 1).region);
+    let [first, second] = batches.last_chunk().unwrap();
+    trio.send(B, A).unwrap();
+    let receiver = &mut trio.nodes[B];
+    batches[..batches.len() - 2]
+        .iter()
+        .for_each(|old| assert_eq!(receiver.receive(old, Via::Origin), Ok(0)));
+    let results = [second, first, first, second].map(|batch| receiver.receive(batch, Via::Origin));
+    assert_eq!(results, [Err(Hold::Gap), Ok(1), Ok(0), Ok(1)]);
+    assert_eq!(trio.send(B, A), Ok(0), "nothing is echoed");
+    assert_eq!(trio.show(B), "k = [a, a]");
+}
+
+#[test]
+fn a_clock_that_is_far_ahead_does_not_drag_the_others() {
+    let mut trio = trio();
+    trio.settle();
+    trio.nodes[A].now = START.plus_ms(4 * SKEW_MS_MAX);
+    trio.nodes[A].shard.mode = Mode::ClockOff;
+    assert_eq!(trio.send(A, B), Ok(0), "its heartbeats leave the wrong time out");
+    trio.nodes[A].shard.mode = Mode::Writable;
+    trio.run(A, "SET k a");
+    assert_eq!(trio.send(A, B), Err(Hold::Ahead));
+    trio.nodes[B].now = START.plus_ms(3 * SKEW_MS_MAX);
+    assert_eq!(trio.send(A, B), Ok(1));
+}
+
+#[test]
+fn keys_outside_of_the_filter_and_functions_stay_in_their_region() {
+    let mut trio = Trio::new(&KeyFilter(vec![Box::from(&b"cart:*"[..])]));
+    trio.run(B, "SET cart:1 b; SET own b; INCRBYFLOAT n 1; FUNCTION LOAD library");
+    trio.settle();
+    assert_eq!(trio.show(A), "cart:1 = b");
+    assert!(trio.nodes[A].data.store.libraries().is_empty());
+    trio.run(A, "FLUSHALL");
+    trio.settle();
+    assert_eq!(trio.show(B), "n = 1; own = b");
+}
+
+#[test]
+fn the_region_of_the_winner_reports_a_conflict() {
+    let mut trio = trio();
+    trio.run(A, "SET k a; SADD s m");
+    trio.set_time(START.plus_ms(1));
+    trio.run(B, "SET k b; SADD s m");
+    trio.settle();
+    assert_eq!(trio.nodes[B].data.conflicts, [("k".into(), "a".into())]);
+    assert_eq!(trio.nodes[A].data.conflicts, []);
+}
+
+#[test]
+fn a_deadline_is_final_when_all_regions_were_heard_after_it() {
+    let mut trio = trio();
+    trio.set_time(START.plus_ms(2000));
+    trio.nodes[A].mark();
+    trio.send(B, A).unwrap();
+    assert!(!trio.nodes[A].shard.is_deadline_final(b"k", START.plus_ms(1000)));
+    trio.send(C, A).unwrap();
+    assert!(trio.nodes[A].shard.is_deadline_final(b"k", START.plus_ms(1000)));
+}
+
+#[test]
+fn a_late_entry_leaves_groups_and_counters_of_a_stream_alone() {
+    let mut trio = trio();
+    trio.run(A, "XADD k 5-0 f a; XADD k 6-0 f a; XDEL k 6-0; XGROUP k workers");
+    let (key, group, id) = (&b"k"[..], &b"workers"[..], StreamId::new(5, 0));
+    let deliver = Effect::StreamDeliver {
+        key,
+        group,
+        consumer: b"c",
+        at: START,
+        last_id: id,
+        entries_read: None,
+        ids: vec![id],
+    };
+    trio.nodes[A].write(0, &deliver, merge::Cause::Client).unwrap();
+    trio.run(B, "XADD k 1-0 f b");
+    trio.settle();
+    assert_eq!(trio.show(A), "k = {1-0: b, 5-0: a}");
+    let Value::Stream(stream) = trio.nodes[A].entry(0, "k").unwrap().value() else { panic!() };
+    let sixth = StreamId::new(6, 0);
+    assert_eq!((stream.last_id(), stream.max_deleted(), stream.entries_added()), (sixth, sixth, 3));
+    assert!(stream.group(group).unwrap().find_pending(id).is_some());
+    let [a, b] = [A, B].map(|region| merge::digest(trio.nodes[region].entry(0, "k").unwrap()));
+    assert_eq!(a, b);
+}
+
+#[test]
+fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
+    let mut trio = trio();
+    trio.run(A, "RPUSH l x y; SET k old");
+    trio.settle();
+    trio.run(C, "LPOP l; SET k c; SET new c");
+    trio.nodes[C].run(1, "FLUSHDB").unwrap();
+    trio.run(A, "SET k a");
+    let receipt = trio.nodes[A].shard.receipt(member(C, 1));
+    for region in [A, B] {
+        order(&mut trio.nodes[region], Membership::Seal(member(C, 1)));
+        assert_eq!(trio.send(C, region), Err(Hold::NoMember));
+        order(&mut trio.nodes[region], Membership::Retire(member(C, 1)));
+    }
+    [(A, B), (B, A)].into_iter().for_each(|(from, to)| _ = trio.send(from, to).unwrap());
+    assert_eq!(trio.send(A, C), Err(Hold::ShutOut));
+    let (mut writes, flushes) = trio.nodes[C].shard.unsent(&trio.nodes[C].data.store, &receipt);
+    assert_eq!(flushes.iter().map(|flush| flush.db).collect::<Vec<_>>(), [Some(1)]);
+    let theirs = trio.nodes[A].data.store.db(0);
+    writes.retain(|write| {
+        !write.is_repeatable()
+            || theirs.get(&write.key).is_some_and(|entry| write.displaces(entry.value()))
+    });
+    writes.sort_by(|a, b| a.key.cmp(&b.key));
+    assert_eq!(writes.iter().map(|write| &*write.key).collect::<Vec<_>>(), [b"k", b"l"]);
+}
+
+#[test]
+fn stamps_take_less_memory_than_small_values_while_a_region_is_away() {
+    let mut trio = trio();
+    let value = "v".repeat(64);
+    // So many keys have just made a page grow: that is when it is emptiest.
+    (0..1793).for_each(|number| trio.run(A, &format!("SET {{key}}:{number:010} {value}")));
+    let node = &mut trio.nodes[A];
+    node.shard.collect(usize::MAX);
+    let data: usize = node.data.store.db(0).iter().map(|entry| Db::usage_of(entry, 0)).sum();
+    assert_eq!(node.shard.stamped_keys(), 1793);
+    assert!(node.shard.stamp_bytes() < data, "{} of {data} bytes", node.shard.stamp_bytes());
+    trio.settle();
+}
+
+#[test]
+fn stamps_do_not_grow_with_the_writes_to_one_key() {
+    let mut trio = trio();
+    let mut bytes_after = |rounds: usize| {
+        for _ in 0..rounds {
+            [A, B].into_iter().for_each(|region| {
+                trio.run(region, "INCRBY n 1; SET n 5; INCRBY n 1; ZINCRBY z 1 m; SET k v")
+            });
+            [(A, B), (B, A)].into_iter().for_each(|(from, to)| _ = trio.send(from, to).unwrap());
+        }
+        trio.nodes[A].shard.collect(usize::MAX);
+        trio.nodes[A].shard.stamp_bytes()
+    };
+    assert_eq!(bytes_after(2), bytes_after(50));
+}
+
+const EVERY_EDIT: &str = "SET s 1 EX 5; INCRBY s 1; SET s 2; HSET h f 1 g 2; HINCRBY h f 1; HEXPIRE h 5 FIELDS 1 f; HDEL h g; \
+    SADD m a; ZADD z 1 m; ZINCRBY z 0.5 m; RPUSH l a b c; LSET l 4 x; LREM l 0 y; LPUSH l d; RPOP l; XADD x 3-1 f v; \
+    XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v";
+
+/// A has made every kind of edit, and B has not received them.
+fn busy_trio() -> Trio {
+    let mut trio = trio();
+    trio.run(A, "RPUSH l x y z; XADD x 2-0 f v; HSET old f v");
+    trio.settle();
+    trio.run(B, "XADD x 5-0 f v");
+    trio.exchange();
+    trio.send(A, B).unwrap();
+    trio.run(A, EVERY_EDIT);
+    trio.nodes[A].run(1, "FLUSHDB").unwrap();
+    trio.nodes[A].mark();
+    trio
+}
+
+/// A node with the data and the stamps of another.
+fn copy_of(node: &Node) -> Node {
+    let mut copy = Node::new(node.member, &KeyFilter::default());
+    (copy.data.store, copy.shard, copy.now) =
+        (data_of(&node.data.log), node.shard.clone(), node.now);
+    copy
+}
+
+fn damaged(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    for _ in 0..=rng.below(3) {
+        let at = rng.index(bytes.len());
+        bytes[at] = [bytes[at] ^ (1 << rng.below(8)), rng.below(9) as u8, 0xff][rng.index(3)];
+    }
+    bytes
+}
+
+/// Goes on writing, and collects everything.
+fn use_up(mut node: Node) {
+    EVERY_EDIT.split("; ").for_each(|command| _ = node.run(0, command));
+    for region in [A, B, C] {
+        order(&mut node, Membership::Retire(member(region, 1)));
+    }
+    node.shard.collect(usize::MAX);
+    node.mark();
+    node.shard.collect(usize::MAX);
+}
+
+fn mutations() -> u64 {
+    std::env::var("MUTATIONS").map_or(3000, |text| text.parse().unwrap())
+}
+
+#[test]
+fn damaged_batches_and_images_are_refused_or_harmless() {
+    let (trio, mut rng) = (busy_trio(), Rng::new(1));
+    let batch = trio.nodes[A].batches(member(A, 1).region).pop().unwrap();
+    let image = trio.nodes[A].shard.save(&ALL_SLOTS);
+    let (mut merged, mut loaded) = (0, 0);
+    for _ in 0..mutations() {
+        let (mut node, bytes) = (copy_of(&trio.nodes[B]), damaged(&batch, &mut rng));
+        if Batch::decode(&bytes).is_ok() && node.receive(&bytes, Via::Origin).is_ok() {
+            merged += 1;
+            use_up(node);
+        }
+        let mut node = copy_of(&trio.nodes[A]);
+        if node.shard.restore(&node.data.store, &damaged(&image, &mut rng)).is_ok() {
+            loaded += 1;
+            use_up(node);
+        }
+    }
+    assert!(merged > 100 && loaded > 100, "too few have reached the merge: {merged}, {loaded}");
+    assert!((0..batch.len()).all(|len| Batch::decode(&batch[..len]).is_err()));
+}
+
+#[test]
+fn an_image_needs_its_data_and_an_admission() {
+    let trio = busy_trio();
+    let (image, store) = (trio.nodes[A].shard.save(&ALL_SLOTS), &trio.nodes[A].data.store);
+    let shard = |region, timeline| Shard::new(member(region, timeline), KeyFilter::default());
+    assert_eq!(shard(A, 1).restore(store, &image), Ok(()));
+    assert_eq!(shard(A, 1).restore(&trio.nodes[B].data.store, &image), Err(LoadError::Mismatch));
+    assert_eq!(shard(B, 2).restore(store, &image), Err(LoadError::NotAdmitted));
+}
+
+#[test]
+fn notes_keep_their_bytes() {
+    let mut trio = trio();
+    trio.set_time(UnixMs(0x0102_0304));
+    trio.run(B, "SET k v");
+    let Some([Record::Note(bytes), _]) = trio.nodes[B].data.log.last_chunk() else { panic!() };
+    let stamp = [1, 0, 0x40, 0x30, 0x20, 0x10, 0, 0];
+    let (head, put, deadline) =
+        ([1, 0, 0, 0, 0, 0, 0, 0, 0, 1, b'k', 2], [0, 0, 0, 1, b'v', 0], [3, 0, 0]);
+    assert_eq!(*bytes, [&[1, 0][..], &stamp, &head, &put, &deadline, &stamp].concat());
+    assert_eq!(Note::decode(&[2, 0]), Err(DecodeError::Version(2)));
+}

@@ -1,0 +1,198 @@
+//! table: the rules and examples from which `docs/conflicts.md` is made.
+
+/// What all regions have run before, what A runs, what B runs later without having seen that, and the result.
+pub(super) type Example = [&'static str; 4];
+
+pub(super) const INTRODUCTION: &str = "\
+# Conflicts between regions
+
+**Regions cannot be joined yet.**
+These rules are implemented and tested in the crate `merge`, which no node uses so far.
+[The design](design/regions.md) explains how they work.
+
+In a *global instance* every region takes writes, and sends them to the others afterwards.
+Two writes *conflict* when each was made before its region had received the other.
+All regions then end with the same data, by the rules on this page.
+*Later* means later by the clocks of the regions; a write is always later than one that its region has received.
+
+A test runs every row, and makes this page from `crates/merge/tests/it/conflicts/table.rs`.
+`expire` and `evict` stand for a master that removes a key or a field by itself.
+";
+
+/// Title, rules, examples.
+pub(super) const SECTIONS: &[(&str, &str, &[Example])] = &[
+    (
+        "Strings",
+        "\
+The latest write wins, and a removal is a write.
+APPEND, SETRANGE, SETBIT, BITFIELD and PFADD write the whole string, so one of two conflicting ones is lost.
+For a bitmap or a HyperLogLog use a key in each region, and combine them with BITOP or PFCOUNT.
+A condition such as NX is checked in the client's region only: a lock made with it does not hold across regions.
+",
+        &[
+            ["", "SET k a", "SET k b", "k = b"],
+            ["SET k old", "SET k a", "DEL k", "no key"],
+            ["SET k old", "DEL k", "SET k b", "k = b"],
+            ["SET k old", "APPEND k +a", "APPEND k +b", "k = old+b"],
+            ["SET k old", "SET k new", "SETRANGE k 0 b", "k = bld"],
+        ],
+    ),
+    (
+        "Counters",
+        "\
+Increments add up, in strings, fields and scores.
+A write or a removal replaces the increments that its region has received, and no others.
+Increments are exact to 17 decimals, and a score has the same bits in all regions.
+A sum beyond 64 bits stays exact up to 1.7e21, and INCR refuses it until it is set again.
+",
+        &[
+            ["SET k 10", "INCRBY k 1", "INCRBY k 2", "k = 13"],
+            ["INCRBY k 10", "INCRBY k 1", "SET k 100", "k = 101"],
+            ["INCRBY k 10", "SET k 100", "INCRBY k 2", "k = 102"],
+            ["INCRBY k 10", "INCRBY k 1", "DEL k", "k = 1"],
+            ["", "INCRBY k 1", "SET k text", "k = text"],
+            ["", "INCRBYFLOAT k 0.1", "INCRBYFLOAT k 0.2", "k = 0.3"],
+            ["", "INCRBY k 9223372036854775807", "INCRBY k 1", "k = 9223372036854775808"],
+            ["HSET k f 10", "HINCRBY k f 1", "HINCRBY k f 2", "k = {f: 13}"],
+            ["HINCRBY k f 10", "HINCRBY k f 1", "HDEL k f", "k = {f: 1}"],
+            ["ZADD k 10 m", "ZINCRBY k 0.5 m", "ZINCRBY k 2 m", "k = {m: 12.5}"],
+            ["ZINCRBY k 10 m", "ZINCRBY k 1 m", "ZADD k 100 m", "k = {m: 101}"],
+        ],
+    ),
+    (
+        "Hashes, sets and sorted sets",
+        "\
+Each field and each member takes its latest write.
+DEL removes all that were written earlier.
+",
+        &[
+            ["", "HSET k f a g a", "HSET k f b", "k = {f: b, g: a}"],
+            ["HSET k f old g old", "HSET k f a", "HDEL k f", "k = {g: old}"],
+            ["HSET k f old", "HSET k g a", "DEL k", "no key"],
+            ["HSET k f old", "DEL k", "HSET k g b", "k = {g: b}"],
+            ["SADD k m", "SREM k m; SADD k a", "SADD k b", "k = {a, b}"],
+            ["", "SADD k m", "SADD k m; SREM k m", "no key"],
+            ["ZADD k 1 m", "ZADD k 3 m", "ZADD k 2 m", "k = {m: 2}"],
+            ["ZADD k 1 m", "ZREM k m", "ZADD k 2 m", "k = {m: 2}"],
+        ],
+    ),
+    (
+        "Lists",
+        "\
+A list keeps every push, and later pushes are nearer to their end.
+Pops, LREM, LTRIM and DEL remove the elements that their region had.
+Two regions can pop the same element, so take the jobs of a queue in one region.
+LINSERT removes the elements on its shorter side and pushes them again, so in a conflict these may appear twice.
+",
+        &[
+            ["RPUSH k x", "RPUSH k a", "RPUSH k b", "k = [x, a, b]"],
+            ["RPUSH k x", "LPUSH k a", "LPUSH k b", "k = [b, a, x]"],
+            ["RPUSH k x x y", "LPOP k", "LPOP k", "k = [x, y]"],
+            ["RPUSH k x y", "LPUSH k a", "LPOP k", "k = [a, y]"],
+            ["RPUSH k x y", "RPUSH k a", "DEL k", "k = [a]"],
+            ["RPUSH k x y z", "LPUSH k a", "LTRIM k 0 1", "k = [a, x, y]"],
+            ["RPUSH k x y x z", "RPUSH k x", "LREM k 0 x", "k = [y, z, x]"],
+            ["RPUSH k x y", "LPOP k; LSET k 0 a", "LSET k 1 b", "k = [b]"],
+            ["RPUSH k x y", "LPOP k", "LSET k 0 b", "k = [y]"],
+            ["RPUSH k x y z", "LINSERT k AFTER x a", "RPUSH k b", "k = [x, a, y, z, b]"],
+            ["RPUSH k x y z", "LINSERT k AFTER x a", "LINSERT k AFTER x b", "k = [x, b, x, a, y, z]"],
+        ],
+    ),
+    (
+        "Streams",
+        "\
+A stream keeps every entry, in the order of the IDs.
+With `*`, each region gives out IDs of its own: the sequence number modulo 16 is the number of the region.
+If clients choose the same ID, the later entry wins.
+XDEL and XTRIM remove the entries that their region had, and DEL all that were added earlier.
+
+Consumer groups, and the counters that XSETID sets, stay in their region.
+A reader misses an entry from another region if it has already read a higher ID.
+So add the jobs of a queue in the region that reads them.
+",
+        &[
+            ["", "XADD k * f a", "XADD k * f b", "k = {1000001-0: a, 1000002-1: b}"],
+            ["", "XADD k 2-0 f a", "XADD k 1-0 f b", "k = {1-0: b, 2-0: a}"],
+            ["", "XADD k 1-0 f a", "XADD k 1-0 f b", "k = {1-0: b}"],
+            ["XADD k 1-0 f x", "XDEL k 1-0", "XADD k 2-0 f b", "k = {2-0: b}"],
+            ["XADD k 1-0 f x", "XADD k 2-0 f a", "XTRIM k MAXLEN 0", "k = {2-0: a}"],
+            ["XADD k 1-0 f x", "XADD k 2-0 f a", "DEL k", "no key"],
+        ],
+    ),
+    (
+        "Types",
+        "\
+The latest write decides the type.
+Everything is removed that was written before the latest write of another type.
+A region's increments count as one write, at the time of the first that not all regions had received.
+",
+        &[
+            ["", "SET k a", "RPUSH k b", "k = [b]"],
+            ["", "RPUSH k a", "SET k b", "k = b"],
+            ["", "INCRBY k 1", "SADD k b", "k = {b}"],
+            ["HSET k f old", "DEL k; SADD k a", "HSET k g b", "k = {g: b}"],
+        ],
+    ),
+    (
+        "Expiry and eviction",
+        "\
+The latest deadline wins, for keys and for fields; SET, HSET and PERSIST count as well.
+A deadline is an absolute time, which each region reads by its own clock.
+
+A key that expires or is evicted in one region is removed in all.
+That removal loses against every write that is later than what the region had.
+It leaves the deadline in place, so a counter that outlasts it expires, too.
+A due key is hidden at once, but stays in memory until all regions have been heard after its deadline.
+So EXPIRE in time saves a key, unless a client has written to it or memory was short meanwhile.
+",
+        &[
+            ["SET k v", "EXPIRE k 100", "EXPIRE k 10", "k = v (TTL 10)"],
+            ["SET k v EX 10", "EXPIRE k 100", "PERSIST k", "k = v"],
+            ["SET k v", "EXPIRE k 100", "SET k b", "k = b"],
+            ["SET k v", "SET k a", "EXPIRE k 10", "k = a (TTL 10)"],
+            ["", "INCRBY k 1; EXPIRE k 60", "INCRBY k 1", "k = 2 (TTL 60)"],
+            ["SET k v EX 10", "SET k a", "expire k", "k = a"],
+            ["SET k v EX 10", "PERSIST k", "expire k", "no key"],
+            ["SET k 5 EX 10", "INCRBY k 1", "expire k", "k = 1 (TTL 10)"],
+            ["SADD k m; EXPIRE k 10", "expire k; SADD k a", "", "k = {a}"],
+            ["HSET k f old", "HSET k g a", "evict k", "k = {g: a}"],
+            ["HSET k f v", "HEXPIRE k 10 FIELDS 1 f", "HSET k f b", "k = {f: b}"],
+            ["HSET k f 1", "HEXPIRE k 10 FIELDS 1 f", "HINCRBY k f 1", "k = {f: 2 (TTL 10)}"],
+            ["HSET k f v; HEXPIRE k 10 FIELDS 1 f", "HSET k f a", "expire k f", "k = {f: a}"],
+        ],
+    ),
+    (
+        "Whole keys and databases",
+        "\
+RENAME, COPY, MOVE, RESTORE and the commands that store a result remove their target and write the value there.
+The whole value is sent.
+A conflicting write stays with the name that it used.
+
+FLUSHDB and FLUSHALL remove all that was written earlier, in all regions.
+They may also remove later increments of a region that had not received the flush yet.
+",
+        &[
+            ["SET k old", "RENAME k to", "SET k b", "k = b; to = old"],
+            ["HSET k f old", "HSET k g a", "RENAME k to", "to = {f: old}"],
+            ["SET k 10", "INCRBY k 1", "RENAME k to", "k = 1; to = 10"],
+            ["SADD k m", "COPY k to", "SADD to b", "k = {m}; to = {b, m}"],
+            ["SET k old", "SET a 1; RPUSH l a; INCRBY n 1", "FLUSHALL", "no key"],
+            ["SET k old; RPUSH l x", "FLUSHDB", "SET b 1; RPUSH l b", "b = 1; l = [b]"],
+        ],
+    ),
+    (
+        "Transactions, scripts and functions",
+        "\
+MULTI and scripts run in the client's region, and other regions receive their writes.
+The writes to one slot become visible there together.
+Each write follows its own rule, so one may win and another lose.
+WATCH sees a write of another region only after it has arrived.
+
+Libraries of functions, loaded scripts and published messages stay in their region: load them in each.
+",
+        &[
+            ["", "SET x a; SET y a", "SET y b", "x = a; y = b"],
+            ["SET x 10; SET y 0", "INCRBY x -3; INCRBY y 3", "INCRBY x -4; INCRBY y 4", "x = 3; y = 7"],
+        ],
+    ),
+];
