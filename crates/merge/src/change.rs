@@ -47,14 +47,12 @@ pub(crate) struct Element<'a> {
     pub(crate) name: Bytes<'a>,
 }
 
+/// The only element of a string.
+pub(crate) static TEXT: Element<'static> = Element { kind: Kind::String, name: Cow::Borrowed(&[]) };
+
 impl<'a> Element<'a> {
     pub(crate) fn new(kind: Kind, name: impl Into<Bytes<'a>>) -> Element<'a> {
         Element { kind, name: name.into() }
-    }
-
-    /// The text of a string, or the existence of a stream.
-    pub(crate) fn unnamed(kind: Kind) -> Element<'a> {
-        Element { kind, name: Cow::Borrowed(&[]) }
     }
 }
 
@@ -82,6 +80,11 @@ pub(crate) enum Stretch {
 /// use the newest stamp that they have seen, so that they lose against every later write.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Edit<'a> {
+    /// A SET: the text of a string, and the deadline of its key.
+    Set {
+        value: Bytes<'a>,
+        deadline: Option<UnixMs>,
+    },
     /// A field loses its deadline unless `keeps_deadline`. The deadline of a key is not concerned.
     Put {
         element: Element<'a>,
@@ -143,6 +146,7 @@ impl Change<'_> {
             }
         };
         let is_edit = |edit: &Edit<'_>| match edit {
+            Edit::Set { .. } => true,
             Edit::Put { element, value, .. } => plain::is_value(element, value),
             Edit::Remove { element, as_of } => plain::is_name(element) && is_past(as_of),
             Edit::Clear { as_of } | Edit::Deadline { as_of, .. } => is_past(as_of),
@@ -171,4 +175,5 @@ variants!(Edit<'a> {
     6 => Push { end, values },
     7 => Pull(stretch),
     8 => Replace { stretch, value },
+    9 => Set { value, deadline },
 });

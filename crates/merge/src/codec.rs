@@ -9,7 +9,7 @@
 //!
 //! Invariants
 //! - Tags are never reused, and another layout takes another [`VERSION`].
-//! - Every item takes at least one byte, and nothing is allocated by a count: hostile bytes cost memory in proportion
+//! - Every item takes at least one byte, and a count reserves little: hostile bytes cost memory in proportion
 //!   to their length.
 
 use std::borrow::Cow;
@@ -22,6 +22,8 @@ use wire::effect::End;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 const VERSION: u8 = 1;
+/// Items that a list gets room for before they are read.
+const ITEMS_RESERVED_MAX: u64 = 8;
 
 /// Bytes that this version cannot use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -45,10 +47,18 @@ pub(crate) fn encode<'a>(value: &impl Field<'a>, out: &mut Vec<u8>) {
 
 /// Reads a value that fills `bytes` exactly.
 pub(crate) fn decode<'a, T: Field<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
+    let mut input = after_version(bytes)?;
+    T::take(&mut input).filter(|_| input.is_empty()).ok_or(DecodeError::Malformed)
+}
+
+/// Reads what a value begins with.
+pub(crate) fn decode_start<'a, T: Field<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
+    T::take(&mut after_version(bytes)?).ok_or(DecodeError::Malformed)
+}
+
+fn after_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
-        Some((&VERSION, mut input)) => {
-            T::take(&mut input).filter(|_| input.is_empty()).ok_or(DecodeError::Malformed)
-        }
+        Some((&VERSION, rest)) => Ok(rest),
         Some((&version, _)) => Err(DecodeError::Version(version)),
         None => Err(DecodeError::Malformed),
     }
@@ -111,6 +121,7 @@ variants!(End { 0 => Head, 1 => Tail });
 macro_rules! written_as {
     ($name:ty, $form:ty, $to:expr, $from:expr) => {
         impl<'a> Field<'a> for $name {
+            #[inline]
             fn put(&self, out: &mut Vec<u8>) {
                 let to: fn(&$name) -> $form = $to;
                 to(self).put(out);
@@ -141,6 +152,7 @@ written_as!(
 );
 
 impl Field<'_> for u8 {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self);
     }
@@ -151,6 +163,7 @@ impl Field<'_> for u8 {
 }
 
 impl Field<'_> for u64 {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         put_u64(out, *self);
     }
@@ -161,6 +174,7 @@ impl Field<'_> for u64 {
 }
 
 impl<'a> Field<'a> for &'a [u8] {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, self);
     }
@@ -171,6 +185,7 @@ impl<'a> Field<'a> for &'a [u8] {
 }
 
 impl<'a> Field<'a> for Cow<'a, [u8]> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, self);
     }
@@ -181,6 +196,7 @@ impl<'a> Field<'a> for Cow<'a, [u8]> {
 }
 
 impl Field<'_> for Box<[u8]> {
+    #[inline]
     fn put(&self, out: &mut Vec<u8>) {
         put_bytes(out, self);
     }
@@ -241,7 +257,12 @@ impl<'a, T: Field<'a>> Field<'a> for Vec<T> {
     }
 
     fn take(input: &mut &'a [u8]) -> Option<Self> {
-        (0..take_u64(input)?).map(|_| T::take(input)).collect()
+        let count = take_u64(input)?;
+        let mut items = Vec::with_capacity(count.min(ITEMS_RESERVED_MAX) as usize);
+        for _ in 0..count {
+            items.push(T::take(input)?);
+        }
+        Some(items)
     }
 }
 

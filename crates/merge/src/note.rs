@@ -33,6 +33,11 @@ pub enum Note<'a> {
     Membership(Membership),
     /// Slots arrive with this image of their stamps.
     Load(&'a [u8]),
+    /// Slots stop, or go on again, because another shard may take them over.
+    Fence {
+        slots: Slots,
+        stands: bool,
+    },
     /// Slots leave the shard, or the shard leaves the global instance.
     Release(Slots),
 }
@@ -103,6 +108,7 @@ impl<'a> Note<'a> {
                     && reports.is_sorted_by(|lower, upper| lower.slots.end <= upper.slots.start)
             }
             Note::Flush(Flush { slots, .. })
+            | Note::Fence { slots, .. }
             | Note::Release(slots)
             | Note::Membership(Membership::Found(slots)) => exist(slots),
             Note::Membership(_) | Note::Load(_) => true,
@@ -116,7 +122,7 @@ impl<'a> Note<'a> {
                 Some(stamp.region())
             }
             Note::Mark(mark) => Some(mark.member.region),
-            Note::Membership(_) | Note::Load(_) | Note::Release(_) => None,
+            Note::Membership(_) | Note::Load(_) | Note::Fence { .. } | Note::Release(_) => None,
         }
     }
 }
@@ -166,15 +172,24 @@ impl Batcher {
 
     /// Takes the next note of the log. Returns a batch and its mark if the note ends one.
     pub fn push(&mut self, bytes: &[u8]) -> Result<Option<(Vec<u8>, Mark)>, DecodeError> {
-        let note = Note::decode(bytes)?;
-        if note.origin() != Some(self.origin) {
+        // Changes pass without being decoded: each begins with its stamp, and the receiver checks the rest.
+        let (origin, mark) = match codec::decode_start::<(u8, Stamp)>(bytes) {
+            Ok((CHANGE_TAG, stamp)) => (stamp.region(), None),
+            _ => match Note::decode(bytes)? {
+                Note::Mark(mark) => (mark.member.region, Some(mark)),
+                Note::Flush(flush) => (flush.stamp.region(), None),
+                _ => return Ok(None),
+            },
+        };
+        if origin != self.origin {
             return Ok(None);
         }
         put_bytes(&mut self.open, bytes);
-        let Note::Mark(mark) = note else { return Ok(None) };
-        Ok(Some((std::mem::take(&mut self.open), mark)))
+        Ok(mark.map(|mark| (std::mem::take(&mut self.open), mark)))
     }
 }
+
+const CHANGE_TAG: u8 = 0;
 
 variants!(Note<'a> {
     0 => Change(change),
@@ -183,6 +198,7 @@ variants!(Note<'a> {
     3 => Membership(step),
     4 => Load(image),
     5 => Release(slots),
+    6 => Fence { slots, stands },
 });
 variants!(Membership { 0 => Found(slots), 1 => Admit(member), 2 => Seal(member), 3 => Retire(member) });
 fields!(Flush { stamp, db, slots });

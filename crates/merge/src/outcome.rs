@@ -9,7 +9,7 @@ use wire::effect::{Effect, End, Expiry};
 use wire::listpack::TextBuffer;
 use wire::stream::StreamId;
 
-use crate::change::{Bytes, Element};
+use crate::change::{Bytes, Element, TEXT};
 use crate::host::{Conflict, Host};
 use crate::plain;
 
@@ -51,6 +51,9 @@ pub(crate) enum ListStep<'c> {
 impl Outcome<'_> {
     pub(crate) fn carry_out(self, host: &mut dyn Host, db: u16, key: &[u8]) {
         let mut target = Target { host, db, key };
+        // The effect that sets a string also sets its deadline.
+        let ends_with_text =
+            matches!(self.steps.last(), Some(Step::Put { element, .. }) if *element == TEXT);
         for step in self.steps {
             match step {
                 Step::KeepOnly(names) => target.keep_only(&names),
@@ -68,7 +71,7 @@ impl Outcome<'_> {
                 Step::Lost { element, value } => target.report(element, value),
             }
         }
-        if target.entry().is_some_and(|entry| entry.expiry() != self.deadline) {
+        if !ends_with_text && target.entry().is_some_and(|entry| entry.expiry() != self.deadline) {
             target.apply(
                 &self.deadline.map_or(Effect::Persist { key }, |at| Effect::ExpireAt { key, at }),
             );

@@ -42,6 +42,8 @@ pub struct Progress {
     pub stable: Stamp,
     pub settled: Stamp,
     pub peers: Vec<Peer>,
+    /// The slots are being handed to another shard, which goes on from this state. So it must not change.
+    pub(crate) is_fenced: bool,
     /// The newest mark of this member.
     pub(crate) marked: Stamp,
     /// Stamps of this region up to here are those of an earlier timeline.
@@ -135,4 +137,4 @@ impl Progress {
 }
 
 fields!(Peer { member, received, applied, stable, is_sealed });
-fields!(Progress { applied, stable, settled, peers, marked, joined, flushes });
+fields!(Progress { applied, stable, settled, peers, is_fenced, marked, joined, flushes });

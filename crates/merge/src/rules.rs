@@ -7,7 +7,7 @@ use wire::effect::{Effect, End, Expiry};
 use wire::listpack::{Listpack, TextBuffer};
 use wire::stream::{Node, StreamId};
 
-use crate::change::{Bytes, Element};
+use crate::change::{Bytes, Element, TEXT};
 use crate::key::{Cause, Draft};
 use crate::plain;
 
@@ -52,6 +52,9 @@ pub enum Refusal {
     TooLarge,
     #[error("counters of a global instance stay between -1.7e21 and 1.7e21")]
     OutOfRange,
+    /// Clients never see this: the kernel holds their commands.
+    #[error("the slot is being moved to another shard")]
+    Fenced,
 }
 
 pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
@@ -111,24 +114,21 @@ pub(crate) fn translate<'a>(
     cause: Cause,
     draft: &mut Draft<'_, 'a>,
 ) -> Result<(), Refusal> {
-    let (text, exists) = (Element::unnamed(Kind::String), draft.stored.is_some());
+    let exists = draft.stored.is_some();
     match *effect {
         Effect::Delete { .. } => draft.delete(cause),
         Effect::ExpireAt { at, .. } if exists => draft.expire(Some(at)),
         Effect::Persist { .. } if exists => draft.expire(None),
-        Effect::SetString { value, expiry, .. } => {
-            draft.put(text, value, false);
-            match expiry {
-                Expiry::Clear => draft.expire(None),
-                Expiry::At(at) => draft.expire(Some(at)),
-                Expiry::Keep => {}
-            }
+        Effect::SetString { value, expiry: Expiry::Clear, .. } => draft.set(value, None),
+        Effect::SetString { value, expiry: Expiry::At(at), .. } => draft.set(value, Some(at)),
+        Effect::SetString { value, expiry: Expiry::Keep, .. } => {
+            draft.put(TEXT.clone(), value, false)
         }
         Effect::Append { value, .. } => overwrite(draft, None, value)?,
         Effect::SetRange { offset, value, .. } if !value.is_empty() => {
             overwrite(draft, Some(offset), value)?
         }
-        Effect::IncrBy { delta, .. } => draft.add(text, delta.into()),
+        Effect::IncrBy { delta, .. } => draft.add(TEXT.clone(), delta.into()),
         Effect::HashSet { ref pairs, .. } | Effect::HashSetAndKeep { ref pairs, .. } => {
             let keeps_deadline = matches!(effect, Effect::HashSetAndKeep { .. });
             for [field, value] in pairs.as_chunks().0 {
@@ -176,11 +176,11 @@ fn overwrite(draft: &mut Draft<'_, '_>, offset: Option<u64>, value: &[u8]) -> Re
     if old_len.max(start) > RESENT_BYTES_MAX {
         return Err(Refusal::TooLarge);
     }
-    let element = Element::unnamed(Kind::String);
-    let mut text = plain::get(draft.stored, &element).unwrap_or_default();
+
+    let mut text = plain::get(draft.stored, &TEXT).unwrap_or_default();
     text.resize(old_len.max(start + value.len()), 0);
     text[start..][..value.len()].copy_from_slice(value);
-    draft.put(element, text, false);
+    draft.put(TEXT.clone(), text, false);
     Ok(())
 }
 

@@ -7,10 +7,12 @@
 //!
 //! A page for each slot keeps the pauses for growth short, and lets slots move. An empty table takes no memory.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::ops::Range;
 
 use base::allocation::size_class;
-use hashbrown::HashTable;
+use foldhash::fast::FixedState;
+use hashbrown::{HashMap, HashTable};
 use store::dict::hash_of;
 use store::{Entry, Place};
 
@@ -19,12 +21,16 @@ use crate::key::{Brief, KeyStamps};
 use crate::note::Slots;
 use crate::stamp::Stamp;
 
+/// Slot and database.
+type PageId = (u16, u16);
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
-    /// By slot and database.
-    pages: BTreeMap<(u16, u16), Page>,
+    pages: HashMap<PageId, Page, FixedState>,
+    /// The same pages by slot. Writes do not pay for the order.
+    order: BTreeSet<PageId>,
     /// The page that `collect` visits next.
-    cursor: (u16, u16),
+    cursor: PageId,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -113,14 +119,16 @@ impl Table {
 
     /// About the memory that it takes. What a row has grown by counts from the next visit of `collect`.
     pub(crate) fn bytes(&self) -> usize {
-        let of_page =
-            |page: &Page| 2 * size_of::<Page>() + page.rows.allocation_size() + page.heap_bytes;
-        self.pages.values().map(of_page).sum()
+        let of_page = |page: &Page| page.rows.allocation_size() + page.heap_bytes;
+        self.pages.allocation_size() + self.pages.values().map(of_page).sum::<usize>()
     }
 
     /// The row of a key. A new one has no stamps yet.
     pub(crate) fn row(&mut self, db: u16, place: Place, key: &[u8]) -> &mut Row {
-        let page = self.pages.entry((place.slot.get(), db)).or_default();
+        let page = self.pages.entry((place.slot.get(), db)).or_insert_with_key(|id| {
+            self.order.insert(*id);
+            Page::default()
+        });
         page.collected = None;
         let row = page.rows.entry(place.hash, |row| row.key() == key, |row| hash_of(row.key()));
         row.or_insert_with(|| Row::Short { key: key.into(), brief: Brief::default() }).into_mut()
@@ -134,36 +142,51 @@ impl Table {
 
     /// The rows of these slots, each with its database.
     pub(crate) fn rows(&self, slots: &Slots) -> impl Iterator<Item = (u16, &Row)> {
-        let pages = self.pages.range((slots.start, 0)..(slots.end, 0));
-        pages.flat_map(|((_, db), page)| page.rows.iter().map(|row| (*db, row)))
+        self.order
+            .range(ids_of(slots))
+            .flat_map(|id| self.pages[id].rows.iter().map(|row| (id.1, row)))
     }
 
     /// Visits the rows of these slots, each with its database, and keeps those for which `visit` says so.
     pub(crate) fn retain(&mut self, slots: &Slots, mut visit: impl FnMut(u16, &mut Row) -> bool) {
-        let emptied = self.pages.extract_if((slots.start, 0)..(slots.end, 0), |(_, db), page| {
-            page.rows.retain(|row| visit(*db, row));
-            page.collected = None;
-            page.rows.is_empty()
-        });
-        emptied.for_each(drop);
+        for id in Vec::from_iter(self.order.range(ids_of(slots)).copied()) {
+            self.change_page(id, |page| {
+                page.rows.retain(|row| visit(id.1, row));
+                page.collected = None;
+            });
+        }
     }
 
     /// Forgets settled stamps and measures the rest, in whole pages, until about `budget` rows were visited.
     /// Returns whether it has reached the last page.
     pub(crate) fn collect(&mut self, mut budget: usize, settled_in: impl Fn(u16) -> Stamp) -> bool {
-        while let Some((&id, page)) = self.pages.range_mut(self.cursor..).next() {
+        while let Some(&id) = self.order.range(self.cursor..).next() {
             if budget == 0 {
                 return false;
             }
-            budget = budget.saturating_sub(1 + page.collect(settled_in(id.0)));
-            if page.rows.is_empty() {
-                self.pages.remove(&id);
-            }
+            let visited = self.change_page(id, |page| page.collect(settled_in(id.0)));
+            budget = budget.saturating_sub(1 + visited);
             self.cursor = (id.0, id.1 + 1);
         }
         self.cursor = (0, 0);
+        self.pages.shrink_to(2 * self.pages.len());
         true
     }
+
+    /// Removes the page if it is empty afterwards.
+    fn change_page<T>(&mut self, id: PageId, change: impl FnOnce(&mut Page) -> T) -> T {
+        let page = self.pages.get_mut(&id).expect("each page in the order exists");
+        let result = change(page);
+        if page.rows.is_empty() {
+            self.pages.remove(&id);
+            self.order.remove(&id);
+        }
+        result
+    }
+}
+
+fn ids_of(slots: &Slots) -> Range<PageId> {
+    (slots.start, 0)..(slots.end, 0)
 }
 
 impl Page {

@@ -52,7 +52,7 @@ pub(crate) struct Options {
     /// Only mistakes whose description contains this word
     #[arg(long)]
     only: Option<String>,
-    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves or crash-states
+    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states or regions
     #[arg(long)]
     check: Option<String>,
 }

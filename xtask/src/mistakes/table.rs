@@ -346,10 +346,10 @@ pub(super) const MISTAKES: &[Mistake] = &[
     },
     Mistake {
         check: Check::Regions,
-        what: "increments are folded into a value that is not settled",
-        file: "merge/src/key/cell.rs",
-        right: "self.written <= settled",
-        wrong: "true",
+        what: "runs of increments are folded before they are settled",
+        file: "merge/src/key/counter.rs",
+        right: "run.counted.last <= settled",
+        wrong: "run.replaced.last <= settled",
     },
     Mistake {
         check: Check::Regions,
@@ -385,5 +385,12 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "merge/src/key/unsent.rs",
         right: "(others.tally)(began)",
         wrong: "Some(Tally::default())",
+    },
+    Mistake {
+        check: Check::Regions,
+        what: "a shard goes on marking slots that it has fenced",
+        file: "merge/src/shard/mod.rs",
+        right: "!progress.is_fenced",
+        wrong: "progress.is_fenced || true",
     },
 ];

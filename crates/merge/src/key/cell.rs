@@ -91,7 +91,7 @@ impl Cell {
     /// Forgets what is settled. Returns whether anything is left.
     pub(crate) fn collect(&mut self, kind: Kind, settled: Stamp) -> bool {
         if let Some(counter) = &mut self.counter {
-            counter.fold(kind, settled, self.written <= settled);
+            counter.fold(kind, settled);
             self.has_value = counter.base.is_some();
             self.counter.take_if(|counter| counter.is_empty());
         }

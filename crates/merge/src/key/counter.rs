@@ -81,19 +81,15 @@ impl Counter {
         amounts.fold(self.base.clone(), |value, amount| Some(add(kind, value, amount)))
     }
 
-    /// Forgets settled runs. What they add goes into the base, but only if no write can still replace them and lose
-    /// against the base: if the base is settled, too.
-    pub(crate) fn fold(&mut self, kind: Kind, settled: Stamp, is_base_settled: bool) {
-        let base = &mut self.base;
-        self.runs.retain(|(_, run)| match run.amount() {
-            _ if run.counted.last > settled => true,
-            None => false,
-            Some(_) if !is_base_settled => true,
-            Some(amount) => {
-                *base = Some(add(kind, base.take(), amount));
-                false
-            }
-        });
+    /// Adds settled runs to the base, and forgets them.
+    ///
+    /// The base itself need not be settled. Its writer has confirmed these runs after writing it, so every write that
+    /// can still arrive has seen both, and replaces both.
+    pub(crate) fn fold(&mut self, kind: Kind, settled: Stamp) {
+        let count = self.runs.partition_point(|(_, run)| run.counted.last <= settled);
+        for amount in self.runs.drain(..count).filter_map(|(_, run)| run.amount()) {
+            self.base = Some(add(kind, self.base.take(), amount));
+        }
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {

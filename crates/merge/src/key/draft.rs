@@ -8,7 +8,7 @@ use wire::effect::End;
 
 use super::KeyStamps;
 use crate::amount::Amount;
-use crate::change::{Bytes, Edit, Element};
+use crate::change::{Bytes, Edit, Element, TEXT};
 use crate::plain;
 use crate::stamp::Stamp;
 
@@ -53,6 +53,11 @@ impl<'k, 'a> Draft<'k, 'a> {
         }
         self.seen.append(&mut self.edits);
         self.seen
+    }
+
+    pub(crate) fn set(&mut self, value: &'a [u8], deadline: Option<UnixMs>) {
+        self.see_runs(&TEXT);
+        self.edits.push(Edit::Set { value: value.into(), deadline });
     }
 
     pub(crate) fn put(
@@ -115,7 +120,7 @@ impl<'k, 'a> Draft<'k, 'a> {
 
     /// Says that the key is a stream, which unlike other values may be empty.
     pub(crate) fn keep_stream(&mut self) {
-        self.put(Element::unnamed(Kind::Stream), &[], false);
+        self.put(Element::new(Kind::Stream, &[]), &[], false);
     }
 
     pub(crate) fn push(&mut self, end: End, values: Vec<Bytes<'a>>) {

@@ -14,7 +14,7 @@ use super::cell::Cell;
 use super::cells::Cells;
 use super::counter::{Counter, Run};
 use super::list::ListOrder;
-use crate::change::{Change, Edit, Element, Stretch, Tally};
+use crate::change::{Change, Edit, Element, Stretch, TEXT, Tally};
 use crate::outcome::{Outcome, Step};
 use crate::plain;
 use crate::stamp::Stamp;
@@ -73,10 +73,12 @@ impl<'k, 'c> Merging<'k, 'c> {
     fn edit(&mut self, edit: &'c Edit<'_>, settled: Stamp) {
         let (stamp, horizon) = (self.stamp, self.horizon);
         match edit {
+            Edit::Set { value, deadline } => {
+                self.put(&TEXT, value);
+                self.key.deadline.write(stamp, *deadline);
+            }
             Edit::Put { element, value, keeps_deadline } => {
-                if !self.write(element, stamp, Some(value)) {
-                    self.steps.push(Step::Lost { element, value });
-                }
+                self.put(element, value);
                 if element.kind == Kind::Hash && !keeps_deadline {
                     self.expire_field(&element.name, stamp, None);
                 }
@@ -171,6 +173,12 @@ impl<'k, 'c> Merging<'k, 'c> {
         });
         self.steps.push(Step::KeepOnly(kept));
         self.steps.append(&mut shown);
+    }
+
+    fn put(&mut self, element: &'c Element<'_>, value: &'c [u8]) {
+        if !self.write(element, self.stamp, Some(value)) {
+            self.steps.push(Step::Lost { element, value });
+        }
     }
 
     /// Sets or removes the value of an element. Returns whether this write wins.

@@ -23,7 +23,7 @@ mod unsent;
 
 use store::{Entry, Kind, Value};
 
-use crate::change::Element;
+use crate::change::{Element, TEXT};
 use crate::codec::fields;
 use crate::plain;
 use crate::stamp::Stamp;
@@ -94,7 +94,7 @@ impl KeyStamps {
             list: list_len(value).map(|len| Box::new(ListOrder::at_rest(len))),
         };
         if brief.set > stamps.cleared {
-            let text = Cell::at_rest(value, &Element::unnamed(Kind::String));
+            let text = Cell::at_rest(value, &TEXT);
             stamps.cells.get_or_insert_with(&[], || Cell {
                 latest: brief.set,
                 written: brief.set,

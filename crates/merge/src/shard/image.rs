@@ -25,24 +25,35 @@ pub enum LoadError {
     NotAdmitted,
 }
 
-struct Image {
+/// All of a shard but its table, at one op.
+#[derive(Clone, Debug)]
+pub struct Moment {
     member: Member,
     clock: Stamp,
     progress: Ranges<u16, Progress>,
+}
+
+struct Image {
+    moment: Moment,
     /// Each with its database.
     rows: Vec<(u16, Row)>,
 }
 
-fields!(Image { member, clock, progress, rows });
+fields!(Moment { member, clock, progress });
+fields!(Image { moment, rows });
 
 impl Shard {
-    /// An image for a checkpoint, or for a replica.
-    pub fn save(&self, slots: &Slots) -> Vec<u8> {
-        let progress = self.progress.within(slots.clone());
+    /// Begins a checkpoint or a full sync. [`Shard::collect`] must pause until all slots are saved.
+    pub fn moment(&self) -> Moment {
+        Moment { member: self.member, clock: self.clock, progress: self.progress.clone() }
+    }
+
+    /// An image of slots as of a moment, since which no write has concerned them.
+    pub fn save(&self, moment: &Moment, slots: &Slots) -> Vec<u8> {
+        let progress = moment.progress.within(slots.clone());
+        let progress = progress.map(|(slots, progress)| (slots, progress.clone())).collect();
         let image = Image {
-            member: self.member,
-            clock: self.clock,
-            progress: progress.map(|(slots, progress)| (slots, progress.clone())).collect(),
+            moment: Moment { progress, ..*moment },
             rows: self.table.rows(slots).map(|(db, row)| (db, row.clone())).collect(),
         };
         let mut bytes = Vec::new();
@@ -54,7 +65,13 @@ impl Shard {
     /// The image must not leave before the in-sync set holds that mark.
     pub fn export(&mut self, host: &mut dyn Host, slots: &Slots, now: UnixMs) -> Vec<u8> {
         self.mark(host, now);
-        self.save(slots)
+        self.save(&self.moment(), slots)
+    }
+
+    /// Stops slots that were exported for a move: they take no writes, no batches and no marks. Or lets them go on.
+    pub fn fence(&mut self, host: &mut dyn Host, slots: Slots, stands: bool) {
+        self.note_fence(&slots, stands);
+        host.note(&Note::Fence { slots, stands });
     }
 
     /// Takes over the slots of an exported image. Their data is in the store already.
@@ -72,7 +89,7 @@ impl Shard {
 
     /// As [`Shard::load`], for the image of a checkpoint: it writes no note.
     pub fn restore(&mut self, store: &Store, image: &[u8]) -> Result<(), LoadError> {
-        let Image { member, clock, mut progress, rows } = codec::decode(image)?;
+        let Image { moment: Moment { member, clock, mut progress }, rows } = codec::decode(image)?;
         let fits = |(db, row): &(u16, Row)| {
             *db < store.databases()
                 && progress.get(Place::of(row.key()).slot.get()).is_some()

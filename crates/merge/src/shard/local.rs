@@ -6,7 +6,7 @@ use wire::effect::{Effect, Expiry};
 
 use super::Shard;
 use crate::amount::Amount;
-use crate::change::{Change, Edit, Element};
+use crate::change::{Change, Edit, Element, TEXT};
 use crate::host::Host;
 use crate::key::{Cause, Draft};
 use crate::note::{Flush, Note, Slots};
@@ -69,7 +69,7 @@ impl Shard {
         now: UnixMs,
     ) -> Result<bool, Refusal> {
         let element = match counted {
-            Counted::String => Element::unnamed(Kind::String),
+            Counted::String => TEXT.clone(),
             Counted::Field(field) => Element::new(Kind::Hash, field),
             Counted::Score(member) => Element::new(Kind::Zset, member),
         };
@@ -99,16 +99,18 @@ impl Shard {
         let place = Place::of(key);
         let Some(progress) = self.progress_of(place.slot, key) else { return Ok(None) };
         let (horizon, flushed) = (progress.stable, progress.flushed(db));
-        self.check_mode()?;
+        self.check_writable(progress)?;
         let stamp = self.clock.next(self.member.region, now);
         let stored = host.store().db(db).get_at(place, key);
-        let stamps = self.table.row(db, place, key).lengthen(stored, flushed);
-        let mut draft = Draft::new(stamps, stored.map(Entry::value), stamp, horizon);
-        edit(&mut draft)?;
-        let change = Change { stamp, horizon, db, key, edits: draft.finish() };
-        if change.edits.is_empty() {
-            return Ok(None);
+        let row = self.table.row(db, place, key);
+        let mut draft =
+            Draft::new(row.lengthen(stored, flushed), stored.map(Entry::value), stamp, horizon);
+        let edits = edit(&mut draft).map(|()| draft.finish());
+        if !edits.as_ref().is_ok_and(|edits| !edits.is_empty()) {
+            row.shorten(flushed);
+            return edits.map(|_| None);
         }
+        let change = Change { stamp, horizon, db, key, edits: edits? };
         self.log_and_merge(host, place, change, applier);
         Ok(Some(stamp))
     }
@@ -122,31 +124,26 @@ impl Shard {
         effect: &Effect<'_>,
         now: UnixMs,
     ) -> bool {
-        let (value, at) = match *effect {
+        let (value, deadline) = match *effect {
             Effect::SetString { value, expiry: Expiry::Clear, .. } => (value, None),
             Effect::SetString { value, expiry: Expiry::At(at), .. } => (value, Some(at)),
             _ => return false,
         };
         let place = Place::of(key);
-        let progress = self.progress_of(place.slot, key).filter(|_| self.check_mode().is_ok());
+        let progress = self
+            .progress_of(place.slot, key)
+            .filter(|progress| self.check_writable(progress).is_ok());
         let Some(horizon) = progress.map(|progress| progress.stable) else { return false };
         let Row::Short { brief, .. } = self.table.row(db, place, key) else { return false };
         let stamp = self.clock.next(self.member.region, now);
         (self.clock, brief.set) = (stamp, stamp);
-        let edits = vec![
-            Edit::Put {
-                element: Element::unnamed(Kind::String),
-                value: value.into(),
-                keeps_deadline: false,
-            },
-            Edit::Deadline { field: None, at, as_of: stamp },
-        ];
+        let edits = vec![Edit::Set { value: value.into(), deadline }];
         host.note(&Note::Change(Change { stamp, horizon, db, key, edits }));
         true
     }
 
     fn flush(&mut self, host: &mut dyn Host, db: Option<u16>, now: UnixMs) -> Result<(), Refusal> {
-        self.check_mode()?;
+        self.progress.iter().try_for_each(|(_, progress)| self.check_writable(progress))?;
         let own: Vec<Slots> = self.progress.iter().map(|(slots, _)| slots).collect();
         for slots in own {
             let flush = Flush { stamp: self.clock.next(self.member.region, now), db, slots };

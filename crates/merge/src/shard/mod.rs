@@ -18,9 +18,9 @@ mod rejoin;
 mod remote;
 
 use base::{Slot, UnixMs};
-use store::{Entry, Kind, Place, Store};
+use store::{Entry, Place, Store};
 
-use crate::change::{Change, Edit};
+use crate::change::{Change, Edit, TEXT};
 use crate::host::Host;
 use crate::note::{Flush, Mark, Membership, Note, Slots};
 use crate::outcome::{Outcome, Step};
@@ -29,7 +29,7 @@ use crate::ranges::Ranges;
 use crate::rules::Refusal;
 use crate::stamp::{Member, Stamp};
 use crate::table::{Row, Table};
-pub use image::LoadError;
+pub use image::{LoadError, Moment};
 pub use local::Counted;
 pub use rejoin::Receipt;
 pub use remote::{Hold, Via};
@@ -135,9 +135,14 @@ impl Shard {
             Note::Mark(mark) => self.note_peer_mark(mark),
             Note::Membership(step) => self.note_membership(step),
             Note::Load(image) => self.restore(store, image)?,
+            Note::Fence { slots, stands } => self.note_fence(slots, *stands),
             Note::Release(slots) => self.note_release(slots),
         }
         Ok(())
+    }
+
+    fn check_writable(&self, progress: &Progress) -> Result<(), Refusal> {
+        if progress.is_fenced { Err(Refusal::Fenced) } else { self.check_mode() }
     }
 
     /// `None`: the key stays in this region.
@@ -158,14 +163,12 @@ impl Shard {
         let row = self.table.row(change.db, place, change.key);
         // The latest SET of a key with a short row needs neither the long form nor a look at the store.
         if let Row::Short { brief, .. } = row
-            && let [Edit::Put { element, value, .. }, Edit::Deadline { field: None, at, as_of }] =
-                &change.edits[..]
-            && (element.kind, *as_of) == (Kind::String, change.stamp)
+            && let [Edit::Set { value, deadline }] = &change.edits[..]
             && change.stamp > brief.latest().max(flushed)
         {
             brief.set = change.stamp;
-            let put = Step::Put { element: element.clone(), value: value[..].into() };
-            return Some(Outcome { steps: vec![put], deadline: *at });
+            let put = Step::Put { element: TEXT.clone(), value: value[..].into() };
+            return Some(Outcome { steps: vec![put], deadline: *deadline });
         }
         let stored = store.db(change.db).get_at(place, change.key);
         let outcome =
@@ -205,8 +208,8 @@ impl Shard {
 
     fn note_own_mark(&mut self, stamp: Stamp) -> Mark {
         self.clock = self.clock.max(stamp);
-        let reports =
-            self.progress.iter_mut().map(|(slots, progress)| progress.mark(slots, stamp)).collect();
+        let open = self.progress.iter_mut().filter(|(_, progress)| !progress.is_fenced);
+        let reports = open.map(|(slots, progress)| progress.mark(slots, stamp)).collect();
         self.progress.coalesce();
         Mark { member: self.member, stamp, reports }
     }
@@ -238,6 +241,10 @@ impl Shard {
                 Membership::Admit(_) | Membership::Found(_) => {}
             }
         }
+    }
+
+    fn note_fence(&mut self, slots: &Slots, stands: bool) {
+        self.progress.within_mut(slots.clone()).for_each(|progress| progress.is_fenced = stands);
     }
 
     fn note_release(&mut self, slots: &Slots) {

@@ -39,7 +39,7 @@ pub enum Hold {
 }
 
 impl Shard {
-    /// Merges the part of a batch that is for this shard and new to it. Returns the number of writes merged.
+    /// Merges the part of a batch that is for this shard, not fenced, and new. Returns the number of writes merged.
     ///
     /// Batches may come twice and in any order. All that this call writes must be one atomic group.
     pub fn receive(
@@ -81,7 +81,7 @@ impl Shard {
                 let peer =
                     progress.peer(mark.member).filter(|peer| via == Via::Relay || !peer.is_sealed);
                 let received = peer.ok_or(Hold::NoMember)?.received;
-                if received >= mark.stamp {
+                if received >= mark.stamp || progress.is_fenced {
                     continue;
                 }
                 if received != report.since {
@@ -133,7 +133,7 @@ impl Shard {
                         .filter(|(_, report)| flush.stamp > report.since);
                     due.extend(parts.map(|(slots, _)| Due::Flush(Flush { slots, ..flush })));
                 }
-                Note::Mark(_) | Note::Membership(_) | Note::Load(_) | Note::Release(_) => {}
+                _ => unreachable!("a batch has only changes and flushes before its mark"),
             }
         }
         Ok(due)

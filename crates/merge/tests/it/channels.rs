@@ -2,8 +2,8 @@
 
 use base::UnixMs;
 use merge::{
-    ALL_SLOTS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode, Note, SKEW_MS_MAX,
-    Shard, Via,
+    ALL_SLOTS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode, Note, Refusal,
+    SKEW_MS_MAX, Shard, Via,
 };
 use store::{Db, Rng, Value};
 use wire::effect::Effect;
@@ -198,6 +198,10 @@ fn copy_of(node: &Node) -> Node {
     copy
 }
 
+fn image_of(node: &Node) -> Vec<u8> {
+    node.shard.save(&node.shard.moment(), &ALL_SLOTS)
+}
+
 fn damaged(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for _ in 0..=rng.below(3) {
@@ -226,7 +230,7 @@ fn mutations() -> u64 {
 fn damaged_batches_and_images_are_refused_or_harmless() {
     let (trio, mut rng) = (busy_trio(), Rng::new(1));
     let batch = trio.nodes[A].batches(member(A, 1).region).pop().unwrap();
-    let image = trio.nodes[A].shard.save(&ALL_SLOTS);
+    let image = image_of(&trio.nodes[A]);
     let (mut merged, mut loaded) = (0, 0);
     for _ in 0..mutations() {
         let (mut node, bytes) = (copy_of(&trio.nodes[B]), damaged(&batch, &mut rng));
@@ -247,11 +251,36 @@ fn damaged_batches_and_images_are_refused_or_harmless() {
 #[test]
 fn an_image_needs_its_data_and_an_admission() {
     let trio = busy_trio();
-    let (image, store) = (trio.nodes[A].shard.save(&ALL_SLOTS), &trio.nodes[A].data.store);
+    let (image, store) = (image_of(&trio.nodes[A]), &trio.nodes[A].data.store);
     let shard = |region, timeline| Shard::new(member(region, timeline), KeyFilter::default());
     assert_eq!(shard(A, 1).restore(store, &image), Ok(()));
     assert_eq!(shard(A, 1).restore(&trio.nodes[B].data.store, &image), Err(LoadError::Mismatch));
     assert_eq!(shard(B, 2).restore(store, &image), Err(LoadError::NotAdmitted));
+}
+
+#[test]
+fn slots_that_are_saved_late_are_as_of_the_moment() {
+    let mut trio = busy_trio();
+    let (moment, image) = (trio.nodes[A].shard.moment(), image_of(&trio.nodes[A]));
+    trio.exchange();
+    assert_ne!(image_of(&trio.nodes[A]), image);
+    assert_eq!(trio.nodes[A].shard.save(&moment, &ALL_SLOTS), image);
+}
+
+#[test]
+fn fenced_slots_stand_still() {
+    let mut trio = trio();
+    trio.run(A, "SET k a");
+    trio.run(B, "SET other b");
+    let Node { shard, data, .. } = &mut trio.nodes[A];
+    shard.fence(data, ALL_SLOTS, true);
+    for command in ["SET k b", "evict k", "FLUSHALL"] {
+        assert_eq!(trio.nodes[A].run(0, command), Err(Refusal::Fenced));
+    }
+    assert_eq!(trio.send(B, A), Ok(0));
+    let Node { shard, data, .. } = &mut trio.nodes[A];
+    shard.fence(data, ALL_SLOTS, false);
+    assert_eq!(trio.send(B, A), Ok(1));
 }
 
 #[test]
@@ -261,8 +290,7 @@ fn notes_keep_their_bytes() {
     trio.run(B, "SET k v");
     let Some([Record::Note(bytes), _]) = trio.nodes[B].data.log.last_chunk() else { panic!() };
     let stamp = [1, 0, 0x40, 0x30, 0x20, 0x10, 0, 0];
-    let (head, put, deadline) =
-        ([1, 0, 0, 0, 0, 0, 0, 0, 0, 1, b'k', 2], [0, 0, 0, 1, b'v', 0], [3, 0, 0]);
-    assert_eq!(*bytes, [&[1, 0][..], &stamp, &head, &put, &deadline, &stamp].concat());
+    let (horizon, key, edits) = ([1, 0, 0, 0, 0, 0, 0, 0], [0, 1, b'k'], [1, 9, 1, b'v', 0]);
+    assert_eq!(*bytes, [&[1, 0][..], &stamp, &horizon, &key, &edits].concat());
     assert_eq!(Note::decode(&[2, 0]), Err(DecodeError::Version(2)));
 }

@@ -10,3 +10,7 @@ mod conflicts;
 mod node;
 mod simulation;
 mod trio;
+
+/// The simulation spends a fifth of its time in the system's allocator.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

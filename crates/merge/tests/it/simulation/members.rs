@@ -129,6 +129,9 @@ impl World {
 
     pub(super) fn advance_members(&mut self) {
         let Phase { step, region, .. } = self.phase;
+        if step != Step::Done {
+            (0..REGIONS).for_each(|region| self.end_move(region));
+        }
         let regions = if step == Step::Copy { vec![region] } else { self.phase.others() };
         let mut open: Vec<(usize, usize)> = regions
             .iter()

@@ -78,7 +78,7 @@ const EVENTS: [Event; 15] = [
     (40, World::advance_members),
     (5, World::stray),
     (3, World::fail),
-    (3, World::move_slots),
+    (4, World::move_slots),
     (2, |world| {
         let (region, server) = world.any_server();
         world.hold(region, server);
@@ -122,6 +122,7 @@ fn live_through(seed: u64) -> Story {
 /// Ends all faults, and goes on until all regions are members and have no stamps.
 fn calm_down(world: &mut World) {
     world.cuts = Default::default();
+    (0..REGIONS).for_each(|region| world.end_move(region));
     world.sites.iter_mut().for_each(|site| (site.error_ms, site.is_read_only) = (0, false));
     let mut quiet_rounds = 0;
     for _ in 0..ROUNDS_MAX {

@@ -76,7 +76,8 @@ impl Server {
 
     /// The log must be held.
     pub(super) fn checkpoint(&mut self) {
-        self.checkpoint = Some((self.held, self.node.shard.save(&ALL_SLOTS)));
+        let shard = &self.node.shard;
+        self.checkpoint = Some((self.held, shard.save(&shard.moment(), &ALL_SLOTS)));
     }
 
     /// The master is replaced by one that has the held log and some of the rest. Returns the number of writes lost.

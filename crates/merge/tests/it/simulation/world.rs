@@ -35,11 +35,19 @@ pub(super) struct Site {
     pub(super) servers: Vec<Server>,
     /// The server of each quarter.
     pub(super) owners: [usize; 4],
+    moving: Option<Move>,
     /// The changes in the held logs.
     applied: BTreeSet<(Slot, Stamp)>,
     /// How far all of its clocks are ahead, beside the skew of each (ms).
     pub(super) error_ms: i64,
     pub(super) is_read_only: bool,
+}
+
+/// A quarter that is fenced at its owner.
+struct Move {
+    quarter: usize,
+    taker: usize,
+    copy: Copy,
 }
 
 pub(super) struct World {
@@ -102,6 +110,7 @@ impl World {
                 .map(|skew| Server::new(member, &self.filter, skew))
                 .collect(),
             owners: std::array::from_fn(|_| self.rng.index(count)),
+            moving: None,
             applied: BTreeSet::new(),
             error_ms: 0,
             is_read_only: false,
@@ -190,6 +199,9 @@ impl World {
         let region = self.rng.index(REGIONS);
         let (db, key) = self.keys[self.rng.index(self.keys.len())].clone();
         let site = &self.sites[region];
+        if site.moving.as_ref().is_some_and(|moving| moving.quarter == quarter_of(key.as_bytes())) {
+            return self.end_move(region);
+        }
         let entry = site.servers[site.owners[quarter_of(key.as_bytes())]].node.entry(db, &key);
         let command = self.clients.command(&key, entry, site.member.region);
         self.run(region, db, &key, &command);
@@ -229,6 +241,7 @@ impl World {
     /// FLUSHDB or FLUSHALL reaches one shard.
     pub(super) fn flush(&mut self) {
         let ((region, server), db) = (self.any_server(), self.keys[0].0);
+        self.end_move(region);
         let is_all = self.rng.below(2) == 0;
         let node = self.node(region, server);
         let logged = node.data.log.len();
@@ -359,22 +372,37 @@ impl World {
         server.skew_ms = skew_ms;
     }
 
-    /// A quarter of the slots moves to another shard of its region.
+    /// A quarter of the slots is fenced, to move to another shard of its region. Or the move that is under way ends.
     pub(super) fn move_slots(&mut self) {
         let ((region, taker), quarter) = (self.any_server(), self.rng.index(TAGS.len()));
         let giver = self.sites[region].owners[quarter];
-        if giver == taker {
-            return;
+        if self.sites[region].moving.is_some() || giver == taker {
+            return self.end_move(region);
         }
-        super::trace(|| format!("{region}.{giver} gives quarter {quarter} to {region}.{taker}"));
+        super::trace(|| format!("{region}.{giver} fences quarter {quarter} for {region}.{taker}"));
         let copy = self.export(region, quarter);
-        let giver = self.node(region, giver);
-        giver.shard.release(&mut giver.data, slots_of(quarter));
-        copy.keys.iter().for_each(|(db, key, _)| giver.data.apply(*db, &Effect::Delete { key }));
-        copy.load(self.node(region, taker));
-        self.sites[region].owners[quarter] = taker;
+        let Node { shard, data, .. } = self.node(region, giver);
+        shard.fence(data, slots_of(quarter), true);
+        self.hold(region, giver);
+        self.sites[region].moving = Some(Move { quarter, taker, copy });
+    }
+
+    /// Commits the move of a region, or gives it up.
+    pub(super) fn end_move(&mut self, region: usize) {
+        let Some(Move { quarter, taker, copy }) = self.sites[region].moving.take() else { return };
+        let is_committed = self.rng.below(4) > 0;
+        super::trace(|| format!("{region} ends its move; committed: {is_committed}"));
+        let Node { shard, data, .. } = self.node(region, self.sites[region].owners[quarter]);
+        if is_committed {
+            shard.release(data, slots_of(quarter));
+            copy.keys.iter().for_each(|(db, key, _)| data.apply(*db, &Effect::Delete { key }));
+            copy.load(self.node(region, taker));
+            self.sites[region].owners[quarter] = taker;
+        } else {
+            shard.fence(data, slots_of(quarter), false);
+        }
         self.hold_all(region);
-        self.story.count("slot moves", 1);
+        self.story.count("slot moves", is_committed.into());
     }
 
     pub(super) fn export(&mut self, region: usize, quarter: usize) -> Copy {
