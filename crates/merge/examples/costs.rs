@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release -p merge --example costs [KEYS [WORKLOAD]]`. One of three regions is away, so nothing settles.
 //! The log is a buffer in memory: checksums, disks and networks are not measured.
-#![allow(clippy::print_stdout, reason = "the figures are its output")]
+#![allow(clippy::print_stdout, reason = "the table is its output")]
 
 use std::time::Instant;
 
@@ -99,6 +99,12 @@ fn timed(work: impl FnOnce()) -> f64 {
     began.elapsed().as_secs_f64() * 1e9
 }
 
+/// Unlike the mean, it leaves out the time in which other programs ran.
+fn median(mut times: Vec<f64>) -> f64 {
+    times.sort_by(f64::total_cmp);
+    times[times.len() / 2]
+}
+
 #[inline(never)]
 fn write_alone(host: &mut Master, names: &[String], workload: Workload) {
     names.iter().for_each(|name| host.apply(0, &workload(name.as_bytes())));
@@ -131,12 +137,12 @@ fn carry(mut notes: &[u8], shard: &mut Shard, host: &mut Master) {
 fn measure(title: &str, names: &[String], workload: Workload) {
     let ([mut sender, mut receiver], [mut alone, mut first, mut second]) =
         (pair(), [(); 3].map(|()| master()));
-    let mut ns = [0.0; 3];
+    let mut ns: [Vec<f64>; 3] = Default::default();
     // In turns, so that a change in the speed of the machine hits all three alike.
     for names in names.chunks(WRITES_PER_BATCH) {
-        ns[0] += timed(|| write_alone(&mut alone, names, workload));
-        ns[1] += timed(|| write_global(&mut sender, &mut first, names, workload));
-        ns[2] += timed(|| carry(&first.notes, &mut receiver, &mut second));
+        ns[0].push(timed(|| write_alone(&mut alone, names, workload)));
+        ns[1].push(timed(|| write_global(&mut sender, &mut first, names, workload)));
+        ns[2].push(timed(|| carry(&first.notes, &mut receiver, &mut second)));
         first.notes.clear();
     }
     sender.collect(usize::MAX);
@@ -145,7 +151,9 @@ fn measure(title: &str, names: &[String], workload: Workload) {
     let between = used_bytes();
     drop(first);
     let bytes = [(between - used_bytes()) as f64, (before - between) as f64, counted];
-    let cells = bytes.into_iter().chain(ns).map(|sum| format!("{:.0}", sum / names.len() as f64));
+    let bytes = bytes.map(|sum| sum / names.len() as f64);
+    let ns = ns.map(|batches| median(batches) / WRITES_PER_BATCH as f64);
+    let cells = bytes.into_iter().chain(ns).map(|cell| format!("{cell:.0}"));
     println!("| {title} | {} |", cells.collect::<Vec<_>>().join(" | "));
 }
 

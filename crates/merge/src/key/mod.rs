@@ -2,14 +2,14 @@
 //!
 //! | rule | kept in |
 //! |---|---|
-//! | the latest write decides the type, and removes all that was written before the latest write of another type | `kind`, `newest`, `retyped` |
+//! | the latest write decides the type; a write of another type removes all before it | `kind`, `newest`, `retyped` |
 //! | DEL removes what was written before it, but not increments and pushes that it has not seen | `cleared` |
 //! | the latest write of an element wins, and increments add to it | `cells` |
 //! | a list keeps every push | `list` |
 //! | the latest deadline wins | `deadline` |
 //!
 //! Invariants
-//! - The value of the key is a function of the *set* of changes: not of their order, and not of when stamps are forgotten.
+//! - The value of the key is a function of the *set* of changes, whatever their order and whenever stamps go.
 //! - What has lost can never win again. So the store holds all values that still matter, except the base of a counter.
 //! - An element without a cell is at rest, and loses against every change that can still arrive.
 

@@ -97,7 +97,7 @@ impl Shard {
         }
     }
 
-    /// Whether no region can still have extended this deadline in time. Until then the expiry cycle leaves the key alone.
+    /// Whether no region can still have extended this deadline. Until then the expiry cycle leaves the key alone.
     pub fn is_deadline_final(&self, key: &[u8], at: UnixMs) -> bool {
         self.progress_of(Slot::of(key), key).is_none_or(|progress| progress.applied.time() > at)
     }

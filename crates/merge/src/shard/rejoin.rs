@@ -1,8 +1,8 @@
 //! The return of a member that was shut out.
 //!
-//! The others have forgotten the stamps that a merge would need, and its log may be gone. But its own stamps say what it
-//! has written, because nothing became stable for it meanwhile. So it takes a copy like a region that joins, and then
-//! makes its unsent writes again. Keys that it has not written come from the copy alone, so no deleted key returns.
+//! The others have forgotten the stamps that a merge would need, and its log may be gone. But its own stamps say what
+//! it has written, because nothing became stable for it meanwhile. So it takes a copy like a region that joins, and
+//! then makes its unsent writes again. Keys that it has not written come from the copy alone, so no deleted key returns.
 
 use std::collections::BTreeMap;
 

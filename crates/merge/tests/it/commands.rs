@@ -1,4 +1,4 @@
-//! Commands as text, and the calls that the kernel makes for each. A command that would fail or find nothing does nothing.
+//! Commands as text, and the calls that the kernel makes for each. A command that would fail does nothing.
 
 use base::UnixMs;
 use merge::{Amount, Cause, Counted, Refusal, own_stream_id};

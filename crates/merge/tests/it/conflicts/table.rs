@@ -124,7 +124,7 @@ So add the jobs of a queue in the region that reads them.
         "\
 The latest write decides the type.
 Everything is removed that was written before the latest write of another type.
-A region's increments count as one write, at the time of the first that not all regions had received.
+A series of increments by one region counts as one write, at the time of its first.
 ",
         &[
             ["", "SET k a", "RPUSH k b", "k = [b]"],

@@ -232,7 +232,8 @@ impl World {
         self.phase = Phase::new(step, Reason::New, founded, None, founded);
     }
 
-    /// The joiner replaces its shared keys of a quarter by those of any member. A new one then adds the keys that only it had.
+    /// The joiner replaces its shared keys of a quarter by those of any member.
+    /// A new one then adds the keys that only it had.
     fn join(&mut self, quarter: usize) {
         let (region, others) = (self.phase.region, self.phase.others());
         let donor = others[self.rng.index(others.len())];
