@@ -50,11 +50,16 @@ impl View {
 }
 
 /// The facts of one key.
-pub(super) struct History<'f>(pub(super) Vec<&'f Fact>);
+pub(super) struct History<'f> {
+    /// Those that count: all, or those that one region has seen.
+    facts: Vec<&'f Fact>,
+    /// A region may have seen an eviction, but not yet the write that it has removed.
+    all: Vec<&'f Fact>,
+}
 
 impl<'f> History<'f> {
     fn newest(&self, is_wanted: impl Fn(&Fact) -> bool) -> Stamp {
-        self.0
+        self.facts
             .iter()
             .filter(|fact| is_wanted(fact))
             .map(|fact| fact.stamp)
@@ -70,11 +75,14 @@ impl<'f> History<'f> {
     fn deleted(&self) -> Stamp {
         let reach = |fact: &&Fact| match fact.deed {
             Deed::Delete | Deed::Flush => fact.stamp,
-            Deed::Evict => self
-                .newest(|other| matches!(other.deed, Deed::Write(..)) && fact.view.has_seen(other)),
+            Deed::Evict => {
+                let writes = self.all.iter().filter(|other| matches!(other.deed, Deed::Write(..)));
+                let seen = writes.filter(|write| fact.view.has_seen(write));
+                seen.map(|write| write.stamp).max().unwrap_or_default()
+            }
             _ => Stamp::ZERO,
         };
-        self.0.iter().map(reach).max().unwrap_or_default()
+        self.facts.iter().map(reach).max().unwrap_or_default()
     }
 
     /// The facts that make up the value: the latest write of each element, and the increments and pushes that count.
@@ -89,27 +97,27 @@ impl<'f> History<'f> {
                 let replaces = |other: &&Fact| {
                     (other.deed == Deed::Delete || writes(other, name)) && other.view.has_seen(fact)
                 };
-                fact.stamp > flushed && !self.0.iter().any(replaces)
+                fact.stamp > flushed && !self.facts.iter().any(replaces)
             }
             Deed::Push { value, .. } => {
                 fact.stamp > flushed
                     && !self
-                        .0
+                        .facts
                         .iter()
                         .any(|other| matches!(&other.deed, Deed::Pop(popped) if popped == value))
             }
             Deed::Delete | Deed::Evict | Deed::Flush | Deed::Pop(_) => false,
         };
-        let mut winners: Vec<&Fact> = self.0.iter().copied().filter(counts).collect();
+        let mut winners: Vec<&Fact> = self.facts.iter().copied().filter(counts).collect();
         winners.sort_by_key(|fact| (fact.stamp, fact.view.moment));
         winners
     }
 
     /// Whether the rules leave the value open: a flush may take increments with it that are made until it arrives.
     pub(super) fn is_open(&self) -> bool {
-        let flushes = || self.0.iter().filter(|fact| fact.deed == Deed::Flush);
+        let flushes = || self.facts.iter().filter(|fact| fact.deed == Deed::Flush);
         let mut increments = self
-            .0
+            .facts
             .iter()
             .filter(|fact| matches!(fact.deed, Deed::Add(..)) && fact.stamp > self.flushed());
         increments.any(|increment| flushes().any(|flush| !increment.view.has_seen(flush)))
@@ -151,7 +159,9 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn history(&self, db: u16, key: &str) -> History<'_> {
-        History(self.facts.iter().filter(|fact| fact.db == db && fact.key == key).collect())
+        let all: Vec<&Fact> =
+            self.facts.iter().filter(|fact| fact.db == db && fact.key == key).collect();
+        History { facts: all.clone(), all }
     }
 
     /// Forgets what a member wrote to a key after `position`, as no other member has it.
@@ -163,12 +173,12 @@ impl Oracle {
 
     /// What a member that was shut out must write again: what it wrote after `position` and still counts in its view.
     pub(super) fn owed(&mut self, db: u16, key: &str, view: &View, position: Stamp) -> Vec<Deed> {
-        let all = self.history(db, key);
-        let seen = History(all.0.iter().copied().filter(|fact| view.has_seen(fact)).collect());
+        let mut seen = self.history(db, key);
+        seen.facts.retain(|fact| view.has_seen(fact));
         let is_unsent = |fact: &Fact| fact.view.member == view.member && fact.stamp > position;
         let deleted = seen.deleted();
         let is_deleted = seen
-            .0
+            .facts
             .iter()
             .any(|fact| is_unsent(fact) && fact.stamp == deleted && fact.deed != Deed::Flush);
         let winners =
@@ -176,7 +186,7 @@ impl Oracle {
         let owed: Vec<Deed> =
             is_deleted.then_some(Deed::Delete).into_iter().chain(winners).collect();
         let has_missed_flush =
-            all.0.iter().any(|fact| fact.deed == Deed::Flush && !view.has_seen(fact));
+            seen.all.iter().any(|fact| fact.deed == Deed::Flush && !view.has_seen(fact));
         if seen.is_open()
             || (has_missed_flush && owed.iter().any(|deed| matches!(deed, Deed::Add(..))))
         {
