@@ -42,6 +42,8 @@ pub struct ZoneStatus {
     pub proxies: usize,
     /// The other zones have a majority of the config servers, so the loss of this zone needs no operator.
     pub is_majority_elsewhere: bool,
+    /// A config server runs outside of this zone. Without one, no other zone can take over.
+    pub is_server_elsewhere: bool,
     /// The masters of this zone stay in their standby zones until a failback.
     pub is_failed_over: bool,
     /// The instances that have a shard whose in-sync copies are all in this zone.

@@ -129,7 +129,8 @@ fn zones_text(zones: &[ZoneStatus]) -> String {
         }
         let mut if_lost = match zone.is_majority_elsewhere {
             true => "the other zones go on".to_owned(),
-            false => "needs `pollux zone failover`".to_owned(),
+            false if zone.is_server_elsewhere => "needs `pollux zone failover`".to_owned(),
+            false => "no config server is left: add one in another zone".to_owned(),
         };
         if !zone.only_copy_of.is_empty() {
             if_lost = format!("{if_lost}; no in-sync copy of {}", zone.only_copy_of.join(", "));

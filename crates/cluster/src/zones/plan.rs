@@ -202,7 +202,7 @@ pub fn progress(
         waits.extend(why.map(|why| format!("{} of {}: {why}", shard.id, instance.name)));
     }
     let done = count - waits.len();
-    let zones = Vec::from_iter(zones).join(" and ");
+    let zones = Vec::from_iter(zones).join(" and zone ");
     match (waits.first(), count) {
         (Some(first), _) => {
             let percent = u8::try_from(done * 100 / count).unwrap_or(100);
@@ -239,7 +239,7 @@ fn why_not_there(
         } else if shard.switchover.is_some_and(|switchover| switchover.target == node.id) {
             "it takes over".to_owned()
         } else {
-            "it has not taken over yet; `pollux events` shows the attempts".to_owned()
+            "it has not taken over yet".to_owned()
         };
         format!("{}: {why}", node.id)
     };

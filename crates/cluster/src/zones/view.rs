@@ -9,8 +9,13 @@ use crate::drills::servers_on;
 use crate::observed::Observed;
 use crate::state::{Instance, Shard, State};
 
-/// All zones that hosts have named. `voters`: the addresses of the config servers with a vote.
-pub fn list(desired: &State, observed: &Observed, voters: &[String], now: Tick) -> Vec<ZoneStatus> {
+/// All zones that hosts have named. `servers`: the addresses of all config servers; `voters`: of those with a vote.
+pub fn list(
+    desired: &State,
+    observed: &Observed,
+    (servers, voters): (&[String], &[String]),
+    now: Tick,
+) -> Vec<ZoneStatus> {
     let mut zones: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, host) in desired.hosts.iter().filter(|(_, host)| !host.place.zone.is_empty()) {
         zones.entry(&host.place.zone).or_default().push(name.clone());
@@ -37,6 +42,7 @@ pub fn list(desired: &State, observed: &Observed, voters: &[String], now: Tick) 
             replicas: replicas.len(),
             proxies: hosts.iter().map(|host| desired.proxies_on(host).count()).sum(),
             is_majority_elsewhere: 2 * voters_here < voters.len(),
+            is_server_elsewhere: servers_on(desired, &hosts, servers).len() < servers.len(),
             is_failed_over: desired.failed_zones.contains(zone),
             only_copy_of: only_here.into_iter().cloned().collect(),
             hosts,

@@ -165,12 +165,13 @@ fn the_list_says_whether_a_zone_can_be_lost() {
     let world = stranded();
     let list = |voters: &[u8]| {
         let voters: Vec<String> = voters.iter().map(|last| format!("10.0.0.{last}:7379")).collect();
-        view::list(&state, &world.observed, &voters, world.now)
+        view::list(&state, &world.observed, (&voters, &voters), world.now)
     };
     let survives =
         |voters: &[u8]| Vec::from_iter(list(voters).iter().map(|it| it.is_majority_elsewhere));
     assert_eq!(survives(&[1, 2, 3]), [false, true, true]);
     assert_eq!(survives(&[1, 3, 4]), [true, true, true]);
+    assert!(list(&[1, 2, 3])[0].is_server_elsewhere && !list(&[1])[0].is_server_elsewhere);
     assert_eq!(list(&[1])[0].only_copy_of, ["x"], "the replica is not in sync yet");
 }
 

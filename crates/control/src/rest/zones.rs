@@ -16,8 +16,13 @@ use crate::changes::commit::not_proposed;
 use crate::operations::runner;
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<ZoneStatus>>, Failure> {
-    let voters = app.controller.consensus.voter_addresses();
-    Ok(Json(app.controller.with(|state, observed, now| view::list(state, observed, &voters, now))?))
+    let consensus = &app.controller.consensus;
+    let servers: Vec<String> = consensus.servers().members.into_values().collect();
+    let voters = consensus.voter_addresses();
+    Ok(Json(
+        app.controller
+            .with(|state, observed, now| view::list(state, observed, (&servers, &voters), now))?,
+    ))
 }
 
 pub(super) async fn failover(

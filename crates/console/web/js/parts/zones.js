@@ -42,9 +42,12 @@ function zoneBadge({ hosts, silent_hosts, is_failed_over }) {
 }
 
 /** @param {Api.ZoneStatus} zone */
-const ifLost = ({ is_majority_elsewhere, only_copy_of }) =>
-  (is_majority_elsewhere ? "The other zones go on." : "An operator must take over in another zone.") +
-  (only_copy_of.length > 0 ? ` No in-sync copy of ${only_copy_of.join(", ")} is left.` : "");
+function ifLost({ is_majority_elsewhere, is_server_elsewhere, only_copy_of }) {
+  const copies = only_copy_of.length > 0 ? ` No in-sync copy of ${only_copy_of.join(", ")} is left.` : "";
+  if (is_majority_elsewhere) return `The other zones go on.${copies}`;
+  if (is_server_elsewhere) return `An operator must take over in another zone.${copies}`;
+  return `No config server is left: add one in another zone.${copies}`;
+}
 
 /** @param {Api.ZoneStatus} zone */
 function zoneButton({ name, is_failed_over }) {
