@@ -12,7 +12,7 @@
 
 use std::ops::Range;
 
-use base::Slot;
+use base::{Slot, UnixMs};
 use wire::varint::{put_bytes, take_bytes};
 
 use crate::change::Change;
@@ -36,7 +36,7 @@ pub enum Note<'a> {
     /// Slots stop, or go on again, because another shard may take them over.
     Fence {
         slots: Slots,
-        stands: bool,
+        is_fenced: bool,
     },
     /// Slots leave the shard, or the shard leaves the global instance.
     Release(Slots),
@@ -56,6 +56,8 @@ pub struct Mark {
     pub member: Member,
     /// The member writes nothing more at or below this stamp in these slots.
     pub stamp: Stamp,
+    /// The member's own clock. The stamp may be ahead of it, because stamps follow the fastest clock.
+    pub(crate) wall: UnixMs,
     pub reports: Vec<Report>,
 }
 
@@ -198,9 +200,9 @@ variants!(Note<'a> {
     3 => Membership(step),
     4 => Load(image),
     5 => Release(slots),
-    6 => Fence { slots, stands },
+    6 => Fence { slots, is_fenced },
 });
 variants!(Membership { 0 => Found(slots), 1 => Admit(member), 2 => Seal(member), 3 => Retire(member) });
 fields!(Flush { stamp, db, slots });
-fields!(Mark { member, stamp, reports });
+fields!(Mark { member, stamp, wall, reports });
 fields!(Report { slots, since, applied, stable, peers });

@@ -12,8 +12,10 @@
 //! - A change that arrives has `settled <= horizon <= applied`: the receiver has all that the change takes for granted,
 //!   and has forgotten nothing that the change may refer to.
 
+use base::UnixMs;
+
 use crate::codec::fields;
-use crate::note::{Report, Slots};
+use crate::note::{Mark, Report, Slots};
 use crate::stamp::{Member, Stamp};
 
 /// What is known of another member.
@@ -23,6 +25,7 @@ pub struct Peer {
     /// The position of its channel: its writes up to this stamp are applied here.
     pub received: Stamp,
     /// What its newest mark said.
+    pub wall: UnixMs,
     pub applied: Stamp,
     pub stable: Stamp,
     pub is_sealed: bool,
@@ -31,11 +34,18 @@ pub struct Peer {
 impl Peer {
     fn new(member: Member) -> Peer {
         let zero = Stamp::ZERO;
-        Peer { member, received: zero, applied: zero, stable: zero, is_sealed: false }
+        Peer {
+            member,
+            received: zero,
+            wall: UnixMs(0),
+            applied: zero,
+            stable: zero,
+            is_sealed: false,
+        }
     }
 }
 
-/// The progress of slots that are alike in it.
+/// The progress that a range of slots shares.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Progress {
     pub applied: Stamp,
@@ -106,9 +116,9 @@ impl Progress {
     }
 
     /// Notes the mark of a batch that `own` has merged.
-    pub(crate) fn receive(&mut self, own: Member, from: Member, stamp: Stamp, report: &Report) {
-        let Some(peer) = self.peer_mut(from) else { return };
-        peer.received = stamp;
+    pub(crate) fn receive(&mut self, own: Member, mark: &Mark, report: &Report) {
+        let Some(peer) = self.peer_mut(mark.member) else { return };
+        (peer.received, peer.wall) = (mark.stamp, mark.wall);
         // A peer that does not count this member confirms none of its writes.
         if report.peers.contains(&own) {
             (peer.applied, peer.stable) = (report.applied, report.stable);
@@ -136,5 +146,5 @@ impl Progress {
     }
 }
 
-fields!(Peer { member, received, applied, stable, is_sealed });
+fields!(Peer { member, received, wall, applied, stable, is_sealed });
 fields!(Progress { applied, stable, settled, peers, is_fenced, marked, joined, flushes });

@@ -85,7 +85,7 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::StreamAddNode { key, .. }
         | Effect::StreamDelete { key, .. }
         | Effect::StreamTrim { key, .. }
-        // Of these two, other regions only learn that they have created the stream.
+        // These two effects are sent only if they create the stream.
         | Effect::StreamSet { key, .. }
         | Effect::StreamSetGroup { key, .. } => Rule::Merged(key),
         Effect::FlushDb | Effect::FlushAll => Rule::Flush,

@@ -12,11 +12,11 @@ use crate::change::{Bytes, Edit, Element, TEXT};
 use crate::plain;
 use crate::stamp::Stamp;
 
-/// Who writes.
+/// The cause of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
     Client,
-    /// Expiry or eviction. It removes only what this region has seen, so a concurrent write outlasts it.
+    /// Expiry or eviction. It loses against every write that is later than the newest write this region has.
     Cleanup,
 }
 
@@ -86,7 +86,11 @@ impl<'k, 'a> Draft<'k, 'a> {
         self.begin_field(&element);
         let is_open =
             |began: Stamp, last| began.region() == self.stamp.region() && last > self.horizon;
-        let open = self.key.runs(&element).find(|(began, run)| is_open(*began, run.counted.last));
+        // A full run ends, so that the sum of a score never wraps around.
+        let open = self.key.runs(&element).find(|(began, run)| {
+            is_open(*began, run.counted.last)
+                && run.amount().unwrap_or_default().has_room_for(amount)
+        });
         let (run, total) = match open {
             Some((began, run)) => (began, run.counted.total.plus(amount)),
             None => (self.stamp, amount),
@@ -147,7 +151,8 @@ impl<'k, 'a> Draft<'k, 'a> {
         match cause {
             Cause::Client => self.stamp,
             // Another region may still know the stamp of what is at rest here. It is not above the horizon.
-            Cause::Cleanup => written.max(self.horizon),
+            // It may also have folded an increment that outlived a DEL into a value with the stamp of that DEL.
+            Cause::Cleanup => written.max(self.horizon).max(self.key.cleared),
         }
     }
 

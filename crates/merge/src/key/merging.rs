@@ -186,7 +186,9 @@ impl<'k, 'c> Merging<'k, 'c> {
         if !self.claim(element.kind, as_of) {
             return false;
         }
-        let is_above_floor = as_of > self.key.cleared;
+        // A removal at the floor still removes increments that were folded there.
+        let is_above_floor =
+            as_of > self.key.cleared || (as_of == self.key.cleared && value.is_none());
         if !is_above_floor && self.key.cells.get(&element.name).is_none() {
             return false;
         }

@@ -4,6 +4,7 @@ use base::UnixMs;
 use store::{Kind, Value};
 use wire::effect::End;
 
+use super::cell::Deadline;
 use super::{Cause, Cell, Draft, KeyStamps, Run};
 use crate::amount::Amount;
 use crate::change::{Bytes, Element, Tally};
@@ -17,11 +18,17 @@ pub(crate) struct Receipted<'r> {
     pub(crate) position: Stamp,
     /// How far they have counted the run that began at a stamp.
     pub(crate) tally: &'r dyn Fn(Stamp) -> Option<Tally>,
+    pub(crate) now: UnixMs,
 }
 
 impl Receipted<'_> {
     fn lack(&self, stamp: Stamp) -> bool {
         stamp.region() == self.region && stamp > self.position
+    }
+
+    /// Whether a deadline has passed that the others have, too. Writes that it covers must not bring the key or field back.
+    fn have_expired(&self, deadline: Deadline) -> bool {
+        !self.lack(deadline.as_of) && deadline.at.is_some_and(|at| at <= self.now)
     }
 }
 
@@ -65,7 +72,8 @@ impl Unsent {
     pub fn displaces(&self, stored: Value<'_>) -> bool {
         match &self.write {
             Write::Delete => true,
-            Write::Expire(..) | Write::ListEdits => false,
+            Write::Expire(_, at) => at.is_some(),
+            Write::ListEdits => false,
             Write::Push(..) => stored.kind() != Kind::List,
             Write::Add(element, _) => stored.kind() != element.kind,
             Write::Remove(element) => plain::contains(Some(stored), element),
@@ -115,6 +123,9 @@ impl KeyStamps {
         stored: Option<Value<'_>>,
         others: &Receipted<'_>,
     ) -> Vec<Unsent> {
+        if others.have_expired(self.deadline) {
+            return Vec::new();
+        }
         // A stamp at `retyped` is that of a flush, which is never made again, or of a write that has lost.
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.retyped;
         let mut writes = Vec::from_iter(is_owed(self.cleared).then_some(Write::Delete));
@@ -152,6 +163,9 @@ impl KeyStamps {
         others: &Receipted<'_>,
         writes: &mut Vec<Write>,
     ) {
+        if others.have_expired(cell.deadline) {
+            return;
+        }
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.cleared;
         if is_owed(cell.written) {
             let value = match &cell.counter {

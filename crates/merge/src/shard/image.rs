@@ -68,10 +68,10 @@ impl Shard {
         self.save(&self.moment(), slots)
     }
 
-    /// Stops slots that were exported for a move: they take no writes, no batches and no marks. Or lets them go on.
-    pub fn fence(&mut self, host: &mut dyn Host, slots: Slots, stands: bool) {
-        self.note_fence(&slots, stands);
-        host.note(&Note::Fence { slots, stands });
+    /// Stops slots that were exported for a move: they take no writes, no batches and no marks. `is_fenced = false` lifts the fence.
+    pub fn fence(&mut self, host: &mut dyn Host, slots: Slots, is_fenced: bool) {
+        self.note_fence(&slots, is_fenced);
+        host.note(&Note::Fence { slots, is_fenced });
     }
 
     /// Takes over the slots of an exported image. Their data is in the store already.

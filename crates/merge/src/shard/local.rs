@@ -23,7 +23,7 @@ pub enum Counted<'a> {
     Score(&'a [u8]),
 }
 
-/// Who applies a change of this region to the data.
+/// Whether the caller or the merge applies a local change to the data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Applier {
     /// The caller has an effect that does the same.

@@ -22,7 +22,7 @@ use store::{Entry, Place, Store};
 
 use crate::change::{Change, Edit, TEXT};
 use crate::host::Host;
-use crate::note::{Flush, Mark, Membership, Note, Slots};
+use crate::note::{Flush, Mark, Membership, Note, Report, Slots};
 use crate::outcome::{Outcome, Step};
 use crate::progress::Progress;
 use crate::ranges::Ranges;
@@ -97,17 +97,21 @@ impl Shard {
         }
     }
 
-    /// Whether no region can still have extended this deadline. Until then the expiry cycle leaves the key alone.
+    /// Whether the deadline has passed by the clock of every other region, so that none can still extend it.
+    /// Until then the expiry cycle leaves the key alone.
     pub fn is_deadline_final(&self, key: &[u8], at: UnixMs) -> bool {
-        self.progress_of(Slot::of(key), key).is_none_or(|progress| progress.applied.time() > at)
+        let progress = self.progress_of(Slot::of(key), key);
+        progress.is_none_or(|progress| progress.peers.iter().all(|peer| peer.wall > at))
     }
 
     /// Ends the batch of this shard's writes. Without writes the mark is a heartbeat.
     pub fn mark(&mut self, host: &mut dyn Host, now: UnixMs) {
         // A wrong time would push the clocks of all regions ahead.
-        let now = if self.mode == Mode::ClockOff { UnixMs(0) } else { now };
-        let mark = self.note_own_mark(self.clock.next(self.member.region, now));
-        host.note(&Note::Mark(mark));
+        let now = (self.mode != Mode::ClockOff).then_some(now);
+        let stamp = self.clock.next(self.member.region, now.unwrap_or(UnixMs(0)));
+        let reports = self.note_own_mark(stamp);
+        let wall = now.unwrap_or(stamp.time());
+        host.note(&Note::Mark(Mark { member: self.member, stamp, wall, reports }));
     }
 
     pub fn change_membership(&mut self, host: &mut dyn Host, step: Membership) {
@@ -135,7 +139,7 @@ impl Shard {
             Note::Mark(mark) => self.note_peer_mark(mark),
             Note::Membership(step) => self.note_membership(step),
             Note::Load(image) => self.restore(store, image)?,
-            Note::Fence { slots, stands } => self.note_fence(slots, *stands),
+            Note::Fence { slots, is_fenced } => self.note_fence(slots, *is_fenced),
             Note::Release(slots) => self.note_release(slots),
         }
         Ok(())
@@ -206,19 +210,19 @@ impl Shard {
         outcomes
     }
 
-    fn note_own_mark(&mut self, stamp: Stamp) -> Mark {
+    fn note_own_mark(&mut self, stamp: Stamp) -> Vec<Report> {
         self.clock = self.clock.max(stamp);
         let open = self.progress.iter_mut().filter(|(_, progress)| !progress.is_fenced);
         let reports = open.map(|(slots, progress)| progress.mark(slots, stamp)).collect();
         self.progress.coalesce();
-        Mark { member: self.member, stamp, reports }
+        reports
     }
 
     fn note_peer_mark(&mut self, mark: &Mark) {
         self.clock = self.clock.max(mark.stamp);
         for report in &mark.reports {
             for progress in self.progress.within_mut(report.slots.clone()) {
-                progress.receive(self.member, mark.member, mark.stamp, report);
+                progress.receive(self.member, mark, report);
             }
         }
     }
@@ -243,8 +247,8 @@ impl Shard {
         }
     }
 
-    fn note_fence(&mut self, slots: &Slots, stands: bool) {
-        self.progress.within_mut(slots.clone()).for_each(|progress| progress.is_fenced = stands);
+    fn note_fence(&mut self, slots: &Slots, is_fenced: bool) {
+        self.progress.within_mut(slots.clone()).for_each(|progress| progress.is_fenced = is_fenced);
     }
 
     fn note_release(&mut self, slots: &Slots) {

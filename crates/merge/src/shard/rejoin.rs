@@ -63,7 +63,12 @@ impl Shard {
 
     /// This member's writes that the maker of the receipt never got, for the slots that both have.
     /// The flushes among them are only to be shown: made again, they would remove all that others have written since.
-    pub fn unsent(&self, store: &Store, receipt: &Receipt) -> (Vec<Unsent>, Vec<Flush>) {
+    pub fn unsent(
+        &self,
+        store: &Store,
+        receipt: &Receipt,
+        now: UnixMs,
+    ) -> (Vec<Unsent>, Vec<Flush>) {
         let (mut writes, mut flushes, region) = (Vec::new(), Vec::new(), self.member.region);
         for (slots, position) in receipt.positions.iter().filter(|_| receipt.member == self.member)
         {
@@ -78,7 +83,7 @@ impl Shard {
                 {
                     let (key, stored) = (row.key(), store.db(db).get(row.key()));
                     let tally = &|began| receipt.tallies.get(&(key.into(), began)).copied();
-                    let others = Receipted { region, position, tally };
+                    let others = Receipted { region, position, tally, now };
                     let mut row = row.clone();
                     let stamps = row.lengthen(stored, progress.flushed(db));
                     writes.extend(stamps.unsent(db, key, stored.map(Entry::value), &others));

@@ -12,7 +12,7 @@ use crate::note::{Batch, Flush, Mark, Note, Report, Slots};
 use crate::ranges::Ranges;
 use crate::stamp::SKEW_MS_MAX;
 
-/// Who has sent a batch.
+/// The sender of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Via {
     /// The member that wrote it.

@@ -90,6 +90,36 @@ fn a_deadline_is_final_when_all_regions_were_heard_after_it() {
 }
 
 #[test]
+fn a_fast_clock_in_another_region_makes_no_deadline_final() {
+    let mut trio = trio();
+    trio.nodes[C].now = START.plus_ms(60_000);
+    trio.run(A, "SET lock x EX 30");
+    (0..3).for_each(|_| trio.exchange());
+    assert!(!trio.nodes[C].shard.is_deadline_final(b"lock", START.plus_ms(30_000)));
+}
+
+/// Region A has folded the increment that outlived the DEL, and the others have not.
+#[test]
+fn an_eviction_after_a_del_removes_a_counter_everywhere() {
+    let mut trio = trio();
+    trio.settle();
+    trio.run(A, "INCRBY k 1");
+    trio.exchange();
+    trio.set_time(START.plus_ms(1));
+    trio.run(A, "INCRBY k 1");
+    trio.nodes[B].now = START.plus_ms(10);
+    trio.run(B, "DEL k");
+    let first = [(A, B), (C, B), (A, C), (C, A), (B, A), (B, C)];
+    for (from, to) in first.into_iter().chain([(A, C), (C, A), (A, B), (C, B), (B, A)]) {
+        trio.send(from, to).unwrap();
+    }
+    trio.nodes[A].shard.collect(usize::MAX);
+    trio.run(C, "evict k");
+    trio.settle();
+    assert_eq!([A, B, C].map(|region| trio.show(region)), ["no key"; 3]);
+}
+
+#[test]
 fn a_late_entry_leaves_groups_and_counters_of_a_stream_alone() {
     let mut trio = trio();
     trio.run(A, "XADD k 5-0 f a; XADD k 6-0 f a; XDEL k 6-0; XGROUP k workers");
@@ -118,9 +148,9 @@ fn a_late_entry_leaves_groups_and_counters_of_a_stream_alone() {
 #[test]
 fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
     let mut trio = trio();
-    trio.run(A, "RPUSH l x y; SET k old");
+    trio.run(A, "RPUSH l x y; SET k old; SET m old");
     trio.settle();
-    trio.run(C, "LPOP l; SET k c; SET new c");
+    trio.run(C, "LPOP l; SET k c; SET new c; EXPIRE m 10");
     trio.nodes[C].run(1, "FLUSHDB").unwrap();
     trio.run(A, "SET k a");
     let receipt = trio.nodes[A].shard.receipt(member(C, 1));
@@ -131,7 +161,8 @@ fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
     }
     [(A, B), (B, A)].into_iter().for_each(|(from, to)| _ = trio.send(from, to).unwrap());
     assert_eq!(trio.send(A, C), Err(Hold::ShutOut));
-    let (mut writes, flushes) = trio.nodes[C].shard.unsent(&trio.nodes[C].data.store, &receipt);
+    let (mut writes, flushes) =
+        trio.nodes[C].shard.unsent(&trio.nodes[C].data.store, &receipt, START);
     assert_eq!(flushes.iter().map(|flush| flush.db).collect::<Vec<_>>(), [Some(1)]);
     let theirs = trio.nodes[A].data.store.db(0);
     writes.retain(|write| {
@@ -139,7 +170,19 @@ fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
             || theirs.get(&write.key).is_some_and(|entry| write.displaces(entry.value()))
     });
     writes.sort_by(|a, b| a.key.cmp(&b.key));
-    assert_eq!(writes.iter().map(|write| &*write.key).collect::<Vec<_>>(), [b"k", b"l"]);
+    assert_eq!(writes.iter().map(|write| &*write.key).collect::<Vec<_>>(), [b"k", b"l", b"m"]);
+}
+
+#[test]
+fn a_member_that_was_shut_out_brings_no_expired_key_back() {
+    let mut trio = trio();
+    trio.run(A, "SET k 5 EX 10; HSET h f 1 g 1; HEXPIRE h 10 FIELDS 1 f");
+    trio.settle();
+    trio.run(C, "INCRBY k 1; HINCRBY h f 1; HINCRBY h g 1");
+    let receipt = trio.nodes[A].shard.receipt(member(C, 1));
+    let Node { shard, data, .. } = &trio.nodes[C];
+    let count_at = |ms| shard.unsent(&data.store, &receipt, START.plus_ms(ms)).0.len();
+    assert_eq!([9_999, 10_000].map(count_at), [3, 1]);
 }
 
 #[test]

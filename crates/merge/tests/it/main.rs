@@ -8,6 +8,7 @@ mod channels;
 mod commands;
 mod conflicts;
 mod node;
+mod one_key;
 mod simulation;
 mod trio;
 

@@ -25,6 +25,7 @@ pub(super) const SECTIONS: &[(&str, &str, &[Example])] = &[
         "Strings",
         "\
 The latest write wins, and a removal is a write.
+Removing a key or an element that the region does not have yet changes nothing.
 APPEND, SETRANGE, SETBIT, BITFIELD and PFADD write the whole string, so one of two conflicting ones is lost.
 For a bitmap or a HyperLogLog use a key in each region, and combine them with BITOP or PFCOUNT.
 A condition such as NX is checked in the client's region only: a lock made with it does not hold across regions.
@@ -33,6 +34,7 @@ A condition such as NX is checked in the client's region only: a lock made with 
             ["", "SET k a", "SET k b", "k = b"],
             ["SET k old", "SET k a", "DEL k", "no key"],
             ["SET k old", "DEL k", "SET k b", "k = b"],
+            ["", "SET k a", "DEL k", "k = a"],
             ["SET k old", "APPEND k +a", "APPEND k +b", "k = old+b"],
             ["SET k old", "SET k new", "SETRANGE k 0 b", "k = bld"],
         ],
@@ -57,6 +59,7 @@ A sum beyond 64 bits stays exact up to 1.7e21, and INCR refuses it until it is s
             ["HINCRBY k f 10", "HINCRBY k f 1", "HDEL k f", "k = {f: 1}"],
             ["ZADD k 10 m", "ZINCRBY k 0.5 m", "ZINCRBY k 2 m", "k = {m: 12.5}"],
             ["ZINCRBY k 10 m", "ZINCRBY k 1 m", "ZADD k 100 m", "k = {m: 101}"],
+            ["", "ZINCRBY k 1e21 m; ZINCRBY k 1e21 m", "", "k = {m: 2000000000000000000000}"],
         ],
     ),
     (
@@ -136,13 +139,13 @@ A series of increments by one region counts as one write, at the time of its fir
     (
         "Expiry and eviction",
         "\
-The latest deadline wins, for keys and for fields; SET, HSET and PERSIST count as well.
+The latest deadline wins, for keys and for fields; SET, HSET, DEL and PERSIST count as well.
 A deadline is an absolute time, which each region reads by its own clock.
 
 A key that expires or is evicted in one region is removed in all.
 That removal loses against every write that is later than what the region had.
 It leaves the deadline in place, so a counter that outlasts it expires, too.
-A due key is hidden at once, but stays in memory until all regions have been heard after its deadline.
+A due key is hidden at once, but stays in memory until every region has confirmed that its deadline has passed.
 So EXPIRE in time saves a key, unless a client has written to it or memory was short meanwhile.
 ",
         &[
@@ -154,6 +157,7 @@ So EXPIRE in time saves a key, unless a client has written to it or memory was s
             ["SET k v EX 10", "SET k a", "expire k", "k = a"],
             ["SET k v EX 10", "PERSIST k", "expire k", "no key"],
             ["SET k 5 EX 10", "INCRBY k 1", "expire k", "k = 1 (TTL 10)"],
+            ["SET k 5 EX 10", "INCRBY k 1", "DEL k", "k = 1"],
             ["SADD k m; EXPIRE k 10", "expire k; SADD k a", "", "k = {a}"],
             ["HSET k f old", "HSET k g a", "evict k", "k = {g: a}"],
             ["HSET k f v", "HEXPIRE k 10 FIELDS 1 f", "HSET k f b", "k = {f: b}"],
@@ -176,6 +180,7 @@ They may also remove later increments of a region that had not received the flus
             ["HSET k f old", "HSET k g a", "RENAME k to", "to = {f: old}"],
             ["SET k 10", "INCRBY k 1", "RENAME k to", "k = 1; to = 10"],
             ["SADD k m", "COPY k to", "SADD to b", "k = {m}; to = {b, m}"],
+            ["SADD k m", "SADD to a", "RENAME k to", "to = {a, m}"],
             ["SET k old", "SET a 1; RPUSH l a; INCRBY n 1", "FLUSHALL", "no key"],
             ["SET k old; RPUSH l x", "FLUSHDB", "SET b 1; RPUSH l b", "b = 1; l = [b]"],
         ],

@@ -293,7 +293,9 @@ impl World {
             .iter()
             .flat_map(|server| self.phase.receipts.iter().map(move |receipt| (server, receipt)))
         {
-            unsent.extend(server.node.shard.unsent(&server.node.data.store, receipt).0);
+            unsent.extend(
+                server.node.shard.unsent(&server.node.data.store, receipt, server.node.now).0,
+            );
         }
         self.story.count("writes made again", unsent.len());
         (0..TAGS.len()).for_each(|quarter| self.join(quarter));

@@ -1,0 +1,60 @@
+//! A few commands on one key, with many rounds of marks between them.
+//!
+//! Some faults need one region to have forgotten a stamp that another still has. That takes a precise order of
+//! a dozen batches, which the large simulation hardly ever makes for one key.
+
+use merge::KeyFilter;
+use store::Rng;
+
+use crate::simulation::setting;
+use crate::trio::{A, B, C, Trio};
+
+/// Seeds of every run of the tests. `SEEDS=n` runs more.
+const SEEDS: u64 = 500;
+const STEPS: usize = 60;
+
+/// Each seed uses one row.
+const COMMANDS: [&[&str]; 8] = [
+    &["INCRBY k 1", "INCRBY k 10", "DEL k", "evict k"],
+    &["INCRBY k 1", "SET k 100", "EXPIRE k 5", "PERSIST k", "expire k", "DEL k"],
+    &["HINCRBY k f 1", "HINCRBY k f 10", "DEL k", "HDEL k f", "evict k"],
+    &["HINCRBY k f 1", "HSET k f 100", "HEXPIRE k 5 FIELDS 1 f", "expire k f", "DEL k"],
+    &["ZINCRBY k 0.1 m", "ZADD k 100 m", "ZREM k m", "DEL k", "evict k"],
+    &["RPUSH k a b", "LPUSH k c", "LPOP k", "LSET k 0 d", "DEL k", "evict k"],
+    &["INCRBY k 1", "SADD k m", "HINCRBY k f 1", "DEL k", "evict k"],
+    &["INCRBY k 1", "INCRBY k 10", "FLUSHDB", "DEL k", "evict k"],
+];
+
+/// Returns the steps, and the data of each region at the end.
+fn play(seed: u64) -> (Vec<String>, [String; 3]) {
+    let (mut rng, mut trio, mut steps) = (Rng::new(seed), Trio::new(&KeyFilter::default()), vec![]);
+    let commands = COMMANDS[rng.index(COMMANDS.len())];
+    trio.settle();
+    for _ in 0..STEPS {
+        let region = rng.index(3);
+        let node = &mut trio.nodes[region];
+        node.now = node.now.plus_ms(rng.below(2) * rng.below(10));
+        steps.push(format!("{region} at {}: ", node.now.0));
+        let step = steps.last_mut().unwrap();
+        if rng.index(4) == 0 {
+            let command = commands[rng.index(commands.len())];
+            *step += command;
+            node.run(0, command).unwrap();
+        } else {
+            let to = (region + 1 + rng.index(2)) % 3;
+            *step += &format!("sends to {to}, which collects");
+            trio.send(region, to).unwrap();
+            trio.nodes[to].shard.collect(usize::MAX);
+        }
+    }
+    trio.settle();
+    (steps, [A, B, C].map(|region| trio.show(region)))
+}
+
+#[test]
+fn regions_converge_on_one_busy_key() {
+    for seed in 0..setting("SEEDS").unwrap_or(SEEDS) {
+        let (steps, [a, b, c]) = play(seed);
+        assert!(a == b && b == c, "seed {seed}: {a} | {b} | {c}\n{}", steps.join("\n"));
+    }
+}
