@@ -13,6 +13,13 @@ use crate::world::World;
 
 const ALL: Capabilities = Capabilities::ALL;
 const NONE: Capabilities = Capabilities::NONE;
+/// The capabilities that an agent of 0.2.0 holds back.
+const OF_AGENTS: &[Capability] = &[
+    Capability::StoreTasks,
+    Capability::StoreEncryption,
+    Capability::RoutedAddress,
+    Capability::NetworkDrill,
+];
 
 type Change = fn(&mut World);
 
@@ -85,8 +92,8 @@ fn old_proxy(world: &mut World) {
 
 #[test]
 fn a_process_holds_back_only_the_capabilities_that_concern_it() {
-    use Capability::{Release02, RouteQueries, SlotComparison, StoreEncryption, StoreTasks};
-    let of_agents = set(&[StoreTasks, StoreEncryption]);
+    use Capability::{Release02, RouteQueries, SlotComparison};
+    let of_agents = set(OF_AGENTS);
     let of_nodes = set(&[SlotComparison, RouteQueries]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
     let cases: [(Change, _, _, _); 8] = [
@@ -111,14 +118,13 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
 
 #[test]
 fn the_set_is_committed_only_where_that_cannot_prevent_a_roll_back() {
-    let without_store = ALL - Capability::StoreTasks - Capability::StoreEncryption;
     let cases: [(&str, Change, _); 6] = [
         ("all are upgraded", |_| {}, Some(ALL)),
         ("it is committed already", |world| world.desired.capabilities.common = ALL, None),
         ("0.2.0 can read the whole log", |world| world.desired.capabilities.used = NONE, None),
         ("a config server runs 0.2.0", old_server, None),
         ("a config server may run 0.2.0", silent_server, None),
-        ("an agent runs 0.2.0", old_agent, Some(without_store)),
+        ("an agent runs 0.2.0", old_agent, Some(ALL - set(OF_AGENTS))),
     ];
     for (case, change, expect) in cases {
         let mut world = upgraded();
