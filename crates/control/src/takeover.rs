@@ -45,7 +45,7 @@ pub(crate) struct NewGroup {
 pub(crate) enum Departure {
     /// These config servers were founded from a backup.
     Superseded(Vec<String>),
-    /// This server has staged the first log of the group.
+    /// This server founds the group. The first entries of the new log are on its disk.
     Founds(NewGroup),
     /// The leader of the group will send the log.
     Rejoins(NewGroup),

@@ -47,7 +47,7 @@ impl<'k, 'a> Draft<'k, 'a> {
             matches!(edit, Edit::Put { .. } | Edit::Add { .. } | Edit::Push { .. })
         };
         if self.stored.is_none() && self.edits.iter().any(creates) {
-            // The new key does not inherit the deadline of an earlier one, but takes one that is set concurrently.
+            // A new key does not inherit the deadline of a removed key. A concurrent EXPIRE still applies.
             let as_of = self.key.deadline.as_of.max(self.horizon);
             self.seen.push(Edit::Deadline { field: None, at: None, as_of });
         }

@@ -115,7 +115,7 @@ impl Shard {
         Ok(Some(stamp))
     }
 
-    /// The short way for the most common write: a SET of a key with a short row. Returns whether it is one.
+    /// The fast path for a SET of a key with a short row. Returns false, and does nothing, for any other write.
     fn write_set(
         &mut self,
         host: &mut dyn Host,

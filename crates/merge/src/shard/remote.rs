@@ -73,7 +73,7 @@ impl Shard {
         Ok(count)
     }
 
-    /// The reports of a mark, clipped to the slots of this shard in which it is the next one.
+    /// The reports of a mark, clipped to the slots of this shard that have not merged the mark yet.
     fn new_reports(&self, mark: &Mark, via: Via) -> Result<Vec<Report>, Hold> {
         let mut reports = Vec::new();
         for report in &mark.reports {

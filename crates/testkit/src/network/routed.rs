@@ -60,7 +60,7 @@ impl Network {
         self.count() - 1
     }
 
-    /// Loses everything between a site and the router, or stops doing so. The link stays up.
+    /// While `is_cut` is set, all packets between the site and the router are dropped. The link stays up.
     pub fn set_site_cut(&self, host: usize, is_cut: bool) {
         let (here, there) =
             (format!("{} dev eth0", gateway(host)), format!("{} dev site{host}", address(host)));

@@ -55,7 +55,7 @@ impl State {
         self.audit.made += EVENTS_MAX * many;
         self.forget_moves(EVENTS_MAX * many);
         self.drill = None;
-        // Hosts that were lost then may have the newest data now.
+        // The hosts that an earlier takeover gave up may have the newest data by now.
         if let Some(takeover) = &mut self.takeover {
             *takeover = Takeover::default();
         }

@@ -232,8 +232,8 @@ impl World {
         self.phase = Phase::new(step, Reason::New, founded, None, founded);
     }
 
-    /// The joiner replaces its shared keys of a quarter by those of any member.
-    /// A new one then adds the keys that only it had.
+    /// The joining region copies the shared keys of one quarter of the slots from any member.
+    /// A region that joins for the first time then adds the keys that the copy lacks.
     fn join(&mut self, quarter: usize) {
         let (region, others) = (self.phase.region, self.phase.others());
         let donor = others[self.rng.index(others.len())];

@@ -43,7 +43,7 @@ pub(super) struct View {
 impl View {
     fn has_seen(&self, fact: &Fact) -> bool {
         let position = self.positions.iter().find(|(member, _)| *member == fact.view.member);
-        // Without a position it is the own region, or one that was retired when everybody had its writes.
+        // A writer without a position is this region, or a retired member whose writes all regions have.
         fact.view.moment < self.moment
             && position.is_none_or(|(_, position)| fact.stamp <= *position)
     }
