@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "the archive of {{ $labels.instance }} lags {{ $value | humanizeDuration }}"
           description: "If all hosts are lost now, that much is missing. `pollux status` says why."
+      - alert: PolluxChannelDown
+        expr: pollux_channels_down > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} channels of {{ $labels.instance }} cannot send"
+          description: "The regions do not see each other's new writes. `pollux global status` says why."
       - alert: PolluxNoNewBackup
         expr: pollux_backup_age_seconds > 2 * 86400
         for: 10m

@@ -27,12 +27,14 @@ const PAGES = [
   ...["slow", "clients", "hot", "big", "prefixes"].map((view) => `instances/${INSTANCE}/usage?view=${view}`),
   `instances/${INSTANCE}/alarms`,
   `instances/${INSTANCE}/backups`,
+  `instances/${INSTANCE}/regions`,
+  "instances/default/regions",
   `instances/${INSTANCE}/access`,
   `instances/${INSTANCE}/settings`,
   ...["alarms", "operations", "events", "hosts", "hosts/local", "people", "audit", "settings", "account", "nothing"],
 ];
 
-let cluster, browser, admin;
+let cluster, secondRegion, browser, admin;
 /** When the key `greeting` was there. */
 let written = 0;
 
@@ -45,6 +47,7 @@ before(async () => {
 after(async () => {
   await browser?.close();
   await cluster?.stop();
+  await secondRegion?.stop();
 });
 
 const go = (page, path) => page.goto(`${cluster.url}/console/${path}`);
@@ -434,6 +437,39 @@ test("the console works below the path of a reverse proxy", async (context) => {
   await page.getByRole("heading", { name: "Config servers" }).waitFor();
   assert.deepEqual(errors, []);
   await close();
+});
+
+test("an instance becomes global, and another region joins", async () => {
+  const { page, errors } = admin;
+  await go(page, "instances/default/regions");
+  await page.getByRole("button", { name: "Make it global…" }).click();
+  await fill(dialog(page), { "Name of the global instance": "world", "Name of this region": "eu" });
+  await dialog(page).getByRole("button", { name: "Make it global" }).click();
+  const token = await dialog(page).getByText("global1.").innerText();
+  await page.keyboard.press("Escape");
+
+  secondRegion = await startCluster();
+  const other = await newPage(browser);
+  await other.page.goto(secondRegion.link);
+  await other.page.getByRole("button", { name: "Not now" }).click();
+  await other.page.goto(`${secondRegion.url}/console/instances/default/regions`);
+  await other.page.getByRole("button", { name: "Join…" }).click();
+  await fill(dialog(other.page), { Token: token, "Name of this region": "us" });
+  await dialog(other.page).getByRole("button", { name: "Join", exact: true }).click();
+
+  const region = page.getByRole("table", { name: "Regions" }).getByRole("row", { name: /^us / });
+  const channel = page.getByRole("table", { name: "Channels" }).getByRole("row", { name: /^eu to us / });
+  await region.getByText("writable").waitFor();
+  await region.getByRole("button", { name: "Pause…" }).click();
+  await dialog(page).getByRole("button", { name: "Pause", exact: true }).click();
+  await channel.getByText("paused").waitFor();
+  await region.getByRole("button", { name: "Resume" }).click();
+  await channel.getByText("streaming").waitFor();
+  await page.getByRole("button", { name: "Compare…" }).click();
+  await dialog(page).getByRole("button", { name: "Compare", exact: true }).click();
+  await page.getByText("The regions are equal.").waitFor();
+  assert.deepEqual([...errors, ...other.errors], []);
+  await other.close();
 });
 
 test("a viewer sees everything, and changes nothing", async () => {

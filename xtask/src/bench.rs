@@ -27,6 +27,7 @@ use report::{Report, Row, Sample};
 use subjects::{Programs, Subject};
 
 use crate::servers::{Binary, build_example, scratch};
+pub(crate) use load::redis_benchmark;
 
 /// Before the first measurement of a row each server has the load for so long.
 const WARM_UP: Duration = Duration::from_millis(300);

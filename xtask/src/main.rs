@@ -26,6 +26,7 @@ mod moves;
 mod package;
 mod pages;
 mod recovery;
+mod regions;
 mod scaling;
 mod servers;
 mod stalls;
@@ -75,6 +76,7 @@ enum Task {
     Moves(moves::Options),
     Package(package::Options),
     Recovery(recovery::Options),
+    Regions(regions::Options),
     Scaling(scaling::Options),
     Stalls(stalls::Options),
     Storm(storm::Options),
@@ -119,6 +121,7 @@ fn main() -> ExitCode {
         Task::Moves(options) => moves::run(root, options),
         Task::Package(options) => package::run(root, options),
         Task::Recovery(options) => recovery::run(root, options),
+        Task::Regions(options) => awake::during(|| regions::run(root, options)),
         Task::Scaling(options) => awake::during(|| scaling::run(root, options)),
         Task::Stalls(options) => awake::during(|| stalls::run(root, options)),
         Task::Storm(options) => storm::run(root, options),
@@ -147,6 +150,7 @@ mod tests {
         Task::command().debug_assert();
         for line in [
             "storm --minutes 2 --busy 1 --bin pollux",
+            "storm --regions 3 --minutes 30",
             "instructions --save true",
             "suite --server pollux --jobs 3 --without unit/geo --without unit/hyperloglog",
             "suite --mode spawn --server pollux unit/acl unit/auth",
@@ -170,6 +174,7 @@ mod tests {
             "load",
             "moves",
             "recovery",
+            "regions",
             "scaling",
             "stalls",
             "storm",

@@ -171,6 +171,7 @@ impl NodeProtocol {
         commands: &[Command],
         revision: u64,
     ) -> Result<Option<String>, LinkError> {
+        let mut refusal = None;
         for command in commands {
             let mut words = command.words();
             if matches!(command, Command::Moves(_)) {
@@ -186,6 +187,12 @@ impl NodeProtocol {
                         tracing::debug!(order, why, "lease refused");
                         continue;
                     }
+                    // Role and lease do not wait for this order, which is said again with each look.
+                    if matches!(command, Command::Global(_)) {
+                        tracing::debug!(order, why, "order refused");
+                        refusal = Some(obey::in_words(&why));
+                        continue;
+                    }
                     if why.starts_with("PROMISED") {
                         // For some seconds, while it is said again with each look.
                         tracing::debug!(order, why, "order refused");
@@ -197,7 +204,7 @@ impl NodeProtocol {
                 Err(error) => return Err(error),
             }
         }
-        Ok(None)
+        Ok(refusal)
     }
 
     /// The node has accepted `command`.
@@ -218,7 +225,10 @@ impl NodeProtocol {
             Command::Lease { nonce, .. } => self.said.lease_nonce = *nonce,
             // Said again until it is answered.
             Command::Scrub { .. } => tracing::debug!(order, "accepted"),
-            Command::Fence { .. } | Command::Unfence { .. } | Command::Source(_) => {
+            Command::Fence { .. }
+            | Command::Unfence { .. }
+            | Command::Source(_)
+            | Command::Global(_) => {
                 tracing::info!(order, "order accepted");
             }
         }

@@ -31,6 +31,7 @@ use trust::{IdentityError, Name};
 
 use crate::access::Rules;
 use crate::certificates::{Certificates, Wishes};
+use crate::channels::{self, Channels};
 use crate::courier::Assignment;
 use crate::cut::Cuts;
 use crate::decide::Patience;
@@ -233,6 +234,7 @@ struct Keepers {
     addresses: Addresses,
     listeners: Listeners,
     transfers: Transfers,
+    channels: Channels,
     observers: Observers,
     questions: Questions<Answer>,
     /// When the config servers last gave orders.
@@ -302,6 +304,7 @@ impl Keepers {
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
             transfers: Transfers::begin(Arc::clone(&host)),
+            channels: Channels::default(),
             observers: Observers::begin(
                 Arc::clone(&host),
                 start,
@@ -369,6 +372,12 @@ impl Keepers {
         if let Some(orders) = &self.orders {
             self.transfers.instruct(&self.host, orders);
         }
+        let work = self.ordered().filter_map(|order| {
+            let report = self.keepers.get(&order.node)?.report.borrow();
+            channels::work(&self.host, order, report.as_ref()?)
+        });
+        let work = work.collect();
+        self.channels.instruct(&self.host, work);
         for (node, handle) in &self.keepers {
             let order = self.ordered().find(|order| order.node == *node).cloned();
             let is_master = order.as_ref().is_some_and(|order| {
@@ -533,6 +542,8 @@ impl Keepers {
             capabilities: Capabilities::ALL,
         };
         let reports = self.keepers.values().filter_map(|handle| handle.report.borrow().clone());
+        let reports =
+            reports.map(|it| NodeReport { channels: self.channels.states(it.node), ..it });
         let nodes: Vec<NodeReport> = reports.filter(|report| self.has_something(report)).collect();
         let proxies = self.proxies.reports();
         let certificates = self.host.certificates.as_ref();

@@ -12,6 +12,7 @@ use api::{
 use base::routes::Routes;
 use base::{Epoch, InSyncSet, NodeId};
 use protocol::Verb;
+use protocol::global::{self, Call};
 
 use crate::moves;
 
@@ -45,6 +46,8 @@ pub(crate) enum Command {
     Routes(Arc<Routes>),
     /// Slots that its shard gives, takes or removes.
     Moves(Vec<MoveOrder>),
+    /// The part of its shard in a global instance; `None`: it has none.
+    Global(Option<global::NodeOrder>),
     Lease {
         nonce: u64,
         epoch: Epoch,
@@ -83,6 +86,11 @@ impl Command {
             Command::Moves(moves) => {
                 json = serde_json::to_string(moves).expect("orders are plain data");
                 (Verb::Moves, &[&json])
+            }
+            Command::Global(order) => {
+                let call = Call::Order(order.clone());
+                json = serde_json::to_string(&call).expect("orders are plain data");
+                (Verb::Global, &[&json])
             }
             Command::Lease { nonce, epoch, ttl_ms } => (Verb::Lease, &[nonce, epoch, ttl_ms]),
         };
@@ -166,6 +174,10 @@ pub(crate) fn orders(
         orders.commands.insert(0, Command::Routes(Arc::clone(routes)));
     }
     let is_old = order.epoch < state.epoch;
+    if has_role && !is_old && lacks_global(order, state) {
+        // Before the role, so that a new master takes no write without knowing its part.
+        orders.commands.insert(0, Command::Global(order.global.as_ref().map(|it| it.node.clone())));
+    }
     if has_role && !is_old && !moves::are_told(order, state, said.moves.as_deref()) {
         // Last: what it removes must be another's by its routes, and nothing else waits for this.
         orders.commands.push(Command::Moves(order.moves.clone()));
@@ -176,6 +188,15 @@ pub(crate) fn orders(
 /// Whether a process that goes by version `shown` has to be told of `routes`. `said`: what it was told last.
 pub(crate) fn lacks(routes: &Routes, shown: u64, said: Option<&Routes>) -> bool {
     shown < routes.version && !said.is_some_and(|said| said.is_same(routes))
+}
+
+/// A node that never had a part in a global instance is told nothing: it may be of an older version.
+fn lacks_global(order: &NodeOrder, state: &NodeState) -> bool {
+    match (&order.global, state.global_order) {
+        (Some(global), told) => told != Some(global.node.version),
+        (None, Some(told)) => told != 0,
+        (None, None) => state.global.is_some(),
+    }
 }
 
 /// Whether the node knows whom its instance follows.

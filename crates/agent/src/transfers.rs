@@ -33,7 +33,7 @@ use crate::process::last_words;
 use crate::task::{OwnTask, tell};
 
 /// The command of the program that is a worker.
-const TRANSFER: &str = "transfer";
+pub(crate) const TRANSFER: &str = "transfer";
 /// How often an agent without a worker says that it could have one.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// How long the config servers may take to hear a report. The next one says the same.
@@ -220,16 +220,16 @@ impl Owner {
 }
 
 /// A process that hears lines of JSON, and answers in such. It is killed when this is dropped.
-struct Process {
+pub(crate) struct Process {
     child: Child,
     /// At its end the process ends.
     input: Option<ChildStdin>,
-    lines: Lines<BufReader<ChildStdout>>,
+    pub(crate) lines: Lines<BufReader<ChildStdout>>,
     log: PathBuf,
 }
 
 impl Process {
-    fn start(host: &Host, args: &[&OsStr]) -> io::Result<Process> {
+    pub(crate) fn start(host: &Host, args: &[&OsStr]) -> io::Result<Process> {
         let log = host.transfer_log.clone();
         let errors = OpenOptions::new().create(true).append(true).open(&log)?;
         let mut child = Command::new(&host.binary)
@@ -244,7 +244,7 @@ impl Process {
         Ok(Process { child, input, lines, log })
     }
 
-    async fn say(&mut self, what: &impl Serialize) -> io::Result<()> {
+    pub(crate) async fn say(&mut self, what: &impl Serialize) -> io::Result<()> {
         let mut line = serde_json::to_vec(what)?;
         line.push(b'\n');
         let input = self.input.as_mut().expect("it is open as long as the process is spoken to");
@@ -262,7 +262,7 @@ impl Process {
     }
 
     /// Why it has ended, or seems to have.
-    async fn why(&mut self) -> String {
+    pub(crate) async fn why(&mut self) -> String {
         let how = match timeout(ENDS_WITHIN, self.child.wait()).await {
             Ok(Ok(status)) => format!("it has ended ({status})"),
             Ok(Err(_)) | Err(_) => "it says no more".to_owned(),

@@ -115,6 +115,8 @@ pub enum EventKind {
     /// Something is wrong; it is well again.
     AlarmRaised,
     AlarmOver,
+    /// A region of a global instance joins, leaves or is shut out, or its channels change.
+    RegionChanged,
 }
 
 /// How a mastership moved, or why it could not.

@@ -10,6 +10,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use base::routes::Routes;
 use base::{ClusterId, Epoch, InSyncSet, Incarnation, NodeId, ShardId, UnixMs};
 use protocol::Capabilities;
+use protocol::global::{ChannelState, ShardOrder};
 use protocol::message::{MoveOrder, NodeState, ProxyOrder, Source};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,7 +22,7 @@ use super::drill::{CutReport, DrillOrder};
 use super::join::Place;
 use super::proxy::ProxyReport;
 use super::vip::Vips;
-use super::worker::SeedProgress;
+use super::worker::{ArchivePlace, SeedProgress};
 
 /// Who reports. Of two agents on one host the one that started later speaks; the other is refused.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -166,6 +167,9 @@ pub struct NodeReport {
     /// The node does not run yet, because its first data is being laid out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeding: Option<SeedProgress>,
+    /// The channels that run beside the master of a global instance.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub channels: Vec<ChannelState>,
 }
 
 impl NodeReport {
@@ -184,6 +188,7 @@ impl NodeReport {
             damage: None,
             instance: None,
             seeding: None,
+            channels: Vec::new(),
         }
     }
 }
@@ -454,6 +459,12 @@ pub struct NodeOrder {
     /// What it begins with, if it has no data yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<Seed>,
+    /// The part of its shard in a global instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global: Option<Box<ShardOrder>>,
+    /// Only with `global`: where channels find what has left the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_place: Option<ArchivePlace>,
 }
 
 impl NodeOrder {
@@ -481,6 +492,8 @@ impl NodeOrder {
             hurried: false,
             archive: None,
             seed: None,
+            global: None,
+            archive_place: None,
         }
     }
 }

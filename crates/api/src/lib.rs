@@ -22,6 +22,7 @@ pub mod client;
 mod drill;
 mod error;
 mod event;
+mod global;
 mod health;
 mod host;
 mod import;
@@ -77,6 +78,12 @@ pub use drill::{
 };
 pub use error::{ApiError, ErrorCode};
 pub use event::{Candidate, Cause, Event, EventKind, MoveRecord, PhaseTiming, Sample};
+pub use global::{
+    ChangeGlobal, ChannelStatus, CreateGlobal, GlobalConflict, GlobalHealth, GlobalInvite,
+    GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, KeyDifference, LeaveGlobal,
+    MissingWrites, NoGlobalToken, PromotePlan, PromoteRegion, REGION_SILENT_MS, RegionComparison,
+    RegionMetrics, RegionState, RegionStatus, VerifyGlobal,
+};
 pub use health::{Health, HealthWord, InstanceHealth, Live};
 pub use host::{
     Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
@@ -121,7 +128,10 @@ pub use store_name::StoreName;
 pub use summons::Summons;
 pub use takeover::{SurvivingCopy, TakeoverPlan, TakeoverRequest, TakeoverShard};
 pub use vip::{Network, ROUTED, VipStatus, Vips};
-pub use worker::{JobOrder, JobWork, NodeAccess, NodeArchive, SeedProgress, WorkerOrders};
+pub use worker::{
+    ArchivePlace, ChannelSource, ChannelWork, JobOrder, JobWork, NodeAccess, NodeArchive,
+    SeedProgress, WorkerOrders,
+};
 pub use zone::{SwitchZones, ZoneMove, ZonePair, ZonePlan, ZoneStatus, ZoneWay};
 
 pub use self::trust::{AuthorityStatus, Trust, TrustStage, TrustStatus};

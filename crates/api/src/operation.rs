@@ -52,6 +52,13 @@ pub enum OperationKind {
     Drain,
     ZoneFailover,
     ZoneFailback,
+    GlobalCreate,
+    GlobalJoin,
+    GlobalChange,
+    GlobalLeave,
+    GlobalRemove,
+    GlobalPromote,
+    GlobalVerify,
     VerifyBackup,
     ExportBackup,
     DeleteBackup,
@@ -73,7 +80,10 @@ impl OperationKind {
 
     /// Whether progress and result are only for users who may see data.
     pub fn names_keys(self) -> bool {
-        matches!(self, OperationKind::RemoveKeys | OperationKind::SearchKeys)
+        matches!(
+            self,
+            OperationKind::RemoveKeys | OperationKind::SearchKeys | OperationKind::GlobalVerify
+        )
     }
 
     /// The role that may cancel such an operation: the role that may begin it.
@@ -82,6 +92,11 @@ impl OperationKind {
             OperationKind::Import
             | OperationKind::Drain
             | OperationKind::Erase
+            | OperationKind::GlobalCreate
+            | OperationKind::GlobalJoin
+            | OperationKind::GlobalLeave
+            | OperationKind::GlobalRemove
+            | OperationKind::GlobalPromote
             | OperationKind::ZoneFailover
             | OperationKind::ZoneFailback => PersonRole::Administrator,
             _ => PersonRole::Operator,

@@ -109,6 +109,9 @@ pub struct InstanceStatus {
     /// The address of the endpoint, if it moves between hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<VipStatus>,
+    /// The global instance of which this instance is a region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global: Option<Box<crate::GlobalStatus>>,
 }
 
 impl InstanceStatus {

@@ -11,6 +11,7 @@
 use std::path::PathBuf;
 
 use base::{ClusterId, Incarnation, NodeId, ShardId};
+use protocol::global::ChannelOrder;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,41 @@ pub struct NodeArchive {
     /// The directory of the node.
     pub dir: PathBuf,
     pub order: ArchiveOrder,
+}
+
+/// Where the archives of an instance are.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ArchivePlace {
+    /// Empty: the directory of the host.
+    pub store: String,
+    /// The folder of the instance in the store.
+    pub timeline: ShardId,
+}
+
+/// The order for `pollux transfer --channels`, which runs beside one master. It reports a list of `ChannelState` on each line.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ChannelWork {
+    pub source: ChannelSource,
+    pub order: ChannelOrder,
+    /// `NodeProgress::stable` when the process began. The lag of a member that never answers counts from here.
+    pub stable: u64,
+}
+
+/// The master whose log the channels read.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ChannelSource {
+    pub cluster: ClusterId,
+    pub shard: ShardId,
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+    /// `ip:port`.
+    pub address: String,
+    pub access: NodeAccess,
+    /// The directory of the node.
+    pub dir: PathBuf,
+    pub archive: Option<ArchivePlace>,
+    /// The store that an empty name stands for.
+    pub own_store: PathBuf,
 }
 
 /// By what nodes of the cluster know a process that writes keys back.

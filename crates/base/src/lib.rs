@@ -31,6 +31,7 @@ mod schema;
 #[cfg(feature = "serde")]
 mod serial;
 pub mod size;
+pub mod skew;
 pub mod slot;
 mod slot_set;
 pub mod text;

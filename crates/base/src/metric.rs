@@ -132,6 +132,15 @@ pub const METRICS: &[Metric] = &[
     metric("log_waits_ms", MS, "n", Whole::Highest, "For how long the log has waited for the disk"),
     metric("archive_lag_ms", MS, "i", Whole::None, "How far the archive lags"),
     metric("backup_age_seconds", SECONDS, "i", Whole::None, "Age of the newest verified backup"),
+    // --- global instances
+    metric("region_lag_ms", MS, "i", Whole::None, "Age of the oldest write of another region that this region lacks"),
+    metric("channel_lag_ms", MS, "i", Whole::None, "Age of the oldest write of this region that another region lacks"),
+    metric("channel_lag_ops", NUMBER, "i", Whole::None, "Writes of this region that the slowest other region lacks"),
+    metric("channel_lag_bytes", BYTES, "i", Whole::None, "Size of these writes"),
+    metric("channels_down", NUMBER, "i", Whole::None, "Channels to and from this region that cannot send, except paused ones"),
+    metric("region_conflicts", NUMBER, "i", Whole::None, "Writes of other regions that have lost here since the masters started"),
+    metric("region_stamp_bytes", BYTES, "i", Whole::None, "Memory for the stamps of writes that not all regions have confirmed"),
+    metric("region_log_bytes", BYTES, "i", Whole::None, "Log that is kept for other regions"),
     // --- processes
     metric("cpu_us", COUNT_TIME, "npc", Whole::Sum, "CPU time of the process"),
     metric("executor_busy_us", COUNT_TIME, "n", Whole::None, "Time that the thread which owns the data has worked: 1,000,000 a second is all it can"),

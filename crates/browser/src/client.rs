@@ -208,6 +208,21 @@ impl InstanceClient {
         self.browser.note_total(&self.instance, db, total);
         total
     }
+
+    /// Whether any database of the instance has a key.
+    pub async fn has_keys(&self) -> Result<bool, ApiError> {
+        for shard in self.shards()? {
+            let (info, options) =
+                (Batch::of(&[b"INFO", b"keyspace"]), SendOptions::new(0, Access::Write));
+            let reply = self.send(Selector::Shard(shard), options, &info).await?.first();
+            // Any other reply than a list without databases proves nothing.
+            if !matches!(reply, Response::Bulk(text) if !String::from_utf8_lossy(&text).contains("keys="))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Whether the first command was not executed, and should be retried at another node or later.

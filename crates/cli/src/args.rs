@@ -7,6 +7,7 @@ pub(crate) mod backup;
 #[cfg(test)]
 mod documented;
 pub(crate) mod drill;
+pub(crate) mod global;
 mod health;
 mod instance;
 mod log_point;
@@ -89,6 +90,9 @@ pub(crate) enum Command {
     /// List zones; move masters to their standby zone, and back
     #[command(subcommand)]
     Zone(zone::ZoneCommand),
+    /// Share an instance between regions that all take writes
+    #[command(subcommand)]
+    Global(global::GlobalCommand),
     /// Cause a real failure of an instance, and report what it cost
     #[command(subcommand)]
     Drill(Drill),
@@ -152,10 +156,11 @@ pub(crate) fn default_dir() -> PathBuf {
     named.map_or_else(|| "./pollux-data".into(), PathBuf::from)
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Examples:\n  pollux up\n  pollux up --dir /var/lib/pollux --port 7000 --replicas 2\n  \
                         pollux up --edition cluster --shards 3 --proxies 2\n  \
+                        pollux up --regions 2                   two clusters that share their data\n  \
                         pollux up --dir ./ha --config-servers 3\n  \
                         pollux up --set maxmemory=2gb --set maxmemory-policy=allkeys-lru\n  \
                         pollux up --listen 10.0.0.1 --zone a    others may join: see `pollux host invite`\n\nThe first start decides the layout; later starts with \
@@ -184,6 +189,13 @@ pub(crate) struct Up {
     /// Region of this host, such as eu-west. The nodes of an instance are kept in one region
     #[arg(long, value_name = "REGION", value_parser = name)]
     pub(crate) region: Option<String>,
+    /// Run this many clusters, 2 to 5, as regions a, b, ... of one global instance. Their ports are 100 apart
+    #[arg(long, value_name = "N", value_parser = number::<u8>(2..=5, 2), conflicts_with_all = ["region", "listen"])]
+    pub(crate) regions: Option<u8>,
+    /// Port at which other regions reach the first config server; the others take the next free ones. It is open only with a
+    /// global instance [default: 7380 with --listen, else free ones]
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    pub(crate) region_port: Option<u16>,
     /// Encrypt the links between processes, with certificates that the cluster issues [default with --listen]
     #[arg(long)]
     pub(crate) encrypt: bool,
@@ -551,6 +563,9 @@ pub(crate) struct Config {
     /// Port for clients in Sentinel mode [default: 26379]
     #[arg(long, value_name = "PORT", value_parser = port)]
     pub(crate) sentinel_port: Option<u16>,
+    /// Port for other regions, open only with a global instance [default: 7380]
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    pub(crate) region_port: Option<u16>,
     /// Answer DNS queries for this zone, in which NAME is the master of instance NAME. Write ZONE:PORT for another port than 53
     #[arg(long, value_name = "ZONE")]
     pub(crate) dns: Option<Zone>,
@@ -653,6 +668,9 @@ pub(crate) struct Transfer {
     /// Do one job, then end
     #[arg(long)]
     pub(crate) job: bool,
+    /// Run the channels of one master of a global instance
+    #[arg(long, conflicts_with = "job")]
+    pub(crate) channels: bool,
 }
 
 fn config_server(text: &str) -> Result<u64, String> {
@@ -763,6 +781,10 @@ mod tests {
             &["access", "allow", "x"],
             &["access", "limit", "x"],
             &["access", "group", "x"],
+            &["up", "--regions", "1"],
+            &["global", "join", "--instance", "x"],
+            &["global", "join", "global1.cut", "--instance", "x"],
+            &["global", "set", "x"],
             &["nonsense"],
         ] {
             let line: Vec<&str> = std::iter::once("pollux").chain(line.iter().copied()).collect();

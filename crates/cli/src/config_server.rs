@@ -44,6 +44,9 @@ pub(crate) struct ConfigServer {
     /// It answers for the names of instances in this zone.
     #[serde(default)]
     dns: Option<Zone>,
+    /// The port for other regions, unless it is the default.
+    #[serde(default)]
+    region_port: Option<u16>,
 }
 
 /// Whether a config server was set up in `dir` that did not found the cluster.
@@ -63,7 +66,15 @@ impl ConfigServer {
         let name = membership::host_name().unwrap_or_default();
         let membership = Membership::new(answer, name, address.ip());
         let sentinel = SocketAddr::new(address.ip(), sentinel_port.unwrap_or(SENTINEL_PORT));
-        ConfigServer { membership, server, address, sentinel, sentinel_password, dns: None }
+        ConfigServer {
+            membership,
+            server,
+            address,
+            sentinel,
+            sentinel_password,
+            dns: None,
+            region_port: None,
+        }
     }
 
     /// How it founds a group of its own in `dir`.
@@ -148,6 +159,7 @@ impl ConfigServer {
                 password: self.sentinel_password,
                 dns: self.dns.map(|zone| zone.options(self.address.ip())),
             },
+            region_port: self.region_port,
             probes: true,
         })
     }
@@ -158,6 +170,10 @@ pub(crate) async fn options(args: &args::Config) -> Result<Option<control::Optio
     if let Some(mut known) = ConfigServer::find(&args.dir)? {
         if args.dns.is_some() && known.dns != args.dns {
             known.dns.clone_from(&args.dns);
+            known.save(&args.dir)?;
+        }
+        if args.region_port.is_some() && known.region_port != args.region_port {
+            known.region_port = args.region_port;
             known.save(&args.dir)?;
         }
         known.ignored(args).iter().for_each(|line| tracing::warn!("{line}"));
@@ -229,6 +245,7 @@ async fn join(args: &args::Config, server: &str) -> Result<ConfigServer> {
     }
     let mut joined = ConfigServer::new(answer, added.server, address, args.sentinel_port);
     joined.dns.clone_from(&args.dns);
+    joined.region_port = args.region_port;
     joined.save(&args.dir)?;
     tracing::info!(server = added.server, %address, "joined the config servers");
     Ok(joined)

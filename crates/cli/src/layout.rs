@@ -10,6 +10,7 @@
 //!   <dir>/backups/         backups and archives that go to no other place
 //!   <dir>/transfer/        results of jobs with backups, until they are told
 //!   <dir>/trust/           by whom the processes know each other (authority.rs)
+//!   <dir>/regions/<name>/  with --regions: the further regions, each a directory like this one
 //!   <dir>/log/, <dir>/run/ logs and process records of config servers and agent
 //! ```
 
@@ -37,6 +38,8 @@ const FILE: &str = "pollux.json";
 const FORMAT: u32 = 1;
 /// From the port of an instance to that of its Sentinels, as Redis users know it.
 const SENTINEL_DISTANCE: u16 = 20_000;
+/// The port for other regions, on a host that others can reach.
+const REGION_PORT: u16 = 7380;
 
 /// The content of `pollux.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -61,6 +64,15 @@ pub(crate) struct Layout {
     pub(crate) sentinels: Vec<SocketAddr>,
     #[serde(default)]
     pub(crate) sentinel_password: Option<String>,
+    /// The port for other regions of config server 1, 2, ...
+    #[serde(default)]
+    pub(crate) region_ports: Vec<u16>,
+    /// `--regions` of the first start. Only the first region has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) regions: Option<u8>,
+    /// With `--regions`: this region has entered the global instance once. It does not enter again after it has left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_linked: bool,
     /// Links inside of the cluster are encrypted, both ends known.
     #[serde(default)]
     pub(crate) encrypted: bool,
@@ -142,6 +154,9 @@ impl Layout {
             config_servers: config_servers.addresses(port).map_err(LayoutError::Port)?,
             sentinels: Vec::new(),
             sentinel_password: None,
+            region_ports: Vec::new(),
+            regions: None,
+            is_linked: false,
             encrypted: false,
             dns: None,
             bind,
@@ -207,6 +222,25 @@ impl Layout {
         let places: io::Result<Vec<SocketAddr>> =
             self.config_servers.iter().map(|_| place()).collect();
         self.sentinels = places.map_err(LayoutError::Port)?;
+        Ok(())
+    }
+
+    /// Gives each config server a port for other regions: from `first` on, except the ports that this cluster uses already.
+    /// Without `first`, a cluster on 127.0.0.1 takes free ports, because one machine may have several such clusters.
+    pub(crate) fn place_gateways(&mut self, first: Option<u16>) -> Result<(), LayoutError> {
+        let own = self.config_servers.iter().chain(&self.sentinels).map(SocketAddr::port);
+        let mut taken: Vec<u16> = own.chain([self.port]).collect();
+        let first = first.or((self.listen != loopback()).then_some(REGION_PORT));
+        let mut wanted = first.into_iter().flat_map(|first| first..=u16::MAX);
+        self.region_ports.clear();
+        while self.region_ports.len() < self.config_servers.len() {
+            let free = || Ok(ports::bind_lasting(self.listen)?.local_addr()?.port());
+            let port = wanted.next().map_or_else(free, Ok).map_err(LayoutError::Port)?;
+            if !taken.contains(&port) {
+                taken.push(port);
+                self.region_ports.push(port);
+            }
+        }
         Ok(())
     }
 
@@ -383,6 +417,17 @@ mod tests {
             layout.port = port;
             layout.place_sentinels(None).unwrap();
             assert!(layout.sentinels.iter().all(|address| address.port() != 0), "{layout:?}");
+        }
+    }
+
+    #[test]
+    fn ports_for_regions_avoid_those_of_the_config_servers() {
+        let ip = Ipv4Addr::new(10, 0, 0, 1).into();
+        let ports = ConfigPorts { count: 3, ip, first: Some(7379) };
+        let mut layout = Layout::create(ports, ip, 6379, Shape::default()).unwrap();
+        for (first, wanted) in [(None, [7382, 7383, 7384]), (Some(6378), [6378, 6380, 6381])] {
+            layout.place_gateways(first).unwrap();
+            assert_eq!(layout.region_ports, wanted);
         }
     }
 

@@ -93,6 +93,7 @@ fn run(command: Command) -> Result<()> {
         Command::Spec(command) => block_on(operate::spec(command)),
         Command::Host(command) => block_on(operate::host(command)),
         Command::Zone(command) => block_on(operate::zone(command)),
+        Command::Global(command) => block_on(operate::global(command)),
         Command::Drill(command) => block_on(operate::drill(command)),
         Command::Events(args) => block_on(operate::events(&args)),
         Command::Top(args) => block_on(operate::top(args)),

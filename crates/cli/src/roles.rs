@@ -125,6 +125,7 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
             // One of them is enough, and they share an address.
             dns: layout.dns.as_ref().filter(|_| id == 1).map(|zone| zone.options(layout.listen)),
         },
+        region_port: layout.region_ports.get(usize::from(id - 1)).copied(),
         probes: true,
     })
 }
@@ -156,6 +157,9 @@ pub(crate) fn transfer(args: &args::Transfer) -> Result<()> {
         return transfer::run_job(input, output, || process::exit(ABANDONED)).context("the job");
     }
     own_log::keep_below(agent::process::LOG_BYTES_MAX);
+    if args.channels {
+        return channel::run(input, output).context("the channels");
+    }
     let dir = std::path::absolute(&args.dir).context("the working directory is gone")?;
     let options = transfer::Options {
         own_store: agent::backups_dir(&dir),

@@ -20,6 +20,7 @@ use trust::CertificateStatus;
 
 use crate::backups::seen::SeenBackups;
 use crate::config_recovery::seen::Recall;
+use crate::global::seen::SeenRegions;
 use crate::hosts::exits::Ends;
 use crate::instances::top_keys::Questions;
 use crate::mastership::seen::Leases;
@@ -80,6 +81,8 @@ pub struct Observed {
     /// What workers tell of archives and backups.
     pub backups: SeenBackups,
     pub work: LeaderWork,
+    /// Other regions of global instances, and the channels to them.
+    pub regions: SeenRegions,
     /// Processes of nodes in the recycle bin.
     pub at_rest: BTreeMap<NodeId, ProcessState>,
     /// The slot maps, and since when they say what they do.
@@ -350,6 +353,7 @@ impl Observed {
         let former = before.and_then(|seen| seen.error_since);
         seen.error_since = since(seen.complaint().is_some(), former, now);
         self.nodes.insert(told.node, seen);
+        self.regions.channels.insert(told.node, told.channels.clone());
     }
 
     /// `told`: what its agent says; `None`: the agent has not heard of it yet.
@@ -430,6 +434,9 @@ impl Observed {
         let mut backups = std::mem::take(&mut self.backups);
         backups.refresh(desired, self, now);
         self.backups = backups;
+        let mut regions = std::mem::take(&mut self.regions);
+        regions.refresh(desired, self, now);
+        self.regions = regions;
     }
 
     /// After a pause of this process: what happened meanwhile was not seen, so no clock may count it.
@@ -453,6 +460,7 @@ impl Observed {
             shard.closed_since = shard.closed_since.map(|_| now);
         }
         self.resharding.forgive_pause(now);
+        self.regions.forgive_pause();
         self.stalls = Stalls::default();
     }
 

@@ -3,7 +3,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use api::{HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed, TrustOrder};
+use api::{
+    ArchivePlace, HostReport, NodeOrder, NodeReport, ProcessState, ProxyOrder, Role, Seed,
+    TrustOrder,
+};
 use base::NodeId;
 
 use crate::edition::model::Conversion;
@@ -28,6 +31,11 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             false => role(desired, shard, node, endpoint),
         };
         let (moves, hurried) = resharding::orders(desired, shard);
+        let global = crate::global::orders::shard_order(desired, shard).map(Box::new);
+        let archive_place =
+            desired.timeline_of(instance).filter(|_| Option::is_some(&global)).map(|timeline| {
+                ArchivePlace { store: desired.backups_of(&instance.name).policy.store, timeline }
+            });
         Some(NodeOrder {
             node: node.id,
             shard: shard.id,
@@ -53,6 +61,8 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             hurried,
             archive: backups::order(desired, instance, shard, node),
             seed: seed(desired, shard, node),
+            global,
+            archive_place,
         })
     };
     desired.nodes_of(host).filter_map(order).chain(at_rest(desired, host)).collect()

@@ -15,7 +15,7 @@ use crate::placement::facts::note_facts;
 use crate::placement::{proxies, refill, relocation};
 use crate::restore::{lost, recovery, recycle_bin};
 use crate::state::{Command, State};
-use crate::{backups, capabilities, drills, edition, resharding};
+use crate::{backups, capabilities, drills, edition, global, resharding};
 
 /// The next commands, in order.
 pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -51,6 +51,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     plan.extend(recall::step(desired, observed, now));
     plan.extend(settle::adopt(desired, observed));
     plan.extend(capabilities::step(desired, observed));
+    plan.extend(global::plan::step(desired, observed, now));
     plan.extend(drills::end(desired, observed, now));
     plan.extend(cutover::step(desired, observed, now));
     plan.extend(backups::step(desired, observed, now));

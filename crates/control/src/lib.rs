@@ -28,6 +28,7 @@ mod peers;
 pub mod probe;
 mod records;
 mod rediscovery;
+mod regions;
 mod rest;
 mod roster;
 mod server;

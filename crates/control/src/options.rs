@@ -30,6 +30,9 @@ pub struct Options {
     pub authority: Option<PathBuf>,
     /// Where clients that speak the protocol of Redis Sentinel are served.
     pub sentinel: SentinelOptions,
+    /// The port of the gateway for other regions, on the IP of `listen`. It is open only while the cluster has a global
+    /// instance. `None`: the default port; 0: any free port.
+    pub region_port: Option<u16>,
     /// Whether to probe processes on silent hosts to see if they still serve. Tests with made-up addresses turn this off.
     pub probes: bool,
 }

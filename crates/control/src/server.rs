@@ -24,6 +24,7 @@ use crate::operations::supervisor;
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
+use crate::regions::Regions;
 use crate::rest::{self, Services};
 use crate::takeover::{self, Departure};
 use crate::{alarm_watch, rediscovery, servers, superseded};
@@ -41,6 +42,7 @@ pub struct Server {
     serving: JoinHandle<io::Result<()>>,
     metrics: Arc<Metrics>,
     records: Arc<Records>,
+    regions: Arc<Regions>,
     stop: watch::Sender<bool>,
     departure: watch::Receiver<Option<Departure>>,
     /// Dropped last: its lock keeps others out while anything of this server is alive.
@@ -56,6 +58,7 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
     let mut tasks = vec![
         tokio::spawn(controller().run()),
         tokio::spawn(supervisor::run(controller())),
+        tokio::spawn(Arc::clone(&services.regions).run()),
         tokio::spawn(metrics().run(controller(), peers())),
         tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
         tokio::spawn(alarm_watch::run(controller(), metrics(), options.probes)),
@@ -118,6 +121,8 @@ impl Server {
         let (departure, told) = watch::channel(None);
         let (metrics, records) =
             (Metrics::open(&options.dir).map_err(group)?, Records::new(&options.dir));
+        let regions =
+            Regions::new(&options, Arc::clone(&controller), peers.clone(), credentials.cloned());
         let services = Services {
             controller,
             signer: signer.clone(),
@@ -125,6 +130,7 @@ impl Server {
             departure,
             metrics: Arc::clone(&metrics),
             records: Arc::clone(&records),
+            regions: Arc::clone(&regions),
         };
         let tasks = spawn_tasks(&options, &services);
         let (stop, mut stopped) = watch::channel(false);
@@ -144,6 +150,7 @@ impl Server {
             serving: tokio::spawn(serve.into_future()),
             metrics,
             records,
+            regions,
             stop,
             departure: told,
             _directory: directory,
@@ -177,6 +184,7 @@ impl Server {
         }
         self.metrics.close().await;
         self.records.close();
+        self.regions.close();
         self.consensus.shutdown().await;
     }
 }

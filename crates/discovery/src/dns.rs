@@ -5,6 +5,7 @@
 //! | `NAME.zone` | address of the master, or those of all proxies that serve (A, AAAA) |
 //! | `replicas.NAME.zone`, `node-2.NAME.zone` | addresses of the replicas that can be read from, or of one |
 //! | `_redis._tcp.NAME.zone`, `_redis._tcp.replicas.NAME.zone` | the same with ports (SRV) |
+//! | `NAME.global.zone`, also after `writable.` and `lag-MS.` | addresses of a healthy region of a global instance (regions.rs) |
 //! | `zone`, `ns1.config.zone` | SOA, NS; the config servers themselves |
 //!
 //! All records have a TTL of one second. A server whose state is unconfirmed answers only for instances that still
@@ -19,6 +20,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::GlobalStatus;
 use cluster::state::State;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{NS, SOA, SRV};
@@ -30,6 +32,7 @@ use tokio::sync::watch;
 
 use crate::freshness::Freshness;
 use crate::options::DnsOptions;
+use crate::regions::{self, Globals};
 use crate::server::{ConfigServer, ServerId};
 use crate::view::{self, Master, Replica};
 
@@ -58,12 +61,15 @@ struct Records<'a> {
     here: String,
     /// `Some`: the state may be outdated, so only instances that answered a probe are served.
     doubt: Option<Freshness>,
+    /// `None`: the leader has not said lately which regions are healthy.
+    globals: Option<Arc<[GlobalStatus]>>,
 }
 
 /// What the UDP socket and all TCP connections share.
 struct Responder {
     server: Arc<dyn ConfigServer>,
     freshness: watch::Receiver<Freshness>,
+    globals: watch::Receiver<Globals>,
     zone: Name,
     /// The address at which this server listens.
     here: IpAddr,
@@ -83,8 +89,11 @@ pub(crate) async fn serve(
         Err(error) => return tracing::error!(zone = options.zone, %error, "no name of a zone"),
     };
     let (udp, tcp) = listen(options.listen).await;
-    let responder = Arc::new(Responder { server, freshness, zone, here: options.listen.ip() });
-    tokio::join!(serve_udp(&responder, &udp), serve_tcp(&responder, tcp));
+    let (heard, globals) = watch::channel(Globals::default());
+    let here = options.listen.ip();
+    let responder = Arc::new(Responder { server, freshness, globals, zone, here });
+    let ask = regions::ask_regularly(&*responder.server, heard);
+    tokio::join!(serve_udp(&responder, &udp), serve_tcp(&responder, tcp), ask);
 }
 
 /// Retries until the port is free, like the Sentinel port.
@@ -166,8 +175,8 @@ impl Responder {
         let doubt =
             Some(self.freshness.borrow().clone()).filter(|freshness| freshness.age().is_none());
         let knows_any = doubt.as_ref().is_none_or(|freshness| !freshness.serving.is_empty());
-        let records =
-            Records { zone, state: &state, servers: &servers, here: self.here.to_string(), doubt };
+        let (here, globals) = (self.here.to_string(), self.globals.borrow().fresh());
+        let records = Records { zone, state: &state, servers: &servers, here, doubt, globals };
         reply(bytes, knows_any.then_some(&records), zone, is_udp)
     }
 }
@@ -208,9 +217,7 @@ fn answer(query: &Message, records: Option<&Records<'_>>, zone: &Name) -> Messag
     answer.metadata.response_code = match (query.queries.as_slice(), records) {
         _ if query.metadata.op_code != OpCode::Query => ResponseCode::NotImp,
         ([question], _) if !zone.zone_of(question.name()) => ResponseCode::Refused,
-        ([question], Some(records))
-            if records.doubt.is_none() || records.look_up(question).is_some() =>
-        {
+        ([question], Some(records)) if records.can_answer(question) => {
             answer.metadata.authoritative = true;
             let found = records.look_up(question);
             let code = if found.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
@@ -229,14 +236,22 @@ fn answer(query: &Message, records: Option<&Records<'_>>, zone: &Name) -> Messag
 }
 
 impl Records<'_> {
-    fn look_up(&self, question: &Query) -> Found {
+    /// The labels of the question's name, without those of the zone.
+    fn labels(&self, question: &Query) -> Vec<String> {
         let name = question.name().to_lowercase();
         let own = usize::from(name.num_labels().saturating_sub(self.zone.num_labels()));
-        let labels: Vec<String> = name
-            .iter()
-            .take(own)
-            .map(|label| String::from_utf8_lossy(label).into_owned())
-            .collect();
+        name.iter().take(own).map(|label| String::from_utf8_lossy(label).into_owned()).collect()
+    }
+
+    /// False if the name may exist although this server does not find it.
+    fn can_answer(&self, question: &Query) -> bool {
+        let is_global = matches!(self.labels(question).as_slice(),
+            [.., name, last] if last == "global" && self.state.global_named(name).is_some());
+        (self.doubt.is_none() && !is_global) || self.look_up(question).is_some()
+    }
+
+    fn look_up(&self, question: &Query) -> Found {
+        let labels = self.labels(question);
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         let kind = question.query_type();
         match labels.as_slice() {
@@ -252,6 +267,17 @@ impl Records<'_> {
                 let id = server.strip_prefix("ns")?.parse().ok()?;
                 let address: SocketAddr = self.servers.get(&id)?.parse().ok()?;
                 Some(of_kind(kind, [address.ip()]))
+            }
+            [labels @ .., name, "global"] if self.state.global_named(name).is_some() => {
+                let global = self.globals.as_ref()?.iter().find(|global| global.name == *name)?;
+                let conditions = regions::conditions(labels);
+                Some(of_kind(
+                    kind,
+                    conditions.into_iter().flat_map(|it| regions::addresses(global, it)),
+                ))
+            }
+            ["global"] if !self.state.globals.is_empty() && self.master("global").is_none() => {
+                Some(Vec::new())
             }
             ["_redis", "_tcp", "replicas", instance] => {
                 let master = self.master(instance)?;
@@ -435,6 +461,7 @@ mod tests {
             servers: &servers,
             here: "10.0.0.9".into(),
             doubt: None,
+            globals: None,
         };
         let check = |name: &str, kind: RecordType, expect: &str| {
             let mut query = Message::query();
@@ -506,7 +533,14 @@ mod tests {
             let mut freshness = Freshness::new();
             freshness.serving = Arc::new([(serving.to_owned(), base::clock::tick())].into());
             let (here, doubt) = (String::new(), Some(freshness));
-            let records = Records { zone: &zone, state: &state, servers: &servers, here, doubt };
+            let records = Records {
+                zone: &zone,
+                state: &state,
+                servers: &servers,
+                here,
+                doubt,
+                globals: None,
+            };
             let mut query = Message::query();
             query.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
             let answer = answer(&query, Some(&records), &zone);
@@ -525,6 +559,7 @@ mod tests {
             servers: &servers,
             here: "10.0.0.9".into(),
             doubt: None,
+            globals: None,
         };
         let mut seeds = Vec::new();
         for name in ["cache.db.example.", "_redis._tcp.replicas.cache.db.example.", "db.example."] {

@@ -16,6 +16,7 @@ mod dns;
 mod freshness;
 mod options;
 mod probe;
+mod regions;
 mod sentinel;
 mod server;
 mod view;

@@ -157,6 +157,12 @@ impl Encoder {
         encoder
     }
 
+    pub(super) fn add_stamps(&mut self, stamps: &[u8]) {
+        self.trunk.aux(aux::STAMPS, stamps);
+        let records = self.trunk.take_records();
+        self.push_trunk(Content::Records(records), 0);
+    }
+
     pub(super) fn keys(&self) -> u64 {
         self.keys
     }

@@ -28,6 +28,8 @@ pub struct Facts {
     pub stream_db: Option<u16>,
     /// Slots that the shard had at this position; `None`: all.
     pub slots: Option<SlotSet>,
+    /// The stamps of a shard of a global instance.
+    pub stamps: Option<Vec<u8>>,
 }
 
 impl Facts {
@@ -68,6 +70,8 @@ impl Facts {
             self.created = number();
         } else if name == aux::STREAM_DB.as_bytes() {
             self.stream_db = number().and_then(|db| u16::try_from(db).ok());
+        } else if name == aux::STAMPS.as_bytes() {
+            self.stamps.get_or_insert_default().extend_from_slice(value);
         } else if name == aux::SLOTS.as_bytes() {
             self.slots = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok());
         }

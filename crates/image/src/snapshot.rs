@@ -68,6 +68,8 @@ pub enum SnapshotStep {
 /// One snapshot of a store, from its beginning to the last piece.
 pub struct Snapshot {
     encoder: Arc<Mutex<Encoder>>,
+    /// The parts of the stamps that are still to be written.
+    stamps: Option<Box<dyn Iterator<Item = Vec<u8>> + Send>>,
 }
 
 impl fmt::Debug for Snapshot {
@@ -88,7 +90,12 @@ impl Snapshot {
     ) -> Result<Snapshot, SnapshotRunning> {
         let encoder = Arc::new(Mutex::new(Encoder::new(store, info, is_compressing, drain)));
         store.begin_snapshot(Box::new(Sink(Arc::clone(&encoder))))?;
-        Ok(Snapshot { encoder })
+        Ok(Snapshot { encoder, stamps: None })
+    }
+
+    /// Adds the stamps of a global instance. Each of the first steps writes one part.
+    pub fn add_stamps(&mut self, parts: impl Iterator<Item = Vec<u8>> + Send + 'static) {
+        self.stamps = Some(Box::new(parts.fuse()));
     }
 
     /// Visits about `budget` keys or 64 KiB, unless the drain is full. Cheap when there is nothing to do.
@@ -96,7 +103,9 @@ impl Snapshot {
         if !lock(&self.encoder).drain() {
             return self.state();
         }
-        if lock(&self.encoder).begin_step() {
+        if let Some(part) = self.stamps.as_mut().and_then(Iterator::next) {
+            lock(&self.encoder).add_stamps(&part);
+        } else if lock(&self.encoder).begin_step() {
             match store.walk(budget) {
                 Progress::Walking => {}
                 Progress::Done(_) | Progress::Idle => lock(&self.encoder).close(),

@@ -201,6 +201,16 @@ impl AdmissionContext<'_> {
         if keys.is_replica() && self.is_read_only {
             return Some(READ_ONLY);
         }
+        if keys.is_global() {
+            let mut queue =
+                session.transaction.iter().flat_map(|it| &it.queue).filter(|_| spec.name == "exec");
+            let refusal = keys.refuse_in_region(spec, args);
+            let refusal =
+                refusal.or_else(|| queue.find_map(|it| keys.refuse_in_region(it.spec, &it.args())));
+            if refusal.is_some() {
+                return refusal;
+            }
+        }
         match self.replication {
             Some(replication) => replication.refuse_write(self.tick),
             None => self.wants_replicas.then_some(NO_REPLICAS),

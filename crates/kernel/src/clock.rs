@@ -246,6 +246,15 @@ impl Clock {
         }
     }
 
+    /// Gives up as much of the lead as slewing makes up for in this time.
+    pub(crate) fn shed_lead(&mut self, within_ms: u64) {
+        let most = (within_ms / SLEW).cast_signed();
+        // A step that is not settled yet stops the slewing.
+        if self.ahead_ms.saturating_add(self.lead_ms).abs() <= most {
+            self.lead_ms -= self.lead_ms.clamp(-most, most);
+        }
+    }
+
     /// Begins the time of a master whose data is in `directory`. It has the lead that an earlier process had, unless a
     /// master has told this one the time, and does not begin before `newest`, at which the data was as it is.
     pub(crate) fn begin_in(&mut self, directory: &Path, newest: UnixMs) {

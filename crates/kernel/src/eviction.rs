@@ -83,7 +83,11 @@ pub(crate) fn log_tail_bytes(keys: &Keyspace) -> u64 {
 pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let snapshot = keys.store().bytes_kept_for_snapshot();
     let waiting = front.replica_buffers() + keys.open_bytes() + snapshot;
-    waiting as u64 + backlog_beyond_bound(env, keys)
+    // An eviction adds a stamp. The config servers bound the stamps, by shutting out a region that is away.
+    let timelines =
+        keys.global().into_iter().flat_map(|it| std::iter::once(&it.shard).chain(&it.former));
+    let stamps: usize = timelines.map(|it| it.stamp_bytes() + it.bytes_kept_for_checkpoint()).sum();
+    (waiting + stamps) as u64 + backlog_beyond_bound(env, keys)
 }
 
 /// The bytes of the backlog beyond `repl-backlog-size`. They are kept because a replica needs them, or just needed them.

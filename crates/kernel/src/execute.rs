@@ -307,9 +307,10 @@ impl ExecutionContext<'_> {
                 self.node.front.clients.get(token).is_some_and(|session| session.is_master);
             self.keys.removes_due = spec.has(Flag::Write) && !is_master;
         }
+        self.keys.only_reads = spec.has(Flag::Readonly);
         let result = self.call_handler(token, handler, args);
         self.keys.end_call(is_quoted, args);
-        self.keys.removes_due = false;
+        (self.keys.removes_due, self.keys.only_reads) = (false, false);
         let op = self.keys.end_command();
         if self.keys.has_removed_many() {
             let session = self.node.front.clients.get(token);

@@ -20,6 +20,7 @@
 //!   master whose writes are held, leave them alone.
 
 mod cleanup;
+mod global;
 mod interest;
 mod log;
 mod look;
@@ -44,6 +45,7 @@ use crate::clock::{Times, effect_to_system, monotonic_clock};
 use crate::interop::stream::Stream;
 use crate::scrub::Scrub;
 use crate::stop::Awaited;
+pub(crate) use global::{Global, Writer, ranges_of, slot_set};
 pub(crate) use interest::{Change, Interest};
 pub(crate) use notify::{Class, Notice, Stored, Wanted};
 pub(crate) use parts::{TOO_LARGE, in_parts};
@@ -90,6 +92,8 @@ pub struct Keyspace {
     pub(crate) sees_due: bool,
     /// The running command is a write of a client to a replica: what is due in its way goes.
     pub(crate) removes_due: bool,
+    /// The running command only reads: in a global instance it leaves what is due to the expiry cycle.
+    pub(crate) only_reads: bool,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: RESTORE takes payloads with a wrong checksum.
     pub(crate) skips_checksums: bool,
     /// Nothing may change but by the running command: a fence or a pause holds writes.
@@ -122,6 +126,8 @@ pub struct Keyspace {
     /// The comparison with other nodes of the shard.
     pub(crate) scrub: Scrub,
     marks: marks::Marks,
+    /// The stamps, if the instance is global.
+    global: Option<Box<Global>>,
     /// Of the running command.
     removed: removed::Removed,
 }
@@ -144,6 +150,7 @@ impl Keyspace {
             is_replica: false,
             sees_due: false,
             removes_due: false,
+            only_reads: false,
             skips_checksums: false,
             is_still: false,
             waits_for_others: false,
@@ -164,6 +171,7 @@ impl Keyspace {
             stream: Stream::default(),
             scrub: Scrub::default(),
             marks: marks::Marks::default(),
+            global: None,
             removed: removed::Removed::default(),
         }
     }
@@ -236,6 +244,7 @@ impl Keyspace {
     /// Puts another store in place of the data: whatever clients watch has changed, what they wait for may be there, and
     /// nothing that they cache is certain.
     pub(crate) fn put_store(&mut self, fresh: Store) -> Store {
+        self.global = None;
         self.interest.flushed();
         self.scrub.lose_walk("the data was replaced");
         for db in 0..self.databases() {
@@ -378,6 +387,9 @@ impl Keyspace {
     /// Changes the data, and writes the effect down for the log and for replicas of Redis.
     #[inline]
     fn put_down(&mut self, db: u16, effect: &Effect<'_>, flags: Flags) -> Outcome {
+        if self.global.is_some() {
+            return self.put_down_stamped(db, effect, flags);
+        }
         let outcome = self
             .store
             .apply(db, effect)
@@ -391,8 +403,9 @@ impl Keyspace {
         }
         if self.stream.is_open() {
             // Replicas of Redis expire by their own clocks, which show the system's time.
-            let told = effect_to_system(self.times(), effect);
-            self.stream.note(db, told.as_ref().unwrap_or(effect), outcome, flags, &self.store);
+            let data = (&self.store, self.times());
+            let told = effect_to_system(data.1, effect);
+            self.stream.note(db, told.as_ref().unwrap_or(effect), outcome, flags, data);
         }
         outcome
     }
@@ -504,14 +517,13 @@ impl Keyspace {
             | Effect::DigestBegin { .. }
             | Effect::DigestEnd { .. }
             | Effect::Owns { .. }
-            | Effect::Cut { .. } => {}
-            Effect::SwapDb { a, b } => {
-                interest.arrived_all(*a);
-                interest.arrived_all(*b);
-            }
+            | Effect::Cut { .. }
+            | Effect::Note { .. } => {}
+            Effect::SwapDb { a, b } => [*a, *b].into_iter().for_each(|db| interest.arrived_all(db)),
             Effect::ListPush { key, .. }
             | Effect::ZsetAdd { key, .. }
             | Effect::StreamAdd { key, .. }
+            | Effect::StreamInsert { key, .. }
             | Effect::StreamAddNode { key, .. }
             | Effect::Delete { key }
             | Effect::SetString { key, .. } => {

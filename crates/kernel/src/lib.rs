@@ -63,6 +63,7 @@ pub mod persist;
 pub mod pubsub;
 pub mod queued;
 mod refusals;
+mod regions;
 mod removals;
 pub mod replicate;
 pub mod script;

@@ -152,6 +152,14 @@ impl Moves {
         self.all = renewed.collect();
     }
 
+    /// Whether an order says that these slots may become another shard's, or this shard's, at any moment.
+    pub(crate) fn is_handing_over(&self, slots: &SlotSet) -> bool {
+        self.all.iter().any(|Move { order, .. }| {
+            matches!(order.task, MoveTask::Give { fenced: true } | MoveTask::Take { .. })
+                && order.slots.meets(slots)
+        })
+    }
+
     /// All slots that an order names.
     fn slots(&self) -> SlotSet {
         let mut all = SlotSet::default();
@@ -211,7 +219,10 @@ impl Moves {
             if is_wanted != give.is_fenced && (!is_wanted || may_begin) {
                 (give.is_fenced, is_changed) = (is_wanted, true);
                 match is_wanted {
-                    true => begun.push((Arc::clone(&give.given), keys.count_in(&order.slots))),
+                    true => {
+                        keys.offer_stamps(&order.slots);
+                        begun.push((Arc::clone(&give.given), keys.count_in(&order.slots)));
+                    }
                     false => give.given.set_fence(Fence::default()),
                 }
             }

@@ -38,6 +38,7 @@ use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::moves::Moves;
 use crate::persist::checkpoint::Checkpointer;
+use crate::regions::Regions;
 use crate::removals::Removals;
 use crate::replicate::Replication;
 use crate::script::Scripts;
@@ -63,6 +64,8 @@ pub struct Node {
     pub replication: Option<Box<Replication>>,
     /// Slots on their way to or from another shard.
     pub(crate) moves: Moves,
+    /// The shard's part in a global instance.
+    pub(crate) regions: Regions,
     pub(crate) follower: Follower,
     /// Messages from and for the other nodes of an instance with several shards.
     pub(crate) bus: MessageBus,
@@ -101,6 +104,7 @@ impl Node {
             sharding: None,
             replication: None,
             moves: Moves::default(),
+            regions: Regions::default(),
             follower: Follower::default(),
             bus: MessageBus::default(),
             cuts: CutCoordinator::default(),

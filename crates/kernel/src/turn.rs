@@ -192,7 +192,7 @@ impl Executor {
             let walks = self.node.checkpointer.patience().min(self.keys.scrub.patience());
             let walks =
                 walks.min(self.node.moves.patience()).min(self.node.defrag.patience(awake_clock));
-            beat.min(walks).min(role).min(disks)
+            beat.min(walks).min(role).min(disks).min(self.node.regions.patience())
         }
     }
 
@@ -348,7 +348,12 @@ impl Executor {
             return self.let_go_if_ended(token);
         }
         let limits = RequestLimits {
-            bulk_bytes_max: if session.is_master { MASTER_BULK_BYTES_MAX } else { bulk_bytes_max },
+            bulk_bytes_max: if session.is_master || session.is_internal && session.is_authenticated
+            {
+                MASTER_BULK_BYTES_MAX
+            } else {
+                bulk_bytes_max
+            },
             unauthenticated: !session.is_authenticated,
             ..RequestLimits::default()
         };
@@ -490,7 +495,9 @@ impl Executor {
                 self.defer(token);
             }
             Rest::Partial(length) => {
-                let is_exempt = |client: &Session| client.is_master || client.is_proxied;
+                let is_exempt = |client: &Session| {
+                    client.is_master || client.is_proxied || client.introduced.is_some()
+                };
                 let is_bounded = !self.node.front.clients.get(token).is_some_and(is_exempt);
                 if length > self.node.env.limits.client_query_buffer_limit && is_bounded {
                     warn!(length, "client closed: its request exceeds client-query-buffer-limit");
@@ -656,6 +663,9 @@ impl Executor {
         }
         self.replicate();
         self.move_slots();
+        if self.node.regions.is_active(&self.keys) {
+            self.tend_regions();
+        }
         self.node.draw_cut(&mut self.keys);
         scrub::rounds::poll(&self.node.env, self.node.replication.as_deref(), &mut self.keys);
         self.node.top_keys.poll(&self.node.env, &self.keys);

@@ -39,5 +39,5 @@ pub use note::{ALL_SLOTS, Batch, Batcher, Flush, Mark, Membership, Note, Report,
 pub use plain::{digest, own_stream_id};
 pub use progress::{Peer, Progress};
 pub use rules::{RESENT_BYTES_MAX, Refusal, Rule, rule};
-pub use shard::{Counted, Hold, KeyFilter, LoadError, Mode, Moment, Receipt, Shard, Via};
-pub use stamp::{Member, Region, SKEW_MS_MAX, Stamp, is_clock_off};
+pub use shard::{Counted, Hold, KeyFilter, LoadError, Mode, Receipt, Shard, Via};
+pub use stamp::{Member, Region, Stamp};

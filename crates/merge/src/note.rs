@@ -40,6 +40,23 @@ pub enum Note<'a> {
     },
     /// Slots leave the shard, or the shard leaves the global instance.
     Release(Slots),
+    /// A timeline begins, without global slots. The stamps so far stay as the former timeline if the member returns.
+    Begin {
+        member: Member,
+        patterns: Vec<&'a [u8]>,
+        is_return: bool,
+    },
+    /// The shard leaves the global instance, and keeps its data.
+    End,
+    /// An encoded note of the former timeline.
+    Former(&'a [u8]),
+    /// An encoded receipt, which the shard keeps for the return of its member.
+    Receipt(&'a [u8]),
+    /// An image of fenced slots, for the shard that takes them over.
+    Offer {
+        slots: Slots,
+        image: &'a [u8],
+    },
 }
 
 /// FLUSHDB, or without a database FLUSHALL, on the slots of the shard that ran it.
@@ -112,8 +129,14 @@ impl<'a> Note<'a> {
             Note::Flush(Flush { slots, .. })
             | Note::Fence { slots, .. }
             | Note::Release(slots)
+            | Note::Offer { slots, .. }
             | Note::Membership(Membership::Found(slots)) => exist(slots),
-            Note::Membership(_) | Note::Load(_) => true,
+            Note::Membership(_)
+            | Note::Load(_)
+            | Note::Begin { .. }
+            | Note::End
+            | Note::Former(_)
+            | Note::Receipt(_) => true,
         }
     }
 
@@ -124,7 +147,7 @@ impl<'a> Note<'a> {
                 Some(stamp.region())
             }
             Note::Mark(mark) => Some(mark.member.region),
-            Note::Membership(_) | Note::Load(_) | Note::Fence { .. } | Note::Release(_) => None,
+            _ => None,
         }
     }
 }
@@ -201,6 +224,11 @@ variants!(Note<'a> {
     4 => Load(image),
     5 => Release(slots),
     6 => Fence { slots, is_fenced },
+    7 => Begin { member, patterns, is_return },
+    8 => End,
+    9 => Former(note),
+    10 => Receipt(receipt),
+    11 => Offer { slots, image },
 });
 variants!(Membership { 0 => Found(slots), 1 => Admit(member), 2 => Seal(member), 3 => Retire(member) });
 fields!(Flush { stamp, db, slots });

@@ -1,6 +1,5 @@
 //! The outcome of a merge: what must happen to a value, and the ordinary effects that do it.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use base::UnixMs;
@@ -140,7 +139,10 @@ impl Target<'_> {
             }
             Kind::Stream => match plain::id_of(name) {
                 Some(id) => self.put_entry(id, value),
-                None if self.entry().is_none() => self.set_stream(StreamId::MIN, StreamId::MIN, 0),
+                None if self.entry().is_none() => {
+                    let (last_id, max_deleted) = (StreamId::MIN, StreamId::MIN);
+                    self.apply(&Effect::StreamSet { key, last_id, max_deleted, entries_added: 0 });
+                }
                 None => {}
             },
             Kind::List => unreachable!("the elements of a list have no names"),
@@ -207,34 +209,13 @@ impl Target<'_> {
         self.apply(&Effect::ListRemove { key, count: count.cast_signed(), value });
     }
 
-    /// A stream only grows at its end. So the entries after a late one are removed and added again.
     fn put_entry(&mut self, id: StreamId, value: &[u8]) {
-        let key = self.key;
-        let mut entries = vec![(id, Cow::Borrowed(value))];
-        let mut before = None;
-        if let Some(Value::Stream(stream)) = self.value()
-            && id <= stream.last_id()
-        {
-            let added = stream.entries_added().saturating_add(stream.entry(id).is_none().into());
-            before = Some((stream.last_id(), stream.max_deleted(), added));
-            let later = stream.range(id, StreamId::MAX).filter(|entry| entry.id > id);
-            entries.extend(later.map(|entry| (entry.id, plain::value_of_entry(&entry).into())));
-            self.apply(&Effect::StreamDelete {
-                key,
-                ids: entries.iter().map(|(id, _)| *id).collect(),
-            });
-            self.set_stream(id.previous().expect("no entry has the ID 0-0"), StreamId::MIN, 0);
-        }
-        for (id, value) in &entries {
-            let pairs = plain::pairs_of(value).expect("values are checked when they are decoded");
-            self.apply(&Effect::StreamAdd { key, id: *id, pairs });
-        }
-        if let Some((last_id, max_deleted, entries_added)) = before {
-            self.set_stream(last_id, max_deleted, entries_added);
-        }
-    }
-
-    fn set_stream(&mut self, last_id: StreamId, max_deleted: StreamId, entries_added: u64) {
-        self.apply(&Effect::StreamSet { key: self.key, last_id, max_deleted, entries_added });
+        let (key, pairs) =
+            (self.key, plain::pairs_of(value).expect("values are checked when they are decoded"));
+        let is_late = matches!(self.value(), Some(Value::Stream(stream)) if id <= stream.last_id());
+        self.apply(&match is_late {
+            true => Effect::StreamInsert { key, id, pairs },
+            false => Effect::StreamAdd { key, id, pairs },
+        });
     }
 }

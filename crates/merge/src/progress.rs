@@ -53,7 +53,7 @@ pub struct Progress {
     pub settled: Stamp,
     pub peers: Vec<Peer>,
     /// The slots are being handed to another shard, which goes on from this state. So it must not change.
-    pub(crate) is_fenced: bool,
+    pub is_fenced: bool,
     /// The newest mark of this member.
     pub(crate) marked: Stamp,
     /// Stamps of this region up to here are those of an earlier timeline.

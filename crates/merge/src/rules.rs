@@ -38,7 +38,7 @@ pub enum Refusal {
     ReadOnly,
     #[error(
         "the clock of this region differs from the others by more than {} minutes. Correct it, or write in another region",
-        crate::SKEW_MS_MAX / 60_000
+        base::skew::SKEW_MS_MAX / 60_000
     )]
     ClockOff,
     #[error(
@@ -82,7 +82,7 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::ZsetAdd { key, .. }
         | Effect::ZsetRemove { key, .. }
         | Effect::StreamAdd { key, .. }
-        | Effect::StreamAddNode { key, .. }
+        | Effect::StreamInsert { key, .. } | Effect::StreamAddNode { key, .. }
         | Effect::StreamDelete { key, .. }
         | Effect::StreamTrim { key, .. }
         // These two effects are sent only if they create the stream.
@@ -104,7 +104,8 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::DigestBegin { .. }
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
-        | Effect::Cut { .. } => Rule::Local,
+        | Effect::Cut { .. }
+        | Effect::Note { .. } => Rule::Local,
     }
 }
 
@@ -242,7 +243,7 @@ fn copy_of(list: &List, indexes: &Range<u64>) -> Result<Vec<Bytes<'static>>, Ref
 fn translate_stream<'a>(effect: &Effect<'a>, draft: &mut Draft<'_, 'a>) {
     let entry = |id| Element::new(Kind::Stream, plain::name_of(id));
     match (effect, draft.stored) {
-        (Effect::StreamAdd { id, pairs, .. }, _) => {
+        (Effect::StreamAdd { id, pairs, .. } | Effect::StreamInsert { id, pairs, .. }, _) => {
             draft.keep_stream();
             draft.put(entry(*id), plain::value_of_pairs(pairs), false);
         }

@@ -19,9 +19,6 @@ const TIME_SHIFT: u32 = REGION_BITS + 16;
 /// Later times count as this one (the year 2248), which leaves the counter room for ever.
 const TIME_MS_MAX: u64 = (1 << 43) - 1;
 
-/// How far the clocks of two regions may differ (ms).
-pub const SKEW_MS_MAX: u64 = 15 * 60_000;
-
 /// The number of a region within one global instance. It breaks ties between stamps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Region(u8);
@@ -56,6 +53,14 @@ impl Stamp {
     /// Above data at rest and below every write: what is stable when a global instance is founded.
     pub(crate) const FOUNDING: Stamp = Stamp(1);
 
+    pub fn from_bits(bits: u64) -> Stamp {
+        Stamp(bits)
+    }
+
+    pub fn bits(self) -> u64 {
+        self.0
+    }
+
     pub fn time(self) -> UnixMs {
         UnixMs(self.0 >> TIME_SHIFT)
     }
@@ -77,17 +82,6 @@ impl fmt::Debug for Stamp {
         let counter = (self.0 % (1 << TIME_SHIFT)) >> REGION_BITS;
         write!(f, "{}.{counter}@{}", self.time().0, self.region().0)
     }
-}
-
-/// Whether this region's clock is the wrong one, so that it must not begin writes.
-///
-/// `leads_ms` has, for each region that answers, how far this clock is ahead of that region's.
-/// The majority is right. In a tie the clock that is ahead is wrong, because its writes would hide later ones.
-pub fn is_clock_off(leads_ms: &[i64]) -> bool {
-    let beyond = || leads_ms.iter().filter(|lead| lead.unsigned_abs() > SKEW_MS_MAX);
-    let against = beyond().count();
-    let agreeing = leads_ms.len() - against + 1;
-    against > agreeing || (against == agreeing && beyond().any(|lead| *lead > 0))
 }
 
 impl Field<'_> for Stamp {
@@ -125,23 +119,5 @@ mod tests {
         assert_eq!(format!("{first:?} {second:?}"), "1000.0@15 1000.1@0");
         let last = (0..65_535).fold(second, |stamp, _| stamp.next(Region(3), UnixMs(1_000)));
         assert_eq!(format!("{last:?}"), "1001.0@3");
-    }
-
-    #[test]
-    fn the_majority_of_clocks_is_right() {
-        const HOUR: i64 = 3_600_000;
-        let cases: [(&[i64], bool); 8] = [
-            (&[], false),
-            (&[600_000, -600_000], false),
-            (&[HOUR], true),
-            (&[-HOUR], false),
-            (&[HOUR, HOUR], true),
-            (&[-HOUR, -HOUR], true),
-            (&[HOUR, 0], false),
-            (&[-HOUR, 0], false),
-        ];
-        for (leads, is_off) in cases {
-            assert_eq!(is_clock_off(leads), is_off, "{leads:?}");
-        }
     }
 }

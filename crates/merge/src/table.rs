@@ -6,6 +6,7 @@
 //! ```
 //!
 //! A page for each slot keeps the pauses for growth short, and lets slots move. An empty table takes no memory.
+//! A clone of the table shares the pages, and a write copies its page first.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,6 +16,7 @@ use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 use store::dict::hash_of;
 use store::{Entry, Place};
+use triomphe::Arc;
 
 use crate::codec::variants;
 use crate::key::{Brief, KeyStamps};
@@ -26,20 +28,28 @@ type PageId = (u16, u16);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
-    pages: HashMap<PageId, Page, FixedState>,
+    pages: HashMap<PageId, Arc<Page>, FixedState>,
     /// The same pages by slot. Writes do not pay for the order.
     order: BTreeSet<PageId>,
     /// The page that `collect` visits next.
     cursor: PageId,
+    /// The sums over the pages.
+    len: usize,
+    bytes: usize,
+    /// Unique while the table has no clone.
+    clones: Arc<()>,
+    /// The memory of the old pages that only a clone still holds.
+    left_bytes: usize,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Page {
     rows: HashTable<Row>,
-    /// What was settled at the last visit of `collect`. `None`: rows have changed since.
+    /// The settled stamp at the last visit of `collect`. `None`: the page needs another visit.
     collected: Option<Stamp>,
-    /// What the rows took beside the page itself at that visit.
-    heap_bytes: usize,
+    /// The memory of the page at that visit, and that figure plus an estimate for each change since.
+    measured_bytes: usize,
+    bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -102,40 +112,63 @@ impl Row {
         }
     }
 
-    fn heap_bytes(&self) -> usize {
-        size_class(self.key().len())
-            + match self {
-                Row::Short { .. } => 0,
-                Row::Long(long) => size_class(size_of_val(&**long)) + long.1.heap_bytes(),
-            }
+    /// The memory of the long form, estimated from its first `samples` cells.
+    #[inline]
+    fn long_bytes(&self, samples: usize) -> usize {
+        let Row::Long(long) = self else { return 0 };
+        size_class(size_of_val(&**long)) + long.1.heap_bytes(samples)
     }
 }
 
 impl Table {
     /// The number of keys with stamps.
     pub(crate) fn len(&self) -> usize {
-        self.pages.values().map(|page| page.rows.len()).sum()
+        self.len
     }
 
-    /// About the memory that it takes. What a row has grown by counts from the next visit of `collect`.
+    /// About the memory of the table. Eviction relies on this sum, so each write counts at once.
     pub(crate) fn bytes(&self) -> usize {
-        let of_page = |page: &Page| page.rows.allocation_size() + page.heap_bytes;
-        self.pages.allocation_size() + self.pages.values().map(of_page).sum::<usize>()
+        self.pages.allocation_size() + self.bytes
     }
 
-    /// The row of a key. A new one has no stamps yet.
-    pub(crate) fn row(&mut self, db: u16, place: Place, key: &[u8]) -> &mut Row {
+    /// At most the memory that a clone keeps in addition.
+    pub(crate) fn bytes_kept_for_clone(&self) -> usize {
+        if self.clones.is_unique() { 0 } else { self.left_bytes }
+    }
+
+    /// Changes the row of a key. A new row has no stamps yet.
+    #[inline]
+    pub(crate) fn change_row<T>(
+        &mut self,
+        (db, place, key): (u16, Place, &[u8]),
+        change: impl FnOnce(&mut Row) -> T,
+    ) -> T {
         let page = self.pages.entry((place.slot.get(), db)).or_insert_with_key(|id| {
             self.order.insert(*id);
-            Page::default()
+            Arc::default()
         });
-        page.collected = None;
+        let page = Page::unshare(page, &mut self.left_bytes);
         let row = page.rows.entry(place.hash, |row| row.key() == key, |row| hash_of(row.key()));
-        row.or_insert_with(|| Row::Short { key: key.into(), brief: Brief::default() }).into_mut()
+        let mut bytes = page.bytes;
+        let new = || {
+            self.len += 1;
+            // Tables are two thirds full on average.
+            bytes += size_of::<Row>() * 3 / 2 + size_class(key.len());
+            Row::Short { key: key.into(), brief: Brief::default() }
+        };
+        let row = row.or_insert_with(new).into_mut();
+        let before = row.long_bytes(1);
+        let result = change(row);
+        let bytes = (bytes + row.long_bytes(1)).saturating_sub(before);
+        (page.bytes, self.bytes) = (bytes, self.bytes + bytes - page.bytes);
+        // While a member is away nothing settles, so only growth is a reason to visit all rows again.
+        if bytes > page.measured_bytes + page.measured_bytes / 4 {
+            page.collected = None;
+        }
+        result
     }
 
-    pub(crate) fn contains(&self, db: u16, key: &[u8]) -> bool {
-        let place = Place::of(key);
+    pub(crate) fn contains(&self, db: u16, place: Place, key: &[u8]) -> bool {
         let page = self.pages.get(&(place.slot.get(), db));
         page.is_some_and(|page| page.rows.find(place.hash, |row| row.key() == key).is_some())
     }
@@ -157,14 +190,37 @@ impl Table {
         }
     }
 
+    pub(crate) fn forget(&mut self, slots: &Slots) {
+        for id in self.order.extract_if(ids_of(slots), |_| true) {
+            let page = self.pages.remove(&id).expect("each page in the order exists");
+            (self.len, self.bytes) = (self.len - page.rows.len(), self.bytes - page.bytes);
+            self.left_bytes += if page.is_unique() { 0 } else { page.bytes };
+        }
+    }
+
+    /// The lowest slot by which there are at least so many rows. `None`: the table has fewer.
+    pub(crate) fn slot_after(&self, rows: usize) -> Option<u16> {
+        let mut count = 0;
+        let last = self.order.iter().find(|id| {
+            count += self.pages[*id].rows.len();
+            count >= rows
+        });
+        last.map(|(slot, _)| *slot)
+    }
+
     /// Forgets settled stamps and measures the rest, in whole pages, until about `budget` rows were visited.
     /// Returns whether it has reached the last page.
     pub(crate) fn collect(&mut self, mut budget: usize, settled_in: impl Fn(u16) -> Stamp) -> bool {
+        self.left_bytes = self.bytes_kept_for_clone();
         while let Some(&id) = self.order.range(self.cursor..).next() {
             if budget == 0 {
                 return false;
             }
-            let visited = self.change_page(id, |page| page.collect(settled_in(id.0)));
+            let settled = settled_in(id.0);
+            let visited = match self.pages[&id].collected == Some(settled) {
+                true => 0,
+                false => self.change_page(id, |page| page.collect(settled)),
+            };
             budget = budget.saturating_sub(1 + visited);
             self.cursor = (id.0, id.1 + 1);
         }
@@ -176,10 +232,13 @@ impl Table {
     /// Removes the page if it is empty afterwards.
     fn change_page<T>(&mut self, id: PageId, change: impl FnOnce(&mut Page) -> T) -> T {
         let page = self.pages.get_mut(&id).expect("each page in the order exists");
-        let result = change(page);
+        (self.len, self.bytes) = (self.len - page.rows.len(), self.bytes - page.bytes);
+        let result = change(Page::unshare(page, &mut self.left_bytes));
         if page.rows.is_empty() {
             self.pages.remove(&id);
             self.order.remove(&id);
+        } else {
+            (self.len, self.bytes) = (self.len + page.rows.len(), self.bytes + page.bytes);
         }
         result
     }
@@ -190,15 +249,25 @@ fn ids_of(slots: &Slots) -> Range<PageId> {
 }
 
 impl Page {
+    /// Copies a page that a clone of the table shares, and adds its memory to `left_bytes`.
+    #[inline]
+    fn unshare<'p>(page: &'p mut Arc<Page>, left_bytes: &mut usize) -> &'p mut Page {
+        if !page.is_unique() {
+            *left_bytes += page.bytes;
+        }
+        Arc::make_mut(page)
+    }
+
     /// Returns the number of rows that it has visited.
     fn collect(&mut self, settled: Stamp) -> usize {
-        if self.collected.replace(settled) == Some(settled) {
-            return 0;
-        }
+        self.collected = Some(settled);
         let visited = self.rows.len();
         self.rows.retain(|row| row.collect(settled));
         self.rows.shrink_to(2 * self.rows.len(), |row| hash_of(row.key()));
-        self.heap_bytes = self.rows.iter().map(Row::heap_bytes).sum();
+        let of_row = |row: &Row| size_class(row.key().len()) + row.long_bytes(usize::MAX);
+        let of_rows: usize = self.rows.iter().map(of_row).sum();
+        self.bytes = size_of::<Page>() + self.rows.allocation_size() + of_rows;
+        self.measured_bytes = self.bytes;
         visited
     }
 }

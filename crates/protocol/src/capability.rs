@@ -62,6 +62,8 @@ capabilities! {
     RoutedAddress = "routed-address", [Agent];
     /// Drills that cut the network.
     NetworkDrill = "network-drill", [Agent];
+    /// Global instances: their Raft commands, their channels, and notes in the log.
+    Regions = "regions", [Agent, Node];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -6,6 +6,7 @@
 //! | [`Capability`] | the features that processes of an older version lack |
 //! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
 //! | [`message`] | the JSON in the arguments and replies of the verbs |
+//! | [`global`] | orders, reports and calls of global instances |
 //! | [`client`] | a RESP client without a socket |
 //! | [`parameters`] | the parameters of redis.conf: types, defaults, descriptions |
 //!
@@ -13,6 +14,7 @@
 
 mod capability;
 pub mod client;
+pub mod global;
 pub mod handshake;
 pub mod message;
 pub mod parameters;

@@ -37,6 +37,8 @@ verbs! {
     Lease = "LEASE", Role = "ROLE", Fence = "FENCE", Unfence = "UNFENCE", Moves = "MOVES",
     Source = "SOURCE", Resync = "RESYNC", Scrub = "SCRUB", Keep = "KEEP", Settled = "SETTLED",
     TopKeys = "TOPKEYS", Client = "CLIENT",
+    // From an agent or a config server to a node: see `crate::global::Call`.
+    Global = "GLOBAL",
     // For tests.
     Flip = "FLIP", Clock = "CLOCK",
 }

@@ -23,6 +23,7 @@ pub mod oracle;
 pub mod ports;
 pub mod queue;
 pub mod random;
+pub mod regions;
 pub mod rest;
 pub mod shard;
 pub mod site;

@@ -67,16 +67,22 @@ pub struct Hardware {
 /// Runs `pollux` on one host. Another thread can use it while [`Machines`] breaks things.
 #[derive(Clone, Debug)]
 pub struct Terminal {
-    binary: String,
-    dir: PathBuf,
-    disk: MountNamespace,
-    door: Door,
+    pub(crate) binary: String,
+    pub(crate) dir: PathBuf,
+    /// `None`: the host has no disk of its own.
+    pub(crate) disk: Option<MountNamespace>,
+    pub(crate) door: Door,
 }
 
 impl Terminal {
+    /// A command that takes a program and its arguments, and runs the program with the host's disk.
+    fn command(&self) -> Command {
+        self.disk.map_or_else(|| Command::new("env"), MountNamespace::command)
+    }
+
     /// Runs `pollux` with these arguments, and kills it after `patience`.
     pub fn pollux(&self, args: &[&str], patience: Duration) -> Output {
-        let mut command = self.disk.command();
+        let mut command = self.command();
         command.args(["timeout", "-s", "KILL", &patience.as_secs().to_string(), &self.binary]);
         command.args(args).arg("--dir").arg(&self.dir).stdin(Stdio::null());
         self.door.on(|| command.output()).expect("nsenter is part of util-linux")
@@ -93,7 +99,7 @@ impl Terminal {
         let dir = self.dir.join("nodes").join(node);
         // Stop, remove, then kill. If the node were killed first, the agent would restart it before the files are gone.
         pids_in(&dir).into_iter().for_each(|pid| signal(pid, Signal::STOP));
-        let removed = self.disk.command().args(["rm", "-rf"]).arg(&dir).status();
+        let removed = self.command().args(["rm", "-rf"]).arg(&dir).status();
         removed.expect("nsenter is part of util-linux");
         pids_in(&dir).into_iter().for_each(|pid| signal(pid, Signal::KILL));
     }
@@ -233,7 +239,7 @@ impl Machines {
         Terminal {
             binary: self.binary.clone(),
             dir: machine.dir.join("data"),
-            disk: machine.disk.namespace(),
+            disk: Some(machine.disk.namespace()),
             door: self.network.door(host),
         }
     }

@@ -11,6 +11,7 @@
 //!
 //! A shell that outlives this process takes everything down when it ends, however it ends.
 
+mod distant;
 mod routed;
 
 use std::fs::File;
@@ -60,6 +61,8 @@ pub struct Network {
     guard: Option<Child>,
     /// See [`Network::routed`].
     is_routed: bool,
+    /// The switches and wires of [`Network::distant`].
+    wiring: Vec<Child>,
 }
 
 impl Network {
@@ -86,7 +89,7 @@ impl Network {
         // Before anything else is made, so that there is always somebody who removes it.
         let guard = guard(&dir, &bridge, &spaces);
         let guard = guard.map_err(|error| format!("cannot start sh: {error}"))?;
-        Ok((Network { spaces, dir, guard: Some(guard), is_routed }, bridge))
+        Ok((Network { spaces, dir, guard: Some(guard), is_routed, wiring: Vec::new() }, bridge))
     }
 
     /// Makes the namespaces, all on one bridge.
@@ -108,19 +111,19 @@ impl Network {
                 "cannot make network namespaces (this needs root and the right to use them): {why}"
             )
         })?;
-        for host in 0..hosts {
-            let address = self.address(host);
-            let mut lines = vec![
-                "link set lo up".to_owned(),
-                format!("addr add {address}/24 dev eth0"),
-                "link set eth0 up".to_owned(),
-            ];
-            lines.extend(
-                (0..hosts).filter(|to| *to != host).map(|to| self.neighbour(to, &card(to))),
-            );
-            self.ip_in(host, &lines)?;
-        }
-        Ok(())
+        (0..hosts).try_for_each(|host| self.configure(host))
+    }
+
+    /// Gives a host its address, and the hardware addresses of the other hosts.
+    fn configure(&self, host: usize) -> Result<(), String> {
+        let mut lines = vec![
+            "link set lo up".to_owned(),
+            format!("addr add {}/24 dev eth0", self.address(host)),
+            "link set eth0 up".to_owned(),
+        ];
+        let others = (0..self.count()).filter(|to| *to != host);
+        lines.extend(others.map(|to| self.neighbour(to, &card(to))));
+        self.ip_in(host, &lines)
     }
 
     /// The address of a host.
@@ -226,6 +229,10 @@ impl Drop for Network {
             drop(guard.stdin.take());
             // It ends by itself; a status would tell nothing.
             let _ = guard.wait();
+        }
+        for child in &mut self.wiring {
+            // The guard has killed it.
+            let _ = child.wait();
         }
     }
 }

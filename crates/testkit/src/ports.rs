@@ -24,6 +24,12 @@ pub fn free_address() -> SocketAddr {
     (0..COUNT).find_map(|_| reserve(next())).expect("a free port")
 }
 
+/// The first of `count` free ports that are `distance` apart.
+pub fn free_row(count: u16, distance: u16) -> u16 {
+    let is_free = |first: &u16| (1..count).all(|at| reserve(first + at * distance).is_some());
+    std::iter::repeat_with(|| free_address().port()).find(is_free).expect("an endless iterator")
+}
+
 /// Keeps other test processes off `port` until this process ends, by an abstract socket that is named after the port.
 fn reserve(port: u16) -> Option<SocketAddr> {
     let name = unix::SocketAddr::from_abstract_name(format!("pollux-test-port-{port}")).ok()?;

@@ -88,7 +88,7 @@ impl Rest {
 }
 
 /// Sends one request. `what`: method and path. `header`: a line, or nothing.
-pub(crate) fn request(
+pub fn request(
     address: &str,
     what: &str,
     header: &str,

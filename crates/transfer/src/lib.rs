@@ -28,6 +28,7 @@ mod listing;
 mod manifest;
 mod memory;
 mod names;
+mod outlet;
 mod plan;
 mod progress;
 mod rebuild;
@@ -43,6 +44,7 @@ mod worker;
 pub use crate::store::{Store, StoreError};
 pub use archive::{Archiver, Uploads};
 pub use job::run_job;
+pub use outlet::Follower;
 pub use worker::{Options, run};
 
 /// The log of a node, in its directory.

@@ -14,6 +14,7 @@
 mod key;
 mod shift;
 mod stream;
+mod tag;
 
 use base::UnixMs;
 
@@ -115,6 +116,10 @@ pub enum Effect<'a> {
     /// The line that cut `number` (unix ms) draws through the histories of all shards comes here.
     Cut {
         number: u64,
+    },
+    /// A record about the stamps of a global instance, which changes no data. The crate `merge` reads the bytes.
+    Note {
+        bytes: &'a [u8],
     },
     // strings
     SetString {
@@ -223,6 +228,12 @@ pub enum Effect<'a> {
         id: StreamId,
         pairs: Vec<&'a [u8]>,
     },
+    /// Puts an entry in its place among the others, or in place of the entry with its ID. Only regions write it.
+    StreamInsert {
+        key: &'a [u8],
+        id: StreamId,
+        pairs: Vec<&'a [u8]>,
+    },
     /// Appends a whole node of entries, a listpack as in RDB; all of its IDs are above those of the stream.
     StreamAddNode {
         key: &'a [u8],
@@ -308,61 +319,6 @@ pub enum EffectError {
     TrailingBytes(usize),
 }
 
-mod tag {
-    pub(super) const DELETE: u8 = 1;
-    pub(super) const RENAME: u8 = 2;
-    pub(super) const COPY: u8 = 3;
-    pub(super) const MOVE: u8 = 4;
-    pub(super) const EXPIRE_AT: u8 = 5;
-    pub(super) const PERSIST: u8 = 6;
-    pub(super) const FLUSH_DB: u8 = 7;
-    pub(super) const FLUSH_ALL: u8 = 8;
-    pub(super) const SWAP_DB: u8 = 9;
-    pub(super) const SET_CLOCK: u8 = 10;
-    pub(super) const SET_STRING: u8 = 16;
-    pub(super) const SET_STRING_KEEP: u8 = 17;
-    pub(super) const SET_STRING_AT: u8 = 18;
-    pub(super) const APPEND: u8 = 19;
-    pub(super) const SET_RANGE: u8 = 20;
-    pub(super) const INCR_BY: u8 = 21;
-    pub(super) const LIST_PUSH_HEAD: u8 = 32;
-    pub(super) const LIST_PUSH_TAIL: u8 = 33;
-    pub(super) const LIST_POP_HEAD: u8 = 34;
-    pub(super) const LIST_POP_TAIL: u8 = 35;
-    pub(super) const LIST_SET: u8 = 36;
-    pub(super) const LIST_INSERT: u8 = 37;
-    pub(super) const LIST_TRIM: u8 = 38;
-    pub(super) const LIST_REMOVE: u8 = 39;
-    pub(super) const HASH_SET: u8 = 48;
-    pub(super) const HASH_DELETE: u8 = 49;
-    pub(super) const HASH_SET_AND_KEEP: u8 = 50;
-    pub(super) const HASH_EXPIRE: u8 = 51;
-    pub(super) const HASH_PERSIST: u8 = 52;
-    pub(super) const SET_ADD: u8 = 64;
-    pub(super) const SET_REMOVE: u8 = 65;
-    pub(super) const ZSET_ADD: u8 = 80;
-    pub(super) const ZSET_REMOVE: u8 = 81;
-    pub(super) const STREAM_ADD: u8 = 82;
-    pub(super) const STREAM_ADD_NODE: u8 = 83;
-    pub(super) const STREAM_DELETE: u8 = 84;
-    pub(super) const STREAM_TRIM: u8 = 85;
-    pub(super) const STREAM_SET: u8 = 86;
-    pub(super) const STREAM_SET_GROUP: u8 = 87;
-    pub(super) const STREAM_REMOVE_GROUP: u8 = 88;
-    pub(super) const STREAM_SET_CONSUMER: u8 = 89;
-    pub(super) const STREAM_REMOVE_CONSUMER: u8 = 90;
-    pub(super) const STREAM_DELIVER: u8 = 91;
-    pub(super) const STREAM_CLAIM: u8 = 92;
-    pub(super) const STREAM_ACK: u8 = 93;
-    pub(super) const FUNCTION_LOAD: u8 = 96;
-    pub(super) const FUNCTION_DELETE: u8 = 97;
-    pub(super) const FUNCTION_FLUSH: u8 = 98;
-    pub(super) const DIGEST_BEGIN: u8 = 112;
-    pub(super) const DIGEST_END: u8 = 113;
-    pub(super) const OWNS: u8 = 114;
-    pub(super) const CUT: u8 = 115;
-}
-
 impl<'a> Effect<'a> {
     /// Appends the payload bytes of this effect.
     #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
@@ -423,6 +379,7 @@ impl<'a> Effect<'a> {
                 out.push(tag::CUT);
                 put_u64(out, *number);
             }
+            Effect::Note { bytes } => tagged(out, tag::NOTE, bytes),
             Effect::SetString { .. }
             | Effect::Append { .. }
             | Effect::SetRange { .. }
@@ -459,6 +416,7 @@ impl<'a> Effect<'a> {
             }
             Effect::ZsetRemove { key, members } => keyed_list(out, tag::ZSET_REMOVE, key, members),
             Effect::StreamAdd { .. }
+            | Effect::StreamInsert { .. }
             | Effect::StreamAddNode { .. }
             | Effect::StreamDelete { .. }
             | Effect::StreamTrim { .. }
@@ -581,6 +539,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::DIGEST_END => Effect::DigestEnd { at: input.number()?, digests: input.bytes()? },
         tag::OWNS => Effect::Owns { version: input.number()?, slots: input.bytes()? },
         tag::CUT => Effect::Cut { number: input.number()? },
+        tag::NOTE => Effect::Note { bytes: input.bytes()? },
         tag::SET_STRING => {
             Effect::SetString { key: input.bytes()?, expiry: Expiry::Clear, value: input.bytes()? }
         }
@@ -608,7 +567,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::SET_REMOVE => Effect::SetRemove { key: input.bytes()?, members: input.list()? },
         tag::ZSET_ADD => Effect::ZsetAdd { key: input.bytes()?, members: input.scored()? },
         tag::ZSET_REMOVE => Effect::ZsetRemove { key: input.bytes()?, members: input.list()? },
-        tag::STREAM_ADD..=tag::STREAM_ACK => stream::decode(tag, input)?,
+        tag::STREAM_ADD..=tag::STREAM_INSERT => stream::decode(tag, input)?,
         tag => return decode_list(tag, input),
     })
 }
@@ -733,6 +692,7 @@ mod tests {
             Effect::DigestEnd { at: 0, digests: b"digests" },
             Effect::Owns { version: 1 << 40, slots: b"0-5460,10923" },
             Effect::Cut { number: 1_700_000_000_000 },
+            Effect::Note { bytes: b"note" },
             Effect::SwapDb { a: 0, b: 255 },
             Effect::SetString { key, value, expiry: Expiry::Clear },
             Effect::SetString { key, value, expiry: Expiry::Keep },

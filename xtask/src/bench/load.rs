@@ -135,7 +135,7 @@ fn run_redis_benchmark(port: u16, load: &Load) -> Result<Figures> {
 }
 
 /// Runs redis-benchmark on these cores, and returns what it prints.
-pub(super) fn redis_benchmark(cores: &str, port: u16, args: &[String]) -> Result<String> {
+pub(crate) fn redis_benchmark(cores: &str, port: u16, args: &[String]) -> Result<String> {
     let output = Command::new("taskset")
         .args(["-c", cores, "redis-benchmark", "-h", "127.0.0.1", "-p", &port.to_string()])
         .args(args)

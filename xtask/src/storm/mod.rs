@@ -15,6 +15,7 @@ mod interruptions;
 mod ledger;
 mod operations;
 mod operator;
+mod regions;
 mod values;
 mod writers;
 
@@ -68,6 +69,10 @@ pub(crate) struct Options {
     /// Only these faults, or `none`
     #[arg(long)]
     faults: Option<String>,
+    /// Instead of three hosts, this many clusters that are 80 ms apart and share a global instance. Needs vde-switch and
+    /// vde-wirefilter
+    #[arg(long, value_parser = clap::value_parser!(u8).range(2..=5))]
+    regions: Option<u8>,
     /// Threads that take CPU time away; by default one for each core
     #[arg(long, default_value_t = thread::available_parallelism().map_or(1, usize::from))]
     busy: usize,
@@ -78,6 +83,8 @@ pub(crate) struct Options {
 /// What the threads of a storm share.
 struct Storm {
     begun: Instant,
+    /// The region's name, which its writers put before their own names. Empty without regions.
+    region: &'static str,
     /// Addresses of the hosts.
     hosts: Vec<String>,
     /// The address of the clients, and of the redis-server that is imported.
@@ -97,6 +104,34 @@ struct Storm {
 }
 
 impl Storm {
+    fn new(region: &'static str, hosts: Vec<String>, clients: String) -> Storm {
+        Storm {
+            begun: Instant::now(),
+            region,
+            endpoints: hosts.iter().map(|host| format!("{host}:{PORT}")).collect(),
+            hosts,
+            clients,
+            nodes: Mutex::default(),
+            ledger: Mutex::default(),
+            writing: RwLock::default(),
+            is_calm: AtomicBool::new(false),
+            is_over: AtomicBool::new(false),
+            failure: Mutex::default(),
+        }
+    }
+
+    /// Whether a key belongs in this storm's ledger. The second part of a key is the name of its writer.
+    fn owns(&self, key: &str) -> bool {
+        key.split(':').nth(1).unwrap_or_default().starts_with(self.region)
+    }
+
+    /// Takes CPU time away until the storm is over.
+    fn spin(&self) {
+        while !self.is_over() {
+            std::hint::spin_loop();
+        }
+    }
+
     fn now(&self) -> Time {
         self.begun.elapsed()
     }
@@ -118,7 +153,11 @@ impl Storm {
     /// Prints a line with the time as the hosts' logs have it.
     #[expect(clippy::print_stdout, reason = "a storm takes minutes")]
     fn log(&self, line: fmt::Arguments<'_>) {
-        println!("{} {line}", base::calendar::DateTime::of(base::clock::unix_ms()));
+        let now = base::calendar::DateTime::of(base::clock::unix_ms());
+        match self.region {
+            "" => println!("{now} {line}"),
+            region => println!("{now} {region}: {line}"),
+        }
     }
 }
 
@@ -145,7 +184,7 @@ fn choices() -> String {
     let row = |name: &str, what: &str| format!("  {name:<13} {what}\n");
     let operations: String = OPERATIONS.iter().map(|one| row(one.name, one.what)).collect();
     let faults: String = faults::kinds().map(|one| row(one.name, one.what)).collect();
-    format!("Operations:\n{operations}\nFaults:\n{faults}")
+    format!("Operations:\n{operations}\nFaults:\n{faults}\n{}", regions::choices(row))
 }
 
 /// The rows that a list names; all rows without a list.
@@ -161,6 +200,9 @@ fn choose<T: Copy>(
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
+    if let Some(count) = options.regions {
+        return regions::run(root, options, count.into());
+    }
     let operations: Vec<&Operation> =
         choose(OPERATIONS.iter().collect(), |one| one.name, options.operations.as_deref())?;
     let kinds: Vec<&Kind> =
@@ -168,18 +210,8 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     ensure!(!operations.is_empty(), "a storm needs an operation");
     let bin = options.bin.path(root)?.to_string_lossy().into_owned();
     let mut machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
-    let storm = Storm {
-        begun: Instant::now(),
-        hosts: (0..NAMES.len()).map(|host| machines.network.address(host)).collect(),
-        clients: machines.network.address(CLIENTS),
-        endpoints: machines.endpoints(PORT),
-        nodes: Mutex::default(),
-        ledger: Mutex::default(),
-        writing: RwLock::default(),
-        is_calm: AtomicBool::new(false),
-        is_over: AtomicBool::new(false),
-        failure: Mutex::default(),
-    };
+    let hosts = (0..NAMES.len()).map(|host| machines.network.address(host)).collect();
+    let storm = Storm::new("", hosts, machines.network.address(CLIENTS));
     // Threads inherit the network of the thread that starts them.
     let clients = machines.network.door(CLIENTS);
     let (counts, faults) = clients.on(|| play(&storm, &mut machines, options, &operations, &kinds));
@@ -213,11 +245,7 @@ fn play(
     let faults = thread::scope(|scope| {
         let _ending = Ending(storm);
         for _ in 0..options.busy {
-            scope.spawn(|| {
-                while !storm.is_over() {
-                    std::hint::spin_loop();
-                }
-            });
+            scope.spawn(|| storm.spin());
         }
         for (number, route) in WRITERS.into_iter().enumerate() {
             let writer = Writer::new(storm, route, &number.to_string(), seeds.next_u64());

@@ -137,7 +137,7 @@ fn zones(operator: &mut Operator<'_>) -> Result<()> {
     operator.command(&format!("instance set {INSTANCE} --zones any"))
 }
 
-fn failover(operator: &mut Operator<'_>) -> Result<()> {
+pub(super) fn failover(operator: &mut Operator<'_>) -> Result<()> {
     operator.insist(|operator| {
         let status = operator.look()?;
         let shard = operator.random.pick(list(&status["shards"]));
@@ -149,14 +149,14 @@ fn failover(operator: &mut Operator<'_>) -> Result<()> {
     })
 }
 
-fn parameter(operator: &mut Operator<'_>) -> Result<()> {
+pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
     let name = *operator.random.pick(&["hash", "set", "zset"]);
     let entries = *operator.random.pick(&[0, 4, 128]);
     operator.command(&format!("instance set {INSTANCE} {name}-max-listpack-entries={entries}"))
 }
 
 /// Makes a backup, and returns its id.
-fn backup(operator: &mut Operator<'_>) -> Result<String> {
+pub(super) fn backup(operator: &mut Operator<'_>) -> Result<String> {
     operator.storm.log(format_args!("pollux backup create {INSTANCE}"));
     // A repeated command may get the backup that the first command began.
     let from = operator.storm.now();

@@ -177,7 +177,8 @@ impl<'s> Operator<'s> {
 
     /// Compares the running instance with the ledger.
     pub(super) fn compare(&mut self) -> Result<()> {
-        let (contents, window) = self.read(PORT)?;
+        let (mut contents, window) = self.read(PORT)?;
+        contents.retain(|key, _| self.storm.owns(key));
         let wrong = locked(&self.storm.ledger).judge(&contents, window);
         self.accept("the running instance", &wrong)
     }

@@ -140,7 +140,7 @@ pub(super) fn serials(key: &str, reply: Response) -> io::Result<Vec<u64>> {
 }
 
 /// The strings and integers of a reply, depth first. An error reply is an error.
-fn words(reply: Response) -> io::Result<Vec<String>> {
+pub(super) fn words(reply: Response) -> io::Result<Vec<String>> {
     match reply {
         Response::Null => Ok(Vec::new()),
         Response::Bulk(bytes) => Ok(vec![String::from_utf8_lossy(&bytes).into_owned()]),

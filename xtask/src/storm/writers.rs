@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const RECONNECT: Duration = Duration::from_millis(50);
 const REPLY_TIME: Duration = Duration::from_secs(3);
 /// In the error of a proxy that lost a shard after it had sent the request.
-const OPEN: &str = "may have been";
+pub(super) const OPEN: &str = "may have been";
 
 /// How a writer reaches the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

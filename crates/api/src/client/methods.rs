@@ -12,15 +12,17 @@ use crate::routes::*;
 use crate::{
     Access, AccessGroup, AccessGroups, AddContact, AddServer, AlarmRule, Alarms, ApiToken, Backup,
     BackupPolicy, BigKeys, COMPARING_MS_MAX, CertificateRequest, ChangeAccess, ChangeAlarm,
-    ChangeBackupPolicy, ChangeGroup, ChangeHost, ChangeInstance, ChangePerson, ChangeSpec,
-    ClusterStatus, Contact, CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome,
-    CutoverRequest, DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event,
-    ExportBackup, FailoverOutcome, FailoverRequest, FindBackups, Health, HostOrders, HostReport,
-    HostStatus, HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary,
-    InviteStatus, Invited, JobStatus, JoinAnswer, JoinRequest, LatestMetrics, Link, MailServer,
-    MetricsReport, NewSilence, OpenSession, OperationStatus, Person, RestoreRequest, RestoreShard,
-    ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, Status,
-    TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyOrdered,
+    ChangeBackupPolicy, ChangeGlobal, ChangeGroup, ChangeHost, ChangeInstance, ChangePerson,
+    ChangeSpec, ClusterStatus, Contact, CreateGlobal, CreateInstance, CreateInvite, CreateLink,
+    CreateToken, CutoverOutcome, CutoverRequest, DeletedInstance, DrillPlan, DrillRequest,
+    EraseRequest, ErrorCode, Event, ExportBackup, FailoverOutcome, FailoverRequest, FindBackups,
+    GlobalConflict, GlobalInvite, GlobalStatus, Health, HostOrders, HostReport, HostStatus,
+    HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus,
+    Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link,
+    MailServer, MetricsReport, NewSilence, OpenSession, OperationStatus, Person, PromotePlan,
+    PromoteRegion, RestoreRequest, RestoreShard, ScalePlan, ScaleRequest, ServerAdded, Settings,
+    SignInWays, Silence, Spec, Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus,
+    Undelete, VerifyGlobal, VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -70,6 +72,8 @@ const PROBES_STORE: Timeouts = Timeouts {
     turn_away: Some(Duration::from_secs(12)),
     leader: None,
 };
+/// The config server asks other regions, and waits for a region that does not answer.
+const ASKS_REGIONS: Timeouts = PROBES_STORE;
 /// An agent reports metrics once a second, so a late report is useless.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -107,6 +111,19 @@ methods! {
         if change.remove.is_empty() { CHANGE_ACCESS_GROUP } else { CHANGE_ACCESS_GROUP.retry(Retry::Never) },
         for_networks(change.add.len() + change.remove.len());
     remove_access_group(name: &str) -> () = REMOVE_ACCESS_GROUP;
+
+    // Global instances
+    globals() -> Vec<GlobalStatus> = GLOBALS;
+    global(name: &str) -> GlobalStatus = GLOBAL;
+    create_global(; request: CreateGlobal) -> GlobalInvite = CREATE_GLOBAL, ASKS_REGIONS;
+    global_token(name: &str) -> GlobalInvite = GLOBAL_TOKEN;
+    join_global(; request: JoinGlobal) -> JobStatus = JOIN_GLOBAL, ASKS_REGIONS;
+    change_global(name: &str; change: ChangeGlobal) -> JobStatus = CHANGE_GLOBAL;
+    leave_global(name: &str; request: LeaveGlobal) -> JobStatus = LEAVE_GLOBAL;
+    remove_region(name: &str, region: &str) -> JobStatus = REMOVE_REGION;
+    promote_region(name: &str; request: PromoteRegion) -> PromotePlan = PROMOTE_REGION;
+    global_conflicts(name: &str, limit: u16) -> Vec<GlobalConflict> = GLOBAL_CONFLICTS, ASKS_REGIONS;
+    verify_global(name: &str; request: VerifyGlobal) -> JobStatus = VERIFY_GLOBAL;
 
     // The cluster
     cluster() -> ClusterStatus = CLUSTER, ANY_SERVER;

@@ -25,6 +25,10 @@ pub const SERVER_REVISION: Untyped =
     from_server(&Method::GET, "/v1/raft/newest", "The newest revision, if this server leads");
 pub const SERVER_CERTIFICATE: Untyped =
     from_server(&Method::GET, "/v1/raft/certificate", "The certificate of this server");
+pub const SERVER_GATEWAY: Untyped =
+    from_server(&Method::GET, "/v1/raft/gateway", "The port of this server's gateway for regions");
+pub const SERVER_REGION: Untyped =
+    from_server(&Method::POST, "/v1/raft/region", "A message of another region, for the leader");
 pub const SERVER_SUPERSEDED: Untyped = from_server(
     &Method::POST,
     "/v1/raft/superseded",

@@ -46,6 +46,8 @@ pub(super) const FORMAT: Parameter =
 pub(super) const FROM_MS: Parameter = integer("from_ms", "Not before this time.");
 pub(super) const INSTANCE: Parameter = text("instance", "Only entries about this instance.");
 pub(super) const KEY: Parameter = text("key", "Any bytes, percent-encoded.");
+pub(super) const LAG_MS_MAX: Parameter =
+    integer("lag_ms_max", "The largest lag behind any writable region. Default: no limit.");
 pub(super) const LIMIT: Parameter = integer(
     "limit",
     "The most items to return; approximate for keys. For events: the oldest events after `after`, or without `after` \
@@ -73,3 +75,4 @@ pub(super) const TO_MS: Parameter = integer("to_ms", "Not after this time.");
 pub(super) const TYPE: Parameter = text("type", "Only keys with values of this type.");
 pub(super) const WHO: Parameter =
     text("who", "Only the actions of this user, token or user of the command line.");
+pub(super) const WRITABLE: Parameter = boolean("writable", "`true`: the region must take writes.");

@@ -13,8 +13,9 @@ use crate::secrets;
 const PLACEHOLDERS: &[(&str, &str)] =
     &[("TOKEN", "01234567.0123456789abcdef0123456789abcdef"), ("ADDRESS", "10.0.0.1:7379")];
 
-/// Stands for a file that is there.
+/// These stand for files that are there.
 const PASSWORD_FILE: &str = "/etc/pollux.password";
+const TOKEN_FILE: &str = "orders.token";
 
 /// Commands in the blocks of shell of a page, comments cut off.
 fn commands(page: &str) -> Vec<String> {
@@ -51,6 +52,11 @@ fn every_documented_command_is_understood() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let secret = tempfile::NamedTempFile::new().unwrap();
     fs::write(&secret, "secret\n").unwrap();
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let access = protocol::global::GlobalAccess { id: "1".repeat(32), secret: "2".repeat(64) };
+    let gateways = vec!["10.0.0.1:7380".to_owned()];
+    fs::write(&token, api::GlobalToken { name: "orders".to_owned(), access, gateways }.to_string())
+        .unwrap();
     let pages = fs::read_dir(root.join("docs")).unwrap().map(|page| page.unwrap().path());
     let pages = pages.filter(|page| page.extension().is_some_and(|kind| kind == "md"));
     let mut count = 0;
@@ -59,7 +65,11 @@ fn every_documented_command_is_understood() {
             let words = words(&command).into_iter().map(|word| {
                 let value = PLACEHOLDERS.iter().find(|(name, _)| *name == word);
                 let value = value.map_or(word.as_str(), |(_, value)| *value);
-                if value == PASSWORD_FILE { secret.path().into() } else { value.into() }
+                match value {
+                    PASSWORD_FILE => secret.path().into(),
+                    TOKEN_FILE => token.path().into(),
+                    _ => value.into(),
+                }
             });
             let words = secrets::completed(&words.collect::<Vec<OsString>>()).unwrap();
             if let Err(error) = Cli::try_parse_from(words) {

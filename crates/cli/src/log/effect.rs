@@ -75,7 +75,8 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
         | Effect::DigestBegin { .. }
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
-        | Effect::Cut { .. } => of_node(effect),
+        | Effect::Cut { .. }
+        | Effect::Note { .. } => of_node(effect),
         Effect::SetString { key, value, expiry } => {
             told("set", key, bytes(&[value]).into_iter().chain(kept(expiry)).collect())
         }
@@ -119,6 +120,7 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
         }
         Effect::ZsetRemove { key, members } => told("zset-remove", key, bytes(members)),
         Effect::StreamAdd { .. }
+        | Effect::StreamInsert { .. }
         | Effect::StreamAddNode { .. }
         | Effect::StreamDelete { .. }
         | Effect::StreamTrim { .. }
@@ -168,6 +170,7 @@ fn of_node<'a>(effect: &Effect<'a>) -> Told<'a> {
         Effect::Owns { version, slots } => {
             of_all("owns", vec![Word::Bytes(slots), named("version", version)])
         }
+        Effect::Note { bytes } => of_all("note", vec![plain(bytes.len())]),
         Effect::Cut { number } => of_all("cut", vec![plain(number)]),
         _ => unreachable!("only effects without a key come here"),
     }
@@ -178,6 +181,9 @@ fn of_stream<'a>(effect: &Effect<'a>) -> Told<'a> {
     match effect {
         Effect::StreamAdd { key, id, pairs } => {
             told("stream-add", key, std::iter::once(plain(id)).chain(bytes(pairs)).collect())
+        }
+        Effect::StreamInsert { key, id, pairs } => {
+            told("stream-insert", key, std::iter::once(plain(id)).chain(bytes(pairs)).collect())
         }
         Effect::StreamAddNode { key, first, listpack } => {
             told("stream-add-node", key, vec![plain(first), named("bytes", listpack.len())])

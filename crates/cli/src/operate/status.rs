@@ -109,6 +109,9 @@ fn instance_text(instance: &InstanceStatus) -> String {
         let hosts = if vip.hosts.is_empty() { "no host".to_owned() } else { vip.hosts.join(", ") };
         text.push_str(&format!("  routed address {} on {hosts}\n", vip.address));
     }
+    if let Some(global) = &instance.global {
+        text.push_str(&format!("  {}\n", super::global::summary(global)));
+    }
     if let Some(source) = &instance.source {
         text.push_str(&format!("  {source}\n"));
     }

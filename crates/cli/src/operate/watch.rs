@@ -108,7 +108,7 @@ pub(super) async fn until<T: DeserializeOwned>(
 }
 
 /// Waits for the result of an operation.
-pub(super) async fn result_of<T: DeserializeOwned>(
+pub(crate) async fn result_of<T: DeserializeOwned>(
     client: &Client,
     id: u64,
     is_quiet: bool,

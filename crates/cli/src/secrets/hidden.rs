@@ -80,6 +80,8 @@ fn judged(text: &str, is_notify: bool) -> (Option<String>, Next) {
         // `--set=requirepass=...`
         Some("set") if is_secret_parameter(rest) => (Some(format!("--set={STARS}")), Next::Rest),
         None if is_notify && text.contains("://") => (Some(STARS.to_owned()), Next::Any),
+        // The token of a global instance needs no option.
+        None if text.trim_start().starts_with("global1.") => (Some(STARS.to_owned()), Next::Any),
         // Rules of users: passwords that are added or removed.
         None if text.len() > 1 && text.starts_with(['>', '<']) => {
             (Some(format!("{}{STARS}", &text[..1])), Next::Any)

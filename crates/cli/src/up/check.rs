@@ -95,7 +95,8 @@ async fn check_not_called(dir: &Path, layout: &Layout) -> Result<()> {
     ))
 }
 
-/// Makes sure that all ports can be had. Returns whether Sentinel ports were added: a directory of an earlier version has none.
+/// Makes sure that all ports can be had. Returns whether ports were added or changed: a directory of an earlier version
+/// has no Sentinel ports, and none for regions.
 fn complete(dir: &Path, layout: &mut Layout, args: &args::Up, is_new: bool) -> Result<bool> {
     // First: whatever is wrong with the address is wrong with all other ports, too.
     check_endpoint(dir, layout, is_new)?;
@@ -106,8 +107,14 @@ fn complete(dir: &Path, layout: &mut Layout, args: &args::Up, is_new: bool) -> R
         layout.place_sentinels(args.sentinel_port).map_err(no_port)?;
         layout.sentinel_password.clone_from(&args.sentinel_password);
     }
+    let region_ports = layout.region_ports.clone();
+    if region_ports.is_empty() || args.region_port.is_some() {
+        let no_port =
+            |error: LayoutError| Trouble::new(error.to_string(), "choose one with --region-port");
+        layout.place_gateways(args.region_port).map_err(no_port)?;
+    }
     check_ports(dir, layout)?;
-    Ok(lacks_sentinels)
+    Ok(lacks_sentinels || layout.region_ports != region_ports)
 }
 
 fn find(dir: &Path) -> Result<Found> {
@@ -156,6 +163,10 @@ fn create(args: &args::Up) -> Result<Layout> {
         (Some(name), _) => layout.host.clone_from(name),
         (None, Some(_)) => layout.host = host_name()?,
         (None, None) => {}
+    }
+    layout.regions = args.regions;
+    if args.regions.is_some() {
+        super::regions::NAMES[0].clone_into(&mut layout.region);
     }
     // On one machine there is nobody to listen to them.
     layout.encrypted = args.encrypt || (args.listen.is_some() && !args.plain);
@@ -242,6 +253,11 @@ fn layout_options(layout: &Layout, args: &args::Up) -> Vec<Repeated> {
             format!(
                 "the endpoint stays at {bind}; `pollux instance set {INSTANCE} --vip IP` gives it an address that moves"
             ),
+        ),
+        (
+            "--regions",
+            args.regions.map(|said| Some(said) == layout.regions),
+            format!("it stays {}; `pollux global join` adds a region", layout.regions.unwrap_or(1)),
         ),
         (
             "--config-servers",

@@ -13,6 +13,7 @@ mod check;
 mod child;
 mod first;
 mod progress;
+mod regions;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -64,7 +65,14 @@ pub(crate) async fn run(args: args::Up) -> Result<()> {
     let password = password.map(|password| ("requirepass".to_owned(), password));
     let params: BTreeMap<String, String> = args.params.iter().cloned().chain(password).collect();
     crate::roles::check_kernel()?;
-    let (_lock, layout, is_new) = check::prepare(&dir, &args, &params).await?;
+    let (lock, layout, is_new) = check::prepare(&dir, &args, &params).await?;
+    let mut locks = vec![lock];
+    let mut places = vec![(dir.clone(), layout.clone())];
+    for (dir, args) in regions::further(&dir, &layout, &args) {
+        let (lock, layout, _) = check::prepare(&dir, &args, &params).await?;
+        locks.push(lock);
+        places.push((dir, layout));
+    }
     let binary = std::env::current_exe().context("cannot find the program's own file")?;
     say(format_args!(
         "pollux {}: {} {}",
@@ -75,19 +83,48 @@ pub(crate) async fn run(args: args::Up) -> Result<()> {
     if !is_new {
         check::ignored(&layout, &args).iter().for_each(|line| say(format_args!("  {line}")));
     }
-    let mut site = Site::start(dir, binary, layout)?;
+    let mut sites = Vec::new();
+    let serve = async {
+        for (dir, layout) in places {
+            sites.push(Site::start(dir, binary.clone(), layout)?);
+        }
+        match sites.as_mut_slice() {
+            [site] => site.serve(params, begin).await,
+            sites => regions::serve(sites, &params, begin).await,
+        }
+    };
     let outcome = tokio::select! {
-        outcome = site.serve(params, begin) => outcome,
+        outcome = serve => outcome,
         () = interrupts.next() => Ok(()),
     };
+    if sites.is_empty() {
+        return outcome;
+    }
     if outcome.is_err() {
         say("that did not work; ending what was started ...");
     }
     tokio::select! {
-        () = site.stop() => {}
-        () = interrupts.next() => site.kill().await,
+        () = stop(&mut sites, &dir) => {}
+        () = interrupts.next() => {
+            for site in &mut sites {
+                site.kill().await;
+            }
+        }
     }
     outcome
+}
+
+/// Clean: no write that was acknowledged is lost.
+async fn stop(sites: &mut [Site], dir: &Path) {
+    say("stopping: nodes write down what they have (Ctrl-C again: kill them) ...");
+    // All regions first, so that none raises an alarm about another.
+    for server in sites.iter().flat_map(|site| &site.config_servers) {
+        server.child.end(Signal::TERM);
+    }
+    for site in sites {
+        site.stop().await;
+    }
+    say(format_args!("stopped; `pollux up{}` resumes", layout::dir_option(dir)));
 }
 
 /// Ctrl-C and SIGTERM, as often as they come.
@@ -127,6 +164,9 @@ struct Site {
     agent: Child,
     news: mpsc::UnboundedReceiver<News>,
     failures: BTreeMap<String, Failures>,
+    returns: Returns,
+    /// The id of the newest event that was printed.
+    shown_event: u64,
 }
 
 #[derive(Debug)]
@@ -176,43 +216,65 @@ impl Site {
         let mut own = Membership::of(&layout);
         own.config_servers.clone_from(&servers);
         let client = own.client(&dir)?;
-        let failures = BTreeMap::new();
-        Ok(Site { dir, binary, layout, servers, client, config_servers, agent, news, failures })
+        let (failures, returns, shown_event) = Default::default();
+        Ok(Site {
+            dir,
+            binary,
+            layout,
+            servers,
+            client,
+            config_servers,
+            agent,
+            news,
+            failures,
+            returns,
+            shown_event,
+        })
     }
 
     /// Brings the instance up, tells about it, and watches. Returns only with an error.
     async fn serve(&mut self, params: BTreeMap<String, String>, begin: Instant) -> Result<()> {
-        self.wait_for_config_servers().await?;
         let is_first = !self.layout.instance_created;
-        self.create_instance(params).await?;
-        let status = self.wait_until_ready().await;
-        if let Err(error) = authority::hand_over(&self.dir, &self.layout) {
-            tracing::warn!(%error, "the key of the first authority stays in the directory `trust`");
-        }
-        // What led here was shown as progress; from now on events are news.
-        let mut told = self.newest_event().await;
+        let status = self.bring_up(params).await?;
+        self.skip_events().await;
         let console = self.console().await;
         progress::summary(&self.dir, &self.roles(), &status, console.as_ref(), begin.elapsed());
         if is_first {
             let endpoint = self.layout.endpoint().to_string();
             operate::warn_if_closed(&self.client, INSTANCE, &endpoint).await;
         }
-        let mut returns = Returns::default();
         loop {
-            self.pause(WATCH).await;
-            if let Ok(status) = self.client.status().await {
-                let at = time_of_day(clock::unix_ms().0);
-                returns.news(&status).iter().for_each(|line| say(format_args!("{at} {line}")));
-            }
-            match self.client.events(told).await {
-                Ok(events) => {
-                    for event in events {
-                        told = told.max(event.id);
-                        say(format_args!("{} {}", time_of_day(event.at_ms.0), event.headline()));
-                    }
+            self.watch("").await;
+        }
+    }
+
+    /// Returns when the instance serves.
+    async fn bring_up(&mut self, params: BTreeMap<String, String>) -> Result<Status> {
+        self.wait_for_config_servers().await?;
+        self.create_instance(params).await?;
+        let status = self.wait_until_ready().await;
+        if let Err(error) = authority::hand_over(&self.dir, &self.layout) {
+            tracing::warn!(%error, "the key of the first authority stays in the directory `trust`");
+        }
+        Ok(status)
+    }
+
+    /// Waits a moment, and prints what has happened since the last call. `label` comes before each line.
+    async fn watch(&mut self, label: &str) {
+        self.pause(WATCH).await;
+        if let Ok(status) = self.client.status().await {
+            let at = time_of_day(clock::unix_ms().0);
+            let news = self.returns.news(&status);
+            news.iter().for_each(|line| say(format_args!("{at} {label}{line}")));
+        }
+        match self.client.events(self.shown_event).await {
+            Ok(events) => {
+                for event in events {
+                    self.shown_event = self.shown_event.max(event.id);
+                    say(format_args!("{} {label}{}", time_of_day(event.at_ms.0), event.headline()));
                 }
-                Err(error) => tracing::debug!(%error, "no events"),
             }
+            Err(error) => tracing::debug!(%error, "no events"),
         }
     }
 
@@ -344,9 +406,10 @@ impl Site {
         format!("the whole story is in {}", self.dir.join("log").display())
     }
 
-    async fn newest_event(&self) -> u64 {
+    /// The events so far were shown as progress. Only later ones are news.
+    async fn skip_events(&mut self) {
         let events = self.client.events(0).await.unwrap_or_default();
-        events.last().map_or(0, |event| event.id)
+        self.shown_event = events.last().map_or(0, |event| event.id);
     }
 
     fn scheme(&self) -> &'static str {
@@ -393,12 +456,8 @@ impl Site {
         servers.chain([agent]).collect()
     }
 
-    /// Clean: no write that was acknowledged is lost.
+    /// Waits for the config servers, which were told to end. Then ends the agent with its nodes.
     async fn stop(&mut self) {
-        say("stopping: nodes write down what they have (Ctrl-C again: kill them) ...");
-        for server in &self.config_servers {
-            server.child.end(Signal::TERM);
-        }
         for server in &mut self.config_servers {
             if timeout(CONFIG_END, server.child.ended()).await.is_err() {
                 server.child.end(Signal::KILL);
@@ -407,8 +466,6 @@ impl Site {
         }
         self.agent.end(Signal::USR1);
         self.agent.ended().await;
-        let option = layout::dir_option(&self.dir);
-        say(format_args!("stopped; `pollux up{option}` resumes"));
     }
 
     /// At once; what was written to the log stays.

@@ -263,7 +263,7 @@ fn processes(status: &Status, roles: &[RoleLine]) -> Vec<String> {
     lines
 }
 
-fn connect(instance: &InstanceStatus) -> String {
+pub(super) fn connect(instance: &InstanceStatus) -> String {
     let Some((host, port)) = instance.endpoint.rsplit_once(':') else {
         return instance.endpoint.clone();
     };

@@ -24,6 +24,7 @@ pub mod model;
 mod news;
 mod per_instance;
 mod planned;
+mod regions;
 mod rules;
 mod scene;
 mod settings;

@@ -8,7 +8,7 @@ use api::Severity::{self, Critical, Info, Warning};
 use super::planned::Excuse;
 use super::scene::Scene;
 use super::sign::{Bound, Sign};
-use super::{hosts, instances, load};
+use super::{hosts, instances, load, regions};
 
 /// When an alarm is raised, what it means, and what to do.
 #[derive(Clone, Copy, Debug)]
@@ -491,6 +491,76 @@ pub const RULES: &[Rule] = &[
         means: "The instance cannot be restored as of that time. Later and earlier times are there.",
         advice: "Nothing brings it back. Make a backup, so that there is a sound one after it: `pollux backup create NAME`.",
         look: instances::recovery_gap,
+        ..PLAIN
+    },
+    // --- regions
+    Rule {
+        name: "channel-down",
+        seconds: 5,
+        is_in_status: true,
+        about: "a channel to or from this region cannot send, and is not paused",
+        means: "All regions serve their clients, but they do not see each other's new writes.",
+        advice: "The message says what holds the channel up. It resumes by itself: see `pollux global list`.",
+        look: regions::channel_down,
+        ..PLAIN
+    },
+    Rule {
+        name: "channel-lags",
+        bound: Bound::AtLeast(10_000.0, "ms"),
+        seconds: 5,
+        about: "a channel to or from this region sends, and is {} behind",
+        means: "Clients of the receiving region read old values. If the sending region is lost now, these writes are.",
+        advice: "Check the line between the regions, and the limit that `pollux global set` has set.",
+        look: regions::channel_lags,
+        ..PLAIN
+    },
+    Rule {
+        name: "shut-out-near",
+        bound: Bound::AtLeast(50.0, "%"),
+        seconds: 5,
+        about: "a region is away, and has used {} of the time, memory or log that is kept for it",
+        means: "At 100 % the other regions go on without it. It must then copy all data when it returns.",
+        advice: "Bring the region back, or resume its channels. If it is lost for good: `pollux global remove --help`.",
+        look: regions::shut_out_near,
+        ..PLAIN
+    },
+    Rule {
+        name: "region-shut-out",
+        seconds: 5,
+        is_in_status: true,
+        about: "the other regions have gone on without a region",
+        means: "It exchanges no writes until it has copied all data again.",
+        advice: "It joins again by itself as soon as it reaches the others. `pollux events` says why it was shut out.",
+        look: regions::shut_out,
+        ..PLAIN
+    },
+    Rule {
+        name: "region-clock-off",
+        severity: Critical,
+        seconds: 3,
+        is_in_status: true,
+        about: "the clock of a region differs from the others by more than 15 minutes",
+        means: "That region refuses writes of shared keys.",
+        advice: "Correct the clocks of its hosts, for example with NTP. Until then, write in another region.",
+        look: regions::clock_off,
+        ..PLAIN
+    },
+    Rule {
+        name: "values-set-aside",
+        is_moment: true,
+        about: "a join has replaced values of this region",
+        means: "Clients see the values of the global instance. The former values are in a file.",
+        advice: "Look at the file that the message names, and write again what is still needed.",
+        look: regions::values_set_aside,
+        ..PLAIN
+    },
+    Rule {
+        name: "regions-differ",
+        severity: Critical,
+        about: "the last comparison of the regions found keys that differ, and did not repair them",
+        means: "Clients read different values of these keys, depending on their region.",
+        advice: "Compare with `--repair` in the region whose values are right, and then here again: `pollux global verify --help`.",
+        look: regions::differ,
         ..PLAIN
     },
     // --- config servers

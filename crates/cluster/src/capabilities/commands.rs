@@ -160,6 +160,7 @@ impl Command {
             Command::ChangeInstanceAlarms(
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
+            Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::SetCapabilities { .. } => Capability::CommonSet.into(),
             Command::ChangeZones(ZoneChange::Create { instance, .. }) => {
                 instance.capabilities() | Capability::Zones

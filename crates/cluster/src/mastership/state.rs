@@ -13,7 +13,12 @@ impl State {
     ) -> Result<Option<u64>, Rejected> {
         match command {
             Command::Promote { shard, from_epoch, node, process, report, record } => {
-                self.promote(at, (*shard, *from_epoch), (*node, *process), (*report, record))
+                let lagging = self.shards.get(shard).filter(|it| !it.in_sync.contains(node));
+                let lagging = lagging.map(|shard| shard.instance.clone());
+                let event =
+                    self.promote(at, (*shard, *from_epoch), (*node, *process), (*report, record))?;
+                lagging.iter().for_each(|instance| self.break_timeline(instance, &[]));
+                Ok(event)
             }
             Command::Suspect { shard, epoch, cause, record } => {
                 self.suspect(at, (*shard, *epoch), *cause, record)

@@ -10,6 +10,7 @@ use base::{ClusterId, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
+use crate::global::phase::GlobalPhase;
 use crate::zones::model::ZoneSwitch;
 
 /// The most ended operations that a table keeps.
@@ -142,6 +143,11 @@ pub enum Phase {
     },
     /// The masters of instances with two zones move to the other zone.
     SwitchZones(ZoneSwitch),
+    /// A change of a global instance. `site`: the ID of this region in it, which a later join does not have.
+    Global {
+        site: String,
+        phase: GlobalPhase,
+    },
     /// Work that exists only in the memory of one leader.
     Work,
     Ended {
@@ -169,6 +175,7 @@ impl Phase {
             Phase::ChangeEdition { .. } => "changes the edition",
             Phase::Drain { .. } => "moves nodes away",
             Phase::SwitchZones(_) => "moves masters",
+            Phase::Global { phase, .. } => phase.name(),
             Phase::Work => "works",
             Phase::Ended { .. } => "ended",
         }
@@ -176,6 +183,9 @@ impl Phase {
 
     /// False if a rollback would lose the only copy of data, or writes of clients.
     pub fn can_cancel(&self) -> bool {
+        if let Phase::Global { phase, .. } = self {
+            return phase.can_cancel();
+        }
         !matches!(
             self,
             Phase::StartFormer(_)

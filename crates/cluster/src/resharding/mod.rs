@@ -182,6 +182,8 @@ fn finish(
     let may_go = !crate::backups::holds_shards(desired, observed, instance);
     let gone =
         shards.filter(|shard| may_go && observed.resharding.empty_ms(shard.id, now) >= FAREWELL_MS);
+    let gone =
+        gone.filter(|shard| !crate::global::report::is_needed(desired, observed, shard, now));
     let mut plan: Vec<SlotChange> =
         gone.map(|shard| SlotChange::ForgetShard { shard: shard.id, epoch: shard.epoch }).collect();
     let is_left = |left: &Leftover| instance.shards.contains(&left.shard);

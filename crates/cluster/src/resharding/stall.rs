@@ -132,6 +132,9 @@ pub(super) fn why_not(
         // No routes are sent in this state, so no process would learn the new owner of the slots.
         return Some("all masters to be known again".to_owned());
     }
+    if let Some(why) = crate::global::orders::holds_slots(desired, &giver.instance) {
+        return Some(why);
+    }
     for shard in [giver, taker] {
         if observed.live_master(desired, shard, now).is_none() {
             return Some(format!("{} to have a master", shard.id));

@@ -120,6 +120,7 @@ impl State {
             Command::ChangeContacts(change) => self.alarms.change_contacts(change),
             Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
             Command::ChangeZones(change) => self.change_zones(at, change),
+            Command::ChangeGlobal(change) => self.change_global(at, change),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
 use crate::config_recovery::model::EndpointOwner;
 use crate::drills::model::{Drill, NetworkDrillChange};
+use crate::global::model::GlobalChange;
 use crate::hosts::model::Invite;
 use crate::instances::model::SpecChange;
 use crate::operations::model::OperationCommand;
@@ -510,6 +511,8 @@ pub enum Command {
     ChangeZones(ZoneChange),
     /// A drill that cuts the network starts or ends.
     ChangeNetworkDrill(NetworkDrillChange),
+    /// An instance becomes a region of a global instance, learns of other regions, or leaves.
+    ChangeGlobal(#[serde(with = "crate::as_json")] Box<GlobalChange>),
 }
 
 impl From<InstanceAlarmChange> for Command {

@@ -47,6 +47,7 @@ use crate::capabilities::model::CapabilityState;
 use crate::config_recovery::model::Takeover;
 use crate::drills::model::Drill;
 use crate::edition::model::Conversion;
+use crate::global::model::Global;
 use crate::hosts::model::{Host, Invite, InviteUse, Machine};
 use crate::import::model::SourceCopy;
 use crate::instances::model::{Limits, Settings};
@@ -136,6 +137,9 @@ pub struct State {
     /// Zones whose masters were moved to their standby zones, until a failback.
     #[serde(default)]
     pub failed_zones: BTreeSet<String>,
+    /// By instance: the global instance of which it is a region.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub globals: BTreeMap<String, Global>,
     /// By instance: what is kept of it in a store.
     #[serde(default)]
     pub backups: BTreeMap<String, Backups>,

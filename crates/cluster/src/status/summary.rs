@@ -55,6 +55,7 @@ pub fn instance_status(
     let proxies = proxies::status(desired, observed, instance, now);
     let source = source(desired, observed, instance, now);
     let recovery = backups::status(desired, observed, instance, now);
+    let global = crate::global::view::status(desired, observed, &instance.name, now);
     let replaces = desired.replacing.get(&instance.name).cloned();
     let is_restoring = replaces.is_some() || desired.is_restoring(instance);
     InstanceStatus {
@@ -77,6 +78,7 @@ pub fn instance_status(
             .chain(resharding::concerns(desired, observed, instance, now))
             .chain(proxies::concerns(observed, &proxies))
             .chain(crate::zones::view::concern(desired, instance))
+            .chain(global.iter().flat_map(|global| global.problems.clone()))
             .chain(vip::routed_concerns(desired, observed, instance, now))
             .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
@@ -92,6 +94,7 @@ pub fn instance_status(
         recovery,
         restoring: is_restoring.then_some(Restoring { replaces }),
         vip: vip::status(observed, instance, now),
+        global: global.map(Box::new),
     }
 }
 

@@ -10,6 +10,8 @@
 //!   drill b                                host b is gone on purpose
 //!   server 2 silent 9000                   a config server that has not answered for so long, ms
 //!   gap 9000                               the config servers had no leader for so long, ms, until a moment ago
+//!   global /channels/0/phase "held"        the instance is region eu beside us, and this JSON value is in its status
+//!   compared 3 1                           a comparison with region us found 3 differing keys, and repaired 1
 //! ```
 
 use std::fmt::Write as _;
@@ -17,7 +19,7 @@ use std::path::Path;
 
 use api::{
     Candidate, Cause, ClusterStatus, DrillKind, Event, EventKind, HealthWord, LastExit,
-    LatestMetrics, MemberStatus, MoveRecord, ProcessId,
+    LatestMetrics, MemberStatus, MoveRecord, OperationKind, ProcessId,
 };
 use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
 use cluster::alarms::model::{AlarmChange, InstanceAlarmChange, RuleChange};
@@ -25,9 +27,11 @@ use cluster::alarms::{Facts, Gap, RULES, Watch};
 use cluster::backups::model::Backups;
 use cluster::drills::model::Drill;
 use cluster::observed::Observed;
+use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{AdministrationChange, Command, Mismatch, Proposal, State};
 use cluster::status::health::report;
 use cluster::status::status;
+use serde_json::{Value, json};
 
 use crate::world::World;
 
@@ -39,6 +43,8 @@ struct Scene {
     servers: ClusterStatus,
     latest: LatestMetrics,
     gap: Option<Gap>,
+    /// The JSON of the instance's `GlobalStatus`.
+    global: Option<Value>,
     at: UnixMs,
 }
 
@@ -74,10 +80,27 @@ fn server(id: u64, silent_ms: u64) -> MemberStatus {
     }
 }
 
+fn two_regions() -> Value {
+    let region = |name: &str| {
+        json!({"name": name, "member": {"region": 0, "timeline": 1}, "state": "active", "gateways": [],
+            "is_read_only": false, "heard_ms_ago": 0, "is_clock_off": false,
+            "metrics": {"shards": 1, "stamp_bytes": 0, "set_aside": 0}})
+    };
+    let channel = |from: &str, to: &str| {
+        json!({"from": from, "to": to, "phase": "streaming", "lag_ops": 0, "lag_bytes": 0, "lag_ms": 0,
+            "sent_ops": 0, "sent_bytes": 0, "conflicts": 0, "bytes_per_second": 0})
+    };
+    json!({"name": "orders", "instance": "a", "region": "eu", "keys": [], "problems": [],
+        "regions": [region("eu"), region("us")], "channels": [channel("eu", "us"), channel("us", "eu")]})
+}
+
 impl Scene {
     fn read(text: &str) -> Scene {
-        let own =
-            ["metric", "param", "age", "event", "mismatch", "drill", "server", "gap"].as_slice();
+        let own = [
+            "metric", "param", "age", "event", "mismatch", "drill", "server", "gap", "global",
+            "compared",
+        ]
+        .as_slice();
         let is_own = |line: &&str| line.split(' ').next().is_some_and(|word| own.contains(&word));
         let (ours, others): (Vec<&str>, Vec<&str>) = text.lines().partition(is_own);
         let members = vec![server(1, 0)];
@@ -87,6 +110,7 @@ impl Scene {
             servers: ClusterStatus { cluster, server: 1, leader: Some(1), term: 1, members },
             latest: LatestMetrics::default(),
             gap: None,
+            global: None,
             at: AT,
         };
         ours.iter().for_each(|line| scene.add(&line.split(' ').collect::<Vec<_>>()));
@@ -145,6 +169,25 @@ impl Scene {
                 self.servers.members.push(server(id, ms));
             }
             ["gap", ms] => self.gap = Some(Gap { until: AT, ms: ms.parse().expect("ms") }),
+            other => self.add_of_regions(other),
+        }
+    }
+
+    fn add_of_regions(&mut self, words: &[&str]) {
+        let json = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
+        let global = self.global.get_or_insert_with(two_regions);
+        match words {
+            ["global", place, value] => *global.pointer_mut(place).expect("a field") = json(value),
+            ["compared", differing, repaired] => {
+                let result = json!([{"region": "us", "keys": 9, "unsettled_keys": 0, "differences": [],
+                    "differing_keys": json(differing), "repaired_keys": json(repaired)}]);
+                let phase = Phase::Ended { at: AT, outcome: Outcome::Done(result) };
+                let operations = &mut self.world.desired.operations;
+                let id = operations.all().count() as u64;
+                let kind = OperationKind::GlobalVerify;
+                let operation = Operation::new(kind, Some("a"), String::new(), "admin", phase);
+                operations.begin(Operation { id, ..operation }).expect("there is room");
+            }
             other => panic!("what is {other:?}?"),
         }
     }
@@ -172,7 +215,10 @@ impl Scene {
 
     fn look(&self, watch: &mut Watch) -> Option<AlarmChange> {
         let World { desired, observed, now } = &self.world;
-        let status = status(desired, observed, *now);
+        let mut status = status(desired, observed, *now);
+        if let Some(global) = &self.global {
+            status.instances[0].global = serde_json::from_value(global.clone()).expect("a status");
+        }
         let (servers, latest) = (&self.servers, &self.latest);
         let (gap, now, at) = (self.gap, *now, self.at);
         watch.look(&Facts { desired, observed, status: &status, servers, latest, gap, now, at })

@@ -19,6 +19,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::StoreEncryption,
     Capability::RoutedAddress,
     Capability::NetworkDrill,
+    Capability::Regions,
 ];
 
 type Change = fn(&mut World);
@@ -94,7 +95,7 @@ fn old_proxy(world: &mut World) {
 fn a_process_holds_back_only_the_capabilities_that_concern_it() {
     use Capability::{Release02, RouteQueries, SlotComparison};
     let of_agents = set(OF_AGENTS);
-    let of_nodes = set(&[SlotComparison, RouteQueries]);
+    let of_nodes = set(&[SlotComparison, RouteQueries, Capability::Regions]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
     let cases: [(Change, _, _, _); 8] = [
         (old_server, NONE, "config server 2", ALL - Release02),

@@ -8,6 +8,7 @@ mod capabilities;
 mod contract;
 mod cutover;
 mod drill;
+mod global;
 mod lease;
 mod masters;
 mod operations;

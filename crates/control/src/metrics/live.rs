@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use api::{LatestMetrics, MetricsReport, RecoveryStatus};
+use api::{GlobalStatus, LatestMetrics, MetricsReport, RecoveryStatus};
 use base::UnixMs;
 use cluster::state::State;
 use metrics::UNKNOWN;
 
-use super::measure;
 use super::row::{self, Row, Subject};
 use super::track::{Ahead, Recent, Track, differences};
 use super::whole::{self, Rows};
+use super::{measure, regions};
 
 /// How long after its end a second is taken as complete, ms: agents report once a second.
 const LATE_MS: u64 = 1_500;
@@ -38,6 +38,8 @@ pub(super) struct Live {
     recent: BTreeMap<String, Recent>,
     /// By instance. Only the leader knows.
     recovery: BTreeMap<String, RecoveryStatus>,
+    /// By instance. Only the leader knows.
+    globals: BTreeMap<String, GlobalStatus>,
 }
 
 impl Live {
@@ -95,6 +97,11 @@ impl Live {
         self.recovery = recovery;
     }
 
+    /// What the leader knows of global instances; nothing elsewhere.
+    pub(super) fn note_globals(&mut self, globals: Vec<GlobalStatus>) {
+        self.globals = globals.into_iter().map(|it| (it.instance.clone(), it)).collect();
+    }
+
     /// The seconds that are over, with the rows of instances.
     pub(super) fn finish(&mut self, state: &State, now: UnixMs) -> Vec<(u64, Rows)> {
         let last = (now.0.saturating_sub(LATE_MS) / 1_000).saturating_sub(1);
@@ -107,6 +114,11 @@ impl Live {
             let (second, mut rows) = first.remove_entry();
             for (subject, mut row) in whole::instances(state, &rows) {
                 self.add_recovery(&subject, now, &mut row);
+                if let Some(Subject::Instance(name)) = Subject::parse(&subject)
+                    && let Some(global) = self.globals.get(name)
+                {
+                    regions::fill(global, &mut row);
+                }
                 rows.insert(subject, row);
             }
             for (subject, row) in &rows {

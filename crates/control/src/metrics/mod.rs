@@ -13,6 +13,7 @@ mod exposition;
 mod live;
 mod measure;
 mod own;
+mod regions;
 mod row;
 mod track;
 mod whole;
@@ -32,6 +33,7 @@ use axum::middleware::{self, Next};
 use base::{NodeId, ProxyId, clock};
 pub(crate) use chart::{Chart, ChartRequest};
 use cluster::alarms::REFUSALS_TOTAL;
+use cluster::global;
 use cluster::state::State;
 use cluster::status::status;
 pub(crate) use exposition::CONTENT_TYPE;
@@ -244,6 +246,7 @@ impl Metrics {
             if count.is_multiple_of(LOOK_AT_ARCHIVES) {
                 self.look_at_archives(controller);
             }
+            self.look_at_regions(controller);
             let servers = consensus.servers();
             let subject = own_name(consensus);
             let counted = [("requests", &self.requests), ("state_bytes", &self.bytes)];
@@ -275,6 +278,14 @@ impl Metrics {
         });
         // Others than the leader have not heard of them.
         self.live().note_recovery(known.unwrap_or_default());
+    }
+
+    fn look_at_regions(&self, controller: &Controller) {
+        let known = controller.with(|state, observed, now| {
+            let instances = state.globals.keys();
+            instances.filter_map(|name| global::view::status(state, observed, name, now)).collect()
+        });
+        self.live().note_globals(known.unwrap_or_default());
     }
 
     /// Writes one second after the other, until the sender is gone. All that may wait for the disk is done here.

@@ -11,6 +11,7 @@
 pub(crate) mod backup;
 pub(crate) mod cutover;
 pub(crate) mod erase;
+pub(crate) mod global;
 pub(crate) mod lost_shard;
 mod resize;
 pub(crate) mod restore;

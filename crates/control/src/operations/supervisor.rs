@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use api::{ApiError, OperationKind};
 use base::Tick;
+use cluster::global::phase::GlobalPhase;
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{Command, State};
 use cluster::zones::model::ZoneChange;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
-use super::{backup, cutover, lost_shard, restore, restore_keys, scale, undo, watch};
+use super::{backup, cutover, global, lost_shard, restore, restore_keys, scale, undo, watch};
 use crate::controller::Controller;
 
 /// Runs until the future is dropped. Dropping the future also aborts the tasks.
@@ -124,6 +125,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
         }
         Phase::Drain { host } => watch::drain(runner, host).await,
         Phase::SwitchZones(switch) => watch::zones(runner, switch).await,
+        Phase::Global { site, phase } => global::run(runner, site, phase).await,
         Phase::Work | Phase::Ended { .. } => unreachable!("the supervisor runs no such phase"),
     }
 }
@@ -145,6 +147,7 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
             let commands = Vec::from_iter((state.failed_zones == switch.after).then_some(undo));
             Some((commands, "masters that have moved return within minutes".to_owned()))
         }
+        Phase::Global { site, phase: GlobalPhase::Join } => global::take_back_join(state, site),
         _ if runner.instance(state).is_err() => unchanged(),
         Phase::MakeBackup { id } => Some(backup::take_back(&name, id, by)),
         _ if runner.operation.kind == OperationKind::Import => {

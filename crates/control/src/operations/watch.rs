@@ -20,7 +20,7 @@ const LOOK_EVERY_MS: u64 = 200;
 
 type Judged<T> = Result<Progress<T>, ApiError>;
 
-async fn until<T: Clone>(
+pub(super) async fn until<T: Clone>(
     runner: &Runner,
     mut judge: impl FnMut(&State, &Observed, Tick) -> Judged<T>,
 ) -> Result<T, ApiError> {

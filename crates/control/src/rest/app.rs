@@ -16,6 +16,7 @@ use crate::metrics::Metrics;
 use crate::options::Options;
 use crate::peers::Peers;
 use crate::records::Records;
+use crate::regions::Regions;
 use crate::signer::Signer;
 use crate::takeover::{Departure, LastReports};
 
@@ -28,6 +29,7 @@ pub(crate) struct Services {
     pub(crate) departure: watch::Sender<Option<Departure>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) records: Arc<Records>,
+    pub(crate) regions: Arc<Regions>,
 }
 
 /// The state of every handler.
@@ -53,6 +55,8 @@ pub(super) struct App {
     pub(super) metrics: Arc<Metrics>,
     /// Events and audit entries of the last 90 days.
     pub(super) records: Arc<Records>,
+    /// The gateway, and the calls to other regions.
+    pub(super) regions: Arc<Regions>,
     pub(super) auth: Arc<Auth>,
     /// Recently assigned host names, each with its machine and the time. The lock admits one host at a time.
     pub(super) admissions: Arc<Mutex<BTreeMap<String, (String, Tick)>>>,

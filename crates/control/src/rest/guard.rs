@@ -76,7 +76,7 @@ pub(super) async fn guard(
         Ok(share) => share,
         Err(error) => {
             let (parts, _) = request.into_parts();
-            let draft = route.and_then(|route| Draft::of(&actor, route, &parts, None));
+            let draft = route.and_then(|route| Draft::of(&app, &actor, route, &parts, None));
             if let Some(draft) = draft {
                 draft.refused(&app, &error);
             }
@@ -147,7 +147,7 @@ async fn answer(
     (parts, body): (Parts, Bytes),
     next: Next,
 ) -> Result<Response, Failure> {
-    let draft = route.and_then(|route| Draft::of(actor, route, &parts, Some(&body)));
+    let draft = route.and_then(|route| Draft::of(app, actor, route, &parts, Some(&body)));
     let is_change = draft.is_some();
     let reach =
         route.map_or(Ok(()), |route| scope::check_body(app, actor, route, &parts.uri, &body));

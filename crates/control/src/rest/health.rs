@@ -26,7 +26,7 @@ use super::pages;
 use crate::changes::facts::no_instance;
 
 /// A leader that does not answer a follower within this is not there.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn live() -> Json<Live> {
     Json(Live { live: true })

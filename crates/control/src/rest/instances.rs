@@ -413,6 +413,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         recovery: None,
         restoring: None,
         vip: None,
+        global: None,
     };
     (StatusCode::ACCEPTED, Json(gone))
 }

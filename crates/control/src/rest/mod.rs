@@ -23,6 +23,7 @@ mod drills;
 mod failover;
 mod failure;
 mod forward;
+mod global;
 mod guard;
 mod health;
 mod hosts;
@@ -89,7 +90,7 @@ pub(crate) fn router(
     auth: Arc<Auth>,
     browser: Arc<Browser>,
 ) -> Router {
-    let Services { controller, signer, peers, departure, metrics, records } = services;
+    let Services { controller, signer, peers, departure, metrics, records, regions } = services;
     let (handlers, routes) = table();
     let app = App {
         controller,
@@ -98,6 +99,7 @@ pub(crate) fn router(
         sentinel_password: options.sentinel.password.as_deref().map(Into::into),
         dns: options.sentinel.dns.as_ref().map(|dns| dns.listen),
         signer,
+        regions,
         peers,
         options: Arc::new(options.clone()),
         departure,

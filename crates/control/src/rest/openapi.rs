@@ -92,6 +92,7 @@ fn describe_results(generator: &mut SchemaGenerator) {
     generator.subschema_for::<api::KeysDeleted>();
     generator.subschema_for::<api::KeysOutcome>();
     generator.subschema_for::<api::Prefixes>();
+    generator.subschema_for::<api::RegionComparison>();
     generator.subschema_for::<api::Restored>();
     generator.subschema_for::<api::ShardRestored>();
 }

@@ -39,7 +39,7 @@ where
     Ok(accepted(id, operation.description))
 }
 
-fn accepted(id: u64, doing: String) -> (StatusCode, Json<JobStatus>) {
+pub(super) fn accepted(id: u64, doing: String) -> (StatusCode, Json<JobStatus>) {
     (StatusCode::ACCEPTED, Json(JobStatus { id, percent: 0, doing, result: None }))
 }
 

@@ -4,13 +4,13 @@ use api::routes;
 
 use super::table::Table;
 use super::{
-    access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, health,
-    hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft, recovery,
-    scale, servers, settings, sign_in, specs, takeover, top_keys, trust, users, zones,
+    access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, global,
+    health, hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft,
+    recovery, scale, servers, settings, sign_in, specs, takeover, top_keys, trust, users, zones,
 };
 
 pub(super) fn all() -> Table {
-    let table = of_backups(of_cluster(of_instances(Table::default())));
+    let table = of_backups(of_cluster(of_instances(global::routes(Table::default()))));
     let table = access::routes(alarms::routes(metrics::routes(table)));
     let table = browse::routes(audit::routes(sign_in::routes(users::routes(table))));
     of_processes(openapi::routes(console::routes(table)))

@@ -50,18 +50,28 @@ pub(super) fn instance_of(template: &str, path: &str) -> Option<String> {
     instance.map(str::to_owned)
 }
 
+/// The instance of the global instance that a path names.
+pub(super) fn instance_of_global(app: &App, template: &str, path: &str) -> Option<String> {
+    let name = path.split('/').nth(3).filter(|_| template.starts_with(routes::GLOBAL.route.path));
+    let state = app.controller.consensus.state();
+    Some(state.global_named(&decoded_part(name?)?)?.instance.clone())
+}
+
 /// Refuses requests about what is none of their business.
 pub(super) fn check(app: &App, actor: &Actor, route: &Route, uri: &Uri) -> Result<Share, ApiError> {
     if actor.instances.is_empty() {
         return Ok(Share::All);
     }
+    // A change of a global instance reaches other clusters.
+    let of_global =
+        || instance_of_global(app, route.path, uri.path()).filter(|_| route.is_read_only);
+    let named = instance_of(route.path, uri.path()).or_else(of_global);
     match route.scope {
         Scope::Unlimited => Ok(Share::All),
         Scope::Lists(lists) => Ok(Share::Lists(lists)),
         Scope::FilteredMetrics => Ok(Share::Metrics),
         Scope::RequestedMetrics if asks_for_own(app, actor, uri) => Ok(Share::All),
-        Scope::NamedInstance | Scope::RequestedMetrics => match instance_of(route.path, uri.path())
-        {
+        Scope::NamedInstance | Scope::RequestedMetrics => match named {
             None => Err(beyond(actor, "this is about the whole cluster")),
             Some(instance) if !actor.sees(&instance) => {
                 Err(beyond(actor, &format!("this is about {instance}")))

@@ -14,7 +14,7 @@ use schemars::{Schema, SchemaGenerator};
 use serde_json::Value;
 
 use super::app::App;
-use super::scope::instance_of;
+use super::scope::{instance_of, instance_of_global};
 
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
@@ -52,6 +52,7 @@ pub(super) struct Draft {
 impl Draft {
     /// `None`: the request leaves no entry.
     pub(super) fn of(
+        app: &App,
         actor: &Actor,
         route: &Route,
         parts: &Parts,
@@ -68,11 +69,15 @@ impl Draft {
         let named = json.as_ref().and_then(|json| json.get("name")).and_then(Value::as_str);
         let creates = route.is(routes::CREATE_INSTANCE) || route.is(routes::IMPORT);
         let instance = json.as_ref().and_then(|json| json.get("instance")).and_then(Value::as_str);
-        let instance = instance.filter(|name| route.is(routes::CHANGE_ALARM) && !name.is_empty());
+        let names_one = route.is(routes::CHANGE_ALARM)
+            || route.is(routes::CREATE_GLOBAL)
+            || route.is(routes::JOIN_GLOBAL);
+        let instance = instance.filter(|name| names_one && !name.is_empty());
         let new = named.filter(|_| creates).or(instance).map(str::to_owned);
         let mut entry = actor.audit_entry();
         entry.what = format!("{} {path}", route.method);
-        entry.instance = instance_of(route.path, parts.uri.path()).or(new);
+        let of_global = instance_of_global(app, route.path, parts.uri.path());
+        entry.instance = instance_of(route.path, parts.uri.path()).or(of_global).or(new);
         let mut redaction = Redaction::new(route);
         entry.details = json.map(|json| redaction.details(json)).unwrap_or_default();
         let id = parts.uri.path().rsplit('/').nth(1).filter(|_| route.is(routes::CANCEL_OPERATION));

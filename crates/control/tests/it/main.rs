@@ -6,6 +6,7 @@ mod answers;
 mod browse;
 mod cluster_of_three;
 mod console;
+mod global;
 mod identity;
 mod metrics;
 mod operations;

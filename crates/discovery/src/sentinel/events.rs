@@ -140,7 +140,8 @@ impl InstanceEvents<'_> {
             | EventKind::KeysRemoved
             | EventKind::InstanceRestored
             | EventKind::AlarmRaised
-            | EventKind::AlarmOver => {}
+            | EventKind::AlarmOver
+            | EventKind::RegionChanged => {}
         }
         false
     }

@@ -177,7 +177,9 @@ fn hincrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     let overflow = ErrorReply::new("ERR increment or decrement would overflow");
     let new = old.checked_add(increment).ok_or(overflow)?;
-    replace(cx, key, field, new.to_string().as_bytes());
+    if cx.keys.count_between_regions(key, merge::Counted::Field(field), args.key(3))?.is_none() {
+        replace(cx, key, field, new.to_string().as_bytes());
+    }
     cx.keys.notify(Class::Hash, "hincrby", key);
     cx.reply.integer(new);
     Ok(())
@@ -197,10 +199,14 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let sum = old
         .plus(increment)
         .ok_or(ErrorReply::new("ERR increment would produce NaN or Infinity"))?;
-    let text = sum.to_text();
-    replace(cx, key, field, text.as_bytes());
+    let counted = cx.keys.count_between_regions(key, merge::Counted::Field(field), args.key(3))?;
+    let text = counted.unwrap_or_else(|| {
+        let text = sum.to_text().into_bytes();
+        replace(cx, key, field, &text);
+        text
+    });
     cx.keys.notify(Class::Hash, "hincrbyfloat", key);
-    cx.reply.bulk(text.as_bytes());
+    cx.reply.bulk(&text);
     Ok(())
 }
 

@@ -150,8 +150,8 @@ fn count_one(cx: &mut CommandContext<'_>, key: &[u8]) -> Result<u64, Stop> {
         return Ok(count);
     }
     let count = sketch::count(bytes).map_err(corrupt)?;
-    // A replica, and a master whose writes are held, only answer.
-    if cx.keys.may_clean_up() {
+    // A replica, and a master whose writes are held, only answer. Between regions the cache would count as a write.
+    if cx.keys.may_clean_up() && !cx.keys.is_global() {
         let (at, value) = sketch::cache(count);
         cx.keys.apply(Effect::SetRange { key, offset: at as u64, value: &value });
     }

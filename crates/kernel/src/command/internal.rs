@@ -42,6 +42,7 @@
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
+//!   GLOBAL <JSON of protocol::global::Call> [bytes]  by an agent, its channels or a gateway: see crate::regions
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
 //! ```
 //!
@@ -59,6 +60,7 @@ use base::{Epoch, InSyncSet, SlotSet};
 use catalog::tracking::Tracked;
 use net::Address;
 use protocol::Verb;
+use protocol::global::Call;
 use protocol::handshake::{Hello, Peer, VERSION};
 use replication::bus::Audience;
 use replication::handshake::{SyncRequest, check_name};
@@ -130,7 +132,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if matches!(peer, Peer::Proxy(_)) != verb.is_some_and(is_of_proxy) {
         return Err(NOT_FOR_PROXIES.into());
     }
-    if matches!(peer, Peer::Config(_)) && verb != Some(Verb::Client) {
+    if matches!(peer, Peer::Config(_)) && !matches!(verb, Some(Verb::Client | Verb::Global)) {
         return Err(NOT_FOR_CONFIG_SERVERS.into());
     }
     match verb.ok_or_else(|| unknown_order(args.key(1)))? {
@@ -173,6 +175,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Flip => flip(cx, &words)?,
         Verb::Clock => clock(cx, &words)?,
         Verb::Shutdown => cx.node.departure.is_due = true,
+        Verb::Global => return global(cx, peer, &words),
         Verb::Hello | Verb::Drain => return Err(unknown_order(args.key(1)).into()),
     }
     cx.command.reply.ok();
@@ -252,6 +255,35 @@ fn state(cx: &mut NodeContext<'_>) -> CmdResult {
     cx.node.replication = Some(replication);
     let json = serde_json::to_vec(&state).expect("a state is plain data");
     cx.command.reply.bulk(&json);
+    Ok(())
+}
+
+fn global(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
+    count(words, words.len().clamp(1, 2))?;
+    let call: Call = serde_json::from_slice(words[0])
+        .map_err(|error| ErrorReply::from(format!("ERR invalid call: {error}")))?;
+    let is_gateway = matches!(peer, Peer::Config(_)) && call.is_for_peers();
+    if !is_gateway && !matches!(peer, Peer::Agent) {
+        return Err(ErrorReply::new("ERR this call is not for this peer").into());
+    }
+    let keys = &mut *cx.command.keys;
+    if let Call::Order(order) = call {
+        cx.node.regions.receive_order(order, keys);
+        cx.command.reply.ok();
+        return Ok(());
+    }
+    let may_write = cx.node.scripts.running.is_none()
+        && !keys.is_log_behind()
+        && cx.node.may_mark(keys, monotonic_clock());
+    let role = cx.node.replication.as_deref().expect("a node of a cluster");
+    let bytes = words.get(1).copied().unwrap_or_default();
+    match cx.node.regions.call(&call, bytes, keys, role, may_write)? {
+        Some(answer) => cx.command.reply.bulk(&answer),
+        None => cx.command.reply.ok(),
+    }
+    if matches!(call, Call::Copy { .. }) {
+        cx.command.session.waits_for_op = keys.newest_op();
+    }
     Ok(())
 }
 

@@ -140,7 +140,12 @@ fn move_key(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     let is_moved = cx.keys.peek_entry(key).is_some() && !cx.keys.exists_in(to_db, key);
     if is_moved {
-        cx.keys.apply(Effect::Move { key, to_db });
+        if cx.keys.is_global() {
+            apart::copy(cx.keys, key, to_db, key)?;
+            cx.keys.apply(Effect::Delete { key });
+        } else {
+            cx.keys.apply(Effect::Move { key, to_db });
+        }
         cx.keys.notify(Class::Generic, "move_from", key);
         cx.keys.notify_in(to_db, Class::Generic, "move_to", key);
     }
@@ -181,6 +186,7 @@ fn flush(cx: &mut CommandContext<'_>, args: &Args<'_>, effect: Effect<'_>) -> Cm
     if args.len() > 2 || (args.len() == 2 && !args.is(1, "sync") && !args.is(1, "async")) {
         return Err(ErrorReply::SYNTAX.into());
     }
+    cx.keys.check_flush()?;
     cx.keys.flush(effect);
     cx.reply.ok();
     Ok(())
@@ -206,6 +212,9 @@ fn swapdb(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let b = database_number(args.key(2), &ErrorReply::new("ERR invalid second DB index"))?;
     let (a, b) = (existing(cx, a)?, existing(cx, b)?);
     if a != b {
+        if cx.keys.is_global() {
+            return Err(ErrorReply::from(format!("ERR {}", merge::Refusal::SwapDb)).into());
+        }
         settle_watched(cx, a, b);
         cx.keys.swap_databases(a, b);
     }

@@ -202,7 +202,7 @@ fn linsert(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     };
     let index = (at + offset) as u64;
-    let length = cx.keys.apply(Effect::ListInsert { key, index, value });
+    let length = cx.keys.try_apply(Effect::ListInsert { key, index, value })?;
     cx.keys.notify(Class::List, "linsert", key);
     cx.reply.integer(length.0);
     Ok(())

@@ -37,8 +37,11 @@ fn sadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let set = cx.keys.peek_set(key)?;
     let is_new = |member| set.is_none_or(|set| !set.contains(member));
     let mut added = 0;
-    if args.iter_from(2).any(is_new) {
+    // Between regions a member that is present must still win against an earlier removal.
+    if args.iter_from(2).any(is_new) || cx.keys.region_of(key).is_some() {
         added = cx.keys.apply(Effect::SetAdd { key, members: args.from(2) }).0;
+    }
+    if added > 0 {
         cx.keys.notify(Class::Set, "sadd", key);
     }
     cx.reply.integer(added);

@@ -300,7 +300,7 @@ fn append(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let keys = &mut *cx.command.keys;
     let old = keys.peek_string(key)?.map_or(0, StringRef::len);
     check_length(cx.node.env.config.settings().proto_max_bulk_len, old as u64, value)?;
-    let length = keys.apply(Effect::Append { key, value });
+    let length = keys.try_apply(Effect::Append { key, value })?;
     keys.notify(Class::String, "append", key);
     cx.command.reply.integer(length.0);
     Ok(())
@@ -317,7 +317,7 @@ fn setrange(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     }
     check_length(cx.node.env.config.settings().proto_max_bulk_len, offset, value)?;
-    let length = keys.apply(Effect::SetRange { key, offset, value });
+    let length = keys.try_apply(Effect::SetRange { key, offset, value })?;
     keys.notify(Class::String, "setrange", key);
     cx.command.reply.integer(length.0);
     Ok(())
@@ -407,9 +407,12 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     let sum = old.plus(parse(args.key(2))?);
     let sum = sum.ok_or(ErrorReply::new("ERR increment would produce NaN or Infinity"))?;
-    let text = sum.to_text();
-    let value = text.as_bytes();
-    cx.keys.apply(Effect::SetString { key, value, expiry: Expiry::Keep });
+    let counted = cx.keys.count_between_regions(key, merge::Counted::String, args.key(2))?;
+    let is_counted = counted.is_some();
+    let value = &counted.unwrap_or_else(|| sum.to_text().into_bytes());
+    if !is_counted {
+        cx.keys.apply(Effect::SetString { key, value, expiry: Expiry::Keep });
+    }
     cx.keys.notify(Class::String, "incrbyfloat", key);
     cx.reply.bulk(value);
     Ok(())

@@ -174,7 +174,7 @@ impl Stream {
         effect: &Effect<'_>,
         outcome: Outcome,
         flags: Flags,
-        store: &Store,
+        (store, times): (&Store, base::Times),
     ) {
         if self.is_relaying {
             return;
@@ -191,7 +191,7 @@ impl Stream {
         if group.dbs.is_some_and(|(_, last)| last != db) {
             select(&mut group.bytes, db);
         }
-        match translate::effect(&mut group.bytes, effect, outcome, store.db(db), unlinks) {
+        match translate::effect(&mut group.bytes, effect, outcome, store.db(db), unlinks, times) {
             0 => group.bytes.truncate(before),
             commands => {
                 group.commands += commands;
@@ -514,10 +514,12 @@ mod tests {
         Store::new(16, Graveyard::immediate(), Rng::new(1))
     }
 
+    const TIMES: base::Times = base::Times { now: base::UnixMs(0), lead_ms: 0 };
+
     fn set(stream: &mut Stream, store: &mut Store, db: u16, key: &str) {
         let effect = Effect::SetString { key: key.as_bytes(), value: b"v", expiry: Expiry::Clear };
         let outcome = store.apply(db, &effect).unwrap();
-        stream.note(db, &effect, outcome, Flags::NONE, store);
+        stream.note(db, &effect, outcome, Flags::NONE, (store, TIMES));
     }
 
     /// Commands from `from` on, words parted by spaces.
@@ -584,7 +586,7 @@ mod tests {
             let effect = Effect::Delete { key: key.as_bytes() };
             let outcome = store.apply(0, &effect).unwrap();
             stream.begin_group();
-            stream.note(0, &effect, outcome, Flags::EXPIRED, &store);
+            stream.note(0, &effect, outcome, Flags::EXPIRED, (&store, TIMES));
             stream.end_group();
         }
         stream.begin_group();

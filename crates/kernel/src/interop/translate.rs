@@ -6,8 +6,8 @@
 
 mod stream;
 
-use base::UnixMs;
 use base::number::format_double;
+use base::{Times, UnixMs};
 use store::{Db, Entry, Outcome, Value};
 use wire::effect::{Effect, End, Expiry};
 use wire::listpack::Needle;
@@ -61,6 +61,7 @@ pub(super) fn effect(
     outcome: Outcome,
     db: &Db,
     unlinks: bool,
+    times: Times,
 ) -> usize {
     let mut text = itoa::Buffer::new();
     match effect {
@@ -83,7 +84,8 @@ pub(super) fn effect(
         | Effect::DigestBegin { .. }
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
-        | Effect::Cut { .. } => return 0,
+        | Effect::Cut { .. }
+        | Effect::Note { .. } => return 0,
         Effect::FlushDb => command(out, &[b"FLUSHDB"]),
         Effect::FlushAll => command(out, &[b"FLUSHALL"]),
         Effect::SwapDb { a, b } => {
@@ -114,6 +116,7 @@ pub(super) fn effect(
         }
         Effect::FunctionDelete { name } => command(out, &[b"FUNCTION", b"DELETE", name]),
         Effect::FunctionFlush => command(out, &[b"FUNCTION", b"FLUSH"]),
+        Effect::StreamInsert { key, .. } => stream::restore(out, key, db, times),
         Effect::StreamAdd { .. }
         | Effect::StreamAddNode { .. }
         | Effect::StreamDelete { .. }
@@ -270,6 +273,8 @@ mod tests {
 
     use super::*;
 
+    const TIMES: Times = Times { now: UnixMs(0), lead_ms: 0 };
+
     /// The commands as text: words of a command parted by spaces, those of one effect by ` | `, effects by `; `.
     pub(super) fn check(effects: &[Effect<'_>], expect: &str) {
         let mut store = Store::new(16, Graveyard::immediate(), Rng::new(1));
@@ -277,7 +282,7 @@ mod tests {
         let mut commands = Vec::new();
         for one in effects {
             let outcome = store.apply(0, one).unwrap();
-            let count = effect(&mut out, one, outcome, store.db(0), false);
+            let count = effect(&mut out, one, outcome, store.db(0), false, TIMES);
             let text = String::from_utf8(std::mem::take(&mut out)).unwrap();
             // No word of the tests has a star.
             let each = text.split('*').skip(1).map(|command| {
@@ -357,7 +362,7 @@ mod tests {
         for one in [Effect::HashExpire { key, fields: due }, Effect::HashPersist { key, fields }] {
             let mut out = Vec::new();
             let outcome = store.apply(0, &one).unwrap();
-            assert_eq!(effect(&mut out, &one, outcome, store.db(0), false), 3);
+            assert_eq!(effect(&mut out, &one, outcome, store.db(0), false, TIMES), 3);
             let commands = out.windows(4).filter(|bytes| bytes == b"EVAL").count();
             assert_eq!(commands, 3);
         }

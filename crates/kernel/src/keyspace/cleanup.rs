@@ -67,6 +67,14 @@ impl Keyspace {
             due.retain(|key| self.serves(&key.key));
             slice.due = due.len();
         }
+        if self.is_global() {
+            let deadline =
+                |db, key: &[u8]| self.store.db(db).get(key).and_then(store::Entry::expiry);
+            due.retain(|key| {
+                deadline(key.db, &key.key).is_some_and(|at| self.may_expire(&key.key, at))
+            });
+            slice.due = due.len();
+        }
         for key in due {
             self.delete_due(key.db, &key.key);
         }
@@ -106,7 +114,11 @@ impl Keyspace {
     /// A hash whose due fields this node may delete.
     fn volatile_hash(&self, key: &[u8]) -> Option<&Hash> {
         match self.visible(self.db, key)?.value() {
-            Value::Hash(hash) if hash.has_deadlines() && self.may_clean_up() => Some(hash),
+            Value::Hash(hash)
+                if hash.has_deadlines() && self.may_clean_up() && self.may_remove(key) =>
+            {
+                Some(hash)
+            }
             _ => None,
         }
     }
@@ -141,6 +153,18 @@ impl Keyspace {
             due.retain(|hash| self.serves(&hash.key));
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
         }
+        if self.is_global() {
+            for hash in &mut due {
+                let stored = self.store.db(hash.db).get(&hash.key).map(store::Entry::value);
+                let Some(Value::Hash(stored)) = stored else { continue };
+                let key = &hash.key;
+                hash.fields.retain(|field| {
+                    stored.deadline(field).is_some_and(|at| self.may_expire(key, at))
+                });
+            }
+            due.retain(|hash| !hash.fields.is_empty());
+            slice.due = due.iter().map(|hash| hash.fields.len()).sum();
+        }
         for DueFields { db, key, fields } in due {
             let fields = fields.iter().map(|field| &**field).collect();
             self.delete_fields(db, &key, fields, "hexpired");
@@ -152,6 +176,9 @@ impl Keyspace {
     /// none that may.
     pub(crate) fn evict(&mut self, policy: Policy, samples: usize) -> Option<u64> {
         let victim = self.evictor.victim(&self.store, policy, samples, &mut self.rng)?;
+        if !self.may_remove(&victim.key) {
+            return None;
+        }
         let size = self.store.db(victim.db).memory_usage(&victim.key, SIZE_SAMPLES);
         let unfreed = self.store.graveyard().unfreed_bytes();
         let size = memory::plausible(size.unwrap_or(0), unfreed) as u64;

@@ -50,7 +50,8 @@ impl Keyspace {
     pub(crate) fn mark_slots(&mut self, version: u64, slots: &SlotSet) {
         let text = slots.to_string();
         self.mark(&Effect::Owns { version, slots: text.as_bytes() });
-        self.marks.slots = Some(slots.clone());
+        let former = self.marks.slots.replace(slots.clone());
+        self.open_taken(former.as_ref());
     }
 
     pub(crate) fn newest_cut(&self) -> NewestCut {

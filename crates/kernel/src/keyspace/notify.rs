@@ -255,6 +255,7 @@ fn written<'e>(db: u16, effect: &'e Effect<'_>) -> Option<(u16, &'e [u8])> {
         | Effect::SetAdd { key, .. }
         | Effect::ZsetAdd { key, .. }
         | Effect::StreamAdd { key, .. }
+        | Effect::StreamInsert { key, .. }
         | Effect::StreamAddNode { key, .. }
         | Effect::StreamSet { key, .. }
         | Effect::StreamSetGroup { key, .. } => Some((db, key)),

@@ -155,6 +155,7 @@ impl Keyspace {
     /// Changes a key that nobody sees: written down like everything, but neither clients nor replicas of Redis are told. An error
     /// leaves the data as it was.
     pub(crate) fn apply_unseen(&mut self, db: u16, effect: &Effect<'_>) -> Result<(), ApplyError> {
+        self.release_unseen(effect);
         self.store.apply(db, effect)?;
         self.tally.changes += 1;
         if let Some(log) = &mut self.log {

@@ -58,16 +58,24 @@ pub(super) fn pass(
                 (false, true) => return Err(Untold(opid)),
                 (_, false) => {}
             },
+            Effect::Note { bytes } if is_offer(bytes, slots) => out.extend_from_slice(found),
             // What the fence writes.
             Effect::SwapDb { a, b } if a == b => {}
             Effect::DigestBegin { .. }
             | Effect::DigestEnd { .. }
             | Effect::Owns { .. }
-            | Effect::Cut { .. } => {}
+            | Effect::Cut { .. }
+            | Effect::Note { .. } => {}
             _ => out.extend_from_slice(found),
         }
     }
     Ok(position)
+}
+
+/// Whether a note has the stamps of some of these slots for the taking shard.
+fn is_offer(note: &[u8], slots: &SlotSet) -> bool {
+    matches!(merge::Note::decode(note), Ok(merge::Note::Offer { slots: offered, .. })
+        if Slot::new(offered.start).is_some_and(|first| slots.contains(first)))
 }
 
 /// Appends a sealed record.

@@ -445,6 +445,7 @@ impl Take {
                     _ => Flushed::There(monotonic_clock()),
                 };
             }
+            Effect::Note { bytes } => keys.take_stamps(bytes)?,
             Effect::SwapDb { a, b } => {
                 self.place_of(a.max(b))?;
                 self.dbs.swap(usize::from(a), usize::from(b));
@@ -453,7 +454,7 @@ impl Take {
                 self.apply_to_libraries(keys, &effect)?
             }
             effect => {
-                if let Some(effect) = self.translate(effect)? {
+                if let Some(effect) = self.translate(effect, keys.is_global())? {
                     let applied = keys.apply_unseen(db, &effect);
                     applied.map_err(|error| format!("op {}: {error}", record.head.opid))?;
                 }
@@ -488,12 +489,18 @@ impl Take {
     }
 
     /// The effect with the times and databases of this shard. `None`: there is nothing to do here.
-    fn translate<'e>(&self, effect: Effect<'e>) -> Result<Option<Effect<'e>>, String> {
+    fn translate<'e>(
+        &self,
+        effect: Effect<'e>,
+        is_global: bool,
+    ) -> Result<Option<Effect<'e>>, String> {
         Ok(Some(match effect {
             Effect::Move { key, to_db } => Effect::Move { key, to_db: self.place_of(to_db)? },
             Effect::Copy { from, to_db, to } => {
                 Effect::Copy { from, to_db: self.place_of(to_db)?, to }
             }
+            // Deadlines are part of the changes that regions exchange, so they stay exact.
+            effect if is_global => effect,
             // Clocks of keys count by the time of the shard.
             Effect::SetClock { .. } if self.shift_ms != 0 => return Ok(None),
             effect => shifted(effect, self.shift_ms),

@@ -603,7 +603,10 @@ fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Run
     let info = SnapshotInfo { position, now, lead_ms, memory_bytes, stream_db, slots };
     let drain = Box::new(Arc::clone(&writer));
     let begun = Snapshot::begin(keys.store_mut(), &info, is_compressing, drain);
-    let snapshot = begun.map_err(|_| "another snapshot is being written")?;
+    let mut snapshot = begun.map_err(|_| "another snapshot is being written")?;
+    if let Some(global) = keys.global() {
+        snapshot.add_stamps(global.save());
+    }
     keys.stream_mut().mark(position.opid);
     let export = Export::of(env.config.settings(), log.directory());
     Ok(Running {

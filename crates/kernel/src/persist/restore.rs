@@ -260,6 +260,7 @@ impl Restore {
             keys.note_time(made_at);
         }
         keys.read_slots(loader.facts().slots.as_ref());
+        keys.read_stamps(loader.facts().stamps.as_deref().filter(|_| loaded.position == expected));
         self.progress.keys = loaded.keys;
         self.stage = Stage::Log;
         Ok(())
@@ -278,6 +279,7 @@ impl Restore {
             let effect = Effect::decode(record.payload)
                 .map_err(|error| RestoreError::Effect { opid, error })?;
             keys.note_time(record.head.time);
+            keys.replay_note(&effect, opid.get());
             keys.replay(record.head.db, &effect).map_err(|error| match error {
                 ApplyError::NoSuchDatabase(db) => RestoreError::TooFewDatabases { db },
                 error => RestoreError::Apply { opid, error },

@@ -456,6 +456,7 @@ fn take(keys: &mut Keyspace, batch: RawBatch) -> Result<(), BatchError> {
         let opid = record.head.opid.get();
         let effect =
             Effect::decode(record.payload).map_err(|error| BatchError::Effect { opid, error })?;
+        keys.replay_note(&effect, opid);
         keys.replay(record.head.db, &effect).map_err(|error| BatchError::Apply { opid, error })?;
         keys.note_time(record.head.time);
         rest = &rest[length..];

@@ -374,6 +374,7 @@ impl Replication {
             emptied.expect("database 0 is always there");
         }
         around.keys.read_slots(None);
+        around.keys.read_stamps(None);
         Ok(directory)
     }
 

@@ -6,7 +6,8 @@ use base::{Position, Tick};
 use binlog::{Health, Room};
 use protocol::Capabilities;
 use protocol::message::{
-    DiskRoom, DiskState, LinkState, NodePhase, NodeRole, NodeState, ReplicaState, SyncState, Usage,
+    DiskRoom, DiskState, LinkState, NodePhase, NodeRole, NodeState, ReplicaState, ScrubState,
+    SyncState, Usage,
 };
 use replication::progress::{SyncProgress, SyncStage};
 use replication::replicas::ReplicaReport;
@@ -82,6 +83,10 @@ impl Upstream {
 }
 
 impl Replication {
+    fn scrub_state(&self, keys: &Keyspace) -> ScrubState {
+        if self.is_master() { keys.scrub.report_of_master() } else { keys.scrub.report() }
+    }
+
     /// One look at the node at `now`; the nonce names this instant.
     pub(crate) fn state(&mut self, node: &Node, keys: &Keyspace, now: Tick) -> NodeState {
         let (owner, position) = (self.identity.owner, self.position(keys));
@@ -109,6 +114,8 @@ impl Replication {
             Role::None | Role::Replica(_) => (None, (0, 0)),
         };
         NodeState {
+            global: node.regions.report(keys, self),
+            global_order: node.regions.version(),
             cluster: owner.cluster,
             shard: owner.shard,
             node: owner.node,
@@ -142,10 +149,7 @@ impl Replication {
             full_syncs: self.full_syncs.by_reason(),
             full_sync: self.full_syncs.needed(),
             sync_restarts: self.full_syncs.restarts(),
-            scrub: match self.is_master() {
-                true => keys.scrub.report_of_master(),
-                false => keys.scrub.report(),
-            },
+            scrub: self.scrub_state(keys),
             clock_ahead_ms: if clock.is_stepped { clock.ahead_ms } else { 0 },
             script_ms: script.map_or(0, |script| awake_clock().ms_since(script.began)),
             write_stalled_ms: disk.write_stalled_ms,

@@ -207,6 +207,9 @@ impl Run<'_, '_> {
         if !spec.has(Flag::Write) {
             return None;
         }
+        if let Some(refusal) = self.cx.command.keys.refuse_in_region(spec, args) {
+            return Some(refusal);
+        }
         let migrations = &self.cx.node.front.migrations;
         if !migrations.is_empty() && migrations.concern_keys(spec, args) {
             // Keys that the script declares were waited for.

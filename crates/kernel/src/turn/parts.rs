@@ -68,6 +68,15 @@ impl Executor {
         }
     }
 
+    /// Follows the order of a global instance, ends batches, and forgets settled stamps.
+    #[cold]
+    pub(super) fn tend_regions(&mut self) {
+        let now = monotonic_clock();
+        let may_write = self.node.may_mark(&self.keys, now);
+        let node = &mut self.node;
+        node.regions.poll(&mut self.keys, &node.moves, &mut node.env.clock, may_write, now);
+    }
+
     /// Sends data to the Redis replicas. This is the last step of a turn.
     pub(super) fn serve_replicas(&mut self) {
         let node = &mut self.node;

@@ -61,11 +61,11 @@ impl Cells {
         self.many.retain(|name, cell| is_kept(name, cell));
     }
 
-    pub(crate) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self, samples: usize) -> usize {
         let cells = self.iter().map(|(name, cell)| size_class(name.len()) + cell.heap_bytes());
         size_class(self.few.capacity() * size_of::<(Name, Cell)>())
             + tree_bytes::<(Name, Cell)>(self.many.len())
-            + cells.sum::<usize>()
+            + cells.take(samples).sum::<usize>() * self.len().div_ceil(samples)
     }
 }
 

@@ -161,9 +161,9 @@ impl KeyStamps {
             && self.cells.iter().all(is_cell)
     }
 
-    /// About what the allocations of these stamps take.
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes()
+    /// The memory of these stamps, estimated from the first `samples` cells.
+    pub(crate) fn heap_bytes(&self, samples: usize) -> usize {
+        self.cells.heap_bytes(samples)
             + self.list.as_ref().map_or(0, |list| size_of::<ListOrder>() + list.heap_bytes())
     }
 }

@@ -25,35 +25,26 @@ pub enum LoadError {
     NotAdmitted,
 }
 
-/// All of a shard but its table, at one op.
-#[derive(Clone, Debug)]
-pub struct Moment {
+/// A part of a checkpoint ends with the slot that brings it to this many keys.
+const PART_KEYS: usize = 1024;
+
+struct Image {
     member: Member,
     clock: Stamp,
     progress: Ranges<u16, Progress>,
-}
-
-struct Image {
-    moment: Moment,
     /// Each with its database.
     rows: Vec<(u16, Row)>,
 }
 
-fields!(Moment { member, clock, progress });
-fields!(Image { moment, rows });
+fields!(Image { member, clock, progress, rows });
 
 impl Shard {
-    /// Begins a checkpoint or a full sync. [`Shard::collect`] must pause until all slots are saved.
-    pub fn moment(&self) -> Moment {
-        Moment { member: self.member, clock: self.clock, progress: self.progress.clone() }
-    }
-
-    /// An image of slots as of a moment, since which no write has concerned them.
-    pub fn save(&self, moment: &Moment, slots: &Slots) -> Vec<u8> {
-        let progress = moment.progress.within(slots.clone());
-        let progress = progress.map(|(slots, progress)| (slots, progress.clone())).collect();
+    pub fn save(&self, slots: &Slots) -> Vec<u8> {
+        let progress = self.progress.within(slots.clone());
         let image = Image {
-            moment: Moment { progress, ..*moment },
+            member: self.member,
+            clock: self.clock,
+            progress: progress.map(|(slots, progress)| (slots, progress.clone())).collect(),
             rows: self.table.rows(slots).map(|(db, row)| (db, row.clone())).collect(),
         };
         let mut bytes = Vec::new();
@@ -61,11 +52,23 @@ impl Shard {
         bytes
     }
 
+    /// For a checkpoint: images of all slots as they are now. Each image is made when it is asked for.
+    pub fn save_in_parts(&self) -> impl Iterator<Item = Vec<u8>> + Send + use<> {
+        let (mut frozen, mut left) = (self.clone(), ALL_SLOTS);
+        std::iter::from_fn(move || {
+            let end = frozen.table.slot_after(PART_KEYS).map_or(left.end, |last| last + 1);
+            let slots = std::mem::replace(&mut left.start, end)..end;
+            let image = (!slots.is_empty()).then(|| frozen.save(&slots));
+            frozen.table.forget(&slots);
+            image
+        })
+    }
+
     /// An image for another master, of this region or of one that joins. The open batch ends first.
     /// The image must not leave before the in-sync set holds that mark.
     pub fn export(&mut self, host: &mut dyn Host, slots: &Slots, now: UnixMs) -> Vec<u8> {
         self.mark(host, now);
-        self.save(&self.moment(), slots)
+        self.save(slots)
     }
 
     /// Stops slots that were exported for a move: they take no writes, no batches and no marks. `is_fenced = false` lifts the fence.
@@ -89,7 +92,7 @@ impl Shard {
 
     /// As [`Shard::load`], for the image of a checkpoint: it writes no note.
     pub fn restore(&mut self, store: &Store, image: &[u8]) -> Result<(), LoadError> {
-        let Image { moment: Moment { member, clock, mut progress }, rows } = codec::decode(image)?;
+        let Image { member, clock, mut progress, rows } = codec::decode(image)?;
         let fits = |(db, row): &(u16, Row)| {
             *db < store.databases()
                 && progress.get(Place::of(row.key()).slot.get()).is_some()
@@ -108,9 +111,10 @@ impl Shard {
             self.note_release(&slots);
             self.progress.insert(slots, progress.clone());
         }
+        self.progress.coalesce();
         for (db, row) in rows {
-            let new = self.table.row(db, Place::of(row.key()), row.key());
-            *new = row;
+            let key = row.key().to_vec();
+            self.table.change_row((db, Place::of(&key), &key), |new| *new = row);
         }
         Ok(())
     }

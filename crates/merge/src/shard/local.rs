@@ -102,15 +102,19 @@ impl Shard {
         self.check_writable(progress)?;
         let stamp = self.clock.next(self.member.region, now);
         let stored = host.store().db(db).get_at(place, key);
-        let row = self.table.row(db, place, key);
-        let mut draft =
-            Draft::new(row.lengthen(stored, flushed), stored.map(Entry::value), stamp, horizon);
-        let edits = edit(&mut draft).map(|()| draft.finish());
-        if !edits.as_ref().is_ok_and(|edits| !edits.is_empty()) {
-            row.shorten(flushed);
-            return edits.map(|_| None);
+        let edits = self.table.change_row((db, place, key), |row| {
+            let mut draft =
+                Draft::new(row.lengthen(stored, flushed), stored.map(Entry::value), stamp, horizon);
+            let edits = edit(&mut draft).map(|()| draft.finish());
+            if !edits.as_ref().is_ok_and(|edits| !edits.is_empty()) {
+                row.shorten(flushed);
+            }
+            edits
+        })?;
+        if edits.is_empty() {
+            return Ok(None);
         }
-        let change = Change { stamp, horizon, db, key, edits: edits? };
+        let change = Change { stamp, horizon, db, key, edits };
         self.log_and_merge(host, place, change, applier);
         Ok(Some(stamp))
     }
@@ -134,9 +138,16 @@ impl Shard {
             .progress_of(place.slot, key)
             .filter(|progress| self.check_writable(progress).is_ok());
         let Some(horizon) = progress.map(|progress| progress.stable) else { return false };
-        let Row::Short { brief, .. } = self.table.row(db, place, key) else { return false };
         let stamp = self.clock.next(self.member.region, now);
-        (self.clock, brief.set) = (stamp, stamp);
+        let is_short = self.table.change_row((db, place, key), |row| {
+            let Row::Short { brief, .. } = row else { return false };
+            brief.set = stamp;
+            true
+        });
+        if !is_short {
+            return false;
+        }
+        self.clock = stamp;
         let edits = vec![Edit::Set { value: value.into(), deadline }];
         host.note(&Note::Change(Change { stamp, horizon, db, key, edits }));
         true

@@ -29,7 +29,7 @@ use crate::ranges::Ranges;
 use crate::rules::Refusal;
 use crate::stamp::{Member, Stamp};
 use crate::table::{Row, Table};
-pub use image::{LoadError, Moment};
+pub use image::LoadError;
 pub use local::Counted;
 pub use rejoin::Receipt;
 pub use remote::{Hold, Via};
@@ -50,7 +50,7 @@ impl KeyFilter {
 pub enum Mode {
     Writable,
     ReadOnly,
-    /// See [`is_clock_off`](crate::is_clock_off).
+    /// See [`base::skew::is_clock_off`].
     ClockOff,
 }
 
@@ -79,13 +79,41 @@ impl Shard {
         self.progress.iter()
     }
 
+    pub fn member(&self) -> Member {
+        self.member
+    }
+
+    pub fn filter(&self) -> &KeyFilter {
+        &self.filter
+    }
+
+    /// `None`: the slot is not global.
+    pub fn progress_at(&self, slot: Slot) -> Option<&Progress> {
+        self.progress.get(slot.get())
+    }
+
+    /// The parts of these slots that are not global.
+    pub fn local_slots(&self, slots: Slots) -> Vec<Slots> {
+        self.progress.gaps(slots)
+    }
+
+    /// The keys of these slots that have stamps, each with its database. Removed keys are among them.
+    pub fn unsettled(&self, slots: &Slots) -> impl Iterator<Item = (u16, &[u8])> {
+        self.table.rows(slots).map(|(db, row)| (db, row.key()))
+    }
+
     pub fn stamped_keys(&self) -> usize {
         self.table.len()
     }
 
-    /// About the memory of the stamps, as of the last round of [`Shard::collect`].
+    /// About the memory of the stamps.
     pub fn stamp_bytes(&self) -> usize {
         self.table.bytes()
+    }
+
+    /// At most the memory that [`Shard::save_in_parts`] keeps in addition.
+    pub fn bytes_kept_for_checkpoint(&self) -> usize {
+        self.table.bytes_kept_for_clone()
     }
 
     /// Whether clients may write now.
@@ -141,6 +169,12 @@ impl Shard {
             Note::Load(image) => self.restore(store, image)?,
             Note::Fence { slots, is_fenced } => self.note_fence(slots, *is_fenced),
             Note::Release(slots) => self.note_release(slots),
+            // The caller keeps timelines and receipts.
+            Note::Begin { .. }
+            | Note::End
+            | Note::Former(_)
+            | Note::Receipt(_)
+            | Note::Offer { .. } => {}
         }
         Ok(())
     }
@@ -164,20 +198,22 @@ impl Shard {
         self.clock = self.clock.max(change.stamp);
         let progress = self.progress.get(place.slot.get())?;
         let flushed = progress.flushed(change.db);
-        let row = self.table.row(change.db, place, change.key);
-        // The latest SET of a key with a short row needs neither the long form nor a look at the store.
-        if let Row::Short { brief, .. } = row
-            && let [Edit::Set { value, deadline }] = &change.edits[..]
-            && change.stamp > brief.latest().max(flushed)
-        {
-            brief.set = change.stamp;
-            let put = Step::Put { element: TEXT.clone(), value: value[..].into() };
-            return Some(Outcome { steps: vec![put], deadline: *deadline });
-        }
-        let stored = store.db(change.db).get_at(place, change.key);
-        let outcome =
-            row.lengthen(stored, flushed).merge(change, stored.map(Entry::value), progress.settled);
-        row.shorten(flushed);
+        let outcome = self.table.change_row((change.db, place, change.key), |row| {
+            // The latest SET of a key with a short row needs neither the long form nor a look at the store.
+            if let Row::Short { brief, .. } = row
+                && let [Edit::Set { value, deadline }] = &change.edits[..]
+                && change.stamp > brief.latest().max(flushed)
+            {
+                brief.set = change.stamp;
+                let put = Step::Put { element: TEXT.clone(), value: value[..].into() };
+                return Outcome { steps: vec![put], deadline: *deadline };
+            }
+            let stored = store.db(change.db).get_at(place, change.key);
+            let stamps = row.lengthen(stored, flushed);
+            let outcome = stamps.merge(change, stored.map(Entry::value), progress.settled);
+            row.shorten(flushed);
+            outcome
+        });
         Some(outcome)
     }
 
@@ -253,6 +289,6 @@ impl Shard {
 
     fn note_release(&mut self, slots: &Slots) {
         self.progress.remove(slots.clone());
-        self.table.retain(slots, |_, _| false);
+        self.table.forget(slots);
     }
 }

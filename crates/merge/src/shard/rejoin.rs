@@ -33,6 +33,28 @@ pub struct Receipt {
 fields!(Receipt { member, positions, tallies });
 
 impl Receipt {
+    pub fn member(&self) -> Member {
+        self.member
+    }
+
+    /// The part about these slots. `None`: it says nothing about them.
+    pub fn within(&self, slots: &crate::Slots) -> Option<Receipt> {
+        let positions: Ranges<u16, Stamp> =
+            self.positions.within(slots.clone()).map(|(slots, stamp)| (slots, *stamp)).collect();
+        let tallies =
+            self.tallies.iter().filter(|((key, _), _)| slots.contains(&base::Slot::of(key).get()));
+        let tallies = tallies.map(|(run, tally)| (run.clone(), *tally));
+        (positions.len() > 0).then(|| Receipt {
+            member: self.member,
+            positions,
+            tallies: tallies.collect(),
+        })
+    }
+
+    pub fn slots(&self) -> impl Iterator<Item = crate::Slots> {
+        self.positions.iter().map(|(slots, _)| slots)
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         codec::encode(self, out);
     }

@@ -1,7 +1,10 @@
 //! The batches that arrive from other regions.
 
+use std::hint::black_box;
+
+use base::skew::SKEW_MS_MAX;
 use base::{Slot, UnixMs};
-use store::Place;
+use store::{Place, Store};
 use wire::effect::Effect;
 
 use super::Shard;
@@ -10,7 +13,9 @@ use crate::change::Change;
 use crate::host::Host;
 use crate::note::{Batch, Flush, Mark, Note, Report, Slots};
 use crate::ranges::Ranges;
-use crate::stamp::SKEW_MS_MAX;
+
+/// So many writes of a batch are prefetched together.
+const PREFETCH_WRITES: usize = 16;
 
 /// The sender of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,19 +63,36 @@ impl Shard {
             return Err(Hold::Ahead);
         }
         let due = self.due_writes(writes, &reports, host.store().databases())?;
-        let count = due.len();
-        for write in due {
-            match write {
-                Due::Change(place, change) => {
-                    self.log_and_merge(host, place, change, Applier::Merge)
+        let (count, mut due) = (due.len(), due.into_iter());
+        while let Some(group) = due.as_slice().chunks(PREFETCH_WRITES).next() {
+            self.prefetch(host.store(), group);
+            for write in due.by_ref().take(PREFETCH_WRITES) {
+                match write {
+                    Due::Change(place, change) => {
+                        self.log_and_merge(host, place, change, Applier::Merge)
+                    }
+                    Due::Flush(flush) => self.merge_flush(host, &flush),
                 }
-                Due::Flush(flush) => self.merge_flush(host, &flush),
             }
         }
         let mark = Mark { reports, ..mark };
         self.note_peer_mark(&mark);
         host.note(&Note::Mark(mark));
         Ok(count)
+    }
+
+    /// Looks for the keys of some writes in stages, so that their cache misses overlap.
+    fn prefetch(&self, store: &Store, writes: &[Due<'_>]) {
+        let changes = || {
+            writes.iter().filter_map(|write| match write {
+                Due::Change(place, change) => Some((*place, change)),
+                Due::Flush(_) => None,
+            })
+        };
+        changes().for_each(|(place, it)| store.db(it.db).prefetch_table(place.slot));
+        changes().for_each(|(place, it)| store.db(it.db).prefetch_bucket(place));
+        changes().for_each(|(place, it)| _ = black_box(self.table.contains(it.db, place, it.key)));
+        changes().for_each(|(place, it)| _ = store.db(it.db).prefetch_entry(place));
     }
 
     /// The reports of a mark, clipped to the slots of this shard that have not merged the mark yet.
@@ -165,7 +187,7 @@ impl Shard {
         }
         let keys = data.iter_in(&slot_set).map(store::Entry::key);
         let keys: Vec<Box<[u8]>> = keys
-            .filter(|key| self.filter.shares(key) && !self.table.contains(db, key))
+            .filter(|key| self.filter.shares(key) && !self.table.contains(db, Place::of(key), key))
             .map(Box::from)
             .collect();
         keys.iter().for_each(|key| host.apply(db, &Effect::Delete { key }));

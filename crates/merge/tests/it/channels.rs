@@ -1,9 +1,10 @@
 //! What a receiver takes and refuses, and what stays in its region.
 
 use base::UnixMs;
+use base::skew::SKEW_MS_MAX;
 use merge::{
     ALL_SLOTS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode, Note, Refusal,
-    SKEW_MS_MAX, Shard, Via,
+    Shard, Via,
 };
 use store::{Db, Rng, Value};
 use wire::effect::Effect;
@@ -215,6 +216,34 @@ fn stamps_do_not_grow_with_the_writes_to_one_key() {
     assert_eq!(bytes_after(2), bytes_after(50));
 }
 
+#[test]
+fn the_memory_of_stamps_counts_before_it_is_measured() {
+    for command in ["INCRBY {n}:# 1", "HINCRBY h # 1", "SADD m #", "SET {s}:# v"] {
+        let mut trio = trio();
+        for number in 10_000..12_000 {
+            trio.run(A, &command.replace('#', &number.to_string()));
+        }
+        let shard = &mut trio.nodes[A].shard;
+        let estimated = shard.stamp_bytes();
+        shard.collect(usize::MAX);
+        let measured = shard.stamp_bytes();
+        assert!(estimated.abs_diff(measured) < measured / 4, "{command}: {estimated}, {measured}");
+    }
+}
+
+#[test]
+fn the_stamps_that_only_a_checkpoint_still_has_are_counted() {
+    let mut trio = trio();
+    (0..100).for_each(|number| trio.run(A, &format!("INCRBY {{n}}:{number} 1")));
+    let bytes = trio.nodes[A].shard.stamp_bytes();
+    let checkpoint = trio.nodes[A].shard.save_in_parts();
+    assert_eq!(trio.nodes[A].shard.bytes_kept_for_checkpoint(), 0);
+    trio.run(A, "INCRBY {n}:0 1; INCRBY {n}:1 1");
+    assert!((bytes * 9 / 10..=bytes).contains(&trio.nodes[A].shard.bytes_kept_for_checkpoint()));
+    drop(checkpoint);
+    assert_eq!(trio.nodes[A].shard.bytes_kept_for_checkpoint(), 0);
+}
+
 const EVERY_EDIT: &str = "SET s 1 EX 5; INCRBY s 1; SET s 2; HSET h f 1 g 2; HINCRBY h f 1; HEXPIRE h 5 FIELDS 1 f; HDEL h g; \
     SADD m a; ZADD z 1 m; ZINCRBY z 0.5 m; RPUSH l a b c; LSET l 4 x; LREM l 0 y; LPUSH l d; RPOP l; XADD x 3-1 f v; \
     XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v";
@@ -242,7 +271,7 @@ fn copy_of(node: &Node) -> Node {
 }
 
 fn image_of(node: &Node) -> Vec<u8> {
-    node.shard.save(&node.shard.moment(), &ALL_SLOTS)
+    node.shard.save(&ALL_SLOTS)
 }
 
 fn damaged(bytes: &[u8], rng: &mut Rng) -> Vec<u8> {
@@ -304,10 +333,10 @@ fn an_image_needs_its_data_and_an_admission() {
 #[test]
 fn slots_that_are_saved_late_are_as_of_the_moment() {
     let mut trio = busy_trio();
-    let (moment, image) = (trio.nodes[A].shard.moment(), image_of(&trio.nodes[A]));
+    let (parts, image) = (trio.nodes[A].shard.save_in_parts(), image_of(&trio.nodes[A]));
     trio.exchange();
     assert_ne!(image_of(&trio.nodes[A]), image);
-    assert_eq!(trio.nodes[A].shard.save(&moment, &ALL_SLOTS), image);
+    assert_eq!(parts.collect::<Vec<_>>(), [image]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChangeRequest, MoveState, SourceState};
 use crate::Capabilities;
+use crate::global::NodeProgress;
 
 /// One look at a node, taken by its executor between two turns, so that all numbers belong together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -137,6 +138,12 @@ pub struct NodeState {
     /// Of a master: how far it is with each move of slots that it was told of.
     #[serde(default)]
     pub moves: Vec<MoveState>,
+    /// Its part in a global instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global: Option<Box<NodeProgress>>,
+    /// The version of the order for a global instance that this process was given last; `Some(0)` for "not global".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_order: Option<u64>,
     /// Commands that took many keys at once: the newest of the last hour.
     #[serde(default)]
     pub removals: Vec<Removal>,
@@ -213,6 +220,8 @@ impl NodeState {
             routes: 0,
             access: Some(0),
             moves: Vec::new(),
+            global: None,
+            global_order: None,
             removals: Vec::new(),
             memory_bytes: 0,
             usage: None,

@@ -29,7 +29,7 @@
 //! | SetRemove | members removed | 0 | `WrongType` |
 //! | ZsetAdd | members that are new | created | `WrongType` |
 //! | ZsetRemove | members removed | 0 | `WrongType` |
-//! | StreamAdd, StreamAddNode | new length | created | `WrongType` |
+//! | StreamAdd, StreamInsert, StreamAddNode | new length | created | `WrongType` |
 //! | StreamDelete, StreamTrim | entries removed | 0 | `WrongType` |
 //! | StreamSet | 1 if the stream is new, else 0 | created | `WrongType` |
 //! | StreamSetGroup | 1 if the group is new, else 0 | created | `WrongType` |
@@ -166,7 +166,8 @@ pub(crate) fn apply(
         Effect::DigestBegin { .. }
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
-        | Effect::Cut { .. } => Ok(Outcome(0)),
+        | Effect::Cut { .. }
+        | Effect::Note { .. } => Ok(Outcome(0)),
         Effect::Delete { key } => Ok(Outcome::flag(target(store, db, key).remove())),
         Effect::SetString { key, value, expiry } => {
             Ok(string::set(target(store, db, key), value, *expiry))
@@ -192,6 +193,7 @@ pub(crate) fn apply(
         Effect::ZsetAdd { key, members } => zset::add(target(store, db, key), members),
         Effect::ZsetRemove { key, members } => zset::remove(target(store, db, key), members),
         Effect::StreamAdd { key, .. }
+        | Effect::StreamInsert { key, .. }
         | Effect::StreamAddNode { key, .. }
         | Effect::StreamDelete { key, .. }
         | Effect::StreamTrim { key, .. }

@@ -14,6 +14,10 @@ use crate::value::{Body, Kind};
 pub(super) fn apply(mut target: Target<'_>, effect: &Effect<'_>) -> Result<Outcome, ApplyError> {
     match effect {
         Effect::StreamAdd { id, pairs, .. } => add(target, *id, pairs),
+        Effect::StreamInsert { id, pairs, .. } => {
+            let limits = target.env.thresholds;
+            extend(target, |stream| stream.insert(*id, pairs, &limits))
+        }
         Effect::StreamAddNode { first, listpack, .. } => add_node(target, *first, listpack),
         Effect::StreamDelete { ids, .. } => {
             let Some(stream) = find(&mut target)? else { return Ok(Outcome(0)) };

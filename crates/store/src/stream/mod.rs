@@ -13,6 +13,7 @@
 //! - A node obeys the settings `stream-node-max-*` as of the time when it was written; no content depends on them.
 
 mod group;
+mod insert;
 mod load;
 mod range;
 
@@ -301,6 +302,20 @@ impl Stream {
     }
 }
 
+fn node_limits(limits: &Thresholds) -> node::Limits {
+    node::Limits {
+        bytes_max: limits.stream_node_max_bytes,
+        entries_max: limits.stream_node_max_entries,
+    }
+}
+
+/// A node with one entry.
+fn node_of(id: StreamId, pairs: &[&[u8]]) -> Node {
+    let mut node = Node::new(pairs.iter().step_by(2).copied());
+    node.append(id, id, pairs);
+    node
+}
+
 fn live_below(node: &Node, key: StreamId, min: StreamId) -> u64 {
     let view = node.view(key);
     let (mut place, mut count) = (view.first(), 0);
@@ -381,21 +396,13 @@ impl Stream {
         if !node::has_room_for(pairs) {
             return Err(ApplyError::BadNode);
         }
-        let limits = node::Limits {
-            bytes_max: limits.stream_node_max_bytes,
-            entries_max: limits.stream_node_max_entries,
-        };
+        let limits = node_limits(limits);
         match self.0.nodes.last_entry() {
             Some(mut tail) if tail.get().has_room(pairs, limits) => {
                 let key = *tail.key();
                 Arc::make_mut(tail.get_mut()).append(key, id, pairs);
             }
-            Some(_) | None => {
-                let fields: Vec<&[u8]> = pairs.iter().step_by(2).copied().collect();
-                let mut node = Node::new(fields.into_iter());
-                node.append(id, id, pairs);
-                self.0.nodes.insert(id, Arc::new(node));
-            }
+            Some(_) | None => _ = self.0.nodes.insert(id, Arc::new(node_of(id, pairs))),
         }
         self.note_added(1, id);
         Ok(())

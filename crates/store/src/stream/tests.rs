@@ -63,6 +63,17 @@ fn ids_only_rise_unless_they_are_set() {
 }
 
 #[test]
+fn late_entries_leave_nodes_at_least_half_full() {
+    let limits = Thresholds { stream_node_max_entries: 10, ..Thresholds::default() };
+    let mut stream = stream(1000, 10);
+    (0..1000).for_each(|ms| stream.insert(id(ms, 1), &[b"f", b"late"], &limits).unwrap());
+    let ids = stream.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id);
+    assert!(ids.eq((1..=2000).map(|number| id(number / 2, number % 2))));
+    assert_eq!((stream.len(), stream.first_id(), stream.last_id()), (2000, id(0, 1), id(1000, 0)));
+    assert!(stream.nodes().all(|(_, node)| node.live() >= 5));
+}
+
+#[test]
 fn distances_are_known_at_the_ends() {
     let mut stream = stream(5, 100);
     let check = |stream: &Stream, ms, expect| assert_eq!(stream.distance(id(ms, 0)), expect);

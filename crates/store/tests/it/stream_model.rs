@@ -88,6 +88,13 @@ impl PlainStream {
                 self.add(&[(*id, pairs.iter().map(|item| item.to_vec()).collect())])?;
                 Ok(int(self.entries.len()))
             }
+            Effect::StreamInsert { id, pairs, .. } => {
+                let old =
+                    self.entries.insert(*id, pairs.iter().map(|item| item.to_vec()).collect());
+                self.entries_added += u64::from(old.is_none());
+                self.last_id = self.last_id.max(*id);
+                Ok(int(self.entries.len()))
+            }
             Effect::StreamAddNode { first, .. } => {
                 let at = |seq| StreamId::new(first.ms, first.seq + seq);
                 let pair = |value: &[u8]| vec![b"f".to_vec(), value.to_vec()];
@@ -191,6 +198,7 @@ impl PlainStream {
 pub(crate) fn key_of<'a>(effect: &Effect<'a>) -> (&'a [u8], bool) {
     match effect {
         Effect::StreamAdd { key, .. }
+        | Effect::StreamInsert { key, .. }
         | Effect::StreamAddNode { key, .. }
         | Effect::StreamSet { key, .. }
         | Effect::StreamSetGroup { key, .. } => (key, true),
@@ -246,10 +254,8 @@ pub(crate) fn effect(
     let entries_read = number.checked_sub(1);
     let last_id = id;
     match kind {
-        0..=6 => {
-            let even = texts.len() / 2 * 2;
-            Effect::StreamAdd { key, id, pairs: texts[..even].to_vec() }
-        }
+        0..=4 => Effect::StreamAdd { key, id, pairs: texts[..texts.len() / 2 * 2].to_vec() },
+        5 | 6 => Effect::StreamInsert { key, id, pairs: texts[..texts.len() / 2 * 2].to_vec() },
         7 => Effect::StreamAddNode { key, first: id, listpack: &NODE },
         8 if number == 0 => Effect::StreamAddNode { key, first: id, listpack: b"no node" },
         8 | 9 => Effect::StreamDelete { key, ids },

@@ -6,6 +6,7 @@ mod broken;
 mod cuts;
 mod lost;
 mod node;
+mod outlet;
 mod points;
 mod restorable;
 mod worker;

@@ -18,7 +18,8 @@ pub fn only_key(payload: &[u8]) -> Option<&[u8]> {
         | tag::DIGEST_BEGIN
         | tag::DIGEST_END
         | tag::OWNS
-        | tag::CUT => None,
+        | tag::CUT
+        | tag::NOTE => None,
         _ => take_bytes(&mut fields),
     }
 }

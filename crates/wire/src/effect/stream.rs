@@ -29,6 +29,10 @@ pub(super) fn encode(effect: &Effect<'_>, out: &mut Vec<u8>) {
             keyed_list(out, tag::STREAM_ADD, key, pairs);
             put_ids(out, &[*id]);
         }
+        Effect::StreamInsert { key, id, pairs } => {
+            keyed_list(out, tag::STREAM_INSERT, key, pairs);
+            put_ids(out, &[*id]);
+        }
         Effect::StreamAddNode { key, first, listpack } => {
             tagged(out, tag::STREAM_ADD_NODE, key);
             put_ids(out, &[*first]);
@@ -133,6 +137,10 @@ pub(super) fn decode<'a>(tag: u8, input: &mut Fields<'_, 'a>) -> Result<Effect<'
             let pairs = input.pairs()?;
             Effect::StreamAdd { key, pairs, id: input.id(&mut before)? }
         }
+        tag::STREAM_INSERT => {
+            let pairs = input.pairs()?;
+            Effect::StreamInsert { key, pairs, id: input.id(&mut before)? }
+        }
         tag::STREAM_ADD_NODE => {
             Effect::StreamAddNode { key, first: input.id(&mut before)?, listpack: input.bytes()? }
         }
@@ -232,6 +240,7 @@ pub(super) fn samples() -> Vec<Effect<'static>> {
     let entries_read = Some(0);
     vec![
         Effect::StreamAdd { key, id: first, pairs: vec![b"f", b""] },
+        Effect::StreamInsert { key, id: first, pairs: vec![b"f", b"v"] },
         Effect::StreamAddNode { key, first, listpack: b"bytes" },
         Effect::StreamDelete { key, ids: ids.clone() },
         Effect::StreamTrim { key, count: 3 },

@@ -17,6 +17,7 @@ mod names;
 mod network;
 mod operate;
 mod refusals;
+mod regions;
 mod restart;
 mod restore;
 mod routed;

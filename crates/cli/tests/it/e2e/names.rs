@@ -9,7 +9,7 @@ use testkit::wait::eventually;
 use super::POLLUX;
 
 /// Addresses that the server at `server` has for a name; `None` while it does not answer.
-fn ask(server: &str, name: &str) -> Option<Vec<String>> {
+pub(super) fn ask(server: &str, name: &str) -> Option<Vec<String>> {
     let mut query = vec![0x12, 0x34, 0x01, 0x00, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
         query.push(u8::try_from(label.len()).expect("a short label"));

@@ -21,7 +21,7 @@ fn shard(site: &Site, name: &str) -> Option<Value> {
 }
 
 /// A connection to a node's own address, as an agent has it.
-fn link(site: &Site, shard: &Value, node: &Value) -> Client {
+pub(super) fn link(site: &Site, shard: &Value, node: &Value) -> Client {
     let layout = fs::read(site.data().join("pollux.json")).unwrap();
     let layout: Value = serde_json::from_slice(&layout).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();

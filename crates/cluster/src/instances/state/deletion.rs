@@ -7,6 +7,7 @@ use crate::state::{DELETED_NODES_COUNT_MAX, Mastership, Rejected, State};
 
 impl State {
     pub(crate) fn delete_instance(&mut self, name: &str) -> Result<Option<u64>, Rejected> {
+        self.check_not_shared(name)?;
         let instance = self
             .instances
             .get_mut(name)
@@ -23,6 +24,7 @@ impl State {
         self.proxies.retain(|_, proxy| proxy.instance != name);
         self.conversions.remove(name);
         self.replacing.remove(name);
+        self.globals.remove(name);
         self.unsure.remove(name);
         self.end_moves(name);
         Ok(None)

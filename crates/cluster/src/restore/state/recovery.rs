@@ -220,6 +220,8 @@ impl State {
             state.alarms.take_rules(name);
             state.alarms.give_rules(&replaced, std::mem::take(&mut former.alarm_rules));
             state.rename(at, name, &former);
+            let shards = state.living(&replaced)?.shards.clone();
+            state.break_timeline(&replaced, &shards);
             let message = format!(
                 "{replaced} has the restored data. What it had before is kept until {}: `pollux restore {replaced} --undo` brings it back",
                 DateTime::of(former.until)

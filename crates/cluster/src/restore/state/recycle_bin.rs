@@ -57,7 +57,9 @@ impl State {
                 "{other} is about to take the place of {name}: `pollux instance delete {other} --yes` ends that"
             )));
         }
+        self.check_not_shared(name)?;
         let gone = self.take_out(at, name, keep)?;
+        self.globals.remove(name);
         let message = format!(
             "instance {name} deleted; its data is kept until {}: `pollux instance undelete {name}` brings it back",
             DateTime::of(gone.until)

@@ -60,6 +60,9 @@ impl State {
             backups.timeline = timeline;
         }
         self.hand_over_place(&lost, new);
+        if has_slots {
+            self.break_timeline(name, &[new]);
+        }
         if let Some(shard) = self.shards.get_mut(&new) {
             shard.wanted = u8::try_from(lost.nodes_wanted().max(1)).unwrap_or(u8::MAX);
             shard.epoch = wanted.data.as_ref().map_or(Epoch(0), |data| data.seed.end.epoch);

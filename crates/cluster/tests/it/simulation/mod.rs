@@ -67,6 +67,10 @@ impl Chance {
         low + self.next() % (high - low)
     }
 
+    pub(super) fn index(&mut self, count: usize) -> usize {
+        usize::try_from(self.next() % u64::try_from(count).expect("a count")).expect("an index")
+    }
+
     /// True once in `count` on average.
     pub(super) fn once_in(&mut self, count: u64) -> bool {
         self.next().is_multiple_of(count)

@@ -16,7 +16,18 @@ export const REFRESH_MS = 2000;
 /** @type {Record<Api.OperationStatus["state"], string>} */
 const MARKS = { running: "busy", cancelling: "look", done: "well", failed: "down", cancelled: "idle" };
 /** Only administrators may cancel these kinds. */
-const FOR_ADMINISTRATORS = ["drain", "import", "erase", "zone-failover", "zone-failback"];
+const FOR_ADMINISTRATORS = [
+  "drain",
+  "import",
+  "erase",
+  "zone-failover",
+  "zone-failback",
+  "global-create",
+  "global-join",
+  "global-leave",
+  "global-remove",
+  "global-promote",
+];
 /** @type {Partial<Record<Api.OperationStatus["kind"], string>>} */
 const AFTER_CANCEL = {
   restore: "A new instance that the restore has created is deleted. Keys that a restore of keys has written stay.",
@@ -27,6 +38,8 @@ const AFTER_CANCEL = {
   scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
   edition: "The instance keeps its edition.",
   drain: "The host takes nodes again.",
+  "global-join": "The instance leaves again. Keys that it has copied stay.",
+  "global-leave": "This region stays a member.",
   "zone-failover": "Masters that have moved return within minutes.",
   "zone-failback": "Masters that have moved return within minutes.",
 };

@@ -12,7 +12,7 @@ use crate::persist::unfold;
 
 /// Whether the two keys may part.
 pub(super) fn may_part(keys: &Keyspace, from: &[u8], to: &[u8]) -> bool {
-    keys.is_sharded() && Slot::of(from) != Slot::of(to)
+    keys.is_global() || keys.is_sharded() && Slot::of(from) != Slot::of(to)
 }
 
 /// Stores a copy of what `from` holds in the selected database, with its expiry, in place of what is there.

@@ -218,7 +218,11 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
             "ERR The stream has exhausted the last possible ID, unable to add more items",
         );
     }
-    let Some(id) = wanted.choose(last, now.0) else {
+    let id = wanted.choose(last, now.0).and_then(|id| match (wanted, cx.keys.region_of(key)) {
+        (Wanted::Auto | Wanted::AutoSequence(_), Some(region)) => merge::own_stream_id(region, id),
+        _ => Some(id),
+    });
+    let Some(id) = id else {
         return error(
             "ERR The ID specified in XADD is equal or smaller than the target stream top item",
         );

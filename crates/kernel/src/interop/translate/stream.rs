@@ -2,6 +2,7 @@
 //!
 //! When a consumer was heard of last is not said: Redis' own master does not say it either.
 
+use base::Times;
 use store::{Db, Outcome, Stream, Value};
 use wire::effect::{Claim, Effect};
 use wire::stream::{IdText, StreamId};
@@ -68,6 +69,14 @@ pub(super) fn effect(out: &mut Vec<u8>, effect: &Effect<'_>, outcome: Outcome, d
         _ => return of_group(out, effect, outcome, db),
     }
     1
+}
+
+/// Redis adds entries only at the end, so after an insertion it gets the whole stream.
+pub(super) fn restore(out: &mut Vec<u8>, key: &[u8], db: &Db, times: Times) {
+    let entry = db.get(key).expect("the effect has just been applied to this stream");
+    let at = number(entry.expiry().map_or(0, |at| times.to_system(at).0));
+    let payload = image::encode::dump(entry.value(), times);
+    command(out, &[b"RESTORE", key, &at, &payload, b"REPLACE", b"ABSTTL"]);
 }
 
 /// The entries of a node that was added.

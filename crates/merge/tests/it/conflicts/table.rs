@@ -6,8 +6,7 @@ pub(super) type Example = [&'static str; 4];
 pub(super) const INTRODUCTION: &str = "\
 # Conflicts between regions
 
-**Regions cannot be joined yet.**
-These rules are implemented and tested in the crate `merge`, which no node uses so far.
+These are the rules of [regions](regions.md).
 [The design](design/regions.md) explains how they work.
 
 In a *global instance* every region takes writes, and sends them to the others afterwards.

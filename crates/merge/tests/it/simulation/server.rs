@@ -77,7 +77,7 @@ impl Server {
     /// The log must be held.
     pub(super) fn checkpoint(&mut self) {
         let shard = &self.node.shard;
-        self.checkpoint = Some((self.held, shard.save(&shard.moment(), &ALL_SLOTS)));
+        self.checkpoint = Some((self.held, shard.save(&ALL_SLOTS)));
     }
 
     /// The master is replaced by one that has the held log and some of the rest. Returns the number of writes lost.

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use base::skew::is_clock_off;
 use base::{Slot, UnixMs};
-use merge::{
-    Hold, Host, KeyFilter, Mark, Member, Membership, Mode, Slots, Stamp, Via, is_clock_off,
-};
+use merge::{Hold, Host, KeyFilter, Mark, Member, Membership, Mode, Slots, Stamp, Via};
 use store::Rng;
 use wire::effect::Effect;
 

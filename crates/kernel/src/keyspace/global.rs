@@ -1,0 +1,429 @@
+//! The keyspace of a global instance: each write of a shared key is stamped before it is applied.
+//!
+//! Invariants
+//! - A note and its effects are one atomic group.
+//! - While a [`Writer`] exists the keyspace has no stamps, so the outcome of a merge is not stamped again.
+
+mod state;
+
+use base::{Slot, SlotSet, UnixMs};
+use catalog::{Args, CommandSpec, Flag};
+use merge::{
+    Amount, Cause, Conflict, Counted, Host, Mode, Note, Refusal, Region, Rule, Shard, Slots,
+};
+use store::{Entry, Outcome, Store, Value};
+use wire::effect::{Effect, Expiry};
+use wire::record::Flags;
+use wire::resp::reply::ErrorReply;
+
+use super::Keyspace;
+pub(crate) use state::Global;
+
+/// Conflicts that one call remembers.
+const CONFLICTS_MAX: usize = 128;
+/// Bytes of a key or a value that a conflict shows.
+const SHOWN_BYTES_MAX: usize = 256;
+/// The buffer for notes is given back when it has grown beyond this (bytes).
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+
+pub(crate) fn ranges_of(slots: &SlotSet) -> Vec<Slots> {
+    slots.ranges().into_iter().map(|(first, last)| first.get()..last.get() + 1).collect()
+}
+
+pub(crate) fn slot_set(slots: &Slots) -> SlotSet {
+    slots.clone().filter_map(Slot::new).collect()
+}
+
+fn error_of(refusal: Refusal) -> ErrorReply {
+    let code = match refusal {
+        Refusal::ReadOnly | Refusal::ClockOff => "READONLY",
+        Refusal::Fenced => "TRYAGAIN",
+        Refusal::SwapDb | Refusal::TooLarge | Refusal::OutOfRange => "ERR",
+    };
+    format!("{code} {refusal}").into()
+}
+
+/// The text of a string, a field or a score.
+fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>> {
+    match stored?.value() {
+        Value::String(string) => Some(string.text(&mut itoa::Buffer::new()).to_vec()),
+        Value::Hash(hash) => hash.get(element).map(|value| value.to_vec()),
+        Value::Zset(zset) => zset.score(element).map(|score| score.to_string().into_bytes()),
+        Value::Set(set) => set.contains(element).then(Vec::new),
+        Value::List(_) | Value::Stream(_) => None,
+    }
+}
+
+/// The data and the log, as the rules of merging use them.
+#[derive(Debug)]
+pub(crate) struct Writer<'k> {
+    pub(crate) keys: &'k mut Keyspace,
+    /// The time for stamps.
+    pub(crate) now: UnixMs,
+    /// Notes are those of the former timeline.
+    pub(crate) is_former: bool,
+    buffer: Vec<u8>,
+    /// The bytes of the notes, and the stamp of a mark among them.
+    bytes: u64,
+    pub(crate) conflicts: Vec<protocol::global::Conflict>,
+    pub(crate) conflict_count: u64,
+    mark: Option<(merge::Member, merge::Stamp)>,
+}
+
+impl Host for Writer<'_> {
+    fn store(&self) -> &Store {
+        &self.keys.store
+    }
+
+    fn apply(&mut self, db: u16, effect: &Effect<'_>) {
+        self.keys.apply_in(db, effect, Flags::NONE);
+    }
+
+    fn note(&mut self, note: &Note<'_>) {
+        self.buffer.clear();
+        note.encode(&mut self.buffer);
+        if self.is_former {
+            let inner = std::mem::take(&mut self.buffer);
+            Note::Former(&inner).encode(&mut self.buffer);
+        } else if let Note::Mark(mark) = note {
+            self.mark = Some((mark.member, mark.stamp));
+        }
+        self.bytes += self.buffer.len() as u64;
+        self.keys.mark(&Effect::Note { bytes: &self.buffer });
+    }
+
+    fn report(&mut self, conflict: &Conflict<'_>) {
+        self.conflict_count += 1;
+        if self.conflicts.len() == CONFLICTS_MAX {
+            return;
+        }
+        let shown =
+            |bytes: &[u8]| bytes[..bytes.len().min(SHOWN_BYTES_MAX)].escape_ascii().to_string();
+        let score = conflict.lost.try_into().ok().filter(|_| conflict.kind == store::Kind::Zset);
+        let stored = self.keys.store.db(conflict.db).get(conflict.key);
+        self.conflicts.push(protocol::global::Conflict {
+            at_ms: self.keys.times().system_now(),
+            // The caller knows the sender.
+            from: protocol::global::MemberId { region: 0, timeline: 0 },
+            db: conflict.db,
+            key: shown(conflict.key),
+            kind: conflict.kind.name().to_owned(),
+            element: shown(conflict.element),
+            lost: score.map_or_else(
+                || shown(conflict.lost),
+                |score| f64::from_le_bytes(score).to_string(),
+            ),
+            kept: text_of(stored, conflict.element).map(|text| shown(&text)),
+        });
+    }
+}
+
+impl Writer<'_> {
+    /// Stamps a write in the timeline that has its slot.
+    pub(crate) fn stamp(
+        &mut self,
+        global: &mut Global,
+        db: u16,
+        effect: &Effect<'_>,
+        cause: Cause,
+    ) -> Result<(), Refusal> {
+        let (now, bytes) = (self.now, self.bytes);
+        global.shard.write(self, db, effect, cause, now)?;
+        global.count_write(self.bytes - bytes);
+        // No slot is in both timelines.
+        let Some(former) = &mut global.former else { return Ok(()) };
+        self.is_former = true;
+        let written = former.write(self, db, effect, cause, now);
+        self.is_former = false;
+        written
+    }
+
+    /// Stamps a write that cannot be refused any more.
+    pub(crate) fn stamp_anyway(
+        &mut self,
+        global: &mut Global,
+        db: u16,
+        effect: &Effect<'_>,
+        cause: Cause,
+    ) {
+        let stamped = match (self.stamp(global, db, effect, cause), effect) {
+            // RESTORE, BITOP and BITFIELD build a large string in parts. Other regions get the whole result.
+            (
+                Err(Refusal::TooLarge),
+                &(Effect::Append { key, value } | Effect::SetRange { key, value, .. }),
+            ) => {
+                let mut text = text_of(self.keys.store.db(db).get(key), &[]).unwrap_or_default();
+                let start = if let Effect::SetRange { offset, .. } = effect {
+                    *offset as usize
+                } else {
+                    text.len()
+                };
+                text.resize(text.len().max(start + value.len()), 0);
+                text[start..][..value.len()].copy_from_slice(value);
+                self.stamp(
+                    global,
+                    db,
+                    &Effect::SetString { key, value: &text, expiry: Expiry::Keep },
+                    cause,
+                )
+            }
+            (stamped, _) => stamped,
+        };
+        if let Err(refusal) = stamped {
+            tracing::error!(%refusal, "a write stays in this region: pollux global verify finds its key");
+        }
+    }
+}
+
+impl Keyspace {
+    #[inline]
+    pub(crate) fn is_global(&self) -> bool {
+        self.global.is_some()
+    }
+
+    pub(crate) fn global(&self) -> Option<&Global> {
+        self.global.as_deref()
+    }
+
+    pub(crate) fn global_mut(&mut self) -> Option<&mut Global> {
+        self.global.as_deref_mut()
+    }
+
+    /// Runs `work` as one atomic group. `None`: the instance is not global.
+    pub(crate) fn with_global<T>(
+        &mut self,
+        work: impl FnOnce(&mut Global, &mut Writer<'_>) -> T,
+    ) -> Option<T> {
+        let mut global = self.global.take()?;
+        self.log.iter_mut().for_each(binlog::Appender::begin_group);
+        let buffer = std::mem::take(&mut global.buffer);
+        let mut writer = Writer {
+            now: global.now(self.times()),
+            keys: self,
+            is_former: false,
+            buffer,
+            bytes: 0,
+            conflicts: Vec::new(),
+            conflict_count: 0,
+            mark: None,
+        };
+        let result = work(&mut global, &mut writer);
+        let Writer { buffer, mark, .. } = writer;
+        if buffer.capacity() <= BUFFER_BYTES_MAX {
+            global.buffer = buffer;
+        }
+        if let Some((member, stamp)) = mark {
+            global.note_mark(member, stamp, self.newest_op());
+        }
+        self.log.iter_mut().for_each(binlog::Appender::end_group);
+        self.global = Some(global);
+        Some(result)
+    }
+
+    #[inline(never)]
+    pub(super) fn put_down_stamped(
+        &mut self,
+        db: u16,
+        effect: &Effect<'_>,
+        flags: Flags,
+    ) -> Outcome {
+        let cause = if flags == Flags::NONE { Cause::Client } else { Cause::Cleanup };
+        let outcome = self.with_global(|global, writer| {
+            writer.stamp_anyway(global, db, effect, cause);
+            writer.keys.put_down(db, effect, flags)
+        });
+        outcome.expect("the caller has seen the stamps")
+    }
+
+    /// As [`Keyspace::apply`], for an effect that a global instance refuses if the value is large.
+    #[inline]
+    pub(crate) fn try_apply(&mut self, effect: Effect<'_>) -> Result<Outcome, ErrorReply> {
+        if !self.is_global() {
+            return Ok(self.apply(effect));
+        }
+        let db = self.db;
+        let outcome = self.with_global(|global, writer| {
+            writer.stamp(global, db, &effect, Cause::Client).map_err(error_of)?;
+            Ok(writer.keys.apply(effect))
+        });
+        outcome.expect("the instance is global")
+    }
+
+    /// Adds to a shared counter, and returns its new text. `None`: the key is not shared, and nothing has changed.
+    #[inline]
+    pub(crate) fn count_between_regions(
+        &mut self,
+        key: &[u8],
+        counted: Counted<'_>,
+        amount: &[u8],
+    ) -> Result<Option<Vec<u8>>, ErrorReply> {
+        if self.timeline_of(key).is_none() {
+            return Ok(None);
+        }
+        let (db, amount) =
+            (self.db, Amount::parse(amount).ok_or_else(|| error_of(Refusal::OutOfRange))?);
+        let added = self.with_global(|global, writer| {
+            let now = writer.now;
+            global.shard.add(writer, db, key, counted, amount, now)?;
+            global.count_write(writer.bytes);
+            writer.is_former = true;
+            global
+                .former
+                .as_mut()
+                .map_or(Ok(false), |former| former.add(writer, db, key, counted, amount, now))
+        });
+        added.transpose().map_err(error_of)?;
+        let element = match counted {
+            Counted::String => &[][..],
+            Counted::Field(name) | Counted::Score(name) => name,
+        };
+        Ok(Some(text_of(self.store.db(db).get(key), element).unwrap_or_default()))
+    }
+
+    /// The timeline that stamps the writes of a key. `None`: the key stays in this region.
+    #[inline]
+    fn timeline_of(&self, key: &[u8]) -> Option<&Shard> {
+        let global = self.global.as_deref()?;
+        let mut timelines = std::iter::once(&global.shard).chain(&global.former);
+        timelines
+            .find(|shard| shard.progress_at(Slot::of(key)).is_some() && shard.filter().shares(key))
+    }
+
+    #[inline]
+    pub(crate) fn region_of(&self, key: &[u8]) -> Option<Region> {
+        self.timeline_of(key).map(|shard| shard.member().region)
+    }
+
+    /// Whether expiry and eviction may remove the key.
+    #[inline]
+    pub(super) fn may_remove(&self, key: &[u8]) -> bool {
+        let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
+            return true;
+        };
+        global.mode == Mode::Writable
+            && !self.only_reads
+            && shard.progress_at(Slot::of(key)).is_some_and(|it| !it.is_fenced)
+    }
+
+    /// Whether the expiry cycle may act on a deadline: no other region can extend it any more.
+    pub(super) fn may_expire(&self, key: &[u8], at: UnixMs) -> bool {
+        self.may_remove(key)
+            && self.timeline_of(key).is_none_or(|shard| shard.is_deadline_final(key, at))
+    }
+
+    /// Why this region does not begin the write now.
+    #[inline]
+    pub(crate) fn refuse_in_region(
+        &self,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+    ) -> Option<ErrorReply> {
+        let global = self.global.as_deref()?;
+        let refusal = match global.mode {
+            Mode::Writable => return None,
+            Mode::ReadOnly => Refusal::ReadOnly,
+            Mode::ClockOff => Refusal::ClockOff,
+        };
+        let mut is_shared = matches!(spec.name, "flushall" | "flushdb");
+        // Arguments that do not say what their keys are end in an error of the command itself.
+        let _ = catalog::keys(spec, args, |at, _| {
+            is_shared |= global.shard.filter().shares(args.key(at))
+        });
+        (is_shared && spec.has(Flag::Write)).then(|| error_of(refusal))
+    }
+
+    /// A flush cannot be stamped while slots are handed over.
+    pub(crate) fn check_flush(&self) -> Result<(), ErrorReply> {
+        let is_fenced =
+            self.global().is_some_and(|it| it.shard.progress().any(|(_, it)| it.is_fenced));
+        if is_fenced { Err(error_of(Refusal::Fenced)) } else { Ok(()) }
+    }
+
+    /// Writes a note that begins or ends a timeline, and follows it.
+    pub(crate) fn write_timeline(&mut self, note: &Note<'_>) {
+        let mut bytes = Vec::new();
+        note.encode(&mut bytes);
+        let effect = Effect::Note { bytes: &bytes };
+        self.mark(&effect);
+        self.replay_note(&effect, self.newest_op());
+    }
+
+    /// Follows an op of the log if it is a note. Stamps that do not fit are dropped, and the region then fetches a copy.
+    #[inline]
+    pub(crate) fn replay_note(&mut self, effect: &Effect<'_>, op: u64) {
+        if let Effect::Note { bytes } = effect
+            && let Err(error) = Global::replay(&mut self.global, &self.store, bytes, op)
+        {
+            tracing::error!(%error, op, "the stamps of the global instance are dropped");
+            self.global = None;
+        }
+    }
+
+    /// The data comes from an image with these stamps.
+    pub(crate) fn read_stamps(&mut self, image: Option<&[u8]>) {
+        self.global = image.and_then(|image| Global::restore(&self.store, image)).map(Box::new);
+        if image.is_some() && self.global.is_none() {
+            tracing::error!(
+                "the stamps of the global instance do not fit the checkpoint, and are dropped"
+            );
+        }
+    }
+}
+
+/// Slots that move.
+impl Keyspace {
+    /// Stops the slots at a fence, and writes their stamps into the log for the taking shard.
+    pub(crate) fn offer_stamps(&mut self, slots: &SlotSet) {
+        self.with_global(|global, writer| {
+            for slots in ranges_of(slots) {
+                let now = writer.now;
+                let image = global.shard.export(writer, &slots, now);
+                global.shard.fence(writer, slots.clone(), true);
+                let receipts = global.receipts_within(&slots);
+                writer.note(&Note::Offer { slots, image: &Global::pack(&image, &receipts) });
+            }
+        });
+    }
+
+    /// Takes the stamps that a giving shard has offered. The slots stay fenced until this shard has them.
+    pub(crate) fn take_stamps(&mut self, note: &[u8]) -> Result<(), String> {
+        let Ok(Note::Offer { slots, image }) = Note::decode(note) else {
+            return Err("a damaged note".to_owned());
+        };
+        let (image, receipts) = Global::unpack(image).ok_or("damaged stamps")?;
+        let taken = self.with_global(|global, writer| {
+            global.shard.load(writer, image).map_err(|error| error.to_string())?;
+            global.shard.fence(writer, slots, true);
+            receipts.into_iter().for_each(|receipt| global.keep_receipt(writer, receipt));
+            Ok(())
+        });
+        taken.unwrap_or_else(|| Err("this shard is not part of the global instance yet".to_owned()))
+    }
+
+    /// Lifts the fence of slots that have just become this shard's. `former`: the slots before.
+    pub(super) fn open_taken(&mut self, former: Option<&SlotSet>) {
+        let (Some(former), Some(own), true) = (former, self.marked_slots(), self.is_global())
+        else {
+            return;
+        };
+        let taken: SlotSet = own.iter().filter(|slot| !former.contains(*slot)).collect();
+        self.with_global(|global, writer| {
+            ranges_of(&taken)
+                .into_iter()
+                .for_each(|slots| global.shard.fence(writer, slots, false));
+        });
+    }
+
+    /// Forgets the stamps of fenced slots before their data changes without them.
+    pub(super) fn release_unseen(&mut self, effect: &Effect<'_>) {
+        let (Some(global), Rule::Merged(key)) = (self.global(), merge::rule(effect)) else {
+            return;
+        };
+        let slot = Slot::of(key).get();
+        let stale =
+            global.shard.progress().find(|(slots, it)| it.is_fenced && slots.contains(&slot));
+        if let Some(slots) = stale.map(|(slots, _)| slots) {
+            self.with_global(|global, writer| global.shard.release(writer, slots));
+        }
+    }
+}
