@@ -1,5 +1,6 @@
 //! Style that can be executed: what rustfmt and clippy do not check.
 
+mod features;
 mod guards;
 pub(crate) mod layers;
 mod modules;
@@ -90,6 +91,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),
+    ("workspace-hack", &[]),
 ];
 
 /// The data plane has its own loop; an async runtime in it would hide who runs when.
@@ -142,6 +144,7 @@ const FILE_NAMES_BANNED: &[&str] =
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut faults = Vec::new();
     check_imports(root, &mut faults)?;
+    features::check(root, &mut faults)?;
     layers::check(root, &mut faults)?;
     guards::check(root, &mut faults)?;
     for folder in ["crates", "tests", "xtask"] {

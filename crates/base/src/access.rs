@@ -1,25 +1,26 @@
 //! Who may connect to an instance. The config servers make the rules, agents bring them to nodes and proxies.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use crate::network::Network;
 
 /// Wrong passwords a minute of one address, unless something else is said.
 const FAILURES_DEFAULT: u32 = 100;
 
 /// How much one address may do, an IPv6 network of 64 bits counting as one. 0: no bound.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub struct AccessLimits {
     /// New connections a second.
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default)]
     pub connections_per_second: u32,
     /// Wrong passwords a minute; one that is repeated counts once. After that the address is refused for a minute. 100 unless
     /// something else is said.
-    #[cfg_attr(feature = "serde", serde(default = "failures_default"))]
+    #[serde(default = "failures_default")]
     pub failures_per_minute: u32,
     /// Clients at the same time that have not authenticated, if they have to.
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default)]
     pub unauthenticated: u32,
 }
 
@@ -38,9 +39,7 @@ impl Default for AccessLimits {
 }
 
 /// What nodes and proxies go by: `POLLUX ACCESS <JSON>`.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AccessRules {
     /// Another one with each change. 0: none were ever set.
     pub version: u64,

@@ -26,9 +26,7 @@ pub mod percent;
 pub mod prometheus;
 pub mod random;
 pub mod routes;
-#[cfg(feature = "schema")]
 mod schema;
-#[cfg(feature = "serde")]
 mod serial;
 pub mod size;
 pub mod skew;

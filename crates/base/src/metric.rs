@@ -268,8 +268,8 @@ impl Durations {
 }
 
 /// The answer to `POLLUX METRICS`: the figures of a process, by name.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
+#[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize)]
+#[serde(transparent)]
 pub struct Figures(BTreeMap<String, u64>);
 
 impl Figures {

@@ -2,27 +2,26 @@
 
 use std::net::SocketAddr;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 use crate::id::{Incarnation, NodeId, ShardId};
 use crate::slot::Slot;
 use crate::slot_set::SlotSet;
 
 /// The slot map of an instance.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Routes {
     /// Of two maps the one with the greater version is newer. Maps of different versions may say the same.
     pub version: u64,
     /// In the order of their numbers. No slot is in two of them; while one is moved it may be in none.
     pub shards: Vec<ShardRoute>,
     /// Slots that are being copied to another shard. At the end the one that has them holds commands on them for a moment.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "SlotSet::is_empty"))]
+    #[serde(default, skip_serializing_if = "SlotSet::is_empty")]
     pub moving: SlotSet,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ShardRoute {
     pub shard: ShardId,
     pub slots: SlotSet,
@@ -32,9 +31,7 @@ pub struct ShardRoute {
 }
 
 /// How a node is reached.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeRoute {
     pub node: NodeId,
     pub incarnation: Incarnation,

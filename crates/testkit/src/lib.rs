@@ -1,6 +1,5 @@
 //! Starts things, breaks things, records what clients saw, and judges it. For tests only.
 
-#[cfg(feature = "certificates")]
 pub mod certificates;
 pub mod client;
 pub mod cluster;
@@ -10,7 +9,6 @@ pub mod dataset;
 pub mod differential;
 pub mod disk;
 pub mod faults;
-#[cfg(feature = "followers")]
 pub mod followers;
 pub mod handicap;
 pub mod history;
@@ -29,7 +27,6 @@ pub mod shard;
 pub mod site;
 pub mod small_disk;
 pub mod strait;
-#[cfg(feature = "certificates")]
 pub mod tunnel;
 pub mod wait;
 pub mod webhook;

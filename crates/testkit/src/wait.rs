@@ -76,7 +76,6 @@ pub fn listening(server: &mut Child, port: u16) -> io::Result<()> {
 }
 
 /// [`eventually`] for a test in tokio.
-#[cfg(feature = "tokio")]
 pub async fn eventually_async<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {

@@ -46,8 +46,7 @@ impl fmt::Debug for Authority {
 }
 
 /// A certificate that was signed.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct Issued {
     pub name: Name,
     /// PEM.

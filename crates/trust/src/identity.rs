@@ -58,8 +58,7 @@ impl Own {
 }
 
 /// What a process shows, and whom it believes: without keys, for reports.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct CertificateStatus {
     pub name: Name,
     /// Fingerprint of the authority that signed the certificate.

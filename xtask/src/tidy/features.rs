@@ -1,0 +1,39 @@
+//! Checks that one build serves all tests: see the crate `workspace-hack`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+const HACK: &str = "workspace-hack";
+
+pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
+    for entry in fs::read_dir(root.join("crates"))? {
+        let manifest = entry?.path().join("Cargo.toml");
+        if !fs::read_to_string(&manifest)?.contains(HACK) {
+            let name = manifest.strip_prefix(root)?.display();
+            faults.push(format!("{name}: lacks the dev-dependency {HACK}"));
+        }
+    }
+    // A crate's tests get at least the features of the hack, and at most those of the workspace.
+    let least = libraries(root, &["--package", HACK])?;
+    let most = libraries(root, &["--workspace"])?;
+    for library in least.difference(&most) {
+        faults.push(format!("crates/{HACK}: other crates enable more features than {library}"));
+    }
+    Ok(())
+}
+
+/// Each library that the tests of some packages need, with its version and features.
+fn libraries(root: &Path, packages: &[&str]) -> Result<BTreeSet<String>> {
+    let output = Command::new(env!("CARGO"))
+        .current_dir(root)
+        .args(["tree", "--frozen", "--prefix", "none", "--format", "{p} [{f}]"])
+        .args(packages)
+        .output()?;
+    ensure!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8(output.stdout)?;
+    Ok(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+}
