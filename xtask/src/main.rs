@@ -96,6 +96,8 @@ fn root() -> PathBuf {
 }
 
 fn main() -> ExitCode {
+    // Measurements and storms are about the product as it is shipped.
+    testkit::leases::use_short_leases();
     let root = &root();
     let outcome = match &Task::parse() {
         Task::Alarms(options) => alarms::run(root, options),

@@ -13,6 +13,7 @@ pub mod followers;
 pub mod handicap;
 pub mod history;
 pub mod hosts;
+pub mod leases;
 pub mod machines;
 pub mod moves;
 pub mod needs;

@@ -24,6 +24,8 @@ const STATUS: &str = "/v1/instances/default";
 
 /// Some stages last for no longer than 20 ms.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// Between two looks for the end of a scaling.
+const END_EVERY: Duration = Duration::from_millis(20);
 /// Between two looks at all keys.
 const COUNT_EVERY: Duration = Duration::from_millis(100);
 /// For how long a process stands still.
@@ -225,7 +227,7 @@ fn wait_stage(site: &Site, shards: usize, case: Case) -> Option<u32> {
 /// Waits until the instance has its shards with all nodes and proxies, and the process that was killed is in no status any more.
 fn wait_scaled(site: &Site, shards: usize, killed: Option<u32>) {
     let mut last = Value::Null;
-    let is_scaled = within(SCALING_MAX, LOOK_EVERY, "everything in its place", || {
+    let is_scaled = within(SCALING_MAX, END_EVERY, "everything in its place", || {
         last = site.get(STATUS)?;
         let nodes = list(&last["shards"]).iter().flat_map(|shard| list(&shard["nodes"]));
         let mut processes = nodes.chain(list(&last["proxies"]));

@@ -290,10 +290,18 @@ mod tests {
 
     use super::*;
 
-    /// Sends a datagram from one host to another; whether it arrived.
     fn reaches(network: &Network, from: usize, to: usize) -> bool {
-        let (address, patience) =
-            (format!("{}:7", network.address(to)), Duration::from_millis(200));
+        arrives_within(network, from, to, crate::wait::DEADLINE)
+    }
+
+    /// A stall can only hide a fault here. It cannot fail the test.
+    fn is_cut(network: &Network, from: usize, to: usize) -> bool {
+        !arrives_within(network, from, to, Duration::from_millis(200))
+    }
+
+    /// Sends a datagram from one host to another; whether it arrived.
+    fn arrives_within(network: &Network, from: usize, to: usize, patience: Duration) -> bool {
+        let address = format!("{}:7", network.address(to));
         let listener = network.on(to, || UdpSocket::bind(&address)).unwrap();
         listener.set_read_timeout(Some(patience)).unwrap();
         network.on(from, || {
@@ -314,7 +322,7 @@ mod tests {
         };
         assert!(reaches(&network, 0, 1) && reaches(&network, 1, 0));
         network.cut(0, 1);
-        assert!(!reaches(&network, 0, 1), "it is cut");
+        assert!(is_cut(&network, 0, 1));
         assert!(reaches(&network, 1, 0) && reaches(&network, 0, 2), "only this link is cut");
         network.mend(0, 1);
         assert!(reaches(&network, 0, 1));

@@ -13,14 +13,17 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::client::Client;
+use crate::leases;
 use crate::ports::free_address;
 use crate::rest::{Rest, request};
 use crate::wait::{DEADLINE, eventually, within};
 
 /// Each look at the status is a process.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// A config server that has not answered by then stands still.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// One of several config servers may be stopped. The next one is asked after this time.
+const NEXT_SERVER_AFTER: Duration = Duration::from_millis(500);
+/// How long the only config server may take to answer.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// A machine with one `pollux up`.
 #[derive(Debug)]
@@ -35,16 +38,21 @@ pub struct Site {
 }
 
 impl Site {
-    /// A directory and a port; nothing runs yet.
+    /// A directory and a port; nothing runs yet. Its cluster gets long [`leases`].
     pub fn new(binary: &str) -> Site {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (port, variables) = (free_address().port(), BTreeMap::new());
+        let (port, variables) = (free_address().port(), leases::variable().into_iter().collect());
         Site { binary: binary.into(), dir, port, variables, up: None }
     }
 
     /// All processes find this in their environment, from the next start on.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// The environment of `pollux up`. Further hosts of the cluster need it too.
+    pub(crate) fn variables(&self) -> &BTreeMap<String, String> {
+        &self.variables
     }
 
     /// A new cluster, waited for until it serves and every node is in sync.
@@ -146,7 +154,8 @@ impl Site {
     pub fn get(&self, path: &str) -> Option<Value> {
         let layout = self.layout();
         let servers = layout["config_servers"].as_array().expect("config servers");
-        servers.iter().find_map(|address| get(address.as_str()?, path).ok()?)
+        let patience = if servers.len() == 1 { ANSWER_MAX } else { NEXT_SERVER_AFTER };
+        servers.iter().find_map(|address| get(address.as_str()?, path, patience).ok()?)
     }
 
     /// The API for somebody who has the cluster's secret.
@@ -427,8 +436,8 @@ pub fn pids_of_in(dir: &Path, role: &str) -> Vec<u32> {
 }
 
 /// The answer of a config server to `GET path`; `None`: another one leads, or there is no such thing.
-fn get(address: &str, path: &str) -> io::Result<Option<Value>> {
-    let answer = request(address, &format!("GET {path}"), "", "", ANSWER_MAX)?;
+fn get(address: &str, path: &str, patience: Duration) -> io::Result<Option<Value>> {
+    let answer = request(address, &format!("GET {path}"), "", "", patience)?;
     Ok((answer.status == 200).then_some(answer.body))
 }
 

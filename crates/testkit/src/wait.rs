@@ -2,8 +2,8 @@
 //!
 //! | wait | looks | at the deadline |
 //! |---|---|---|
-//! | [`eventually`] | every 20 ms, as a look may start a process | panics |
-//! | [`until`] | without a pause, so that it sees what soon passes | panics |
+//! | [`eventually`] | every 20 ms; less often if a look is costly, such as the start of a process | panics |
+//! | [`until`] | at once, then every ms, so that it sees what soon passes | panics |
 //! | [`within`], [`try_within`] | as their callers say | return an error |
 
 use std::io;
@@ -15,11 +15,18 @@ use std::time::{Duration, Instant};
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 const PAUSE: Duration = Duration::from_millis(20);
+/// [`eventually`] pauses this many times as long as its last look took, to leave the CPU to the processes under test.
+const PAUSE_PER_LOOK: u32 = 4;
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// No wait spins: it pauses at least for the time that it has waited, divided by this, up to [`SHORT_PAUSE_MAX`].
+const SHORT_PAUSE_DIVISOR: u32 = 8;
+const SHORT_PAUSE_MAX: Duration = Duration::from_millis(1);
 
 /// Waits until `look` finds something, and returns it.
 #[track_caller]
-pub fn eventually<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
-    match within(DEADLINE, PAUSE, what, look) {
+pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let pause = |last_look: Duration| (last_look * PAUSE_PER_LOOK).clamp(PAUSE, PAUSE_MAX);
+    match poll(DEADLINE, pause, what, || io::Result::Ok(look())) {
         Ok(found) => found,
         Err(error) => panic!("{error}"),
     }
@@ -49,20 +56,29 @@ pub fn try_within<T, E: From<io::Error>>(
     patience: Duration,
     pause: Duration,
     what: &str,
+    look: impl FnMut() -> Result<Option<T>, E>,
+) -> Result<T, E> {
+    poll(patience, |_| pause, what, look)
+}
+
+/// `pause` is given the time that the last look took.
+fn poll<T, E: From<io::Error>>(
+    patience: Duration,
+    pause: impl Fn(Duration) -> Duration,
+    what: &str,
     mut look: impl FnMut() -> Result<Option<T>, E>,
 ) -> Result<T, E> {
     let begun = Instant::now();
     loop {
+        let look_begun = Instant::now();
         if let Some(found) = look()? {
             return Ok(found);
         }
         if begun.elapsed() >= patience {
             return Err(in_vain(patience, what).into());
         }
-        match pause.is_zero() {
-            true => std::thread::yield_now(),
-            false => std::thread::sleep(pause),
-        }
+        let shortest = (begun.elapsed() / SHORT_PAUSE_DIVISOR).min(SHORT_PAUSE_MAX);
+        std::thread::sleep(pause(look_begun.elapsed()).max(shortest));
     }
 }
 

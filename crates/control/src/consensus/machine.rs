@@ -16,6 +16,29 @@ use super::{Answer, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig}
 
 const SNAPSHOT_META: &str = "snapshot_meta";
 const SNAPSHOT: &str = "snapshot";
+/// End-to-end tests ask for longer leases with this variable, so that a stall of their machine causes no failover.
+const EXTRA_LEASE_VARIABLE: &str = "POLLUX_TEST_EXTRA_LEASE_MS";
+
+/// The state before the first entry of the log.
+///
+/// Only a debug build reads [`EXTRA_LEASE_VARIABLE`]: config servers that disagree about the length of a lease could
+/// allow two masters.
+pub(super) fn first_state() -> State {
+    let mut state = State::default();
+    if cfg!(debug_assertions)
+        && let Ok(text) = std::env::var(EXTRA_LEASE_VARIABLE)
+        && let Ok(extra_ms) = text.parse::<u16>().map(u64::from)
+    {
+        // These times keep their distance from the lease.
+        let timing = &mut state.timing;
+        timing.lease_ms += extra_ms;
+        timing.fence_ms += extra_ms;
+        timing.hung_ms += extra_ms;
+        timing.host_lost_ms += extra_ms;
+        timing.host_silent_ms += extra_ms;
+    }
+    state
+}
 
 #[derive(Debug)]
 pub(crate) struct Machine {
@@ -30,7 +53,7 @@ impl Machine {
     pub(crate) fn open(store: Store) -> io::Result<Machine> {
         let meta: Option<SnapshotMeta> = store.load(SNAPSHOT_META)?;
         let meta = meta.unwrap_or_default();
-        let state: State = store.load(SNAPSHOT)?.unwrap_or_default();
+        let state = store.load(SNAPSHOT)?.unwrap_or_else(first_state);
         Ok(Machine {
             store,
             state: watch::Sender::new(Arc::new(state)),

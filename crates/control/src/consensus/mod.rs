@@ -480,7 +480,7 @@ fn founded_as(
     members: &Members,
 ) -> io::Result<Option<GroupId>> {
     let snapshot = Arc::clone(&machine.watch().borrow());
-    if *snapshot != State::default() {
+    if *snapshot != machine::first_state() {
         return Ok(Some(GroupId::of(&snapshot)));
     }
     let entries = store.entries(..)?;

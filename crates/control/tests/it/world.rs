@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -22,11 +22,9 @@ use trust::{Authority, Credentials, Identity, Name, NewKey};
 pub(crate) const CLUSTER: ClusterId = ClusterId(0xc1);
 pub(crate) const SECRET: &str = "a secret";
 
-/// Ports that were free a moment ago.
+/// Ports that no other test and no outgoing connection takes, also while a server restarts.
 pub(crate) fn free_ports(count: usize) -> Vec<u16> {
-    let held: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0").expect("bind")).collect();
-    held.iter().map(|socket| socket.local_addr().expect("address").port()).collect()
+    (0..count).map(|_| testkit::ports::free_address().port()).collect()
 }
 
 pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {

@@ -66,7 +66,7 @@ fn hear(client: &mut Client, heard: &mut Vec<String>) {
     encode_command(&mut bytes, &[b"DISCARD"]);
     encode_command(&mut bytes, &[b"PING", LAST]);
     let is_open = client.send(&bytes).is_ok();
-    client.set_deadline(Duration::from_secs(2)).unwrap();
+    client.set_deadline(Duration::from_secs(10)).unwrap();
     while let Ok((reply, raw)) = client.receive() {
         let is_hello = reply.get("proto").is_some();
         heard.push(if is_hello { "hello".to_owned() } else { raw.escape_ascii().to_string() });

@@ -16,7 +16,7 @@ use testkit::site::{Site, kill, master};
 use testkit::wait::{DEADLINE, eventually};
 use wire::resp::response::Response;
 
-use super::POLLUX;
+use super::{POLLUX, use_short_leases};
 
 fn report(output: &Output, printed: impl Fn() -> String) -> Value {
     let text = String::from_utf8_lossy(&output.stderr);
@@ -64,6 +64,7 @@ fn a_drill_kills_the_master_and_tells_what_that_cost() {
 /// The config server on that host falls silent as well, so the others have to do without it.
 #[test]
 fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
+    use_short_leases();
     let mut hosts = Hosts::found(POLLUX, &["--zone", "z1"]);
     hosts.first.wait_ready();
     hosts.join("b", &["--zone", "z2"]);

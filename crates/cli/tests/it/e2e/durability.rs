@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use testkit::leases;
 use testkit::oracle::{Oracle, judge};
 use testkit::site::{Site, master, pid, signal};
 use testkit::wait::eventually;
@@ -49,7 +50,8 @@ fn a_shard_goes_on_without_config_servers() {
     assert_eq!(stopped.len(), 3, "{}", site.everything_printed());
     // Stopped, not killed: `pollux up` would start them again at once.
     stopped.iter().for_each(|pid| signal(*pid, Signal::STOP));
-    let end = Instant::now() + Duration::from_secs(8);
+    // Longer than the lease and the first promise of the replica together.
+    let end = Instant::now() + 2 * leases::LONG + Duration::from_secs(2);
     while Instant::now() < end {
         oracle.wait_for(20);
     }

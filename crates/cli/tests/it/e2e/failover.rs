@@ -10,7 +10,7 @@ use testkit::site::{Site, discarded_ops, is_stopped, master, node_of, pid, repli
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
-use super::POLLUX;
+use super::{POLLUX, use_short_leases};
 
 /// Waits until another node than `old` is master and everything is in place again.
 fn wait_for_successor(site: &Site, old: &Value) -> Value {
@@ -146,6 +146,7 @@ fn ops_that_only_the_dead_master_had_are_set_aside_and_counted() {
 
 #[test]
 fn a_stopped_master_is_replaced() {
+    use_short_leases();
     let site = Site::running(POLLUX, &[]);
     let before = site.wait_ready();
     let old = master(&before).clone();
@@ -167,6 +168,7 @@ fn a_stopped_master_is_replaced() {
 /// alone, when its lease has run out, with a write waiting in its socket.
 #[test]
 fn a_master_that_wakes_after_its_lease_acknowledges_nothing() {
+    use_short_leases();
     let site = Site::running(POLLUX, &[]);
     let shard = site.wait_ready();
     // Whoever could take its place is as silent as the config server, and promises nothing.

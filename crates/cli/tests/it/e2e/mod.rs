@@ -1,4 +1,6 @@
 //! End to end: `pollux up` with real clients. Each test has a directory and ports of its own.
+//!
+//! Tests run side by side with long leases, except those that `.config/nextest.toml` puts into the group `alone`.
 
 mod backup;
 mod clients;
@@ -33,3 +35,11 @@ mod vip;
 mod zones;
 
 use super::POLLUX;
+
+/// For a test that waits for the end of a lease, or measures a failover. Call it before the test makes a site.
+fn use_short_leases() {
+    if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
+        assert_eq!(group, "alone", "add this test to that group in .config/nextest.toml");
+    }
+    testkit::leases::use_short_leases();
+}

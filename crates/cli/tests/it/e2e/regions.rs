@@ -66,7 +66,7 @@ fn say(site: &Site, command: &str) -> String {
 #[track_caller]
 fn wait(site: &Site, what: &str, wanted: &str, look: impl Fn() -> Option<String>) {
     let mut last = None;
-    let seen = within(DEADLINE, Duration::from_millis(20), what, || {
+    let seen = within(DEADLINE, Duration::from_millis(50), what, || {
         last = look();
         (last.as_deref() == Some(wanted)).then_some(())
     });
@@ -414,7 +414,8 @@ fn a_new_master_sends_from_the_archive_what_its_log_lacks() {
     assert!(!files.is_empty());
     assert!(!files.iter().any(|file| file.ends_with("00000000000000000001.binlog")));
 
-    let member = || a.get("/v1/global/default").expect("a status")["regions"][0]["member"].clone();
+    let member =
+        || eventually("a status", || a.get("/v1/global/default"))["regions"][0]["member"].clone();
     let before = member();
     a.run_line("instance failover default --target node-3");
     a.run_line("global resume default");

@@ -9,7 +9,7 @@ use testkit::followers::{Programs, followers};
 use testkit::site::{Site, master, pid, signal};
 use testkit::wait::eventually;
 
-use super::POLLUX;
+use super::{POLLUX, use_short_leases};
 
 /// An application that writes nothing for so long is stuck.
 const STUCK: Duration = Duration::from_secs(10);
@@ -21,6 +21,7 @@ fn text(response: Option<&Response>) -> &str {
 /// Each library, plain and in Sentinel mode, gets over the loss of its master by itself.
 #[test]
 fn client_libraries_follow_the_master() {
+    use_short_leases();
     let site = Site::running(POLLUX, &[]);
     let followers = followers(&site, &Programs::from_environment());
     for what in ["kill", "stop", "switchover"] {
