@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 
-/** Where tests/console/install has put them. */
+/** Where tests/install has put them. */
 const tools = createRequire(new URL("../../target/console-tools/package.json", import.meta.url));
 const { chromium } = tools("playwright-core");
 const axe = readFileSync(tools.resolve("axe-core/axe.min.js"), "utf8");

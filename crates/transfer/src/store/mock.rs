@@ -192,7 +192,8 @@ impl Minio {
     /// `None`: `POLLUX_TEST_MINIO` names no program. The buckets are made with `curl`.
     pub(super) fn start() -> Option<Minio> {
         let program = std::env::var_os("POLLUX_TEST_MINIO");
-        let program = testkit::needs::needs("MinIO", program.ok_or("`./test --all` installs it"))?;
+        let program = program.ok_or("`./test --only minio` installs it");
+        let program = testkit::needs::needs("MinIO", program)?;
         let (data, address) = (tempfile::tempdir().unwrap(), free_address());
         let child = Command::new(program)
             .args(["server", "--quiet", "--address", &address.to_string()])
