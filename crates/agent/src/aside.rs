@@ -14,6 +14,10 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+/// Where a node keeps its data, and where the data is set aside when it is damaged.
+pub(crate) const DATA_DIR: &str = "binlog";
+pub(crate) const ASIDE_DIR: &str = "binlog.damaged";
+
 /// Makes `data` the copy that is set aside as `aside`; `false` when there is no data.
 pub(crate) fn set_aside(data: &Path, aside: &Path) -> io::Result<bool> {
     if !data.try_exists()? {
@@ -27,16 +31,19 @@ pub(crate) fn set_aside(data: &Path, aside: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Whether a file in the directory of a log holds discarded ops.
+pub(crate) fn is_discarded(name: &str) -> bool {
+    name.strip_suffix(".binlog").is_some_and(|stem| stem.starts_with("discarded-"))
+}
+
 /// Moves the files of discarded ops; their numbers go on as the log itself counts them.
-fn keep_discarded(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn keep_discarded(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let Some(stem) = name.strip_suffix(".binlog") else { continue };
-        if !stem.starts_with("discarded-") {
+        let Some((epoch, _)) = name.split_once('.').filter(|_| is_discarded(&name)) else {
             continue;
-        }
-        let (epoch, _) = stem.split_once('.').unwrap_or((stem, ""));
+        };
         let (mut path, mut number) = (to.join(&name), 0);
         while path.try_exists()? {
             number += 1;

@@ -8,7 +8,10 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use base::clock::unix_ms;
 use rustix::fs::FlockOperation;
+
+const START_FILE: &str = "start";
 
 /// Why a directory cannot be had.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +35,16 @@ pub(crate) fn replace_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
     std::fs::rename(&temporary, path)
+}
+
+/// Number of this start: wall-clock milliseconds, but always above the last one, so that a clock that
+/// was set back does not make us look like the older of two agents.
+pub(crate) fn next_start(dir: &Path) -> io::Result<u64> {
+    let path = dir.join(START_FILE);
+    let last = std::fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
+    let start = unix_ms().0.max(last.unwrap_or(0).saturating_add(1));
+    base::file::replace(&path, start.to_string().as_bytes())?;
+    Ok(start)
 }
 
 /// Held as long as it lives.

@@ -35,10 +35,11 @@ use crate::channels::{self, Channels};
 use crate::courier::Assignment;
 use crate::cut::Cuts;
 use crate::decide::Patience;
-use crate::directory::{DirectoryLock, LockError, create_private};
+use crate::directory::{DirectoryLock, LockError, create_private, next_start};
 use crate::drill::Drills;
 use crate::isolation::Groups;
 use crate::keeper::{self, Handle, Host, Instruction};
+use crate::kept_writes::KeptWrites;
 use crate::listeners::{self, Listeners};
 use crate::machine::machine_id;
 use crate::orders::{self, ORDERS_FILE};
@@ -62,7 +63,6 @@ const HANDOVER_MAX: Duration = Duration::from_secs(6);
 /// How long the last report of a host that stops may take.
 const FAREWELL: Duration = Duration::from_millis(300);
 
-const START_FILE: &str = "start";
 const TRANSFER_LOG: &str = "transfer.log";
 
 /// How to run.
@@ -234,6 +234,7 @@ struct Keepers {
     addresses: Addresses,
     listeners: Listeners,
     transfers: Transfers,
+    kept_writes: KeptWrites,
     channels: Channels,
     observers: Observers,
     questions: Questions<Answer>,
@@ -304,6 +305,7 @@ impl Keepers {
             addresses: Addresses::open(Arc::clone(&host)),
             listeners: Listeners::default(),
             transfers: Transfers::begin(Arc::clone(&host)),
+            kept_writes: KeptWrites::new(&options.host_dir),
             channels: Channels::default(),
             observers: Observers::begin(
                 Arc::clone(&host),
@@ -616,6 +618,7 @@ impl Keepers {
             tracing::error!(%error, "a drill is left out: it could not be written down");
         }
         self.cuts.order(orders.drill.as_ref());
+        self.kept_writes.tidy(&orders, unix_ms());
         let is_new = orders.revision > held;
         let held_servers = self.orders.as_ref().map(|orders| &orders.config_servers);
         if is_new || held_servers != Some(&orders.config_servers) {
@@ -698,16 +701,6 @@ impl Keepers {
 fn is_gone(report: &Option<NodeReport>) -> bool {
     let process = report.as_ref().map(|report| &report.process);
     process.is_some_and(|process| !matches!(process, ProcessState::Running { .. }))
-}
-
-/// Number of this start: wall-clock milliseconds, but always above the last one, so that a clock that
-/// was set back does not make us look like the older of two agents.
-fn next_start(dir: &Path) -> io::Result<u64> {
-    let path = dir.join(START_FILE);
-    let last = fs::read_to_string(&path).ok().and_then(|text| text.trim().parse::<u64>().ok());
-    let start = unix_ms().0.max(last.unwrap_or(0).saturating_add(1));
-    base::file::replace(&path, start.to_string().as_bytes())?;
-    Ok(start)
 }
 
 #[cfg(test)]

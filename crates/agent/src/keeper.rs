@@ -12,7 +12,7 @@
 //! - The report says `Running` from before the process is started, and anything else only after the
 //!   kernel has said that it is gone. Nothing else is said before it was looked for a process of an earlier
 //!   agent: `Absent` would prove the death of a master that lives.
-//! - A data directory is removed only when ordered, and never while a process may use it.
+//! - A data directory is removed only when ordered, and never while a process may use it. Writes that were set aside leave it first.
 //! - A node that had data is not started without it: that is reported, and the config server decides.
 //! - Damaged data is set aside, not removed, and only when the config server has decided that the node goes without it.
 
@@ -26,12 +26,12 @@ use api::client::Client;
 use api::{
     NodeOrder, NodePhase, NodeReport, NodeRole, NodeState, ProcessId, ProcessState, Role, Seed,
 };
-use base::clock::awake;
+use base::clock::{awake, unix_ms};
 use base::{Awake, ClusterId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Interval, sleep};
 
-use crate::aside::set_aside;
+use crate::aside::{ASIDE_DIR, DATA_DIR, set_aside};
 use crate::certificates::Certificates;
 use crate::conversation::{self, Courier};
 use crate::courier::{Assignment, NodeProtocol, Peer};
@@ -40,19 +40,16 @@ use crate::drill::Loss;
 use crate::life::{Life, NODE};
 use crate::link::Expected;
 use crate::metrics::{Asker, Board};
-use crate::moves;
 use crate::render::{NodeConf, node_conf};
 use crate::task::{OwnTask, every, tell};
 use crate::transfers::{Seeded, Seeding};
+use crate::{kept_writes, moves};
 
 /// Pause between two looks at a process.
 pub(crate) const CYCLE: Duration = Duration::from_millis(100);
 
 /// What a node's directory has when the node ever kept anything in it.
 const DATA_MANIFEST: &str = "binlog/MANIFEST";
-/// Where a node keeps its data, and where it is set aside when it is damaged.
-const DATA_DIR: &str = "binlog";
-const ASIDE_DIR: &str = "binlog.damaged";
 /// A node that cannot use its data writes here what is wrong with it, and ends; one that can removes the file.
 pub const DAMAGE_FILE: &str = "node.damage";
 
@@ -181,6 +178,8 @@ struct Keeper {
     damage: Option<String>,
     /// Its first data is being laid out.
     seeding: Option<Seeding>,
+    /// The newest order that named its instance. The order that removes the node of a removed shard names none.
+    named: Option<Arc<NodeOrder>>,
 }
 
 impl Keeper {
@@ -193,8 +192,19 @@ impl Keeper {
         let dir = host.nodes_dir.join(node.to_string());
         let life = Life::new(NODE, &host.binary, dir, host.patience);
         let courier = Courier::default();
-        let (lost_data, damage, seeding) = (false, None, None);
-        Keeper { node, host, instructions, report, life, courier, lost_data, damage, seeding }
+        let (lost_data, damage, seeding, named) = (false, None, None, None);
+        Keeper {
+            node,
+            host,
+            instructions,
+            report,
+            life,
+            courier,
+            lost_data,
+            damage,
+            seeding,
+            named,
+        }
     }
 
     /// Until the instructions end.
@@ -249,6 +259,9 @@ impl Keeper {
 
     fn act(&mut self, instruction: &Instruction) {
         let order = instruction.assignment.order.as_ref();
+        if let Some(order) = order.filter(|order| !order.instance.is_empty()) {
+            self.named = Some(Arc::clone(order));
+        }
         if self.lost_data && order.is_some_and(|order| !order.had_data) {
             // What it failed for is over.
             self.life.failures = self.life.failures.min(1);
@@ -265,8 +278,17 @@ impl Keeper {
         }
         match self.life.process() {
             Some(process) => self.instruct_courier(&instruction.assignment, process),
-            None if order.is_some_and(|order| order.role == Role::Removed) => self.life.remove(),
+            None if order.is_some_and(|order| order.role == Role::Removed) => self.remove(),
             None => {}
+        }
+    }
+
+    fn remove(&mut self) {
+        let (host_dir, dir) = (&self.host.host_dir, self.life.dir());
+        let keep = |order: &Arc<NodeOrder>| kept_writes::keep(host_dir, dir, order, unix_ms());
+        match self.named.as_ref().map_or(Ok(()), keep) {
+            Ok(()) => self.life.remove(),
+            Err(error) => self.life.fail("cannot keep the writes that it has set aside", &error),
         }
     }
 

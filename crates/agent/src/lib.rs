@@ -31,6 +31,7 @@ mod effort;
 mod host;
 mod isolation;
 mod keeper;
+mod kept_writes;
 mod life;
 mod link;
 mod listeners;

@@ -352,6 +352,10 @@ pub struct HostOrders {
     /// The committed capabilities that all processes have. A node or proxy may use a new effect or verb only if it is named here.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub capabilities: Capabilities,
+    /// The names of all instances, with those in the recycle bin. The host removes the writes that it keeps aside for other names.
+    /// `None`: the config server is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instances: Option<BTreeSet<String>>,
 }
 
 impl HostOrders {
@@ -377,6 +381,7 @@ impl HostOrders {
             jobs: Vec::new(),
             archived: BTreeMap::new(),
             unsure: BTreeSet::new(),
+            instances: None,
             capabilities: Capabilities::NONE,
         }
     }

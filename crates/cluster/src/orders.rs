@@ -1,6 +1,7 @@
 //! Turns the desired state into the orders for one host. Pure: orders depend on nothing but the state, so that
 //! equal revisions mean equal orders. The slot maps that belong to them are made in [`routes`](crate::resharding::routes).
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use api::{
@@ -162,6 +163,13 @@ pub fn removals(desired: &State, report: &HostReport) -> Vec<NodeOrder> {
     };
     let removed = |told: &NodeReport| NodeOrder::bare(told.node, Role::Removed);
     report.nodes.iter().filter(is_left).map(removed).collect()
+}
+
+/// The instances whose data hosts may keep.
+pub fn instance_names(desired: &State) -> BTreeSet<String> {
+    let living = desired.instances.values().filter(|instance| !instance.deleting);
+    let deleted = desired.recycle_bin.values().map(|gone| &gone.instance);
+    living.chain(deleted).map(|instance| instance.name.clone()).collect()
 }
 
 /// By whom the processes of all hosts know each other; `None` until that is decided.

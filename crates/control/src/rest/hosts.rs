@@ -17,7 +17,7 @@ use cluster::config_recovery::outdated;
 use cluster::hosts::clocks;
 use cluster::hosts::model::Speaker;
 use cluster::operations::model::{Operation, Phase};
-use cluster::orders::{orders, proxy_orders, removals, trust_order};
+use cluster::orders::{instance_names, orders, proxy_orders, removals, trust_order};
 use cluster::state::{Command, State as DesiredState};
 use cluster::users::model::PeopleChange;
 use cluster::{access, backups, drills, status};
@@ -100,6 +100,7 @@ pub(super) async fn sync(
             top_keys: observed.top_keys.wanted(state, &host),
             unknown_nodes: state.unknown_nodes,
             unsure: state.unsure.clone(),
+            instances: Some(instance_names(state)),
             capabilities: state.capabilities.common,
             jobs: observed.work.tasks_of(&host),
             archived: backups::needs(state, observed, &host),
