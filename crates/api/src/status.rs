@@ -150,7 +150,7 @@ pub struct ShardStatus {
     /// A failover may lose what was acknowledged in the last so many ms; 0: nothing.
     #[serde(default)]
     pub loss_ms_max: u64,
-    /// What it would lose now: ops that no other member of the set has.
+    /// What it would lose now: ops that no other member of the set has. If the master is alone in the set: ops that no replica has.
     #[serde(default)]
     pub at_risk_ops: u64,
     /// Age of the oldest of them.

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    ClusterStatus, HostReport, NodePhase, NodeRole, NodeState, SurvivingCopy, TakeoverPlan,
+    Cause, ClusterStatus, HostReport, NodePhase, NodeRole, NodeState, SurvivingCopy, TakeoverPlan,
     TakeoverShard,
 };
 use base::{Durability, Epoch, NodeId, Tick};
@@ -224,7 +224,8 @@ fn describe(
     copy: &NodeState,
 ) -> Option<SurvivingCopy> {
     let host = desired.nodes.get(&copy.node)?.host.clone();
-    let age_ms = survey.ages.get(&host)?;
+    // The report may repeat an older answer of the node.
+    let age_ms = survey.ages.get(&host)? + survey.observed.nodes.get(&copy.node)?.silent_ms;
     // A replica knows its lag only if its present process has caught up with the newest master once.
     let knows_lag = copy.followed >= copy.epoch.max(shard.epoch);
     let link = copy.link.as_ref().filter(|_| knows_lag);
@@ -233,7 +234,7 @@ fn describe(
         opid: copy.opid,
         is_master: copy.role == NodeRole::Master && copy.epoch >= shard.epoch,
         lag_ops: link.map(|link| link.lag_ops),
-        complete_ms_ago: link.map(|link| link.lag_ms.saturating_add(*age_ms)),
+        complete_ms_ago: link.map(|link| link.lag_ms.saturating_add(age_ms)),
         host,
     })
 }
@@ -349,13 +350,20 @@ pub(crate) fn drops_writes(
 }
 
 /// Whether this is a node of the lost zone that has not yet set aside the writes which only it may have.
+/// The zone was lost by a takeover, or by a forced failover of this master.
 pub(crate) fn may_hold_writes(desired: &State, observed: &Observed, id: NodeId, now: Tick) -> bool {
     let (Some(node), Some(shard)) = (desired.nodes.get(&id), desired.shard_of(id)) else {
         return false;
     };
     let state = observed.live_state(desired, node.id, now);
     let follows = state.is_some_and(|state| state.followed >= shard.epoch);
-    desired.is_given_up(&node.host)
+    let was_forced_out = || {
+        let mut records = desired.events.iter().rev().filter_map(|event| event.record.as_ref());
+        let last = records.find(|record| record.from == Some(id) && record.to.is_some());
+        last.is_some_and(|record| record.cause == Cause::Forced && record.discarded_ops.is_none())
+    };
+    let is_failed_over = desired.failed_zones.contains(desired.zone_of(node));
+    (desired.is_given_up(&node.host) || is_failed_over && was_forced_out())
         && !node.retired
         && !desired.is_draining(&node.host)
         && !shard.in_sync.contains(&node.id)

@@ -287,7 +287,8 @@ fn open_spots<'a>(
     spots.filter(|spot| spot.side != Side::Outside).collect()
 }
 
-/// The free hosts for a node that is missing beside `keep`. While one of two zones is lost, the other gets only its own share.
+/// The free hosts for a node that is missing beside `keep`. One of two zones gets more than its share only if the other zone is alive
+/// and has no free host.
 fn hosts_for_missing<'a>(
     desired: &'a State,
     observed: &Observed,
@@ -300,10 +301,12 @@ fn hosts_for_missing<'a>(
     let are_both_alive = is_alive(Side::Home) && is_alive(Side::Standby);
     let has_room = |side: Side| {
         let there = keep.iter().filter(|seat| seat.spot.side == side).count();
-        are_both_alive || there < side.share_of(shard.nodes_wanted())
+        there < side.share_of(shard.nodes_wanted())
     };
     let mut free = free_hosts(desired, observed, shard, now);
-    free.retain(|spot| has_room(spot.side));
+    if !are_both_alive || free.iter().any(|spot| has_room(spot.side)) {
+        free.retain(|spot| has_room(spot.side));
+    }
     free
 }
 

@@ -158,20 +158,38 @@ pub fn loss_ms_max(durability: Durability, timing: &Timing) -> u64 {
     }
 }
 
+/// What a failover would lose now: the lag of the best member of the in-sync set, or of the best other replica if there is no member.
+fn at_risk(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> Option<Lag> {
+    let replicas = || shard.nodes.iter().filter(|id| shard.master() != Some(**id));
+    let has_member = replicas().any(|id| shard.in_sync.contains(id));
+    let is_safe = match desired.durability_of(shard) {
+        Durability::Async => false,
+        Durability::Sync => has_member,
+        Durability::Strict => true,
+    };
+    let opid = |id: NodeId| Some(observed.nodes.get(&id)?.state.as_ref()?.opid);
+    let lag = |id: &NodeId| {
+        let lag = observed.lag(desired, shard, *id, now);
+        if observed.why_behind(desired, shard, *id, now).is_none() {
+            return lag;
+        }
+        // Without a link, neither end knows the lag. Their last reports show it.
+        let newest = shard.master().and_then(opid).unwrap_or(0);
+        let silent_ms = observed.nodes.get(id).map_or(0, |seen| now.ms_since(seen.answered_at));
+        let ops = lag.ops.max(newest.saturating_sub(opid(*id).unwrap_or(0)));
+        Lag { ops, ms: lag.ms.saturating_add(silent_ms) }
+    };
+    let candidates = replicas().filter(|id| !is_safe && shard.in_sync.contains(id) == has_member);
+    candidates.map(lag).min_by_key(|lag| lag.ops)
+}
+
 fn shard_status(desired: &State, observed: &Observed, shard: &Shard, now: Tick) -> ShardStatus {
     let switchover = shard.switchover.map(|switchover| match switchover.phase {
         SwitchoverPhase::CatchUp => format!("{} catches up", switchover.target),
         SwitchoverPhase::Fence { .. } => format!("writes are held for {}", switchover.target),
     });
     let durability = desired.durability_of(shard);
-    let others = || shard.in_sync.iter().filter(|id| shard.master() != Some(**id));
-    // The one that has most would take over.
-    let at_risk = match durability {
-        Durability::Async => {
-            others().map(|id| observed.lag(desired, shard, *id, now)).min_by_key(|lag| lag.ops)
-        }
-        Durability::Sync | Durability::Strict => None,
-    };
+    let at_risk = at_risk(desired, observed, shard, now);
     ShardStatus {
         id: shard.id,
         epoch: shard.epoch,

@@ -3,18 +3,20 @@
 use std::collections::BTreeSet;
 
 use api::progress::Progress;
-use api::{Cause, OperationKind, Place, ZonePair, ZoneWay};
-use base::{Epoch, ShardId};
+use api::{Cause, Event, EventKind, MoveRecord, OperationKind, Place, ZonePair, ZoneWay};
+use base::{Epoch, NodeId, ShardId, UnixMs};
 use cluster::config_recovery::model::Takeover;
 use cluster::operations::model::{Operation, OperationCommand, Phase};
 use cluster::reconcile::decide;
 use cluster::state::{Command, State};
+use cluster::status::status;
 use cluster::zones::model::{ZoneChange, ZoneSwitch};
 use cluster::zones::{plan, view};
+use serde_json::json;
 
 use crate::sharded::create_cluster;
-use crate::state::{apply, create};
-use crate::world::World;
+use crate::state::{apply, create, record};
+use crate::world::{CLUSTER, World};
 
 /// The first letter of a host is its zone.
 fn hosts(names: &[&str]) -> State {
@@ -105,12 +107,12 @@ fn stranded() -> World {
     )
 }
 
-fn begin(world: &mut World, switch: &ZoneSwitch) {
+pub(crate) fn begin(state: &mut State, switch: &ZoneSwitch) {
     let phase = Phase::SwitchZones(switch.clone());
     let operation = Operation::new(OperationKind::ZoneFailover, None, String::new(), "me", phase);
     let with = vec![ZoneChange::Fail { zones: switch.after.clone() }.into()];
     let change = OperationCommand::Begin(Box::new(operation));
-    apply(&mut world.desired, Command::Operate { change, with }).expect("begin");
+    apply(state, Command::Operate { change, with }).expect("begin");
 }
 
 /// The commands that change the mastership, until there are no more.
@@ -137,7 +139,7 @@ fn a_lagging_copy_becomes_master_only_when_a_user_accepts_the_loss_in_this_epoch
         let moves = plan::moves(&world.desired, &world.observed, &switch, world.now).expect("b");
         assert_eq!((moves[0].way, moves[0].lag_ops, moves[0].lag_ms), (ZoneWay::Forced, 100, 7000));
         switch.forced.extend(accepted_epoch.map(|epoch| (ShardId(0), Epoch(epoch))));
-        begin(&mut world, &switch);
+        begin(&mut world.desired, &switch);
         match settle(&mut world).as_slice() {
             [] => assert!(!is_promoted),
             [Command::Suspect { .. }, Command::Promote { record, .. }] => {
@@ -213,4 +215,76 @@ fn a_failback_waits_for_the_nodes_that_a_takeover_gave_up() {
     assert_eq!(moves(&rejoined).expect("it follows")[0].way, ZoneWay::Switchover);
     apply(&mut rejoined.desired, ZoneChange::Fail { zones: BTreeSet::new() }.into()).expect("back");
     assert_eq!(rejoined.desired.takeover, Some(Takeover::default()));
+}
+
+#[test]
+fn a_drain_keeps_a_copy_in_the_standby_zone_even_on_a_nearly_full_disk() {
+    let mut world = World::read(
+        "zones a b
+         shard epoch 3 held node-1 pid 10 in-sync node-1,node-2
+         node-1 host a1 runs 10 master 3 ready at 3-500 acts
+         node-2 host b1 runs 20 replica 3 ready at 3-500
+         host a1 zone a
+         host a2 zone a
+         host b1 zone b draining
+         host b2 zone b",
+    );
+    let samples = json!([{"subject": "host/b2", "values": {"disk_free_bytes": 1}}]);
+    let report = json!({"cluster": CLUSTER, "host": "b2", "at_ms": 0, "samples": samples});
+    let report = serde_json::from_value(report).expect("a report");
+    world.observed.resources.hear(&world.desired, &report);
+    let plan = decide(&world.desired, &world.observed, world.now);
+    assert!(matches!(&plan[..], [Command::AddNode { host, .. }] if host == "b2"), "{plan:?}");
+}
+
+#[test]
+fn a_master_that_a_forced_failover_gave_up_stays_until_it_has_set_its_writes_aside() {
+    for (cause, is_retired) in [(Cause::HostSilent, true), (Cause::Forced, false)] {
+        let mut world = World::read(
+            "now 500000
+             zones a b
+             failed-zone a
+             wanted 2
+             shard epoch 4 held node-2 pid 20 in-sync node-2,node-3
+             node-1 host a1 unseen had-data
+             node-2 host b1 runs 20 master 4 ready at 4-600 acts
+             node-3 host a2 runs 30 replica 4 ready at 4-600
+             host a1 zone a silent 400000
+             host a2 zone a
+             host b1 zone b",
+        );
+        let (from, to) = (Some(NodeId(1)), Some(NodeId(2)));
+        world.desired.events.push_back(Event {
+            id: 1,
+            at_ms: UnixMs(1),
+            kind: EventKind::Failover,
+            instance: None,
+            shard: Some(ShardId(0)),
+            message: String::new(),
+            record: Some(MoveRecord { from, to, ..record(cause) }),
+            drill: None,
+            cuts: std::collections::BTreeMap::new(),
+        });
+        let plan = decide(&world.desired, &world.observed, world.now);
+        assert_eq!(plan.iter().any(|it| matches!(it, Command::RetireNode { .. })), is_retired);
+    }
+}
+
+#[test]
+fn the_status_counts_what_a_replica_outside_of_the_in_sync_set_lacks() {
+    for (in_sync, replica, at_risk) in [
+        ("node-1,node-2", "ready at 3-301", (0, 0)),
+        ("node-1,node-2", "ready at 3-301 link-down lag 700", (199, 700)),
+        ("node-1", "ready at 3-301 link-down lag 7000", (199, 7000)),
+        ("node-1", "ready at 3-301 seen 4000 answered 4000", (199, 6000)),
+    ] {
+        let world = World::read(&format!(
+            "shard epoch 3 held node-1 pid 10 in-sync {in_sync}
+             node-1 host a runs 10 master 3 ready at 3-500 acts
+             node-2 host b runs 20 replica 3 {replica}"
+        ));
+        let status = status(&world.desired, &world.observed, world.now);
+        let shard = &status.instances[0].shards[0];
+        assert_eq!((shard.at_risk_ops, shard.at_risk_ms), at_risk, "{in_sync}: {replica}");
+    }
 }
