@@ -53,6 +53,8 @@ pub(super) struct Freshness {
     doubted_until: UnixMs,
     /// Our clock minus that of the master, ms, with the time that the fastest heartbeat took. `None`: none has come.
     ahead_ms: Option<i64>,
+    /// The latest moment on our clock before which nothing is missing, as of the heartbeats. It outlives the link.
+    complete_at: Option<Tick>,
 }
 
 fn milliseconds(tick: Tick) -> i64 {
@@ -62,7 +64,8 @@ fn milliseconds(tick: Tick) -> i64 {
 impl Freshness {
     /// There is other data now, maybe older: nothing is known of its age before the next heartbeat.
     pub(super) fn begin_anew(&mut self) {
-        *self = Freshness { is_replaced: true, ahead_ms: self.ahead_ms, ..Freshness::default() };
+        let Freshness { ahead_ms, complete_at, .. } = *self;
+        *self = Freshness { is_replaced: true, ahead_ms, complete_at, ..Freshness::default() };
         self.newest = u64::MAX;
     }
 
@@ -78,6 +81,13 @@ impl Freshness {
         let ahead_ms = milliseconds(heard_at) - time.0.cast_signed();
         let least = self.ahead_ms.map_or(ahead_ms, |known| ahead_ms.min(known + DRIFT_MS));
         self.ahead_ms = Some(least);
+        let age_ns = self.age_ms(heard_at, here).saturating_mul(1_000_000);
+        self.complete_at = self.complete_at.max(heard_at.0.checked_sub(age_ns).map(Tick));
+    }
+
+    /// How old the oldest write may be that a master had when its link broke, and that is not here, ms. `None`: not known.
+    pub(super) fn missing_ms(&self, now: Tick) -> Option<u64> {
+        self.complete_at.map(|at| now.ms_since(at))
     }
 
     /// Everything that the master had this long before `now` is here, ms.
@@ -165,6 +175,21 @@ mod tests {
         freshness.hear(10, UnixMs(START + 200), Tick(0).plus_ms(200), extent(5, 90));
         assert!(age(&freshness, 250, 5, 90) > START, "the time of op 9 says nothing");
         assert_eq!(age(&freshness, 250, 10, 190), 50);
+    }
+
+    #[test]
+    fn what_a_broken_link_may_have_missed_counts_from_the_last_complete_heartbeat() {
+        let now = Tick(0).plus_ms(9_000);
+        assert_eq!(Freshness::default().missing_ms(now), None);
+        // The second heartbeat has waited in a full connection, and the third one names ops that never came.
+        let mut freshness = heard(&[(5, 100, 100), (5, 200, 2200), (9, 300, 2300)], 5);
+        assert_eq!(freshness.missing_ms(now), Some(8_800 - 2));
+        freshness.begin_anew();
+        assert_eq!(
+            freshness.missing_ms(now),
+            Some(8_800 - 2),
+            "a new link has brought nothing yet"
+        );
     }
 
     #[test]

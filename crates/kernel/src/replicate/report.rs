@@ -76,6 +76,9 @@ impl Upstream {
         let lag_ops = self.newest.saturating_sub(applied);
         let is_level = self.is_up && lag_ops == 0;
         let lag_ms = if is_level { 0 } else { now.ms_since(self.caught_up_at) };
+        // A link counts as up for seconds after its last message, and what the master wrote meanwhile is missing too.
+        let missing_ms = self.freshness.missing_ms(now).filter(|_| !self.is_up);
+        let lag_ms = lag_ms.max(missing_ms.unwrap_or(0));
         let why_down = if self.is_up { None } else { self.why_down.clone() };
         let silent_ms = Some(now.ms_since(self.heard_at));
         LinkState { up: self.is_up, lag_ops, lag_ms, silent_ms, why_down }
