@@ -225,7 +225,8 @@ fn shut_out([a, b]: &[Site; 2]) -> Result<()> {
     ensure!(members(a) != before, "the region has kept its timeline");
     settle(&[a, b])?;
     let text = |text: &str| Response::Bulk(text.into());
-    let wanted = Response::Array(vec![Response::Null, Response::Null, text("111"), text("1")]);
+    // The DEL of the region that was shut out is set aside.
+    let wanted = Response::Array(vec![Response::Null, text("1"), text("111"), text("1")]);
     for site in [a, b] {
         let values = site.client().say("MGET gone-in-a gone-in-b counter:0 new-in-b");
         ensure!(values == wanted, "after the return: {values:?}");

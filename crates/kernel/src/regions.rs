@@ -4,10 +4,10 @@
 mod calls;
 mod copy;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use base::{SlotSet, Tick};
+use base::{SlotSet, Tick, UnixMs};
 use merge::{Member, Membership, Mode, Note, Region, Stamp};
 use protocol::global::{
     Conflict, MemberId, NodeOrder, NodeProgress, Origin, PeerOrder, PeerProgress, PeerStep,
@@ -49,6 +49,7 @@ pub(crate) struct Regions {
     conflict_counts: BTreeMap<MemberId, u64>,
     set_aside: u64,
     set_aside_file: Option<String>,
+    set_aside_flushes: BTreeSet<(UnixMs, Option<u16>)>,
 }
 
 fn member_of(id: MemberId) -> Option<Member> {

@@ -34,7 +34,7 @@ pub use amount::Amount;
 pub use change::Change;
 pub use codec::DecodeError;
 pub use host::{Conflict, Host};
-pub use key::{Cause, Unsent};
+pub use key::{Cause, Redo, Unsent};
 pub use note::{ALL_SLOTS, Batch, Batcher, Flush, Mark, Membership, Note, Report, Slots};
 pub use plain::{digest, own_stream_id};
 pub use progress::{Peer, Progress};

@@ -7,13 +7,15 @@
 //! Invariants
 //! - A chunk is checked in a store of its own before anything changes, and is loaded as one atomic group.
 //! - A value of this region that the copy replaces is set aside in a file.
+//! - A region that returns replaces nothing of the copy. A write that it does not make again is set aside, too.
 
+use std::collections::BTreeSet;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use base::{Slot, SlotSet};
-use merge::{Cause, Host, Receipt, Shard, Slots, Unsent};
+use base::{Slot, SlotSet, UnixMs};
+use merge::{Cause, Flush, Host, Receipt, Redo, Shard, Slots, Unsent};
 use protocol::global::{Loaded, MemberId, Origin, SlotRange};
 use store::{Entry, Store};
 use wire::effect::Effect;
@@ -124,21 +126,36 @@ impl<'b> Chunk<'b> {
 }
 
 /// Values that are set aside, as commands for `redis-cli --pipe`.
-struct SetAside {
+struct SetAside<'r> {
     times: Times,
     commands: Vec<u8>,
     count: u64,
+    /// The flushes that the file names, by time and database. One command makes a flush for each range of slots.
+    flushes: &'r mut BTreeSet<(UnixMs, Option<u16>)>,
 }
 
-impl SetAside {
+impl SetAside<'_> {
     fn add(&mut self, db: u16, entry: &Entry) {
         let at = entry.expiry().map_or(0, |at| self.times.to_system(at).0).to_string();
-        let (db, payload) = (db.to_string(), image::encode::dump(entry.value(), self.times));
+        let payload = image::encode::dump(entry.value(), self.times);
+        self.push(db, &[b"RESTORE", entry.key(), at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"]);
+    }
+
+    /// Only names the flush: running the file must not remove all that other regions have written since.
+    fn add_flush(&mut self, flush: &Flush) {
+        if self.flushes.insert((flush.stamp.time(), flush.db)) {
+            let name = flush.db.map_or("FLUSHALL".to_owned(), |db| format!("FLUSHDB of db {db}"));
+            let text = format!("{name} at unix ms {} was not made again", flush.stamp.time().0);
+            tracing::warn!("{text}");
+            self.push(0, &[b"ECHO", text.as_bytes()]);
+        }
+    }
+
+    fn push(&mut self, db: u16, command: &[&[u8]]) {
+        let db = db.to_string();
         let select: [&[u8]; 2] = [b"SELECT", db.as_bytes()];
-        let restore: [&[u8]; 6] =
-            [b"RESTORE", entry.key(), at.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
         let mut writer = ReplyWriter::new(&mut self.commands, Protocol::Resp2);
-        for words in [&select[..], &restore] {
+        for words in [&select[..], command] {
             writer.array(words.len());
             words.iter().for_each(|word| writer.bulk(word));
         }
@@ -147,12 +164,13 @@ impl SetAside {
 
     /// A thread appends the values, because the executor does not wait for a disk.
     fn save(self, path: PathBuf) {
+        let SetAside { commands, count, .. } = self;
         let write = move || {
             let file = OpenOptions::new().create(true).append(true).open(&path);
-            if let Err(error) = file
-                .and_then(|mut file| file.write_all(&self.commands).and_then(|()| file.sync_all()))
+            if let Err(error) =
+                file.and_then(|mut file| file.write_all(&commands).and_then(|()| file.sync_all()))
             {
-                tracing::error!(%error, file = %path.display(), self.count, "replaced values were not set aside");
+                tracing::error!(%error, file = %path.display(), count, "replaced values were not set aside");
             }
         };
         if let Err(error) = std::thread::Builder::new().name("set-aside".to_owned()).spawn(write) {
@@ -194,7 +212,8 @@ impl Regions {
     ) -> Result<(), ErrorReply> {
         let global = keys.global().ok_or(NOT_NOW)?;
         let (copy, timeline) = (chunk.check(keys, global)?, global.shard.member().timeline);
-        let mut aside = SetAside { times: keys.times(), commands: Vec::new(), count: 0 };
+        let (times, flushes) = (keys.times(), &mut self.set_aside_flushes);
+        let mut aside = SetAside { times, commands: Vec::new(), count: 0, flushes };
         keys.begin_command();
         keys.with_global(|global, writer| {
             replace(global, writer, chunk, &copy, origin, &mut aside)
@@ -212,7 +231,12 @@ impl Regions {
 }
 
 /// The writes of the former timeline that the others lack, and the slots for which that is known.
-fn unsent(global: &Global, writer: &Writer<'_>, chunk: &Chunk<'_>) -> (Vec<Unsent>, SlotSet) {
+fn unsent(
+    global: &Global,
+    writer: &Writer<'_>,
+    chunk: &Chunk<'_>,
+    aside: &mut SetAside<'_>,
+) -> (Vec<Unsent>, SlotSet) {
     let (mut writes, mut known) = (Vec::new(), SlotSet::default());
     let Some(former) = &global.former else { return (writes, known) };
     for receipt in chunk.receipts.iter().filter(|receipt| receipt.member() == former.member()) {
@@ -227,9 +251,7 @@ fn unsent(global: &Global, writer: &Writer<'_>, chunk: &Chunk<'_>) -> (Vec<Unsen
             .collect();
         for part in ranges_of(&new).iter().filter_map(|slots| receipt.within(slots)) {
             let (mut unsent, flushes) = former.unsent(writer.store(), &part, writer.now);
-            if !flushes.is_empty() {
-                tracing::warn!(?flushes, "flushes of this region are not made again");
-            }
+            flushes.iter().for_each(|flush| aside.add_flush(flush));
             writes.append(&mut unsent);
         }
         new.iter().for_each(|slot| known.insert(slot));
@@ -244,16 +266,20 @@ fn replace(
     chunk: Chunk<'_>,
     copy: &Store,
     origin: Origin,
-    aside: &mut SetAside,
+    aside: &mut SetAside<'_>,
 ) {
-    let (unsent, known) = unsent(global, writer, &chunk);
-    for write in unsent.iter().filter(|write| !write.is_repeatable()) {
-        writer
-            .store()
-            .db(write.db)
-            .get(&write.key)
-            .into_iter()
-            .for_each(|entry| aside.add(write.db, entry));
+    let (unsent, known) = unsent(global, writer, &chunk, aside);
+    let mut again = Vec::new();
+    for writes in unsent.chunk_by(|one, next| (one.db, &one.key) == (next.db, &next.key)) {
+        let (db, key) = (writes[0].db, &*writes[0].key);
+        let theirs = copy.db(db).get(key);
+        let mut redo = Redo::new(writes, theirs);
+        match writer.store().db(db).get(key) {
+            Some(own) if redo.is_partial => aside.add(db, own),
+            None if redo.is_partial && theirs.is_some() => aside.push(db, &[b"DEL", key]),
+            _ => {}
+        }
+        again.append(&mut redo.writes);
     }
     let (mut own, mut brought) = (Vec::<(u16, Box<[u8]>)>::new(), Vec::new());
     for slot in chunk.slots.clone().filter_map(Slot::new) {
@@ -292,15 +318,7 @@ fn replace(
         }
     }
     let now = writer.now;
-    for writes in unsent.chunk_by(|one, next| (one.db, &one.key) == (next.db, &next.key)) {
-        let theirs = copy.db(writes[0].db).get(&writes[0].key);
-        if let Some(theirs) =
-            theirs.filter(|it| writes.iter().any(|write| write.displaces(it.value())))
-        {
-            aside.add(writes[0].db, theirs);
-        }
-        for write in writes {
-            global.shard.redo(writer, write, now).expect("slots that were just loaded take writes");
-        }
+    for write in again {
+        global.shard.redo(writer, write, now).expect("slots that were just loaded take writes");
     }
 }

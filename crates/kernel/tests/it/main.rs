@@ -35,6 +35,7 @@ mod obey;
 mod pace;
 mod pipeline;
 mod recovery;
+mod regions;
 mod replication;
 mod returning;
 mod save;

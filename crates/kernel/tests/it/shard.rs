@@ -268,6 +268,11 @@ impl Agent {
         self.link
     }
 
+    /// Its connection, for orders that are not text.
+    pub(crate) fn into_link(self) -> Client {
+        self.link
+    }
+
     pub(crate) fn refused(&mut self, words: &str) -> String {
         match self.say(words) {
             Response::Error(text) => text,

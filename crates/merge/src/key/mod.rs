@@ -34,7 +34,7 @@ pub use draft::Cause;
 pub(crate) use draft::Draft;
 use list::ListOrder;
 pub(crate) use unsent::Receipted;
-pub use unsent::Unsent;
+pub use unsent::{Redo, Unsent};
 
 #[derive(Clone, Debug)]
 pub(crate) struct KeyStamps {

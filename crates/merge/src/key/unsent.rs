@@ -1,11 +1,11 @@
 //! What a member that was shut out had written and the others never got, worked out from its stamps alone.
 
 use base::UnixMs;
-use store::{Kind, Value};
+use store::{Entry, Kind, Value};
 use wire::effect::End;
 
 use super::cell::Deadline;
-use super::{Cause, Cell, Draft, KeyStamps, Run};
+use super::{Cell, Draft, KeyStamps, Run};
 use crate::amount::Amount;
 use crate::change::{Bytes, Element, Tally};
 use crate::plain;
@@ -26,9 +26,8 @@ impl Receipted<'_> {
         stamp.region() == self.region && stamp > self.position
     }
 
-    /// Whether a deadline has passed that the others have, too. Writes that it covers must not bring the key or field back.
-    fn have_expired(&self, deadline: Deadline) -> bool {
-        !self.lack(deadline.as_of) && deadline.at.is_some_and(|at| at <= self.now)
+    fn has_passed(&self, deadline: Deadline) -> bool {
+        deadline.at.is_some_and(|at| at <= self.now)
     }
 }
 
@@ -52,6 +51,33 @@ enum Write {
     ListEdits,
 }
 
+/// What a returning member does with its unsent writes of one key.
+///
+/// The others have forgotten when they wrote, so any value that they have may be newer than these writes.
+/// A write is therefore made again only if it adds to their value, and replaces nothing.
+#[derive(Debug)]
+pub struct Redo<'u> {
+    /// The writes to make again, in this order.
+    pub writes: Vec<&'u Unsent>,
+    /// Some write is left out. The caller sets this region's value aside before it takes the copy.
+    pub is_partial: bool,
+}
+
+impl<'u> Redo<'u> {
+    /// `theirs` is the key in the copy.
+    pub fn new(unsent: &'u [Unsent], theirs: Option<&Entry>) -> Redo<'u> {
+        let mut redo = Redo { writes: Vec::new(), is_partial: false };
+        for next in unsent {
+            if next.only_adds(theirs.map(Entry::value), redo.writes.last().copied()) {
+                redo.writes.push(next);
+            } else {
+                redo.is_partial |= !next.is_needless(theirs);
+            }
+        }
+        redo
+    }
+}
+
 impl Unsent {
     /// The field, member or ID of the element that it sets, removes or adds to. That of a string is empty.
     pub fn element(&self) -> Option<&[u8]> {
@@ -63,41 +89,54 @@ impl Unsent {
         }
     }
 
-    /// Whether it can be made again. If not, the caller sets this region's value aside before it takes the copy.
-    pub fn is_repeatable(&self) -> bool {
-        self.write != Write::ListEdits
+    /// Whether it replaces nothing of the others' value. `previous`: the last write of the key that is made again.
+    fn only_adds(&self, theirs: Option<Value<'_>>, previous: Option<&Unsent>) -> bool {
+        let allows = |kind| theirs.is_none_or(|theirs| theirs.kind() == kind);
+        match &self.write {
+            Write::Delete | Write::Remove(_) | Write::ListEdits => false,
+            Write::Push(..) => allows(Kind::List),
+            Write::Put(element, _) => allows(element.kind) && !plain::contains(theirs, element),
+            Write::Add(element, amount) => {
+                let text = plain::get(theirs, element).filter(|_| element.kind != Kind::Zset);
+                allows(element.kind)
+                    && text.is_none_or(|text| {
+                        Amount::parse(&text).is_some_and(|old| old.has_room_for(*amount))
+                    })
+            }
+            // A deadline returns only with the key or the field that it belongs to.
+            Write::Expire(None, _) => theirs.is_none() && previous.is_some(),
+            Write::Expire(Some(field), _) => {
+                !plain::contains(theirs, &Element::new(Kind::Hash, &**field))
+                    && previous.and_then(Unsent::element) == Some(&**field)
+            }
+        }
     }
 
-    /// Whether making it again would remove or replace something of this value.
-    pub fn displaces(&self, stored: Value<'_>) -> bool {
+    /// Whether the others' value is already as this write would leave it.
+    fn is_needless(&self, theirs: Option<&Entry>) -> bool {
+        let value = theirs.map(Entry::value);
         match &self.write {
-            Write::Delete => true,
-            Write::Expire(_, at) => at.is_some(),
-            Write::ListEdits => false,
-            Write::Push(..) => stored.kind() != Kind::List,
-            Write::Add(element, _) => stored.kind() != element.kind,
-            Write::Remove(element) => plain::contains(Some(stored), element),
-            Write::Put(element, value) => {
-                stored.kind() != element.kind
-                    || plain::get(Some(stored), element).is_some_and(|old| old != *value)
-            }
+            Write::Delete => theirs.is_none(),
+            Write::Remove(element) => !plain::contains(value, element),
+            Write::Put(element, own) => plain::get(value, element).as_ref() == Some(own),
+            Write::Expire(None, at) => theirs.and_then(Entry::expiry) == *at,
+            Write::Expire(Some(field), at) => plain::field_deadline(value, field) == *at,
+            Write::Add(..) | Write::Push(..) | Write::ListEdits => false,
         }
     }
 
     pub(crate) fn draft<'a>(&'a self, draft: &mut Draft<'_, 'a>) {
         match &self.write {
-            Write::Delete => draft.delete(Cause::Client),
             Write::Put(element, value) => {
                 if element.kind == Kind::Stream {
                     draft.keep_stream();
                 }
                 draft.put(element.clone(), value, true);
             }
-            Write::Remove(element) => draft.remove(element.clone(), Cause::Client),
             Write::Add(element, amount) => draft.add(element.clone(), *amount),
             Write::Expire(Some(field), at) => draft.expire_field(field, *at),
             Write::Expire(None, at) if draft.stored.is_some() => draft.expire(*at),
-            Write::Expire(..) | Write::ListEdits => {}
+            Write::Delete | Write::Remove(_) | Write::Expire(..) | Write::ListEdits => {}
             Write::Push(end, values) => draft.push(*end, values.iter().map(Bytes::from).collect()),
         }
     }
@@ -123,8 +162,10 @@ impl KeyStamps {
         stored: Option<Value<'_>>,
         others: &Receipted<'_>,
     ) -> Vec<Unsent> {
-        if others.have_expired(self.deadline) {
-            return Vec::new();
+        let unsent = |write| Unsent { db, key: key.into(), write };
+        // No write brings an expired key back. A deadline that only this region has amounts to a DEL.
+        if others.has_passed(self.deadline) {
+            return Vec::from_iter(others.lack(self.deadline.as_of).then(|| unsent(Write::Delete)));
         }
         // A stamp at `retyped` is that of a flush, which is never made again, or of a write that has lost.
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.retyped;
@@ -152,7 +193,7 @@ impl KeyStamps {
         if is_owed(self.deadline.as_of) && stored.is_some() {
             writes.push(Write::Expire(None, self.deadline.at));
         }
-        writes.into_iter().map(|write| Unsent { db, key: key.into(), write }).collect()
+        writes.into_iter().map(unsent).collect()
     }
 
     fn unsent_of_cell(
@@ -163,8 +204,9 @@ impl KeyStamps {
         others: &Receipted<'_>,
         writes: &mut Vec<Write>,
     ) {
-        if others.have_expired(cell.deadline) {
-            return;
+        if others.has_passed(cell.deadline) {
+            return writes
+                .extend(others.lack(cell.deadline.as_of).then_some(Write::Remove(element)));
         }
         let is_owed = |stamp: Stamp| others.lack(stamp) && stamp > self.cleared;
         if is_owed(cell.written) {

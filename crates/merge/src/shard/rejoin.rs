@@ -2,7 +2,8 @@
 //!
 //! The others have forgotten the stamps that a merge would need, and its log may be gone. But its own stamps say what
 //! it has written, because nothing became stable for it meanwhile. So it takes a copy like a region that joins, and
-//! then makes its unsent writes again. Keys that it has not written come from the copy alone, so no deleted key returns.
+//! then makes those unsent writes again that replace nothing of the copy. The caller sets the rest aside.
+//! Keys that it has not written come from the copy alone.
 
 use std::collections::BTreeMap;
 
@@ -84,6 +85,7 @@ impl Shard {
     }
 
     /// This member's writes that the maker of the receipt never got, for the slots that both have.
+    /// The writes of a key are next to each other.
     /// The flushes among them are only to be shown: made again, they would remove all that others have written since.
     pub fn unsent(
         &self,
@@ -115,8 +117,7 @@ impl Shard {
         (writes, flushes)
     }
 
-    /// Makes an unsent write again, as a new one. Returns its stamp; `None` if there is nothing left for it to do.
-    /// If it [displaces](Unsent::displaces) a value, the caller sets that aside first.
+    /// Makes a write of a [`Redo`](crate::Redo) again, as a new one. Returns its stamp; `None` if it has nothing to do.
     pub fn redo(
         &mut self,
         host: &mut dyn Host,

@@ -147,11 +147,9 @@ fn a_late_entry_leaves_groups_and_counters_of_a_stream_alone() {
 }
 
 #[test]
-fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
+fn a_member_that_was_shut_out_is_refused_and_learns_of_its_unsent_flush() {
     let mut trio = trio();
-    trio.run(A, "RPUSH l x y; SET k old; SET m old");
     trio.settle();
-    trio.run(C, "LPOP l; SET k c; SET new c; EXPIRE m 10");
     trio.nodes[C].run(1, "FLUSHDB").unwrap();
     trio.run(A, "SET k a");
     let receipt = trio.nodes[A].shard.receipt(member(C, 1));
@@ -162,16 +160,8 @@ fn a_member_that_was_shut_out_learns_what_it_must_set_aside() {
     }
     [(A, B), (B, A)].into_iter().for_each(|(from, to)| _ = trio.send(from, to).unwrap());
     assert_eq!(trio.send(A, C), Err(Hold::ShutOut));
-    let (mut writes, flushes) =
-        trio.nodes[C].shard.unsent(&trio.nodes[C].data.store, &receipt, START);
+    let (_, flushes) = trio.nodes[C].shard.unsent(&trio.nodes[C].data.store, &receipt, START);
     assert_eq!(flushes.iter().map(|flush| flush.db).collect::<Vec<_>>(), [Some(1)]);
-    let theirs = trio.nodes[A].data.store.db(0);
-    writes.retain(|write| {
-        !write.is_repeatable()
-            || theirs.get(&write.key).is_some_and(|entry| write.displaces(entry.value()))
-    });
-    writes.sort_by(|a, b| a.key.cmp(&b.key));
-    assert_eq!(writes.iter().map(|write| &*write.key).collect::<Vec<_>>(), [b"k", b"l", b"m"]);
 }
 
 #[test]

@@ -5,10 +5,10 @@ mod table;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use merge::{KeyFilter, Mode, RESENT_BYTES_MAX, Refusal};
+use merge::{KeyFilter, Mode, RESENT_BYTES_MAX, Redo, Refusal};
 
 use crate::trio::{A, B, C, START, Trio};
-use table::{Example, INTRODUCTION, SECTIONS};
+use table::{Example, INTRODUCTION, RETURN_RULES, RETURNS, SECTIONS};
 
 /// The data before is at rest or still has stamps, and a third region hears of either write first.
 fn check([before, first, second, expected]: Example) {
@@ -34,6 +34,30 @@ fn check([before, first, second, expected]: Example) {
             );
         }
     }
+}
+
+/// C was shut out, and returns a minute later. Returns whether it sets its value aside.
+fn check_return([before, away, others, expected]: Example) -> bool {
+    let (mut trio, later) = (Trio::new(&KeyFilter::default()), START.plus_ms(60_000));
+    trio.run(A, before);
+    trio.settle();
+    trio.run(C, away);
+    trio.run(A, others);
+    let [a, _, c] = &mut trio.nodes;
+    let (unsent, _) = c.shard.unsent(&c.data.store, &a.shard.receipt(c.member), later);
+    // A stands for the copy that C has taken.
+    let redo = Redo::new(&unsent, a.entry(0, "k"));
+    redo.writes.iter().for_each(|write| _ = a.shard.redo(&mut a.data, write, later).unwrap());
+    assert_eq!(trio.show(A), expected, "{before} | {away} | {others}");
+    redo.is_partial
+}
+
+fn cells(example: Example) -> String {
+    let cells = example.map(|cell| match cell {
+        "" | "no key" => cell.into(),
+        _ => format!("`{}`", cell.replace("; ", "`, `")),
+    });
+    cells.join(" | ")
 }
 
 /// Tries each kind of write that is refused. Returns what it was, and the answer.
@@ -85,12 +109,16 @@ fn each_example_ends_as_the_page_says() {
         }
         for example in *examples {
             check(*example);
-            let cells = example.map(|cell| match cell {
-                "" | "no key" => cell.into(),
-                _ => format!("`{}`", cell.replace("; ", "`, `")),
-            });
-            writeln!(page, "| {} |", cells.join(" | ")).unwrap();
+            writeln!(page, "| {} |", cells(*example)).unwrap();
         }
+    }
+    write!(page, "\n## After a shut-out\n\n{RETURN_RULES}\n").unwrap();
+    page += "| before | the region that was shut out | the others | all regions | set aside |\n";
+    page += "|---|---|---|---|---|\n";
+    for (example, is_set_aside) in RETURNS {
+        assert_eq!(check_return(*example), *is_set_aside, "{example:?}");
+        let answer = if *is_set_aside { "yes" } else { "no" };
+        writeln!(page, "| {} | {answer} |", cells(*example)).unwrap();
     }
     page += "\n## What is refused\n\n| write | error |\n|---|---|\n";
     refusals()

@@ -200,3 +200,39 @@ Libraries of functions, loaded scripts and published messages stay in their regi
         ],
     ),
 ];
+
+pub(super) const RETURN_RULES: &str = "\
+A region that [joins again](regions.md#when-a-region-is-away) copies the data of the others.
+They no longer know when they wrote, so its unsent writes replace nothing of that data, even if they are later.
+It makes again its increments and pushes, and the keys, fields, members and entries that the others do not have.
+So a key that it wrote returns even if another region has removed that key meanwhile.
+It does not make again its removals, pops, flushes, or new values and deadlines for what the others have.
+For each key with such a write it sets its own value aside in a file, or a DEL if it had removed the key.
+";
+
+/// What all regions have run before, what the region that is shut out runs, what the others run, and the result.
+/// Then whether the region sets its value aside.
+pub(super) const RETURNS: &[(Example, bool)] = &[
+    (["SET k old", "SET k away", "SET k new", "k = new"], true),
+    (["SET k old", "DEL k", "SET k new", "k = new"], true),
+    (["SET k old", "DEL k", "", "k = old"], true),
+    (["SET k old", "EXPIRE k 100", "SET k new", "k = new"], true),
+    (["SET k old", "EXPIRE k 100", "DEL k", "no key"], true),
+    (["SET k old", "SET k same", "SET k same", "k = same"], false),
+    (["", "SET k away EX 100", "", "k = away (TTL 100)"], false),
+    (["SET k old", "SET k away", "DEL k", "k = away"], false),
+    (["SET k 10", "INCRBY k 1", "INCRBY k 2", "k = 13"], false),
+    (["SET k 10", "INCRBY k 1", "SET k text", "k = text"], true),
+    (["", "INCRBY k 1; EXPIRE k 10", "INCRBY k 2", "k = 2"], true),
+    (["RPUSH k x", "RPUSH k a", "RPUSH k b", "k = [x, b, a]"], false),
+    (["RPUSH k x y", "LPOP k", "", "k = [x, y]"], true),
+    (["", "RPUSH k a", "SET k new", "k = new"], true),
+    (["HSET k f old", "HSET k f away g away", "HSET k f new", "k = {f: new, g: away}"], true),
+    (
+        ["HSET k f v", "HSET k g v; HEXPIRE k 100 FIELDS 1 g", "", "k = {f: v, g: v (TTL 100)}"],
+        false,
+    ),
+    (["HSET k f v", "HEXPIRE k 100 FIELDS 1 f", "HSET k f new", "k = {f: new}"], true),
+    (["SADD k m n", "SREM k m; SADD k a", "", "k = {a, m, n}"], true),
+    (["XADD k 1-0 f x", "XADD k 2-0 f a", "XADD k 3-0 f b", "k = {1-0: x, 2-0: a, 3-0: b}"], false),
+];

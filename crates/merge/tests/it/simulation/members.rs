@@ -2,15 +2,15 @@
 //!
 //! Each step concerns one shard or one quarter of the slots. Clients, channels and faults go on between the steps.
 
-use merge::{Host, Member, Membership, Receipt, Stamp, Unsent};
+use merge::{Host, Member, Membership, Receipt, Redo, Stamp, Unsent};
 use wire::effect::Effect;
 use wire::stream::StreamId;
 
 use super::REGIONS;
-use super::clients::{commands_for, deeds_between, is_judged};
+use super::clients::{commands_for, is_judged};
 use super::oracle::Deed;
 use super::world::{Site, TAGS, World, quarter_of, slots_of};
-use crate::node::{DATABASES, Node, data_of, list_of, member, text, unfold};
+use crate::node::{DATABASES, Node, data_of, elements_of, list_of, member, text, unfold};
 
 /// Why a region joins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -299,13 +299,15 @@ impl World {
         }
         self.story.count("writes made again", unsent.len());
         (0..TAGS.len()).for_each(|quarter| self.join(quarter));
-        for write in unsent.iter().filter(|write| !is_judged(&text(&write.key))) {
-            self.redo(write);
+        let by_key = unsent.chunk_by(|one, next| (one.db, &one.key) == (next.db, &next.key));
+        for writes in by_key.clone().filter(|writes| !is_judged(&text(&writes[0].key))) {
+            let (db, key) = (writes[0].db, text(&writes[0].key));
+            let redo = Redo::new(writes, self.owner(region, &key).node.entry(db, &key));
+            redo.writes.into_iter().for_each(|write| _ = self.redo(write));
         }
         for (deeds, db, key) in owed {
-            let writes =
-                unsent.iter().filter(|write| (write.db, &*write.key) == (db, key.as_bytes()));
-            self.redo_owed(db, &key, deeds, writes);
+            let is_of_key = |it: &&[Unsent]| (it[0].db, &*it[0].key) == (db, key.as_bytes());
+            self.redo_owed(db, &key, deeds, by_key.clone().find(is_of_key).unwrap_or_default());
         }
         self.hold_all(region);
     }
@@ -319,16 +321,22 @@ impl World {
     }
 
     /// Makes the unsent writes of a judged key again. The oracle gets what it has found owed, with the new stamps.
-    fn redo_owed<'u>(
-        &mut self,
-        db: u16,
-        key: &str,
-        mut owed: Vec<Deed>,
-        writes: impl Iterator<Item = &'u Unsent>,
-    ) {
+    fn redo_owed(&mut self, db: u16, key: &str, mut owed: Vec<Deed>, unsent: &[Unsent]) {
         let region = self.phase.region;
-        for write in writes {
-            let before = list_of(self.owner(region, key).node.entry(db, key));
+        let entry = self.owner(region, key).node.entry(db, key);
+        let (redo, theirs) = (Redo::new(unsent, entry), elements_of(entry));
+        // What would replace something of the copy is not owed. It must be set aside, unless it changes nothing.
+        owed.retain(|deed| {
+            let is_needless = match deed {
+                Deed::Delete => entry.is_none(),
+                Deed::Write(name, Some(_)) if !theirs.contains_key(name) => return true,
+                Deed::Write(name, value) => theirs.get(name) == value.as_ref(),
+                _ => return true,
+            };
+            assert!(is_needless || redo.is_partial, "{key}: {deed:?} is dropped in silence");
+            false
+        });
+        for write in redo.writes {
             let stamp = self.redo(write);
             let after = list_of(self.owner(region, key).node.entry(db, key));
             let name = write.element().map(|name| match <[u8; 16]>::try_from(name) {
@@ -340,15 +348,9 @@ impl World {
             let is_made = |deed: &mut Deed| match deed {
                 Deed::Add(added, _) => Some(&*added) == name.as_ref() && !has_write,
                 Deed::Push { value, .. } => after.contains(value),
-                Deed::Delete => name.is_none(),
                 deed => is_write(deed),
             };
-            let mut deeds: Vec<Deed> = owed.extract_if(.., is_made).collect();
-            deeds.extend(
-                deeds_between(&before, &after, false)
-                    .into_iter()
-                    .filter(|deed| matches!(deed, Deed::Pop(_))),
-            );
+            let deeds: Vec<Deed> = owed.extract_if(.., is_made).collect();
             let facts = stamp.map(|stamp| self.facts(region, db, key, deeds, stamp));
             self.oracle.facts.extend(facts.unwrap_or_default());
         }

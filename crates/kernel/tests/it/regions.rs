@@ -1,0 +1,167 @@
+//! Two masters of a global instance in this process. The test plays their config servers and channels.
+
+use std::ops::ControlFlow;
+
+use binlog::Survey;
+use merge::Batcher;
+use protocol::global::{
+    Call, Loaded, MemberId, Merged, NodeOrder, Origin, PeerOrder, PeerStep, SlotRange, WriteMode,
+};
+use tempfile::TempDir;
+use testkit::client::Client;
+use testkit::wait::eventually;
+use wire::effect::Effect;
+use wire::resp::response::Response;
+use wire::varint::put_bytes;
+
+use crate::shard::{Agent, Node, free_endpoint, text};
+
+/// A lease that outlasts every test.
+const LONG_MS: u64 = 600_000;
+const A: MemberId = MemberId { region: 0, timeline: 1 };
+const B: MemberId = MemberId { region: 1, timeline: 1 };
+
+struct Region {
+    client: Client,
+    agent: Agent,
+    /// A second link of the agent, for calls with bytes.
+    link: Client,
+    node: Node,
+    order: NodeOrder,
+    _dir: TempDir,
+}
+
+fn admitted(member: MemberId) -> PeerOrder {
+    PeerOrder { member, step: PeerStep::Admitted }
+}
+
+/// A has founded a global instance, and B has joined it.
+fn pair() -> (Region, Region) {
+    let (mut a, mut b) = (Region::start(A, Origin::Found, B), Region::start(B, Origin::Join, A));
+    b.copy_from(&mut a).unwrap();
+    (a, b)
+}
+
+/// A retires B, and B begins a new timeline. It is still to take the copy.
+fn shut_out(a: &mut Region, b: &mut Region) {
+    let next = MemberId { timeline: 2, ..B };
+    a.reorder(|order| {
+        order.peers = vec![PeerOrder { member: B, step: PeerStep::Retired }, admitted(next)]
+    });
+    b.reorder(|order| (order.member, order.origin) = (next, Origin::Return));
+}
+
+impl Region {
+    fn start(member: MemberId, origin: Origin, peer: MemberId) -> Region {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::start_with(dir.path(), 1, &[("enable-debug-command", "yes")]);
+        let (mut agent, link) = (node.agent(), node.agent().into_link());
+        let client = agent.make_master(1, free_endpoint(), LONG_MS);
+        let (keys, mode, peers) = (Vec::new(), WriteMode::Writable, vec![admitted(peer)]);
+        let order = NodeOrder { version: 0, member, origin, keys, mode, peers };
+        let mut region = Region { client, agent, link, node, order, _dir: dir };
+        region.reorder(|_| {});
+        region
+    }
+
+    /// Changes the order, and waits until the master has followed it.
+    fn reorder(&mut self, change: impl FnOnce(&mut NodeOrder)) {
+        change(&mut self.order);
+        self.order.version += 1;
+        self.call(&Call::Order(Some(self.order.clone())), &[]).unwrap();
+        let version = self.order.version;
+        self.agent.until(|it| it.global.as_ref().is_some_and(|it| it.held_version == version));
+    }
+
+    fn call(&mut self, call: &Call, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let json = serde_json::to_vec(call).unwrap();
+        match self.link.call(&[b"POLLUX", b"GLOBAL", &json, bytes]).unwrap() {
+            Response::Bulk(bytes) => Ok(bytes),
+            Response::Error(error) => Err(error),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// Runs commands that are separated by `; `. Returns their replies, separated by spaces.
+    fn say(&mut self, commands: &str) -> String {
+        let replies = commands.split("; ").map(|command| match self.client.say(command) {
+            Response::Integer(number) => number.to_string(),
+            other => text(&other),
+        });
+        replies.collect::<Vec<_>>().join(" ")
+    }
+
+    fn copy_from(&mut self, donor: &mut Region) -> Result<(), String> {
+        let mut chunk = Vec::new();
+        loop {
+            let loaded: Loaded = serde_json::from_slice(&self.call(&Call::Load, &chunk)?).unwrap();
+            let Some(&slots) = loaded.missing.first() else { return Ok(()) };
+            chunk = donor.call(&Call::Copy { to: self.order.member, slots }, &[])?;
+        }
+    }
+
+    /// Ends the open batch, and returns all batches of this timeline.
+    fn batches(&mut self, to: MemberId) -> Vec<u8> {
+        // A copy begins with a mark.
+        self.call(&Call::Copy { to, slots: SlotRange { start: 0, end: 1 } }, &[]).unwrap();
+        let (own, marked) = (self.order.member, self.agent.state().global.unwrap().marked);
+        eventually("the mark in the log", || {
+            let mut batcher = Batcher::new(merge::Region::new(own.region).unwrap());
+            let (mut batches, mut newest) = (Vec::new(), 0);
+            for segment in Survey::take(&self.node.path("")).unwrap().segments() {
+                let visited = segment.visit(&mut |record, _| {
+                    if let Effect::Note { bytes } = Effect::decode(record.payload).unwrap()
+                        && let Some((batch, mark)) = batcher.push(bytes).unwrap()
+                        && mark.member.timeline == own.timeline
+                    {
+                        put_bytes(&mut batches, &batch);
+                        newest = mark.stamp.bits();
+                    }
+                    ControlFlow::Continue(())
+                });
+                visited.ok()?;
+            }
+            (newest >= marked).then_some(batches)
+        })
+    }
+
+    /// Sends all writes so far. Returns the reason if the receiver holds a batch.
+    fn send(&mut self, to: &mut Region) -> Option<String> {
+        let batches = self.batches(to.order.member);
+        let reply = to.call(&Call::Merge { is_relayed: false }, &batches).unwrap();
+        serde_json::from_slice::<Merged>(&reply).unwrap().hold.map(|hold| hold.reason)
+    }
+}
+
+fn exchange(a: &mut Region, b: &mut Region) {
+    assert_eq!((a.send(b), b.send(a)), (None, None));
+}
+
+#[test]
+fn a_region_that_returns_sets_aside_what_would_replace_newer_writes() {
+    let (mut a, mut b) = pair();
+    a.say("MSET written old removed old counter 10");
+    exchange(&mut a, &mut b);
+    b.say("SET written away; DEL removed; INCR counter; RPUSH list away; SET only away EX 1000");
+    b.say("SELECT 1; FLUSHDB; SELECT 0");
+    a.say("MSET written new removed new; INCRBY counter 2; RPUSH list new");
+    shut_out(&mut a, &mut b);
+    b.copy_from(&mut a).unwrap();
+    exchange(&mut a, &mut b);
+    for region in [&mut a, &mut b] {
+        let values = region.say("GET written; GET removed; GET counter; LLEN list; GET only");
+        assert_eq!(values, "new new 13 2 away");
+        assert_ne!(region.say("TTL only"), "-1");
+    }
+
+    let progress = b.agent.state().global.unwrap();
+    assert_eq!(progress.set_aside, 3);
+    let commands = eventually("the file", || {
+        let bytes = std::fs::read(progress.set_aside_file.as_ref().unwrap()).ok()?;
+        let all = String::from_utf8_lossy(&bytes).into_owned();
+        ["ABSTTL", "DEL", "FLUSHDB of db 1"].iter().all(|it| all.contains(it)).then_some(bytes)
+    });
+    b.client.send(&commands).unwrap();
+    (0..6).for_each(|_| assert!(!matches!(b.client.hear(), Response::Error(_))));
+    assert_eq!(b.say("GET written; EXISTS removed"), "away 0");
+}
