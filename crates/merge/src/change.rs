@@ -22,6 +22,7 @@ use wire::effect::End;
 use crate::amount::Amount;
 use crate::codec::{fields, variants};
 use crate::plain;
+use crate::sketch::{self, Rank};
 use crate::stamp::Stamp;
 
 pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
@@ -129,6 +130,8 @@ pub(crate) enum Edit<'a> {
         stretch: Stretch,
         value: Bytes<'a>,
     },
+    /// Raises registers of the HyperLogLog that a string is. Never empty: a rank of 0 only creates the key.
+    Raise(Vec<Rank>),
 }
 
 impl Change<'_> {
@@ -155,6 +158,7 @@ impl Change<'_> {
                 is_counter(element) && *run <= tally.last && is_past(&tally.last)
             }
             Edit::Push { values, .. } => !values.is_empty(),
+            Edit::Raise(ranks) => !ranks.is_empty() && ranks.iter().copied().all(sketch::is_rank),
             Edit::Pull(stretch) | Edit::Replace { stretch, .. } => is_stretch(stretch),
         };
         self.horizon < self.stamp && self.edits.iter().all(is_edit)
@@ -176,4 +180,5 @@ variants!(Edit<'a> {
     7 => Pull(stretch),
     8 => Replace { stretch, value },
     9 => Set { value, deadline },
+    10 => Raise(ranks),
 });

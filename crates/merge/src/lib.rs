@@ -27,6 +27,7 @@ mod progress;
 mod ranges;
 mod rules;
 mod shard;
+mod sketch;
 mod stamp;
 mod table;
 
@@ -40,4 +41,5 @@ pub use plain::{digest, own_stream_id};
 pub use progress::{Peer, Progress};
 pub use rules::{RESENT_BYTES_MAX, Refusal, Rule, rule};
 pub use shard::{Counted, Hold, KeyFilter, LoadError, Mode, Receipt, Shard, Via};
+pub use sketch::Rank;
 pub use stamp::{Member, Region, Stamp};

@@ -11,6 +11,7 @@ use wire::stream::StreamId;
 use crate::change::{Bytes, Element, TEXT};
 use crate::host::{Conflict, Host};
 use crate::plain;
+use crate::sketch::{self, Rank};
 
 #[derive(Debug)]
 pub(crate) struct Outcome<'c> {
@@ -33,6 +34,8 @@ pub(crate) enum Step<'c> {
         at: Option<UnixMs>,
     },
     List(ListStep<'c>),
+    /// Raises registers of a HyperLogLog.
+    Raise(&'c [Rank]),
     /// This write has lost against a later one.
     Lost {
         element: &'c Element<'c>,
@@ -67,6 +70,7 @@ impl Outcome<'_> {
                 Step::List(ListStep::Set { index, value }) => {
                     target.apply(&Effect::ListSet { key, index, value });
                 }
+                Step::Raise(ranks) => target.raise(ranks),
                 Step::Lost { element, value } => target.report(element, value),
             }
         }
@@ -80,6 +84,8 @@ impl Outcome<'_> {
 
 /// Elements that one effect removes at most.
 const NAMES_PER_EFFECT: usize = 1024;
+/// A HyperLogLog is compared and written in pieces of this size (bytes).
+const PIECE_BYTES: usize = 32;
 
 /// A key and the means to change it.
 struct Target<'t> {
@@ -161,6 +167,23 @@ impl Target<'_> {
                 None => Effect::Delete { key },
             },
         });
+    }
+
+    /// Writes only the pieces that change: a dense sketch has 12 KiB.
+    fn raise(&mut self, ranks: &[Rank]) {
+        let (key, old) = (self.key, plain::get(self.value(), &TEXT));
+        let new = sketch::raised(old.as_deref(), ranks.iter().copied());
+        let Some(old) = old.filter(|old| old.len() <= new.len()) else {
+            return self.apply(&Effect::SetString { key, value: &new, expiry: Expiry::Keep });
+        };
+        let end_of = |start: usize| new.len().min(start + PIECE_BYTES);
+        let is_changed =
+            |&start: &usize| old.get(start..end_of(start)) != new.get(start..end_of(start));
+        let starts: Vec<usize> = (0..new.len()).step_by(PIECE_BYTES).filter(is_changed).collect();
+        for run in starts.chunk_by(|one, next| one + PIECE_BYTES == *next) {
+            let value = &new[run[0]..end_of(run[run.len() - 1])];
+            self.apply(&Effect::SetRange { key, offset: run[0] as u64, value });
+        }
     }
 
     fn expire_field(&mut self, field: &[u8], at: Option<UnixMs>) {

@@ -2,6 +2,7 @@
 //!
 //! Invariants
 //! - A change is an effect on the bytes that change: a register of a dense sketch costs two bytes in the log, not 12 KiB.
+//! - Between regions, a change names registers and ranks, and `merge` makes the bytes.
 //! - A string that a client damaged is answered with an error, and stays as it was.
 
 use store::StringRef;
@@ -52,6 +53,9 @@ fn pfadd(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let keys = &mut *cx.command.keys;
     let encoding = peek(keys, key)?.map(|(_, encoding)| encoding);
     let is_changed = match encoding {
+        _ if keys.region_of(key).is_some() => {
+            raise_shared(keys, key, args.iter_from(2).map(sketch::place))?
+        }
         Some(Encoding::Dense) => add_to_dense(keys, key, args)?,
         Some(Encoding::Sparse) | None => add_to_copy(keys, key, args, bytes_max)?,
     };
@@ -62,6 +66,20 @@ fn pfadd(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     cx.command.reply.integer(i64::from(is_changed));
     Ok(())
+}
+
+/// Raises registers of a key that regions share. Returns whether the key has changed.
+#[cold]
+fn raise_shared(
+    keys: &mut Keyspace,
+    key: &[u8],
+    ranks: impl Iterator<Item = (usize, u8)>,
+) -> Result<bool, Stop> {
+    if let Some((bytes, Encoding::Sparse)) = peek(keys, key)? {
+        sketch::count(bytes).map_err(corrupt)?;
+    }
+    let ranks: Vec<merge::Rank> = ranks.map(|(index, rank)| (index as u16, rank)).collect();
+    Ok(keys.raise_between_regions(key, &ranks)?)
 }
 
 /// Register by register, where it stands.
@@ -182,6 +200,25 @@ fn pfmerge(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         }
     }
     let key = args.key(1);
+    if keys.region_of(key).is_some() {
+        raise_shared(keys, key, registers.iter().copied().enumerate())?;
+    } else {
+        merge_into(keys, key, &registers, has_dense, bytes_max)?;
+    }
+    // It is told as what happened to the registers.
+    cx.command.keys.notify(Class::String, "pfadd", key);
+    cx.command.reply.ok();
+    Ok(())
+}
+
+/// `has_dense`: one of the sketches that the registers come from is dense.
+fn merge_into(
+    keys: &mut Keyspace,
+    key: &[u8],
+    registers: &Registers,
+    has_dense: bool,
+    bytes_max: usize,
+) -> Result<(), Stop> {
     let old = peek(keys, key)?.map(|(bytes, encoding)| (bytes.to_vec(), encoding));
     let mut new = match &old {
         Some((bytes, _)) => bytes.clone(),
@@ -197,9 +234,6 @@ fn pfmerge(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sketch::invalidate(&mut new);
     // Also when nothing changes: who watches the destination is told, as in Redis.
     write(keys, key, old.as_ref().map(|(bytes, _)| bytes.as_slice()), &new);
-    // It is told as what happened to the registers.
-    cx.command.keys.notify(Class::String, "pfadd", key);
-    cx.command.reply.ok();
     Ok(())
 }
 

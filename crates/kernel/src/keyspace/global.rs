@@ -9,7 +9,7 @@ mod state;
 use base::{Slot, SlotSet, UnixMs};
 use catalog::{Args, CommandSpec, Flag};
 use merge::{
-    Amount, Cause, Conflict, Counted, Host, Mode, Note, Refusal, Region, Rule, Shard, Slots,
+    Amount, Cause, Conflict, Counted, Host, Mode, Note, Rank, Refusal, Region, Rule, Shard, Slots,
 };
 use store::{Entry, Outcome, Store, Value};
 use wire::effect::{Effect, Expiry};
@@ -278,6 +278,26 @@ impl Keyspace {
             Counted::Field(name) | Counted::Score(name) => name,
         };
         Ok(Some(text_of(self.store.db(db).get(key), element).unwrap_or_default()))
+    }
+
+    /// Raises registers of a shared HyperLogLog, which is missing or sound. Returns whether the key has changed.
+    pub(crate) fn raise_between_regions(
+        &mut self,
+        key: &[u8],
+        ranks: &[Rank],
+    ) -> Result<bool, ErrorReply> {
+        let db = self.db;
+        let raised = self.with_global(|global, writer| {
+            let now = writer.now;
+            let is_changed = global.shard.raise(writer, db, key, ranks, now)?;
+            global.count_write(writer.bytes);
+            writer.is_former = true;
+            let former = global.former.as_mut();
+            former
+                .map_or(Ok(false), |former| former.raise(writer, db, key, ranks, now))
+                .map(|it| it || is_changed)
+        });
+        raised.expect("the key is shared").map_err(error_of)
     }
 
     /// The timeline that stamps the writes of a key. `None`: the key stays in this region.

@@ -165,3 +165,34 @@ fn a_region_that_returns_sets_aside_what_would_replace_newer_writes() {
     (0..6).for_each(|_| assert!(!matches!(b.client.hear(), Response::Error(_))));
     assert_eq!(b.say("GET written; EXISTS removed"), "away 0");
 }
+
+#[test]
+fn hyperloglogs_of_two_regions_give_the_union_and_send_only_registers() {
+    let (mut a, mut b) = pair();
+    let add = |key: &str, numbers: std::ops::Range<u32>| {
+        numbers.fold(format!("PFADD {key}"), |command, number| format!("{command} {number}"))
+    };
+    assert_eq!(a.say("PFADD small x y; PFADD small x; PFADD empty; PFADD empty"), "1 0 1 0");
+    assert_eq!(b.say("PFADD small y z; PFADD source m n; PFMERGE small source"), "1 1 OK");
+    a.say(&add("large", 0..6000));
+    b.say(&add("large", 4000..10_000));
+    exchange(&mut a, &mut b);
+    a.say(&add("whole", 0..10_000));
+    let union = a.say("PFCOUNT whole");
+    for region in [&mut a, &mut b] {
+        assert_eq!(
+            region.say("PFCOUNT small; EXISTS empty; PFCOUNT large"),
+            format!("5 1 {union}")
+        );
+    }
+    assert!(a.client.say("MGET small large") == b.client.say("MGET small large"));
+
+    let before = a.batches(B).len();
+    let raised = (10_000..10_100).filter(|it| a.say(&format!("PFADD large {it}")) == "1").count();
+    let bytes = a.batches(B).len() - before;
+    assert!(raised > 10 && bytes < 200 * raised, "{bytes} bytes for {raised} registers");
+
+    a.say("APPEND small damage; SET text v");
+    assert!(a.say("PFADD small new").starts_with("INVALIDOBJ"));
+    assert!(a.say("PFADD text new").starts_with("WRONGTYPE"));
+}

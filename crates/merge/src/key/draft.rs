@@ -10,6 +10,7 @@ use super::KeyStamps;
 use crate::amount::Amount;
 use crate::change::{Bytes, Edit, Element, TEXT};
 use crate::plain;
+use crate::sketch::{self, Rank};
 use crate::stamp::Stamp;
 
 /// The cause of a write.
@@ -44,7 +45,7 @@ impl<'k, 'a> Draft<'k, 'a> {
     /// The edits. None if nothing was written.
     pub(crate) fn finish(mut self) -> Vec<Edit<'a>> {
         let creates = |edit: &Edit<'_>| {
-            matches!(edit, Edit::Put { .. } | Edit::Add { .. } | Edit::Push { .. })
+            matches!(edit, Edit::Put { .. } | Edit::Add { .. } | Edit::Push { .. } | Edit::Raise(_))
         };
         if self.stored.is_none() && self.edits.iter().any(creates) {
             // A new key does not inherit the deadline of a removed key. A concurrent EXPIRE still applies.
@@ -96,6 +97,17 @@ impl<'k, 'a> Draft<'k, 'a> {
             None => (self.stamp, amount),
         };
         self.edits.push(Edit::Add { element, run, total });
+    }
+
+    /// Raises those registers of a HyperLogLog that are lower, and creates the key if it is missing.
+    pub(crate) fn raise(&mut self, ranks: &[Rank]) {
+        let mut ranks = sketch::above(&plain::get(self.stored, &TEXT).unwrap_or_default(), ranks);
+        if ranks.is_empty() && self.stored.is_none() {
+            ranks.push((0, 0));
+        }
+        if !ranks.is_empty() {
+            self.edits.push(Edit::Raise(ranks));
+        }
     }
 
     pub(crate) fn delete(&mut self, cause: Cause) {

@@ -17,6 +17,7 @@ use super::list::ListOrder;
 use crate::change::{Change, Edit, Element, Stretch, TEXT, Tally};
 use crate::outcome::{Outcome, Step};
 use crate::plain;
+use crate::sketch::Rank;
 use crate::stamp::Stamp;
 
 impl KeyStamps {
@@ -106,6 +107,7 @@ impl<'k, 'c> Merging<'k, 'c> {
                     self.steps.extend(steps.into_iter().map(Step::List));
                 }
             }
+            Edit::Raise(ranks) => self.raise(ranks),
             Edit::Pull(stretch) => {
                 let steps = self.list_with(stretch).map(|list| list.pull(stretch, horizon, stamp));
                 self.steps.extend(steps.into_iter().flatten().map(Step::List));
@@ -164,10 +166,10 @@ impl<'k, 'c> Merging<'k, 'c> {
         self.at_rest = None;
         let (mut kept, mut shown) = (BTreeSet::new(), Vec::new());
         key.cells.retain(|name, cell| {
-            cell.cut(floor);
+            let removal = cell.cut(floor).then_some(None);
             if cell.has_value || cell.counter.is_some() {
                 kept.insert(name.into());
-                show(cell, Element::new(kind, name.to_vec()), None, &mut shown);
+                show(cell, Element::new(kind, name.to_vec()), removal, &mut shown);
             }
             !cell.is_below(floor)
         });
@@ -220,6 +222,20 @@ impl<'k, 'c> Merging<'k, 'c> {
         show(cell, borrowed(element), None, &mut self.steps);
     }
 
+    fn raise(&mut self, ranks: &'c [Rank]) {
+        if !self.claim(Kind::String, self.stamp) || self.stamp <= self.key.cleared {
+            return;
+        }
+        let cell = cell_of(self.key, self.at_rest, &TEXT, self.stamp);
+        if self.stamp > cell.written {
+            cell.raise(self.stamp, ranks);
+            match cell.counter {
+                Some(_) => show(cell, TEXT.clone(), None, &mut self.steps),
+                None => self.steps.push(Step::Raise(ranks)),
+            }
+        }
+    }
+
     /// The list, unless a write of another type or a flush has removed these elements.
     fn list_with(&mut self, stretch: &Stretch) -> Option<&mut ListOrder> {
         let is_there = match stretch {
@@ -262,7 +278,7 @@ fn show<'c>(
     let deadline = (element.kind == Kind::Hash)
         .then(|| Step::FieldDeadline { field: element.name.clone(), at: cell.deadline.at });
     let sum = cell.sum(element.kind).map(|sum| sum.map(|sum| Cow::Owned(sum.into())));
-    match sum.or(written.map(|value| value.map(Cow::Borrowed))) {
+    match sum.or_else(|| written.map(|value| cell.with_raises(value))) {
         Some(Some(value)) => steps.push(Step::Put { element, value }),
         Some(None) => steps.push(Step::Remove(element)),
         None => {}

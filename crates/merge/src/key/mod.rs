@@ -5,6 +5,7 @@
 //! | the latest write decides the type; a write of another type removes all before it | `kind`, `newest`, `retyped` |
 //! | DEL removes what was written before it, but not increments and pushes that it has not seen | `cleared` |
 //! | the latest write of an element wins, and increments add to it | `cells` |
+//! | the registers of a HyperLogLog rise above its latest write | `cells` |
 //! | a list keeps every push | `list` |
 //! | the latest deadline wins | `deadline` |
 //!
@@ -19,14 +20,15 @@ mod counter;
 mod draft;
 mod list;
 mod merging;
+mod raises;
 mod unsent;
 
 use store::{Entry, Kind, Value};
 
 use crate::change::{Element, TEXT};
 use crate::codec::fields;
-use crate::plain;
 use crate::stamp::Stamp;
+use crate::{plain, sketch};
 use cell::{Cell, Deadline};
 use cells::Cells;
 use counter::{Counter, Run};
@@ -149,7 +151,11 @@ impl KeyStamps {
                     matches!(kind, Kind::String | Kind::Hash | Kind::Zset)
                         && counter.base.iter().all(|base| plain::is_value(&element, base))
                 };
-                plain::is_name(&element) && cell.counter.as_deref().is_none_or(is_counter)
+                let mut raises = cell.raises.iter().flat_map(|raises| raises.iter());
+                plain::is_name(&element)
+                    && cell.counter.as_deref().is_none_or(is_counter)
+                    && (kind == Kind::String || cell.raises.is_none())
+                    && raises.all(|(rank, _)| sketch::is_rank(rank))
             })
         };
         let has_order = match &self.list {

@@ -7,8 +7,9 @@ use wire::effect::End;
 use super::cell::Deadline;
 use super::{Cell, Draft, KeyStamps, Run};
 use crate::amount::Amount;
-use crate::change::{Bytes, Element, Tally};
+use crate::change::{Bytes, Element, TEXT, Tally};
 use crate::plain;
+use crate::sketch::{self, Rank};
 use crate::stamp::{Region, Stamp};
 
 /// What the other members have of a region's writes to one key.
@@ -47,6 +48,7 @@ enum Write {
     Add(Element<'static>, Amount),
     Expire(Option<Bytes<'static>>, Option<UnixMs>),
     Push(End, Vec<Vec<u8>>),
+    Raise(Vec<Rank>),
     /// Pops and LSETs. The others no longer know which elements they name.
     ListEdits,
 }
@@ -85,6 +87,7 @@ impl Unsent {
             Write::Put(element, _) | Write::Remove(element) | Write::Add(element, _) => {
                 Some(&element.name)
             }
+            Write::Raise(_) => Some(&[]),
             Write::Delete | Write::Expire(..) | Write::Push(..) | Write::ListEdits => None,
         }
     }
@@ -102,6 +105,10 @@ impl Unsent {
                     && text.is_none_or(|text| {
                         Amount::parse(&text).is_some_and(|old| old.has_room_for(*amount))
                     })
+            }
+            Write::Raise(_) => {
+                allows(Kind::String)
+                    && plain::get(theirs, &TEXT).is_none_or(|text| sketch::is_sketch(&text))
             }
             // A deadline returns only with the key or the field that it belongs to.
             Write::Expire(None, _) => theirs.is_none() && previous.is_some(),
@@ -121,7 +128,7 @@ impl Unsent {
             Write::Put(element, own) => plain::get(value, element).as_ref() == Some(own),
             Write::Expire(None, at) => theirs.and_then(Entry::expiry) == *at,
             Write::Expire(Some(field), at) => plain::field_deadline(value, field) == *at,
-            Write::Add(..) | Write::Push(..) | Write::ListEdits => false,
+            Write::Add(..) | Write::Push(..) | Write::Raise(_) | Write::ListEdits => false,
         }
     }
 
@@ -134,6 +141,7 @@ impl Unsent {
                 draft.put(element.clone(), value, true);
             }
             Write::Add(element, amount) => draft.add(element.clone(), *amount),
+            Write::Raise(ranks) => draft.raise(ranks),
             Write::Expire(Some(field), at) => draft.expire_field(field, *at),
             Write::Expire(None, at) if draft.stored.is_some() => draft.expire(*at),
             Write::Delete | Write::Remove(_) | Write::Expire(..) | Write::ListEdits => {}
@@ -228,6 +236,9 @@ impl KeyStamps {
             run.advance(Run { counted: has, replaced: has });
             writes.extend(run.amount().map(|amount| Write::Add(element.clone(), amount)));
         }
+        let raises = cell.raises.iter().flat_map(|raises| raises.iter());
+        let ranks: Vec<Rank> = raises.filter(|(_, stamp)| is_owed(*stamp)).map(|it| it.0).collect();
+        writes.extend((!ranks.is_empty()).then_some(Write::Raise(ranks)));
         if element.kind == Kind::Hash && is_owed(cell.deadline.as_of) {
             writes.push(Write::Expire(Some(element.name), cell.deadline.at));
         }

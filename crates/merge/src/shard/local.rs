@@ -12,6 +12,7 @@ use crate::key::{Cause, Draft};
 use crate::note::{Flush, Note, Slots};
 use crate::plain;
 use crate::rules::{Refusal, Rule, rule, translate};
+use crate::sketch::Rank;
 use crate::stamp::Stamp;
 use crate::table::Row;
 
@@ -81,6 +82,24 @@ impl Shard {
                 return Err(Refusal::OutOfRange);
             }
             draft.add(element, amount);
+            Ok(())
+        });
+        Ok(stamp?.is_some())
+    }
+
+    /// Raises registers of a HyperLogLog and applies the result: PFADD and PFMERGE call this instead of an effect.
+    ///
+    /// Returns whether the key has changed. It has not if it stays in this region. The key is missing or a sound sketch.
+    pub fn raise(
+        &mut self,
+        host: &mut dyn Host,
+        db: u16,
+        key: &[u8],
+        ranks: &[Rank],
+        now: UnixMs,
+    ) -> Result<bool, Refusal> {
+        let stamp = self.begin(host, db, key, now, Applier::Merge, |draft| {
+            draft.raise(ranks);
             Ok(())
         });
         Ok(stamp?.is_some())

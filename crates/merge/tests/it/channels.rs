@@ -236,7 +236,7 @@ fn the_stamps_that_only_a_checkpoint_still_has_are_counted() {
 
 const EVERY_EDIT: &str = "SET s 1 EX 5; INCRBY s 1; SET s 2; HSET h f 1 g 2; HINCRBY h f 1; HEXPIRE h 5 FIELDS 1 f; HDEL h g; \
     SADD m a; ZADD z 1 m; ZINCRBY z 0.5 m; RPUSH l a b c; LSET l 4 x; LREM l 0 y; LPUSH l d; RPOP l; XADD x 3-1 f v; \
-    XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v";
+    XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v; PFADD p a b; PFADD p 1:40";
 
 /// A has made every kind of edit, and B has not received them.
 fn busy_trio() -> Trio {

@@ -4,9 +4,10 @@ use base::UnixMs;
 use merge::{Amount, Cause, Counted, Refusal, own_stream_id};
 use store::{Entry, Kind, Value};
 use wire::effect::{Effect, End, Expiry};
+use wire::hyperloglog;
 use wire::stream::{Sequence, StreamId};
 
-use crate::node::{Node, elements_of, list_of, unfold};
+use crate::node::{Node, count_of, elements_of, list_of, unfold};
 
 fn bytes<'a>(words: &[&'a str]) -> Vec<&'a [u8]> {
     words.iter().map(|word| word.as_bytes()).collect()
@@ -26,7 +27,7 @@ fn stream_id(word: &str) -> StreamId {
 /// The type that a command needs.
 fn kind_for(name: &str) -> Option<Kind> {
     match name {
-        "INCRBY" | "INCRBYFLOAT" | "APPEND" | "SETRANGE" => Some(Kind::String),
+        "INCRBY" | "INCRBYFLOAT" | "APPEND" | "SETRANGE" | "PFADD" => Some(Kind::String),
         "SADD" | "SREM" => Some(Kind::Set),
         "RPUSH" | "RPOP" => Some(Kind::List),
         _ => [('L', Kind::List), ('H', Kind::Hash), ('Z', Kind::Zset), ('X', Kind::Stream)]
@@ -52,6 +53,7 @@ impl Node {
                 &Effect::HashDelete { key: key.as_bytes(), fields: bytes(&[field]) },
                 Cause::Cleanup,
             ),
+            ["PFADD", key, ref elements @ ..] => self.raise(db, key, elements),
             ["INCRBYFLOAT", key, amount] => self.add(db, key, "", Counted::String, amount),
             ["HINCRBY", key, field, amount] => {
                 self.add(db, key, field, Counted::Field(field.as_bytes()), amount)
@@ -72,6 +74,22 @@ impl Node {
                 .effect(db, &words)
                 .map_or(Ok(()), |effect| self.write(db, &effect, Cause::Client)),
         }
+    }
+
+    /// The element `7:3` stands for one that has the rank 3 in register 7.
+    fn raise(&mut self, db: u16, key: &str, elements: &[&str]) -> Result<(), Refusal> {
+        if self.entry(db, key).is_some_and(|entry| count_of(entry).is_none()) {
+            return Ok(());
+        }
+        let rank_of = |element: &&str| match element.split_once(':') {
+            Some((register, rank)) => (number(register), number(rank)),
+            None => {
+                let (register, rank) = hyperloglog::place(element.as_bytes());
+                (register as u16, rank)
+            }
+        };
+        let ranks: Vec<merge::Rank> = elements.iter().map(rank_of).collect();
+        self.shard.raise(&mut self.data, db, key.as_bytes(), &ranks, self.now).map(drop)
     }
 
     fn add(

@@ -154,6 +154,12 @@ fn encoded(effect: &Effect<'_>) -> Vec<u8> {
     bytes
 }
 
+/// What PFCOUNT answers. `None`: the value is no HyperLogLog.
+pub(crate) fn count_of(entry: &Entry) -> Option<u64> {
+    let Value::String(string) = entry.value() else { return None };
+    wire::hyperloglog::count(string.text(&mut itoa::Buffer::new())).ok()
+}
+
 /// The elements of a list; none of any other value.
 pub(crate) fn list_of(entry: Option<&Entry>) -> Vec<String> {
     let Some(Value::List(list)) = entry.map(Entry::value) else { return Vec::new() };

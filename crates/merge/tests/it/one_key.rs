@@ -10,11 +10,11 @@ use crate::simulation::setting;
 use crate::trio::{A, B, C, Trio};
 
 /// Seeds of every run of the tests. `SEEDS=n` runs more.
-const SEEDS: u64 = 500;
+const SEEDS: u64 = 700;
 const STEPS: usize = 60;
 
 /// Each seed uses one row.
-const COMMANDS: [&[&str]; 8] = [
+const COMMANDS: [&[&str]; 11] = [
     &["INCRBY k 1", "INCRBY k 10", "DEL k", "evict k"],
     &["INCRBY k 1", "SET k 100", "EXPIRE k 5", "PERSIST k", "expire k", "DEL k"],
     &["HINCRBY k f 1", "HINCRBY k f 10", "DEL k", "HDEL k f", "evict k"],
@@ -23,10 +23,13 @@ const COMMANDS: [&[&str]; 8] = [
     &["RPUSH k a b", "LPUSH k c", "LPOP k", "LSET k 0 d", "DEL k", "evict k"],
     &["INCRBY k 1", "SADD k m", "HINCRBY k f 1", "DEL k", "evict k"],
     &["INCRBY k 1", "INCRBY k 10", "FLUSHDB", "DEL k", "evict k"],
+    &["PFADD k 1:1", "PFADD k 1:2 2:1", "PFADD k 1:3", "PFADD k 3:40", "DEL k", "evict k"],
+    &["PFADD k 1:1", "PFADD k 2:1", "PFADD k", "INCRBY k 1", "SET k 5", "DEL k", "evict k"],
+    &["PFADD k 1:1", "PFADD k 1:2", "SADD k m", "FLUSHDB", "EXPIRE k 5", "DEL k"],
 ];
 
-/// Returns the steps, and the data of each region at the end.
-fn play(seed: u64) -> (Vec<String>, [String; 3]) {
+/// Returns the steps, and the regions at the end.
+fn play(seed: u64) -> (Vec<String>, Trio) {
     let (mut rng, mut trio, mut steps) = (Rng::new(seed), Trio::new(&KeyFilter::default()), vec![]);
     let commands = COMMANDS[rng.index(COMMANDS.len())];
     trio.settle();
@@ -48,13 +51,18 @@ fn play(seed: u64) -> (Vec<String>, [String; 3]) {
         }
     }
     trio.settle();
-    (steps, [A, B, C].map(|region| trio.show(region)))
+    (steps, trio)
 }
 
 #[test]
 fn regions_converge_on_one_busy_key() {
     for seed in 0..setting("SEEDS").unwrap_or(SEEDS) {
-        let (steps, [a, b, c]) = play(seed);
-        assert!(a == b && b == c, "seed {seed}: {a} | {b} | {c}\n{}", steps.join("\n"));
+        let (steps, trio) = play(seed);
+        let [a, b, c] = [A, B, C].map(|region| trio.show(region));
+        assert!(
+            a == b && b == c && trio.has_equal_digests(),
+            "seed {seed}: {a} | {b} | {c}\n{}",
+            steps.join("\n")
+        );
     }
 }

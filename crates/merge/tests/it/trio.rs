@@ -4,7 +4,7 @@ use base::UnixMs;
 use merge::{ALL_SLOTS, Hold, KeyFilter, Membership, Via};
 use store::{Entry, Kind, Value};
 
-use crate::node::{Node, elements_of, list_of, member, text};
+use crate::node::{Node, count_of, elements_of, list_of, member, text};
 
 pub(crate) const A: usize = 0;
 pub(crate) const B: usize = 1;
@@ -67,6 +67,12 @@ impl Trio {
         }
     }
 
+    /// Whether the key `k` has the same bytes in all regions.
+    pub(crate) fn has_equal_digests(&self) -> bool {
+        let [a, b, c] = self.nodes.each_ref().map(|node| node.entry(0, "k").map(merge::digest));
+        a == b && b == c
+    }
+
     /// All keys of a region.
     pub(crate) fn show(&self, region: usize) -> String {
         let mut keys: Vec<String> = self.nodes[region].data.store.db(0).iter().map(show).collect();
@@ -88,7 +94,7 @@ fn show(entry: &Entry) -> String {
     });
     let elements = elements.chain(list_of(Some(entry))).collect::<Vec<_>>().join(", ");
     let value = match entry.kind() {
-        Kind::String => elements,
+        Kind::String => count_of(entry).map_or(elements, |count| format!("PFCOUNT {count}")),
         Kind::List => format!("[{elements}]"),
         _ => format!("{{{elements}}}"),
     };

@@ -26,6 +26,7 @@ fn check([before, first, second, expected]: Example) {
         trio.run(B, second);
         order.into_iter().for_each(|from| _ = trio.send(from, C).unwrap());
         trio.settle();
+        assert!(trio.has_equal_digests(), "{before} | {first} | {second}");
         for region in [A, B, C] {
             assert_eq!(
                 trio.show(region),

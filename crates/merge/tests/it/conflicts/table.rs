@@ -25,8 +25,8 @@ pub(super) const SECTIONS: &[(&str, &str, &[Example])] = &[
         "\
 The latest write wins, and a removal is a write.
 Removing a key or an element that the region does not have yet changes nothing.
-APPEND, SETRANGE, SETBIT, BITFIELD and PFADD write the whole string, so one of two conflicting ones is lost.
-For a bitmap or a HyperLogLog use a key in each region, and combine them with BITOP or PFCOUNT.
+APPEND, SETRANGE, SETBIT and BITFIELD write the whole string, so one of two conflicting ones is lost.
+For a bitmap use a key in each region, and combine them with BITOP.
 A condition such as NX is checked in the client's region only: a lock made with it does not hold across regions.
 ",
         &[
@@ -59,6 +59,27 @@ A sum beyond 64 bits stays exact up to 1.7e21, and INCR refuses it until it is s
             ["ZADD k 10 m", "ZINCRBY k 0.5 m", "ZINCRBY k 2 m", "k = {m: 12.5}"],
             ["ZINCRBY k 10 m", "ZINCRBY k 1 m", "ZADD k 100 m", "k = {m: 101}"],
             ["", "ZINCRBY k 1e21 m; ZINCRBY k 1e21 m", "", "k = {m: 2000000000000000000000}"],
+        ],
+    ),
+    (
+        "HyperLogLogs",
+        "\
+PFADD and PFMERGE give the union: each register takes its highest rank, and only raised registers are sent.
+SET and DEL remove all that was added earlier, and a later PFADD replaces a text that is no HyperLogLog.
+An element that raises no register in its region is not sent, so it does not outlast a conflicting DEL.
+The bytes are the same in all regions, and Redis reads them, but `hll-sparse-max-bytes` does not apply.
+",
+        &[
+            ["", "PFADD k a b", "PFADD k b c", "k = PFCOUNT 3"],
+            ["PFADD k x", "PFADD k a", "PFADD k b", "k = PFCOUNT 3"],
+            ["PFADD k x", "PFADD k a", "DEL k", "no key"],
+            ["PFADD k x y", "DEL k", "PFADD k b", "k = PFCOUNT 1"],
+            ["PFADD k x", "DEL k", "PFADD k x", "no key"],
+            ["PFADD k x y", "evict k", "PFADD k b", "k = PFCOUNT 1"],
+            ["PFADD from x y", "RENAME from k", "PFADD k b", "k = PFCOUNT 3"],
+            ["", "PFADD k a", "SET k text", "k = text"],
+            ["", "SET k text", "PFADD k b", "k = PFCOUNT 1"],
+            ["", "PFADD k a", "INCRBY k 1", "k = PFCOUNT 1"],
         ],
     ),
     (
@@ -204,7 +225,7 @@ Libraries of functions, loaded scripts and published messages stay in their regi
 pub(super) const RETURN_RULES: &str = "\
 A region that [joins again](regions.md#when-a-region-is-away) copies the data of the others.
 They no longer know when they wrote, so its unsent writes replace nothing of that data, even if they are later.
-It makes again its increments and pushes, and the keys, fields, members and entries that the others do not have.
+It makes again its increments, pushes and PFADDs, and the keys, fields, members and entries that the others do not have.
 So a key that it wrote returns even if another region has removed that key meanwhile.
 It does not make again its removals, pops, flushes, or new values and deadlines for what the others have.
 For each key with such a write it sets its own value aside in a file, or a DEL if it had removed the key.
@@ -224,6 +245,8 @@ pub(super) const RETURNS: &[(Example, bool)] = &[
     (["SET k 10", "INCRBY k 1", "INCRBY k 2", "k = 13"], false),
     (["SET k 10", "INCRBY k 1", "SET k text", "k = text"], true),
     (["", "INCRBY k 1; EXPIRE k 10", "INCRBY k 2", "k = 2"], true),
+    (["PFADD k x", "PFADD k a", "PFADD k b", "k = PFCOUNT 3"], false),
+    (["PFADD k x", "PFADD k a", "SET k text", "k = text"], true),
     (["RPUSH k x", "RPUSH k a", "RPUSH k b", "k = [x, b, a]"], false),
     (["RPUSH k x y", "LPOP k", "", "k = [x, y]"], true),
     (["", "RPUSH k a", "SET k new", "k = new"], true),

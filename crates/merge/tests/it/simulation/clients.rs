@@ -15,7 +15,7 @@ pub(super) const JUDGED: [char; 8] = ['n', 's', 't', 'h', 'm', 'z', 'l', 'x'];
 pub(super) const WILD: [char; 2] = ['v', 'w'];
 
 /// The commands for wild keys, by type. `K` is the key, `O` another one, `F` a name, `N` a small number, `V` a value.
-const WILD_COMMANDS: [&[&str]; 7] = [
+const WILD_COMMANDS: [&[&str]; 8] = [
     &[
         "DEL K",
         "EXPIRE K N",
@@ -81,6 +81,7 @@ const WILD_COMMANDS: [&[&str]; 7] = [
         "XTRIM K MAXLEN N",
         "XGROUP K F",
     ],
+    &["PFADD K F", "PFADD K V V", "PFADD K V", "PFADD K 1:1", "PFADD K 1:2", "PFADD K 2:40"],
 ];
 
 pub(super) struct Clients {
@@ -94,7 +95,8 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(mut rng: Rng) -> Clients {
         let types = 1 + rng.index(3);
-        let wild = (0..2 * types).map(|_| 1 + rng.index(6)).collect::<Vec<_>>();
+        let wild =
+            (0..2 * types).map(|_| 1 + rng.index(WILD_COMMANDS.len() - 1)).collect::<Vec<_>>();
         Clients { wild: [&[0], &wild[..types], &wild[..types]].concat(), rng, values: 1000 }
     }
 
