@@ -135,6 +135,23 @@ pub(crate) enum Edit<'a> {
 }
 
 impl Change<'_> {
+    /// Whether it writes a value, and so may take more memory.
+    pub(crate) fn adds_data(&self) -> bool {
+        self.edits.iter().any(|edit| match edit {
+            Edit::Set { .. }
+            | Edit::Put { .. }
+            | Edit::Add { .. }
+            | Edit::Push { .. }
+            | Edit::Replace { .. }
+            | Edit::Raise(_) => true,
+            Edit::Remove { .. }
+            | Edit::Clear { .. }
+            | Edit::Deadline { .. }
+            | Edit::Seen { .. }
+            | Edit::Pull(_) => false,
+        })
+    }
+
     /// Whether the store can hold what this change makes. Checked for all that is decoded.
     pub(crate) fn is_sound(&self) -> bool {
         let is_past = |stamp: &Stamp| *stamp <= self.stamp;

@@ -13,6 +13,10 @@ use crate::latency;
 
 /// Evictions between two looks at the clock.
 const KEYS_PER_LOOK: u32 = 16;
+/// The writes of other regions may exceed `maxmemory` by this part of it. Equal data takes slightly different memory
+/// in each region. Without a margin, a region could not follow an equal one up to its limit, and so would never get
+/// the removals that come next.
+const MARGIN_PART: u64 = 10;
 
 impl Eviction {
     /// Evicts keys while the data takes more than `maxmemory`, within the time that one command may take.
@@ -41,9 +45,7 @@ impl Eviction {
         // In this order: what is freed between the two looks must not evict keys.
         let unfreed_before = unfreed(keys);
         let counted_before = counted(env, front, keys);
-        let Eviction { caused, leaving, .. } = *self;
-        let buffers = front.net.spent_bytes() as u64;
-        let spared = caused + leaving.0 + unfreed_before + buffers + self.clients_to_go(env, front);
+        let spared = unfreed_before + self.spared(env, front);
         let excess = counted_before.saturating_sub(spared).saturating_sub(env.limits.maxmemory);
         if excess == 0 {
             return Room::Enough;
@@ -77,6 +79,30 @@ impl Eviction {
             env.note_latency(latency::EVICTION_CYCLE, took);
         }
         room
+    }
+
+    /// Whether writes of other regions must wait for memory. `request_bytes`: the request that brings them.
+    pub(crate) fn is_overfull(
+        &self,
+        env: &Environment,
+        front: &Frontend,
+        keys: &Keyspace,
+        request_bytes: usize,
+    ) -> bool {
+        let maxmemory = env.limits.maxmemory;
+        let spared = unfreed(keys) + self.spared(env, front) + request_bytes as u64;
+        maxmemory > 0
+            && counted(env, front, keys).saturating_sub(spared)
+                > maxmemory.saturating_add(maxmemory / MARGIN_PART)
+    }
+
+    /// Counted memory that is about to be freed (bytes).
+    #[inline]
+    fn spared(&self, env: &Environment, front: &Frontend) -> u64 {
+        self.caused
+            + self.leaving.0
+            + front.net.spent_bytes() as u64
+            + self.clients_to_go(env, front)
     }
 
     /// What clients take beyond `maxmemory-clients`, but for those that may not be closed: others are, before anything else is

@@ -176,7 +176,7 @@ impl Keyspace {
     /// none that may.
     pub(crate) fn evict(&mut self, policy: Policy, samples: usize) -> Option<u64> {
         let victim = self.evictor.victim(&self.store, policy, samples, &mut self.rng)?;
-        if !self.may_remove(&victim.key) {
+        if !self.may_evict(&victim.key) {
             return None;
         }
         let size = self.store.db(victim.db).memory_usage(&victim.key, SIZE_SAMPLES);

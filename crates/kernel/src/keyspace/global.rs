@@ -43,6 +43,11 @@ fn error_of(refusal: Refusal) -> ErrorReply {
     format!("{code} {refusal}").into()
 }
 
+/// Whether the slot of a key takes writes.
+fn is_open(shard: &Shard, key: &[u8]) -> bool {
+    shard.progress_at(Slot::of(key)).is_some_and(|it| !it.is_fenced)
+}
+
 /// The text of a string, a field or a score.
 fn text_of(stored: Option<&Entry>, element: &[u8]) -> Option<Vec<u8>> {
     match stored?.value() {
@@ -314,15 +319,22 @@ impl Keyspace {
         self.timeline_of(key).map(|shard| shard.member().region)
     }
 
-    /// Whether expiry and eviction may remove the key.
+    /// Whether a command or the expiry cycle may remove the key if it is due.
     #[inline]
     pub(super) fn may_remove(&self, key: &[u8]) -> bool {
         let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
             return true;
         };
-        global.mode == Mode::Writable
-            && !self.only_reads
-            && shard.progress_at(Slot::of(key)).is_some_and(|it| !it.is_fenced)
+        global.mode == Mode::Writable && !self.only_reads && is_open(shard, key)
+    }
+
+    /// Whether eviction may remove the key. A read-only region evicts, too: it has no other way to make room.
+    #[inline]
+    pub(super) fn may_evict(&self, key: &[u8]) -> bool {
+        let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
+            return true;
+        };
+        global.mode != Mode::ClockOff && !self.only_reads && is_open(shard, key)
     }
 
     /// Whether the expiry cycle may act on a deadline: no other region can extend it any more.

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use base::{Slot, SlotSet, UnixMs};
 use merge::{Cause, Flush, Host, Receipt, Redo, Shard, Slots, Unsent};
 use protocol::global::{Loaded, MemberId, Origin, SlotRange};
-use store::{Entry, Store};
+use store::{Db, Entry, Store};
 use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
@@ -31,6 +31,8 @@ use crate::persist::unfold;
 /// A chunk takes no further slot beyond this many bytes, or slots.
 const CHUNK_BYTES: usize = 512 << 10;
 const CHUNK_SLOTS: usize = 256;
+/// Elements by which the memory of a value is judged.
+const SIZE_SAMPLES: usize = 5;
 
 /// The keys of a slot that regions share, each with its database.
 pub(super) fn shared_entries<'s>(
@@ -212,6 +214,10 @@ impl Regions {
     ) -> Result<(), ErrorReply> {
         let global = keys.global().ok_or(NOT_NOW)?;
         let (copy, timeline) = (chunk.check(keys, global)?, global.shard.member().timeline);
+        if global.shard.is_full && takes_more(&copy, keys.store(), global, &chunk.slots, origin) {
+            copy.abandon();
+            return Err(format!("OOM {}", merge::Hold::Full).into());
+        }
         let (times, flushes) = (keys.times(), &mut self.set_aside_flushes);
         let mut aside = SetAside { times, commands: Vec::new(), count: 0, flushes };
         keys.begin_command();
@@ -228,6 +234,17 @@ impl Regions {
         }
         Ok(())
     }
+}
+
+/// Whether the copy of some slots takes more memory than it frees.
+fn takes_more(copy: &Store, own: &Store, global: &Global, slots: &Slots, origin: Origin) -> bool {
+    let bytes = |store: &Store| -> usize {
+        let slots = slots.clone().filter_map(Slot::new);
+        let entries = slots.flat_map(|slot| shared_entries(store, global, slot));
+        entries.map(|(_, entry)| Db::usage_of(entry, SIZE_SAMPLES)).sum()
+    };
+    // A region that joins for the first time keeps its keys.
+    bytes(copy) > if origin == Origin::Join { 0 } else { bytes(own) }
 }
 
 /// The writes of the former timeline that the others lack, and the slots for which that is known.

@@ -9,7 +9,7 @@ use protocol::global::{
 };
 use tempfile::TempDir;
 use testkit::client::Client;
-use testkit::wait::eventually;
+use testkit::wait::{eventually, until};
 use wire::effect::Effect;
 use wire::resp::response::Response;
 use wire::varint::put_bytes;
@@ -89,6 +89,13 @@ impl Region {
             other => text(&other),
         });
         replies.collect::<Vec<_>>().join(" ")
+    }
+
+    /// All nodes of the process count the same memory, so tests use a limit of 1 byte, or none.
+    fn limit(&mut self, maxmemory: u64, policy: &str) {
+        let params = format!(r#"{{"maxmemory":"{maxmemory}","maxmemory-policy":"{policy}"}}"#);
+        self.agent
+            .order(&format!(r#"SETTINGS {{"instance":"shop","params":{params},"users":{{}}}}"#));
     }
 
     fn copy_from(&mut self, donor: &mut Region) -> Result<(), String> {
@@ -195,4 +202,46 @@ fn hyperloglogs_of_two_regions_give_the_union_and_send_only_registers() {
     a.say("APPEND small damage; SET text v");
     assert!(a.say("PFADD small new").starts_with("INVALIDOBJ"));
     assert!(a.say("PFADD text new").starts_with("WRONGTYPE"));
+}
+
+#[test]
+fn full_regions_hold_writes_with_a_reason_and_take_each_others_removals() {
+    let (mut a, mut b) = pair();
+    a.say("MSET one 1 two 2");
+    exchange(&mut a, &mut b);
+    [&mut a, &mut b].into_iter().for_each(|region| region.limit(1, "noeviction"));
+    assert_eq!([a.say("DEL one"), b.say("DEL two")], ["1", "1"]);
+    exchange(&mut a, &mut b);
+    assert_eq!([a.say("DBSIZE"), b.say("DBSIZE")], ["0", "0"]);
+
+    a.limit(0, "noeviction");
+    a.say("SET three 3");
+    assert!(a.send(&mut b).is_some_and(|reason| reason.contains("maxmemory")));
+    assert_eq!(b.say("DBSIZE"), "0");
+    b.limit(0, "noeviction");
+    assert_eq!(a.send(&mut b), None);
+    assert_eq!(b.say("GET three"), "3");
+}
+
+#[test]
+fn a_full_region_holds_the_copy_of_its_join() {
+    let (mut a, mut b) = (Region::start(A, Origin::Found, B), Region::start(B, Origin::Join, A));
+    a.say("SET key value");
+    b.limit(1, "noeviction");
+    assert!(b.copy_from(&mut a).is_err_and(|reason| reason.contains("maxmemory")));
+    b.limit(0, "noeviction");
+    b.copy_from(&mut a).unwrap();
+    assert_eq!(b.say("GET key"), "value");
+}
+
+#[test]
+fn a_read_only_region_evicts_and_the_regions_stay_equal() {
+    let (mut a, mut b) = pair();
+    b.reorder(|order| order.mode = WriteMode::ReadOnly);
+    a.say("SET kept v; SET evicted v EX 1000");
+    exchange(&mut a, &mut b);
+    b.limit(1, "volatile-lru");
+    until("the eviction", || b.say("DBSIZE") == "1");
+    exchange(&mut a, &mut b);
+    assert_eq!([a.say("EXISTS kept; DBSIZE"), b.say("EXISTS kept; DBSIZE")], ["1 1", "1 1"]);
 }

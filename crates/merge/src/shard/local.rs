@@ -47,7 +47,9 @@ impl Shard {
         match rule(effect) {
             Rule::Merged(key) if self.write_set(host, db, key, effect, now) => Ok(()),
             Rule::Merged(key) => self
-                .begin(host, db, key, now, Applier::Caller, |draft| translate(effect, cause, draft))
+                .begin(host, db, key, now, (Applier::Caller, cause), |draft| {
+                    translate(effect, cause, draft)
+                })
                 .map(drop),
             Rule::Flush => self.flush(host, (*effect == Effect::FlushDb).then_some(db), now),
             Rule::Local => Ok(()),
@@ -74,7 +76,7 @@ impl Shard {
             Counted::Field(field) => Element::new(Kind::Hash, field),
             Counted::Score(member) => Element::new(Kind::Zset, member),
         };
-        let stamp = self.begin(host, db, key, now, Applier::Merge, |draft| {
+        let stamp = self.begin(host, db, key, now, (Applier::Merge, Cause::Client), |draft| {
             let text = plain::get(draft.stored, &element).filter(|_| element.kind != Kind::Zset);
             if text.is_some_and(|text| {
                 !Amount::parse(&text).is_some_and(|old| old.has_room_for(amount))
@@ -98,7 +100,7 @@ impl Shard {
         ranks: &[Rank],
         now: UnixMs,
     ) -> Result<bool, Refusal> {
-        let stamp = self.begin(host, db, key, now, Applier::Merge, |draft| {
+        let stamp = self.begin(host, db, key, now, (Applier::Merge, Cause::Client), |draft| {
             draft.raise(ranks);
             Ok(())
         });
@@ -112,13 +114,13 @@ impl Shard {
         db: u16,
         key: &'a [u8],
         now: UnixMs,
-        applier: Applier,
+        (applier, cause): (Applier, Cause),
         edit: impl FnOnce(&mut Draft<'_, 'a>) -> Result<(), Refusal>,
     ) -> Result<Option<Stamp>, Refusal> {
         let place = Place::of(key);
         let Some(progress) = self.progress_of(place.slot, key) else { return Ok(None) };
         let (horizon, flushed) = (progress.stable, progress.flushed(db));
-        self.check_writable(progress)?;
+        self.check_writable(progress, cause)?;
         let stamp = self.clock.next(self.member.region, now);
         let stored = host.store().db(db).get_at(place, key);
         let edits = self.table.change_row((db, place, key), |row| {
@@ -155,7 +157,7 @@ impl Shard {
         let place = Place::of(key);
         let progress = self
             .progress_of(place.slot, key)
-            .filter(|progress| self.check_writable(progress).is_ok());
+            .filter(|progress| self.check_writable(progress, Cause::Client).is_ok());
         let Some(horizon) = progress.map(|progress| progress.stable) else { return false };
         let stamp = self.clock.next(self.member.region, now);
         let is_short = self.table.change_row((db, place, key), |row| {
@@ -173,7 +175,9 @@ impl Shard {
     }
 
     fn flush(&mut self, host: &mut dyn Host, db: Option<u16>, now: UnixMs) -> Result<(), Refusal> {
-        self.progress.iter().try_for_each(|(_, progress)| self.check_writable(progress))?;
+        self.progress
+            .iter()
+            .try_for_each(|(_, progress)| self.check_writable(progress, Cause::Client))?;
         let own: Vec<Slots> = self.progress.iter().map(|(slots, _)| slots).collect();
         for slots in own {
             let flush = Flush { stamp: self.clock.next(self.member.region, now), db, slots };

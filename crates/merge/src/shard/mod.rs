@@ -22,6 +22,7 @@ use store::{Entry, Place, Store};
 
 use crate::change::{Change, Edit, TEXT};
 use crate::host::Host;
+use crate::key::Cause;
 use crate::note::{Flush, Mark, Membership, Note, Report, Slots};
 use crate::outcome::{Outcome, Step};
 use crate::progress::Progress;
@@ -49,6 +50,7 @@ impl KeyFilter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mode {
     Writable,
+    /// Clients do not write, but the region may evict.
     ReadOnly,
     /// See [`base::skew::is_clock_off`].
     ClockOff,
@@ -60,6 +62,8 @@ pub struct Shard {
     filter: KeyFilter,
     /// An order of the config servers, so it is in no note and no image.
     pub mode: Mode,
+    /// Memory is short, so a batch that adds data is held. The caller sets this before [`Shard::receive`].
+    pub is_full: bool,
     /// The highest stamp that this shard has made or seen.
     clock: Stamp,
     /// The slots that are global. Keys of other slots stay in this region.
@@ -71,7 +75,8 @@ impl Shard {
     /// A shard without global slots. It gets them by [`Membership::Found`] or [`Shard::load`].
     pub fn new(member: Member, filter: KeyFilter) -> Shard {
         let (progress, table) = Default::default();
-        Shard { member, filter, mode: Mode::Writable, clock: Stamp::ZERO, progress, table }
+        let (mode, clock) = (Mode::Writable, Stamp::ZERO);
+        Shard { member, filter, mode, is_full: false, clock, progress, table }
     }
 
     /// The global slots, with the positions of their channels.
@@ -179,8 +184,12 @@ impl Shard {
         Ok(())
     }
 
-    fn check_writable(&self, progress: &Progress) -> Result<(), Refusal> {
-        if progress.is_fenced { Err(Refusal::Fenced) } else { self.check_mode() }
+    fn check_writable(&self, progress: &Progress, cause: Cause) -> Result<(), Refusal> {
+        match (self.mode, cause) {
+            _ if progress.is_fenced => Err(Refusal::Fenced),
+            (Mode::ReadOnly, Cause::Cleanup) => Ok(()),
+            _ => self.check_mode(),
+        }
     }
 
     /// `None`: the key stays in this region.

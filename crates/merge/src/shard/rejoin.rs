@@ -15,7 +15,7 @@ use super::local::Applier;
 use crate::change::Tally;
 use crate::codec::{self, DecodeError, fields};
 use crate::host::Host;
-use crate::key::{Receipted, Unsent};
+use crate::key::{Cause, Receipted, Unsent};
 use crate::note::Flush;
 use crate::ranges::Ranges;
 use crate::rules::Refusal;
@@ -124,7 +124,7 @@ impl Shard {
         unsent: &Unsent,
         now: UnixMs,
     ) -> Result<Option<Stamp>, Refusal> {
-        self.begin(host, unsent.db, &unsent.key, now, Applier::Merge, |draft| {
+        self.begin(host, unsent.db, &unsent.key, now, (Applier::Merge, Cause::Client), |draft| {
             unsent.draft(draft);
             Ok(())
         })

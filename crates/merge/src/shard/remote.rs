@@ -41,6 +41,10 @@ pub enum Hold {
     NoSuchDatabase(u16),
     #[error("a change contradicts the mark of its batch")]
     Inconsistent,
+    #[error(
+        "it uses more memory than 'maxmemory' allows. Raise maxmemory in that region, or delete keys there"
+    )]
+    Full,
 }
 
 impl Shard {
@@ -63,6 +67,11 @@ impl Shard {
             return Err(Hold::Ahead);
         }
         let due = self.due_writes(writes, &reports, host.store().databases())?;
+        // Removals and heartbeats pass, so that a full region can be emptied from another one.
+        let adds_data = |write: &Due<'_>| matches!(write, Due::Change(_, it) if it.adds_data());
+        if self.is_full && due.iter().any(adds_data) {
+            return Err(Hold::Full);
+        }
         let (count, mut due) = (due.len(), due.into_iter());
         while let Some(group) = due.as_slice().chunks(PREFETCH_WRITES).next() {
             self.prefetch(host.store(), group);

@@ -57,6 +57,33 @@ fn a_clock_that_is_far_ahead_does_not_drag_the_others() {
 }
 
 #[test]
+fn a_full_region_holds_only_new_batches_that_add_data() {
+    let mut trio = trio();
+    trio.run(A, "SET k v; RPUSH l x y; HSET h f v g v; INCRBY n 1");
+    trio.exchange();
+    trio.nodes[B].shard.is_full = true;
+    trio.run(A, "DEL k; LPOP l; HDEL h f; EXPIRE h 5; evict n");
+    assert_eq!(trio.send(A, B), Ok(5));
+    trio.run(A, "SET k v");
+    assert_eq!(trio.send(A, B), Err(Hold::Full));
+    assert_eq!(trio.show(B), "h = {g: v} (TTL 5); l = [y]");
+    trio.nodes[B].shard.is_full = false;
+    assert_eq!(trio.send(A, B), Ok(1));
+}
+
+#[test]
+fn a_read_only_region_evicts_for_all() {
+    let mut trio = trio();
+    trio.run(A, "SET k v");
+    trio.settle();
+    trio.nodes[B].shard.mode = Mode::ReadOnly;
+    assert_eq!(trio.nodes[B].run(0, "DEL k"), Err(Refusal::ReadOnly));
+    trio.run(B, "evict k");
+    trio.settle();
+    assert_eq!([A, B, C].map(|region| trio.show(region)), ["no key"; 3]);
+}
+
+#[test]
 fn keys_outside_of_the_filter_and_functions_stay_in_their_region() {
     let mut trio = Trio::new(&KeyFilter(vec![Box::from(&b"cart:*"[..])]));
     trio.run(B, "SET cart:1 b; SET own b; INCRBYFLOAT n 1; FUNCTION LOAD library");

@@ -212,9 +212,11 @@ impl World {
         let (before, logged) = (list_of(node.entry(db, key)), node.data.log.len());
         node.data.stamp = None;
         let is_refused = node.run(db, command).is_err();
-        let stamp = node.data.stamp;
+        let (stamp, is_cleanup) = (node.data.stamp, command.starts_with(char::is_lowercase));
         assert!(
-            stamp.is_none() || node.shard.mode == Mode::Writable,
+            stamp.is_none()
+                || node.shard.mode == Mode::Writable
+                || (node.shard.mode == Mode::ReadOnly && is_cleanup),
             "{command} in {:?}",
             node.shard.mode
         );
