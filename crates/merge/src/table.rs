@@ -73,6 +73,15 @@ impl Row {
         }
     }
 
+    /// The stamp of the write that has set the deadline of the key, or of a field. Zero if it is at rest.
+    pub(crate) fn deadline_stamp(&self, field: Option<&[u8]>) -> Stamp {
+        match (self, field) {
+            (Row::Short { brief, .. }, None) => brief.latest(),
+            (Row::Short { .. }, Some(_)) => Stamp::ZERO,
+            (Row::Long(long), _) => long.1.deadline_stamp(field),
+        }
+    }
+
     pub(crate) fn long(&self) -> Option<&KeyStamps> {
         let Row::Long(long) = self else { return None };
         Some(&long.1)
@@ -168,9 +177,12 @@ impl Table {
         result
     }
 
+    pub(crate) fn get(&self, db: u16, place: Place, key: &[u8]) -> Option<&Row> {
+        self.pages.get(&(place.slot.get(), db))?.rows.find(place.hash, |row| row.key() == key)
+    }
+
     pub(crate) fn contains(&self, db: u16, place: Place, key: &[u8]) -> bool {
-        let page = self.pages.get(&(place.slot.get(), db));
-        page.is_some_and(|page| page.rows.find(place.hash, |row| row.key() == key).is_some())
+        self.get(db, place, key).is_some()
     }
 
     /// The rows of these slots, each with its database.

@@ -71,7 +71,8 @@ impl Keyspace {
             let deadline =
                 |db, key: &[u8]| self.store.db(db).get(key).and_then(store::Entry::expiry);
             due.retain(|key| {
-                deadline(key.db, &key.key).is_some_and(|at| self.may_expire(&key.key, at))
+                deadline(key.db, &key.key)
+                    .is_some_and(|at| self.may_expire(key.db, &key.key, None, at))
             });
             slice.due = due.len();
         }
@@ -157,9 +158,11 @@ impl Keyspace {
             for hash in &mut due {
                 let stored = self.store.db(hash.db).get(&hash.key).map(store::Entry::value);
                 let Some(Value::Hash(stored)) = stored else { continue };
-                let key = &hash.key;
+                let (db, key) = (hash.db, &hash.key);
                 hash.fields.retain(|field| {
-                    stored.deadline(field).is_some_and(|at| self.may_expire(key, at))
+                    stored
+                        .deadline(field)
+                        .is_some_and(|at| self.may_expire(db, key, Some(field), at))
                 });
             }
             due.retain(|hash| !hash.fields.is_empty());

@@ -338,9 +338,9 @@ impl Keyspace {
     }
 
     /// Whether the expiry cycle may act on a deadline: no other region can extend it any more.
-    pub(super) fn may_expire(&self, key: &[u8], at: UnixMs) -> bool {
+    pub(super) fn may_expire(&self, db: u16, key: &[u8], field: Option<&[u8]>, at: UnixMs) -> bool {
         self.may_remove(key)
-            && self.timeline_of(key).is_none_or(|shard| shard.is_deadline_final(key, at))
+            && self.timeline_of(key).is_none_or(|shard| shard.is_deadline_final(db, key, field, at))
     }
 
     /// Why this region does not begin the write now.

@@ -6,6 +6,7 @@ use binlog::Survey;
 use merge::Batcher;
 use protocol::global::{
     Call, Loaded, MemberId, Merged, NodeOrder, Origin, PeerOrder, PeerStep, SlotRange, WriteMode,
+    time_of,
 };
 use tempfile::TempDir;
 use testkit::client::Client;
@@ -14,7 +15,7 @@ use wire::effect::Effect;
 use wire::resp::response::Response;
 use wire::varint::put_bytes;
 
-use crate::shard::{Agent, Node, free_endpoint, text};
+use crate::shard::{Agent, Node, free_endpoint, now, text};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -244,4 +245,22 @@ fn a_read_only_region_evicts_and_the_regions_stay_equal() {
     until("the eviction", || b.say("DBSIZE") == "1");
     exchange(&mut a, &mut b);
     assert_eq!([a.say("EXISTS kept; DBSIZE"), b.say("EXISTS kept; DBSIZE")], ["1 1", "1 1"]);
+}
+
+#[test]
+fn keys_that_an_absent_region_cannot_know_are_freed_when_they_expire() {
+    let (mut a, mut b) = pair();
+    a.say("SET known v EX 1000");
+    exchange(&mut a, &mut b);
+    a.say("PEXPIRE known 1");
+    until("the deadline", || a.say("EXISTS known") == "0");
+    b.say("PERSIST known");
+    // To A, B has now been silent for more than the grace time.
+    assert_eq!(a.say(&format!("DEBUG POLLUX-CLOCK {}", merge::AWAY_GRACE_MS + 60_000)), "OK");
+    let now_ms = now().0 + merge::AWAY_GRACE_MS + 30_000;
+    a.agent.until(|it| it.global.as_ref().is_some_and(|it| time_of(it.marked).0 > now_ms));
+    a.say("SET string v PX 1; HSET hash f v; HPEXPIRE hash 1 FIELDS 1 f");
+    until("the new keys are freed", || a.say("DBSIZE") == "1");
+    exchange(&mut a, &mut b);
+    assert_eq!([a.say("GET known; DBSIZE"), b.say("GET known; DBSIZE")], ["v 1", "v 1"]);
 }

@@ -127,6 +127,11 @@ impl KeyStamps {
         self.latest
     }
 
+    pub(crate) fn deadline_stamp(&self, field: Option<&[u8]>) -> Stamp {
+        let of_field = |field| self.cells.get(field).map_or(Stamp::ZERO, |it| it.deadline.as_of);
+        field.map_or(self.deadline.as_of, of_field)
+    }
+
     /// The runs of increments of an element, by the stamps at which they began.
     fn runs(&self, element: &Element<'_>) -> impl Iterator<Item = (Stamp, Run)> + use<'_> {
         let cell = self.cells.get(&element.name).filter(|_| self.kind == Some(element.kind));

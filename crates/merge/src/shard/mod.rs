@@ -35,6 +35,9 @@ pub use local::Counted;
 pub use rejoin::Receipt;
 pub use remote::{Hold, Via};
 
+/// A region counts as away for expiry when it has sent no mark for this long (ms).
+pub const AWAY_GRACE_MS: u64 = 5 * 60_000;
+
 /// Which keys the regions share: those that match one of the patterns, or all if there is none.
 /// It is the same for all members, and does not change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -130,11 +133,24 @@ impl Shard {
         }
     }
 
-    /// Whether the deadline has passed by the clock of every other region, so that none can still extend it.
+    /// Whether no other region can still extend a deadline that has passed here: that of a key, or of one of its fields.
     /// Until then the expiry cycle leaves the key alone.
-    pub fn is_deadline_final(&self, key: &[u8], at: UnixMs) -> bool {
-        let progress = self.progress_of(Slot::of(key), key);
-        progress.is_none_or(|progress| progress.peers.iter().all(|peer| peer.wall > at))
+    ///
+    /// A region cannot extend it if the deadline has passed by its clock, too. Nor if this region has set the deadline
+    /// more than [`AWAY_GRACE_MS`] after the last mark of that region: it is away, and has not seen the write.
+    /// An older deadline waits for the region, whose clients may have extended it.
+    pub fn is_deadline_final(&self, db: u16, key: &[u8], field: Option<&[u8]>, at: UnixMs) -> bool {
+        let place = Place::of(key);
+        let Some(progress) = self.progress_of(place.slot, key) else { return true };
+        let waiting = progress.peers.iter().filter(|peer| peer.wall <= at);
+        // A member that is still joining has sent no mark, and holds `applied` back since its admission.
+        let Some(heard) = waiting.map(|peer| peer.received.max(progress.applied)).max() else {
+            return true;
+        };
+        let set = self.table.get(db, place, key).map(|row| row.deadline_stamp(field));
+        set.is_some_and(|set| {
+            set.region() == self.member.region && set.time() > heard.time().plus_ms(AWAY_GRACE_MS)
+        })
     }
 
     /// Ends the batch of this shard's writes. Without writes the mark is a heartbeat.

@@ -3,8 +3,8 @@
 use base::UnixMs;
 use base::skew::SKEW_MS_MAX;
 use merge::{
-    ALL_SLOTS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode, Note, Refusal,
-    Shard, Via,
+    ALL_SLOTS, AWAY_GRACE_MS, Batch, DecodeError, Hold, KeyFilter, LoadError, Membership, Mode,
+    Note, Refusal, Shard, Via,
 };
 use store::{Db, Rng, Value};
 use wire::effect::Effect;
@@ -112,9 +112,9 @@ fn a_deadline_is_final_when_all_regions_were_heard_after_it() {
     trio.set_time(START.plus_ms(2000));
     trio.nodes[A].mark();
     trio.send(B, A).unwrap();
-    assert!(!trio.nodes[A].shard.is_deadline_final(b"k", START.plus_ms(1000)));
+    assert!(!trio.nodes[A].shard.is_deadline_final(0, b"k", None, START.plus_ms(1000)));
     trio.send(C, A).unwrap();
-    assert!(trio.nodes[A].shard.is_deadline_final(b"k", START.plus_ms(1000)));
+    assert!(trio.nodes[A].shard.is_deadline_final(0, b"k", None, START.plus_ms(1000)));
 }
 
 #[test]
@@ -123,7 +123,43 @@ fn a_fast_clock_in_another_region_makes_no_deadline_final() {
     trio.nodes[C].now = START.plus_ms(60_000);
     trio.run(A, "SET lock x EX 30");
     (0..3).for_each(|_| trio.exchange());
-    assert!(!trio.nodes[C].shard.is_deadline_final(b"lock", START.plus_ms(30_000)));
+    assert!(!trio.nodes[C].shard.is_deadline_final(0, b"lock", None, START.plus_ms(30_000)));
+}
+
+#[test]
+fn while_a_region_is_away_the_deadlines_that_it_cannot_know_are_final() {
+    let mut trio = trio();
+    trio.run(A, "SET known v EX 1000; HSET h known v; HEXPIRE h 1000 FIELDS 1 known");
+    trio.settle();
+    trio.set_time(START.plus_ms(AWAY_GRACE_MS));
+    trio.run(A, "SET early v EX 10");
+    trio.set_time(START.plus_ms(AWAY_GRACE_MS + 1));
+    trio.run(
+        A,
+        "SET late v EX 10; INCRBY n 1; EXPIRE n 10; HSET h late v; HEXPIRE h 10 FIELDS 1 late",
+    );
+    trio.run(B, "SET other v EX 10");
+    trio.run(C, "PERSIST known; HPERSIST h FIELDS 1 known");
+    trio.send(B, A).unwrap();
+    let due = START.plus_ms(1_000_000);
+    let finals = |trio: &Trio| {
+        let keys = ["known", "early", "late", "n", "other"].map(|key| (key, None));
+        let all = keys.into_iter().chain([("h", Some("known")), ("h", Some("late"))]);
+        let finals = all.filter(|(key, field)| {
+            trio.nodes[A].shard.is_deadline_final(0, key.as_bytes(), field.map(str::as_bytes), due)
+        });
+        Vec::from_iter(finals.map(|(key, field)| format!("expire {key} {}", field.unwrap_or(""))))
+    };
+    assert!(finals(&trio).is_empty(), "B is not away, and has not reached the deadlines");
+    trio.set_time(due.plus_ms(1));
+    trio.send(B, A).unwrap();
+    assert_eq!(finals(&trio), ["expire late ", "expire n ", "expire h late"]);
+    finals(&trio).iter().for_each(|command| trio.run(A, command.trim_end()));
+    trio.settle();
+    for region in [A, B, C] {
+        let expected = "early = v (TTL 310); h = {known: v}; known = v; other = v (TTL 310)";
+        assert_eq!(trio.show(region), expected);
+    }
 }
 
 /// Region A has folded the increment that outlived the DEL, and the others have not.

@@ -167,6 +167,8 @@ That removal loses against every write that is later than what the region had.
 It leaves the deadline in place, so a counter that outlasts it expires, too.
 A due key is hidden at once, but stays in memory until every region has confirmed that its deadline has passed.
 So EXPIRE in time saves a key, unless a client has written to it or memory was short meanwhile.
+A region that has been silent for 5 minutes is not waited for, but only for deadlines that are set after that time.
+If both sides of a long cut set a deadline for one key, the key is therefore lost when the earlier deadline passes.
 ",
         &[
             ["SET k v", "EXPIRE k 100", "EXPIRE k 10", "k = v (TTL 10)"],
