@@ -95,6 +95,10 @@ impl World {
         }
         let (region, reason) =
             (self.rng.index(REGIONS), [Reason::Restored, Reason::ShutOut][self.rng.index(2)]);
+        self.remove(region, reason);
+    }
+
+    pub(super) fn remove(&mut self, region: usize, reason: Reason) {
         let leaver = self.sites[region].member;
         super::trace(|| format!("{leaver:?} leaves: {reason:?}"));
         self.phase = Phase::new(Step::Seal, reason, region, Some(leaver), REGIONS);

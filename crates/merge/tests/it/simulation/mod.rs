@@ -9,6 +9,7 @@
 //! One seed is one world. `SEEDS=n` runs more of them, `SEED=n` begins there, and `SEED=n` alone prints each step.
 
 mod clients;
+mod long_cuts;
 mod members;
 mod oracle;
 mod server;
@@ -108,15 +109,18 @@ fn live_through(seed: u64) -> Story {
     let weights = EVENTS.map(|(weight, _)| weight * (world.rng.below(3) + u64::from(weight >= 20)));
     for _ in 0..STEPS {
         world.pass_time();
-        let mut draw = world.rng.below(weights.iter().sum());
-        let drawn = weights
-            .iter()
-            .position(|weight| draw.checked_sub(*weight).map(|rest| draw = rest).is_none());
-        EVENTS[drawn.unwrap()].1(&mut world);
+        EVENTS[draw(&mut world, &weights)].1(&mut world);
     }
     calm_down(&mut world);
     judge(&mut world);
     world.story
+}
+
+/// An index, chosen by these weights.
+fn draw(world: &mut World, weights: &[u64]) -> usize {
+    let mut left = world.rng.below(weights.iter().sum());
+    let is_drawn = |weight: &u64| left.checked_sub(*weight).map(|rest| left = rest).is_none();
+    weights.iter().position(is_drawn).unwrap()
 }
 
 /// Ends all faults, and goes on until all regions are members and have no stamps.
@@ -191,7 +195,7 @@ fn regions_converge_through_all_faults() {
     let mut total = Story::default();
     for seed in first..first + count {
         let Ok(story) = std::panic::catch_unwind(|| live_through(seed)) else {
-            panic!("to repeat it: SEED={seed} cargo nextest run -p merge regions_converge");
+            panic!("to repeat it: SEED={seed} cargo nextest run -p merge through_all_faults");
         };
         story.0.into_iter().for_each(|(what, times)| total.count(what, times));
     }
