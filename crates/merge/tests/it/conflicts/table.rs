@@ -87,6 +87,8 @@ The bytes are the same in all regions, and Redis reads them, but `hll-sparse-max
         "\
 Each field and each member takes its latest write.
 DEL removes all that were written earlier.
+So DEL, SREM, HDEL and ZREM also remove an earlier add that their region had not received: an add does not always win.
+A removal is sent only if its region has the key or the element.
 ",
         &[
             ["", "HSET k f a g a", "HSET k f b", "k = {f: b, g: a}"],
@@ -95,6 +97,10 @@ DEL removes all that were written earlier.
             ["HSET k f old", "DEL k", "HSET k g b", "k = {g: b}"],
             ["SADD k m", "SREM k m; SADD k a", "SADD k b", "k = {a, b}"],
             ["", "SADD k m", "SADD k m; SREM k m", "no key"],
+            ["SADD k m", "SADD k a", "DEL k", "no key"],
+            ["SADD k m x", "SADD k m", "SREM k m", "k = {x}"],
+            ["SADD k m x", "SREM k m", "SADD k m", "k = {m, x}"],
+            ["SADD k x", "SADD k m", "SREM k m", "k = {m, x}"],
             ["ZADD k 1 m", "ZADD k 3 m", "ZADD k 2 m", "k = {m: 2}"],
             ["ZADD k 1 m", "ZREM k m", "ZADD k 2 m", "k = {m: 2}"],
         ],
@@ -129,9 +135,12 @@ With `*`, each region gives out IDs of its own: the sequence number modulo 16 is
 If clients choose the same ID, the later entry wins.
 XDEL and XTRIM remove the entries that their region had, and DEL all that were added earlier.
 
-Consumer groups, and the counters that XSETID sets, stay in their region.
-A reader misses an entry from another region if it has already read a higher ID.
-So add the jobs of a queue in the region that reads them.
+Consumer groups stay in their region, with their positions, consumers and pending entries.
+XGROUP, XREADGROUP, XACK, XCLAIM and XSETID are not sent, so create a group in each region that reads.
+Groups of the same name in two regions each get every entry, and an entry that one has acknowledged is still new to the other.
+A group or a reader skips an entry from another region if it has already read a higher ID.
+A region that joins or returns takes the groups of the region that it copies, in place of its own.
+So add the jobs of a queue in the region that reads them, or keep the queue outside of `--keys`.
 ",
         &[
             ["", "XADD k * f a", "XADD k * f b", "k = {1000001-0: a, 1000002-1: b}"],
@@ -159,7 +168,8 @@ A series of increments by one region counts as one write, at the time of its fir
     (
         "Expiry and eviction",
         "\
-The latest deadline wins, for keys and for fields; SET, HSET, DEL and PERSIST count as well.
+Of two deadlines for a key or a field, that of the later command wins, even if it is the shorter one.
+SET, HSET, DEL and PERSIST count as such commands.
 A deadline is an absolute time, which each region reads by its own clock.
 
 A key that expires or is evicted in one region is removed in all.
@@ -172,7 +182,9 @@ If both sides of a long cut set a deadline for one key, the key is therefore los
 ",
         &[
             ["SET k v", "EXPIRE k 100", "EXPIRE k 10", "k = v (TTL 10)"],
+            ["SET k v", "EXPIRE k 10", "EXPIRE k 100", "k = v (TTL 100)"],
             ["SET k v EX 10", "EXPIRE k 100", "PERSIST k", "k = v"],
+            ["SET k v EX 100", "PERSIST k", "EXPIRE k 10", "k = v (TTL 10)"],
             ["SET k v", "EXPIRE k 100", "SET k b", "k = b"],
             ["SET k v", "SET k a", "EXPIRE k 10", "k = a (TTL 10)"],
             ["", "INCRBY k 1; EXPIRE k 60", "INCRBY k 1", "k = 2 (TTL 60)"],
