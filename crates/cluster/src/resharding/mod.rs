@@ -38,7 +38,7 @@ use crate::observed::Observed;
 use crate::resharding::balance::Transfer;
 use crate::resharding::model::{Leftover, Move, MovePhase, Scaling, SlotChange};
 use crate::resharding::seen::{FOLLOWING, LOST, told};
-use crate::resharding::stall::{FENCE_MS_MAX, moves_of, why_not};
+use crate::resharding::stall::{fence_ms, moves_of, why_not};
 use crate::state::{Command, Instance, Shard, State};
 
 /// Before it is tried again, ms; longer each time.
@@ -118,7 +118,7 @@ fn advance(
                     to_version,
                 });
             }
-            let is_late = seen.phase_ms(now) >= FENCE_MS_MAX;
+            let is_late = seen.phase_ms(now) >= fence_ms(seen.vain());
             is_late.then_some(SlotChange::FenceMove { id, fenced: false })
         }
     }

@@ -50,6 +50,8 @@ pub(crate) struct SeenMove {
     since: Tick,
     /// How often commands were held in vain.
     vain: u32,
+    /// The giving master had confirmed the last fence that was lifted.
+    has_giver_stopped: bool,
     /// The newest op when the last command on the slots had run, while they are held.
     fenced_at: Option<u64>,
     /// An op of the giving shard, and when it was the newest there.
@@ -172,6 +174,7 @@ impl SeenMove {
             phase: one.phase,
             since: now,
             vain: 0,
+            has_giver_stopped: false,
             fenced_at: None,
             mark: None,
             pace: None,
@@ -186,6 +189,10 @@ impl SeenMove {
 
     pub(super) fn vain(&self) -> u32 {
         self.vain
+    }
+
+    pub(super) fn has_giver_stopped(&self) -> bool {
+        self.has_giver_stopped
     }
 
     pub(super) fn fenced_at(&self) -> Option<u64> {
@@ -206,7 +213,9 @@ impl SeenMove {
 
     fn refresh(&mut self, desired: &State, observed: &Observed, one: &Move, now: Tick) {
         if self.phase != one.phase {
-            self.vain += u32::from(self.phase != MovePhase::Copy);
+            if self.phase != MovePhase::Copy {
+                (self.vain, self.has_giver_stopped) = (self.vain + 1, self.fenced_at.is_some());
+            }
             (self.phase, self.since, self.fenced_at) = (one.phase, now, None);
         }
         if !desired.is_current(one) {

@@ -24,21 +24,35 @@ use crate::resharding::seen::{obstacle, taken};
 use crate::restore::model::ShardChange;
 use crate::state::{Command, Instance, Shard, State};
 
-/// How long commands on slots may be held, ms. Then the commands continue, and the fence is retried.
-pub(super) const FENCE_MS_MAX: u64 = 1_000;
+/// How long commands on slots may be held, ms, at the first attempts and at the last ones.
+/// The longest time is below the 10 s for which a proxy waits for a shard.
+const FENCE_MS: [u64; 3] = [1_000, 2_000, 4_000];
+/// Attempts with each of these times.
+const FENCES_PER_TIME: u32 = 3;
 /// The most reasons for waiting that the status shows.
 const WAITS_TOLD_MAX: usize = 3;
 const VAIN_FENCES_MAX: u32 = 20;
 /// After this long without progress, ms, the status warns.
 const STALLED_MS: u64 = 60_000;
 
+/// How long the next fence may stand after `vain` failed ones, ms. Then the commands continue, and the fence is retried.
+///
+/// The time grows, because a handover that always needs longer would never end: slow hosts and the stamps of a global
+/// instance can cause that.
+pub(super) fn fence_ms(vain: u32) -> u64 {
+    FENCE_MS[((vain / FENCES_PER_TIME) as usize).min(FENCE_MS.len() - 1)]
+}
+
 /// Why a move does not advance, for the status.
 pub(super) fn trouble(desired: &State, observed: &Observed, one: &Move) -> Option<String> {
-    let vain = observed.resharding.of(one.id).map_or(0, |seen| seen.vain());
-    let fences = (vain > 0).then(|| {
+    let fences = observed.resharding.of(one.id).filter(|seen| seen.vain() > 0).map(|seen| {
+        let (vain, ms) = (seen.vain(), fence_ms(seen.vain() - 1));
+        let late = match seen.has_giver_stopped() {
+            true => format!("{} and its replicas did not confirm the last writes", one.to),
+            false => format!("the master of {} did not confirm that it holds commands", one.from),
+        };
         format!(
-            "the handover has failed (attempts: {vain}): {} and its replicas did not confirm the last writes within {FENCE_MS_MAX} ms; check their load, disks and network",
-            one.to
+            "the handover has failed (attempts: {vain}): {late} within {ms} ms; check load, disks and network there"
         )
     });
     obstacle(desired, observed, one).map(|(why, _)| why).or(fences)

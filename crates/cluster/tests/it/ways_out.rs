@@ -109,7 +109,7 @@ impl Shop {
                 }
                 (self.told)(node.id, &mut state);
                 let process = json!({"is": "running", "process": {"pid": node.id.0, "started": 1}});
-                let report = json!({"node": node.id, "process": process, "state": state});
+                let report = json!({"node": node.id, "process": process, "state": state, "revision": self.state.revision});
                 (is_master || self.has_replicas).then_some(report)
             });
             let report = json!({
@@ -288,9 +288,49 @@ fn handovers_that_fail_are_explained_and_given_up_in_the_end() {
     }
     check(
         &shop.findings(),
-        "has not advanced for 1 min 20 s: the handover has failed (attempts: 20)",
+        "1 min 20 s: the handover has failed (attempts: 20): the master of shard-2 did not confirm",
     );
     assert!(shop.take_way_out());
+}
+
+#[test]
+fn a_handover_that_is_always_slow_gets_more_time() {
+    let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "following"}));
+    let report = |shop: &mut Shop, taken_op: u64| {
+        let set = shop.state.shards[&ShardId(0)].set_version;
+        shop.told = Box::new(move |node, state| {
+            state["set_held"] = json!(set);
+            state["moves"] = match node.0 {
+                1 => json!([{"id": 1, "do": "take", "stage": "following", "op": taken_op}]),
+                5 => json!([{"id": 1, "do": "give", "stage": "fenced", "op": 9}]),
+                _ => json!([]),
+            };
+        });
+    };
+    let decides = |shop: &Shop, is_it: fn(&SlotChange) -> bool| {
+        let plan = decide(&shop.state, &shop.observed, shop.now);
+        plan.iter().any(|command| matches!(command, Command::ChangeSlots(it) if is_it(it)))
+    };
+    let is_lift = |it: &SlotChange| matches!(it, SlotChange::FenceMove { fenced: false, .. });
+    let fence = |fenced| Command::ChangeSlots(SlotChange::FenceMove { id: 1, fenced });
+    // The taker needs 3 s for each handover.
+    report(&mut shop, 8);
+    for attempt in 1..=7 {
+        shop.apply(fence(true));
+        shop.pass(0);
+        shop.pass(1_000);
+        assert_eq!(decides(&shop, is_lift), attempt <= 3, "{attempt}");
+        shop.pass(2_000);
+        assert_eq!(decides(&shop, is_lift), attempt <= 6, "{attempt}");
+        if attempt <= 6 {
+            shop.apply(fence(false));
+            shop.pass(10_000);
+        }
+    }
+    check(&shop.findings(), "(attempts: 6): shard-0 and its replicas did not confirm the last");
+    report(&mut shop, 9);
+    shop.pass(0);
+    assert!(decides(&shop, |it| matches!(it, SlotChange::CommitMove { .. })));
 }
 
 #[test]
