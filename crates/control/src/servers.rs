@@ -1,5 +1,5 @@
-//! The group of config servers, as its leader looks after it: new ones get their votes, and all of their Sentinel ports are
-//! known to all.
+//! The group of config servers, as its leader looks after it: changes of members end, new servers get their votes, and all of
+//! their Sentinel ports are known to all.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,6 +36,15 @@ pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<Server
             if let Err(error) = controller.consensus.add_learner(id, address).await {
                 tracing::warn!(%error, id, "a config server cannot rejoin yet");
             }
+        }
+        let finished = controller.consensus.finish_change(|id| state.servers.contains_key(id));
+        if let Err(error) = finished.await {
+            tracing::warn!(%error, "a change of the config servers is not finished yet");
+        }
+        if let Some(home) = state.votes_after_failback(&controller.consensus.voters())
+            && let Err(error) = controller.consensus.move_votes(home, last_index).await
+        {
+            tracing::warn!(%error, "the votes have not returned to their zone yet");
         }
         drop(state);
         if let Err(error) = controller.consensus.promote_learners(last_index).await {

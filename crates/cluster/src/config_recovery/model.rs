@@ -30,4 +30,7 @@ pub struct Takeover {
     pub lost_hosts: BTreeSet<String>,
     /// The instances that had a copy on the other hosts.
     pub instances: BTreeSet<String>,
+    /// The config servers that had the votes before. Empty: the takeover was made by 0.3.0.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub voters: BTreeSet<u64>,
 }

@@ -127,7 +127,24 @@ fn the_preview_names_the_newest_usable_copy_and_what_is_known_of_its_lag() {
 
 /// The state of the new group.
 fn taken_over(before: &World) -> State {
-    before.desired.clone().after_takeover(&planned(before), [(3, "10.0.0.3:7379".into())].into())
+    let members = [1, 3].map(|id| (id, format!("10.0.0.{id}:7379")));
+    before.desired.clone().after_takeover(&planned(before), members.into(), [1].into())
+}
+
+#[test]
+fn the_votes_return_with_the_failback() {
+    let mut state = taken_over(&world(&format!("{MASTER}\n{REPLICA}")));
+    let wanted = |state: &State, voters: &[u64]| {
+        state.votes_after_failback(&voters.iter().copied().collect()).cloned()
+    };
+    assert_eq!(wanted(&state, &[3]), None, "zone a is failed over");
+    let failback = cluster::zones::model::ZoneChange::Fail { zones: [].into() };
+    apply(&mut state, failback.into()).expect("a failback");
+    assert_eq!(wanted(&state, &[3]), Some([1].into()));
+    assert_eq!(wanted(&state, &[1]), None);
+    assert_eq!(wanted(&state, &[1, 3, 4]), None, "the group has grown");
+    apply(&mut state, Command::ForgetServer { id: 1 }).expect("a removal");
+    assert_eq!(wanted(&state, &[3]), None);
 }
 
 /// Applies what the new leader decides, `ms` after its election, when these hosts report as in `world`.

@@ -24,7 +24,7 @@ use cluster::state::{Applied, Command, Proposal, Rejected, State};
 use identity::FirstVote;
 pub use identity::GroupId;
 pub(crate) use identity::{Envelope, Identity};
-pub(crate) use members::SERVERS_COUNT_MAX;
+pub(crate) use members::{ChangeError, SERVERS_COUNT_MAX};
 pub(crate) use net::{BODY_BYTES_MAX, ServeError};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};

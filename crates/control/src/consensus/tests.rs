@@ -253,3 +253,36 @@ async fn a_snapshot_crosses_a_slow_line_once() {
     let arrivals = arrivals.lock().expect("a lock");
     assert_eq!(arrivals.iter().filter(|(kind, _)| kind == "snapshot").count(), 1, "{arrivals:?}");
 }
+
+/// A leader, and server 2 as its learner.
+async fn leader_and_learner(dir: &Path) -> (Consensus, Consensus) {
+    let members = Members::Founders(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
+    let path = dir.join("raft.redb");
+    let leader =
+        Consensus::open(&path, identity(), &members, ClusterId(1), peers()).await.expect("fresh");
+    until_it_leads(&leader).await;
+    let (learner, address, _) = distant_server(dir).await;
+    leader.add_learner(2, &address).await.expect("joins");
+    until_caught_up(&leader).await;
+    (leader, learner)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_interrupted_change_of_voters_is_finished() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let (leader, second) = leader_and_learner(dir.path()).await;
+    let change = openraft::ChangeMembers::ReplaceAllVoters([2].into());
+    // The first poll asks for the joint membership. Nobody asks for the final one.
+    let interrupted = futures_util::FutureExt::now_or_never(tokio::task::unconstrained(
+        leader.raft.change_membership(change, true),
+    ));
+    assert!(interrupted.is_none());
+    eventually_async("a joint membership", async || (leader.voters().len() == 2).then_some(()))
+        .await;
+    eventually_async("server 2 to lead alone", async || {
+        _ = leader.finish_change(|_| true).await;
+        (second.servers().leader == Some(2) && second.voters() == [2].into()).then_some(())
+    })
+    .await;
+    assert_eq!(second.servers().members.len(), 2, "server 1 stays as a learner");
+}

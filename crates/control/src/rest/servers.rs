@@ -13,7 +13,7 @@ use super::app::App;
 use super::failure::{Failure, parse};
 use super::pages;
 use crate::changes::commit::commit;
-use crate::consensus::{SERVERS_COUNT_MAX, ServerId};
+use crate::consensus::{ChangeError, SERVERS_COUNT_MAX, ServerId};
 
 /// Gives the server its number and sends it the log from then on; the vote follows.
 pub(super) async fn add(
@@ -47,7 +47,7 @@ pub(super) async fn add(
         let text = "the number of the server was not found";
         return Err(ApiError::new(ErrorCode::Internal, text).into());
     };
-    consensus.add_learner(server, &request.address).await.map_err(not_changed)?;
+    consensus.add_learner(server, &request.address).await.map_err(|error| not_changed(&error))?;
     let trust = consensus.state().trust.clone();
     let group = consensus.group().map(|group| group.0);
     Ok((StatusCode::CREATED, Json(ServerAdded { server, trust, group })))
@@ -98,15 +98,22 @@ pub(super) async fn remove(
 
 async fn take_out(app: &App, id: ServerId) -> Result<(), ApiError> {
     let consensus = &app.controller.consensus;
+    consensus.check_removal(id).await.map_err(|error| not_changed(&error))?;
     // First what everybody hears of, while this server certainly leads: it may be the one that goes.
     commit(&app.controller, Command::ForgetServer { id }).await?;
     match consensus.servers().members.contains_key(&id) {
-        true => consensus.remove_server(id).await.map_err(not_changed),
+        true => consensus.remove_server(id).await.map_err(|error| not_changed(&error)),
         false => Ok(()),
     }
 }
 
-fn not_changed(error: impl std::fmt::Display) -> ApiError {
-    ApiError::new(ErrorCode::Timeout, error.to_string())
-        .hint("a majority of the config servers must be alive; look with `pollux config list` before you ask again")
+fn not_changed(error: &ChangeError) -> ApiError {
+    match error {
+        ChangeError::NoMajority { .. } => ApiError::new(ErrorCode::Conflict, error.to_string()).hint(
+            "`pollux config list` shows the servers that are silent: start or remove these first",
+        ),
+        ChangeError::Unconfirmed(_) => ApiError::new(ErrorCode::Timeout, error.to_string()).hint(
+            "a majority of the config servers must be alive; look with `pollux config list` before you ask again",
+        ),
+    }
 }

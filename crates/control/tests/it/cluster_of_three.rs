@@ -93,6 +93,23 @@ async fn a_leader_that_is_removed_stops_answering_for_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_that_would_cost_the_majority_is_refused() {
+    let mut three = Three::start().await;
+    let led = led(&three.client, &three.ports).await;
+    let [leader, lost, living] = [0, 1, 2].map(|step| (led + step) % 3);
+    let id = |at: usize| u64::try_from(at).expect("small") + 1;
+    three.servers.remove(lost).stop().await;
+    let client = client(&three.ports).patient(LEADER_WAIT);
+    for at in [living, leader] {
+        let refused = client.remove_server(id(at)).await.expect_err("one of two would be alive");
+        assert_eq!(refused.code(), Some(api::ErrorCode::Conflict), "{refused}");
+    }
+    let left = client.remove_server(id(lost)).await.expect("the lost one may go");
+    assert_eq!(left.members.len(), 2);
+    three.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_waits_out_an_election() {
     let mut three = Three::start().await;
     let led = led(&three.client, &three.ports).await;

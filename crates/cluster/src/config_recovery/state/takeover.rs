@@ -1,17 +1,26 @@
 //! The state with which a surviving config server founds a new group, after the loss of the zone that had the majority.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::TakeoverPlan;
 
 use crate::config_recovery::model::Takeover;
+use crate::operations::model::Phase;
 use crate::state::State;
 
 impl State {
     /// Like [`State::after_loss`], but the lost hosts are not waited for, and the config servers (`members`: number and `ip:port`)
     /// keep their numbers: they rejoin the new group.
     #[must_use]
-    pub fn after_takeover(mut self, plan: &TakeoverPlan, members: BTreeMap<u64, String>) -> State {
+    pub fn after_takeover(
+        mut self,
+        plan: &TakeoverPlan,
+        members: BTreeMap<u64, String>,
+        voters: BTreeSet<u64>,
+    ) -> State {
+        // Without a failback since the last takeover, the present votes are not at home.
+        let earlier = self.takeover.take().filter(|_| !self.failed_zones.is_empty());
+        let voters = earlier.map(|it| it.voters).filter(|it| !it.is_empty()).unwrap_or(voters);
         self.servers_made = self.servers_made.max(members.keys().copied().max().unwrap_or(0));
         self.former_servers.extend(members.values().cloned());
         // Without the common set, features would be off until the lost hosts report again.
@@ -23,8 +32,23 @@ impl State {
         state.takeover = Some(Takeover {
             lost_hosts: plan.silent_hosts.iter().cloned().collect(),
             instances: surviving.map(|shard| shard.instance.clone()).collect(),
+            voters,
         });
         state
+    }
+
+    /// The config servers that get their votes back from `voters`, because a failback has ended the takeover. `None`: the votes stay.
+    ///
+    /// With an even number of servers one has no vote, and after a takeover that is a server of the zone that was lost.
+    pub fn votes_after_failback(&self, voters: &BTreeSet<u64>) -> Option<&BTreeSet<u64>> {
+        let home = &self.takeover.as_ref()?.voters;
+        // The move causes an election, which would hold up the switchovers.
+        let is_switching =
+            self.operations.running().any(|it| matches!(it.phase, Phase::SwitchZones(_)));
+        let is_same_group =
+            home.len() == voters.len() && home.iter().all(|id| self.servers.contains_key(id));
+        let is_back = self.failed_zones.is_empty() && !is_switching;
+        (is_back && is_same_group && home != voters).then_some(home)
     }
 
     /// Whether the instance was taken over without this host. What the host has of the instance then decides nothing.
