@@ -162,7 +162,11 @@ impl Plan<'_> {
             None if self.params.contains_key(name) => name,
             None => return Err(unknown(name)),
         };
-        if self.take(known).is_some() {
+        // A restored instance has only the hash of `requirepass`, in the rules of the default user.
+        let has_hash = |rules: &String| rules.split(' ').any(|rule| rule.starts_with('#'));
+        let is_hashed =
+            known == "requirepass" && self.users.get(DEFAULT_USER).is_some_and(has_hash);
+        if self.take(known).is_some() || is_hashed {
             self.follow_password(known, "")?;
             self.what.push(format!("{known} has its default"));
         }

@@ -55,6 +55,8 @@ fn the_table() {
             &["default:on", "requirepass=s", "-requirepass"],
             Ok("3: default=on nopass sanitize-payload ~* &* +@all"),
         ),
+        // As in a restored instance: the password is only in the rules.
+        (&["default:>s", "-requirepass"], Ok("2: default=on nopass sanitize-payload ~* &* +@all")),
         (&["timout=1"], Err("there is no parameter \"timout\"; did you mean timeout?")),
         (&["-nonsense"], Err("there is no parameter \"nonsense\"")),
         (&["timeout=bad"], Err("timeout: argument couldn't be parsed into an integer")),
