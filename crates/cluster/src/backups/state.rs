@@ -19,10 +19,40 @@ use base::{ShardId, UnixMs};
 use crate::backups::model::{BackupChange, Backups, OrderedBackup};
 use crate::state::{Instance, Rejected, State};
 
+/// Deleted instances whose store is remembered.
+const LAST_STORES_COUNT_MAX: usize = 1024;
+
 impl State {
     /// Those of an instance; what every new one has if nothing else was said.
     pub fn backups_of(&self, instance: &str) -> Backups {
         self.backups.get(instance).cloned().unwrap_or_default()
+    }
+
+    /// The store with the newest data of that name: the store of the instance, or of the instance that was deleted last.
+    pub fn store_of(&self, name: &str) -> String {
+        if self.instances.contains_key(name) {
+            return self.backups_of(name).policy.store;
+        }
+        // 0.3.0 noted no store beside the recycle bin.
+        let kept = || Some(self.newest_deleted(name, |_| true)?.1.backups.policy.store.as_str());
+        self.last_store(name).or_else(kept).unwrap_or_default().to_owned()
+    }
+
+    /// The store of the instance of that name that was deleted last.
+    pub(crate) fn last_store(&self, name: &str) -> Option<&str> {
+        let found = self.last_stores.iter().find(|(known, _)| known == name);
+        found.map(|(_, store)| store.as_str())
+    }
+
+    /// Removes the backup settings of an instance that goes, and remembers its store: the archive outlives the instance.
+    pub(crate) fn take_backups(&mut self, name: &str) -> Backups {
+        let backups = self.backups.remove(name).unwrap_or_default();
+        self.last_stores.retain(|(known, _)| known != name);
+        if self.last_stores.len() == LAST_STORES_COUNT_MAX {
+            self.last_stores.pop_front();
+        }
+        self.last_stores.push_back((name.to_owned(), backups.policy.store.clone()));
+        backups
     }
 
     /// Whether anything was ever written to it.

@@ -92,6 +92,9 @@ fn rearrange(
         reason,
     };
     if stay.len() < wanted {
+        if let Some(host) = former_host(desired, observed, instance, now) {
+            return Some(add(host, "clients keep the addresses that they have".to_owned()));
+        }
         let reason = leave.first().and_then(|proxy| why(proxy));
         return Some(add(
             best(&|_| true)?,
@@ -133,6 +136,18 @@ fn rearrange(
     // With one more on a host that has nearly as many, one would go there and back for ever.
     let host = best(&|side| side == fullest.side).filter(|host| count_on(host) + 1 < most)?;
     Some(add(host, "its proxies stand apart then".to_owned()))
+}
+
+/// A host that had a proxy of the instance before it was deleted, and can have one again.
+fn former_host<'a>(
+    desired: &'a State,
+    observed: &Observed,
+    instance: &Instance,
+    now: Tick,
+) -> Option<&'a str> {
+    let mut former = desired.former_proxy_hosts.get(&instance.name)?.iter().map(String::as_str);
+    let free = free_hosts(desired, observed, instance, now);
+    former.find(|host| free.iter().any(|spot| spot.host == *host))
 }
 
 /// Hosts where a proxy of the instance could serve.

@@ -14,12 +14,16 @@ pub fn erasure(desired: &State, name: &str) -> Result<(Erasure, BTreeSet<String>
     }
     let id = living.and_then(|instance| desired.id_of(instance));
     let mut erasure = Erasure { name: name.to_owned(), living: id, ..Erasure::default() };
-    // 0.2.0 did not note the ID when it restored an instance in place.
-    let is_id_noted = desired.backups_of(name).id.is_some();
-    for gone in desired.recycle_bin.values() {
+    // 0.2.0 noted no ID at a restore in place. There a timeline begins at the time at which its predecessor ends.
+    let mut begun = living.map(|_| desired.backups_of(name).since);
+    for gone in desired.recycle_bin.values().rev() {
         // The instance may have come back under another name.
         let is_alive = desired.instances.values().any(|it| desired.id_of(it) == gone.id());
-        let is_past = gone.is_replaced && (is_alive || id.is_some() && !is_id_noted);
+        let precedes = gone.is_replaced && gone.instance.name == name && begun == Some(gone.at);
+        if precedes {
+            begun = Some(gone.backups.since);
+        }
+        let is_past = gone.is_replaced && is_alive || precedes;
         match gone.instance.name == name && !is_past {
             true => erasure.deleted.extend(gone.timeline()),
             false => erasure.kept.extend(gone.timeline()),
@@ -38,5 +42,5 @@ pub fn erasure(desired: &State, name: &str) -> Result<(Erasure, BTreeSet<String>
     let deleted = desired.recycle_bin.values().filter(|gone| gone.instance.name == name);
     let policies = desired.backups.values().chain(deleted.map(|gone| &gone.backups));
     let stores = policies.map(|backups| backups.policy.store.clone()).chain([String::new()]);
-    Ok((erasure, stores.collect()))
+    Ok((erasure, stores.chain(desired.last_store(name).map(str::to_owned)).collect()))
 }

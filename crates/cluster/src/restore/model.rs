@@ -81,6 +81,9 @@ pub struct Deleted {
     /// The instance had proxies once.
     #[serde(default)]
     pub had_proxies: bool,
+    /// The host of each proxy that the instance had last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxy_hosts: Vec<String>,
     pub at: UnixMs,
     /// The data is removed at this time.
     pub until: UnixMs,

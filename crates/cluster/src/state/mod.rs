@@ -155,6 +155,12 @@ pub struct State {
     /// Deleted instances that can come back, by the number of the event that tells of it.
     #[serde(default)]
     pub recycle_bin: BTreeMap<u64, Deleted>,
+    /// The names of deleted instances, each with the store that it used last. The newest is last.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub last_stores: VecDeque<(String, String)>,
+    /// By undeleted instance: the hosts that had its proxies, and have not got them back yet.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_proxy_hosts: BTreeMap<String, Vec<String>>,
     /// Nodes of deleted instances, with their hosts. A host that was silent then may still have their data.
     #[serde(default)]
     pub deleted_nodes: BTreeMap<NodeId, String>,

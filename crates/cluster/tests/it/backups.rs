@@ -34,13 +34,13 @@ fn message(state: &State) -> &str {
     &state.events.back().expect("an event").message
 }
 
-fn discard(state: &mut State, name: &str) -> u64 {
+pub(crate) fn discard(state: &mut State, name: &str) -> u64 {
     let keep = Keep { ms: 1_000, why: "somebody deleted it".into() };
     let applied = change(state, BackupChange::Discard { name: name.into(), keep });
     applied.expect("to the recycle bin").event.expect("an event")
 }
 
-fn undelete(number: u64, name: &str, port: u16, ended: &[ShardId]) -> BackupChange {
+pub(crate) fn undelete(number: u64, name: &str, port: u16, ended: &[ShardId]) -> BackupChange {
     BackupChange::Undelete(Box::new(Undeletion {
         number,
         name: name.into(),
@@ -163,7 +163,7 @@ fn of_many_deleted_instances_the_newest_can_come_back() {
 }
 
 /// Two shards with these slots, whose data is on hosts c and b.
-fn restoration(name: &str, slots: [SlotSet; 2], replaces: Option<&str>) -> BackupChange {
+pub(crate) fn restoration(name: &str, slots: [SlotSet; 2], replaces: Option<&str>) -> BackupChange {
     let mut instance = create(name, 1, "host:6500");
     if let Command::CreateInstance { edition, share_hosts, .. } = &mut instance {
         (*edition, *share_hosts) = (Edition::Cluster, false);
@@ -195,7 +195,7 @@ fn restoration(name: &str, slots: [SlotSet; 2], replaces: Option<&str>) -> Backu
     }))
 }
 
-fn halves() -> [SlotSet; 2] {
+pub(crate) fn halves() -> [SlotSet; 2] {
     [SlotSet::part(0, 2), SlotSet::part(1, 2)]
 }
 
@@ -322,6 +322,42 @@ fn a_restored_instance_takes_the_place_of_the_running_one_and_back() {
         state.newest_deleted("shop", |_| true).map(|it| &it.1.instance.shards),
         Some(&restored)
     );
+}
+
+#[test]
+fn an_erasure_takes_the_replaced_timelines_of_a_deleted_instance() {
+    let mut state = sharded::world();
+    let name = "shop.restored";
+    change(&mut state, restoration(name, halves(), Some("shop"))).expect("restore");
+    let restored = state.instances[name].shards[0];
+    change(&mut state, BackupChange::Exchange { name: name.into() }).expect("exchange");
+    let erased =
+        |state: &State| cluster::restore::erasure(state, "shop").expect("possible").0.deleted;
+    state.seeds.clear();
+    let mut of_0_2 = state.clone();
+    of_0_2.backups.get_mut("shop").expect("settings").id = None;
+    assert!(erased(&state).is_empty() && erased(&of_0_2).is_empty(), "the instance runs");
+    discard(&mut state, "shop");
+    let command = create("shop", 1, "host:6400");
+    state.apply(&cluster::state::Proposal { at: UnixMs(9), command }).expect("the name is free");
+    assert_eq!(erased(&state), [SHARD, restored].into());
+}
+
+#[test]
+fn the_store_of_a_deleted_instance_is_remembered() {
+    let (mut state, store) = (sharded::world(), "shared:/backups");
+    let policy = BackupPolicy { store: store.into(), ..BackupPolicy::default() };
+    let set = BackupChange::SetPolicy { instance: "shop".into(), policy, by: String::new() };
+    change(&mut state, set).expect("a store");
+    let mut kept = state.clone();
+    let number = discard(&mut kept, "shop");
+    change(&mut kept, BackupChange::Purge { number }).expect("after 7 days");
+    apply(&mut state, Command::DeleteInstance { name: "shop".into() }).expect("at once");
+    apply(&mut state, Command::PurgeInstance { name: "shop".into() }).expect("gone");
+    for state in [state, kept] {
+        assert_eq!(state.store_of("shop"), store);
+        assert!(cluster::restore::erasure(&state, "shop").expect("possible").1.contains(store));
+    }
 }
 
 fn removal(opid: u64, at: u64) -> Removal {

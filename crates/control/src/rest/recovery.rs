@@ -97,10 +97,7 @@ fn store_of(app: &App, name: &str, request: &RestoreRequest) -> Result<String, A
     if let Some(store) = &request.store {
         return Ok(store.clone());
     }
-    app.controller.with(|state, _, _| match state.newest_deleted(name, |_| true) {
-        Some((_, gone)) if !state.instances.contains_key(name) => gone.backups.policy.store.clone(),
-        _ => state.backups_of(name).policy.store,
-    })
+    app.controller.with(|state, _, _| state.store_of(name))
 }
 
 fn check_living(app: &App, name: &str) -> Result<(), ApiError> {

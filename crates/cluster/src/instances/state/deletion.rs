@@ -22,6 +22,7 @@ impl State {
         }
         // Proxies have no data: agents stop a proxy as soon as no order names it.
         self.proxies.retain(|_, proxy| proxy.instance != name);
+        self.former_proxy_hosts.remove(name);
         self.conversions.remove(name);
         self.replacing.remove(name);
         self.globals.remove(name);
@@ -45,7 +46,7 @@ impl State {
         self.limits.remove(name);
         self.access.instances.remove(name);
         self.alarms.take_rules(name);
-        self.backups.remove(name);
+        self.take_backups(name);
         instance.shards.into_iter().for_each(|id| self.remove_shard(id));
         self.trim_deleted_nodes();
         let message = format!("instance {name} deleted");

@@ -78,13 +78,20 @@ impl State {
         if proxy.0 != self.proxies_made + 1 {
             return Err(Rejected::Conflict(format!("{proxy} is not the next proxy")));
         }
-        if self.instances.get(name).is_none_or(|instance| instance.deleting) {
-            return Err(Rejected::NotFound(format!("instance {name}")));
-        }
+        let wanted = self.living(name)?.proxies;
         if !self.hosts.contains_key(host) || self.is_draining(host) {
             return Err(Rejected::Conflict(format!("host {host} takes no proxy")));
         }
         let proxy = self.insert_proxy(name, host.to_owned());
+        if let Some(mut former) = self.former_proxy_hosts.remove(name)
+            && let Some(at) = former.iter().position(|known| known == host)
+        {
+            former.remove(at);
+            let is_complete = self.proxies_of(name).count() >= usize::from(wanted);
+            if !former.is_empty() && !is_complete {
+                self.former_proxy_hosts.insert(name.to_owned(), former);
+            }
+        }
         let message = format!("{name} gets {proxy} on host {host}: {reason}");
         Ok(Some(self.leave_instance_event(at, EventKind::NodeAdded, name, message)))
     }

@@ -119,12 +119,14 @@ impl State {
             nodes.map(|(_, node)| node).partition(|node| node.retired);
         self.deleted_nodes.extend(retired.into_iter().map(|node| (node.id, node.host)));
         // They have no data.
-        self.proxies.retain(|_, proxy| proxy.instance != name);
+        let proxies = self.proxies.extract_if(.., |_, proxy| proxy.instance == name);
+        let mut proxy_hosts: Vec<String> = proxies.map(|(_, proxy)| proxy.host).collect();
+        proxy_hosts.extend(self.former_proxy_hosts.remove(name).unwrap_or_default());
         self.replacing.remove(name);
         for shard in &instance.shards {
             self.seeds.remove(shard);
         }
-        let backups = self.backups.remove(name).unwrap_or_default();
+        let backups = self.take_backups(name);
         Ok(Deleted {
             limits: self.limits.remove(name),
             access: self.access.instances.remove(name),
@@ -132,6 +134,7 @@ impl State {
             backups: Backups { ordered: None, ..backups },
             leftovers,
             had_proxies: conversion == Some(Conversion::HadProxies),
+            proxy_hosts,
             until: at.plus_ms(keep.ms),
             why: keep.why.clone(),
             is_replaced: false,
@@ -192,6 +195,10 @@ impl State {
                 false => renamed(gone.backups, (&former, gone.at), at),
             };
             state.backups.insert(name.clone(), backups);
+            // Only a wish for the planner: a log of 0.3.0 goes on with `AddProxy`, and must give the same proxies again.
+            if replaces.is_none() && instance.proxies > 0 && !gone.proxy_hosts.is_empty() {
+                state.former_proxy_hosts.insert(name.clone(), gone.proxy_hosts);
+            }
             state.instances.insert(name.clone(), instance);
             if replaces.is_none() {
                 state.resume_scaling(name);
