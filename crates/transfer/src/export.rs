@@ -69,7 +69,13 @@ pub(crate) fn export(
     let keys = loop {
         match snapshot.step(&mut data, KEYS_PER_STEP) {
             SnapshotStep::Walking { .. } => {}
-            SnapshotStep::Draining { .. } => thread::sleep(PAUSE),
+            SnapshotStep::Draining { .. } => {
+                // A writer that has failed may never take the rest.
+                if let Some(Err(error)) = writer.outcome() {
+                    return Err(failed(&error));
+                }
+                thread::sleep(PAUSE);
+            }
             SnapshotStep::Delivered { keys } => break keys,
         }
     };
