@@ -213,6 +213,10 @@ pub enum TransferTask {
     FindShard { store: String, shard: ShardId },
     /// Writes and reads a file. Answer: `Option<String>`, the ID of the store's key. Agents of 0.2.0 cannot read this task.
     Probe { store: String },
+    /// One step of the proof that hosts see the same store. `token` names the file. Answer: `bool`, whether the file is there.
+    ProbeShared { store: String, token: u64, step: super::ProbeStep },
+    /// Restores the shards of the plan in memory, one by one. Answer: the [`Usage`](super::Usage) of each shard.
+    Measure { store: String, plan: Box<RecoveryPlan>, shift_ms: u64 },
     /// Lists the backups of a store, also those of other clusters. Answer: `Vec<Backup>`.
     List { store: String },
     /// Restores a backup in memory, and compares. Answer: [`Check`].
@@ -454,7 +458,7 @@ pub struct RestoreRequest {
     /// With a time as target: these shards end exactly at these ops, and the others at that time. Events name them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shard_ops: BTreeMap<ShardId, Position>,
-    /// Restore keys although they do not fit into `maxmemory`.
+    /// Restore the data although it does not fit into `maxmemory`, or onto the hosts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
     pub into: Destination,

@@ -115,7 +115,8 @@ pub use protocol::message::*;
 pub use protocol::{Capabilities, Capability, ProcessKind};
 pub use proxy::{ProxyReport, ProxyStatus, ProxyWord, ScalePlan, ScaleRequest};
 pub use recovery::{
-    BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ShardMemory,
+    BackupCut, CutOffer, EarlierPart, EraseRequest, Erased, Erasure, PlanNotes, ProbeStep,
+    ShardMemory,
 };
 pub use scaling::{MoveStatus, ScalingStatus};
 pub use settings::{InstanceSettings, ParameterInfo, SettingsChange};

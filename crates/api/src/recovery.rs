@@ -1,6 +1,6 @@
 //! Parts of the contract for restores: the cut of a backup, notes of a plan, memory for restored keys, and erasure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterId, ShardId, UnixMs};
 use schemars::JsonSchema;
@@ -55,6 +55,21 @@ pub struct PlanNotes {
     pub holes: Vec<String>,
     /// The time of the last write up to the target, if that write came after the cut and so is not in the plan.
     pub written_after_cut: Option<UnixMs>,
+    /// By shard: a generous estimate of the memory that its data takes, from the sizes of its files.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub estimated_bytes: BTreeMap<ShardId, u64>,
+    /// The ID of the key with which the store was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
+}
+
+/// What a host does with the file that proves a store to be shared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProbeStep {
+    Write,
+    Read,
+    Remove,
 }
 
 /// What a restore of keys does to the memory of a shard that has `maxmemory`.

@@ -8,6 +8,7 @@ use base::Tick;
 use crate::certificates::rotation;
 use crate::config_recovery::{recall, settle, takeover};
 use crate::import::cutover;
+use crate::instances::skew;
 use crate::mastership::plan::look_after;
 use crate::mastership::preference;
 use crate::observed::Observed;
@@ -31,6 +32,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
         }
     }
     plan.extend(rotation::advance(desired, observed, now));
+    plan.extend(skew::step(desired, observed));
     // Before masters change: what one has given up to its fence is complete, whether it lives or not.
     plan.extend(resharding::step(desired, observed, now));
     for shard in desired.shards.values() {

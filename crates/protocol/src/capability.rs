@@ -64,6 +64,8 @@ capabilities! {
     NetworkDrill = "network-drill", [Agent];
     /// Global instances: their Raft commands, their channels, and notes in the log.
     Regions = "regions", [Agent, Node];
+    /// The worker tasks that measure the data of a restore, and prove that hosts share a store.
+    StoreChecks = "store-checks", [Agent];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

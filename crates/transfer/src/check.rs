@@ -22,6 +22,7 @@ use crate::error::TransferError;
 use crate::head::{Seal, Sealed};
 use crate::listing::Listing;
 use crate::manifest::{CheckNote, FORMAT, Manifest, NamedFile};
+use crate::measure::MEMORY_PER_FILE;
 use crate::memory;
 use crate::names::{FileName, LogName, ShardFolder};
 use crate::plan::slots_of_backup;
@@ -32,8 +33,6 @@ use crate::store::Store;
 use crate::sum::{Sum, Summed};
 
 const READ_BYTES: usize = 4 << 20;
-/// If the memory of the data is not known, it is estimated as this many times its files.
-const MEMORY_PER_FILE: u64 = 4;
 /// Files that are named at most when many are wrong.
 const NAMED_COUNT_MAX: usize = 10;
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::thread;
 
 use api::{Exported, JobOrder, JobResult, JobState, JobWork, TransferTask, is_shared};
-use base::{ShardId, clock};
+use base::{ShardId, UnixMs, clock};
 use binlog::Owner;
 use serde::Serialize;
 use serde_json::Value;
@@ -23,6 +23,7 @@ use crate::instances::{self, worse};
 use crate::keys::{Running, bring_back};
 use crate::listing::Listing;
 use crate::manifest::{CheckNote, Manifest};
+use crate::measure::measure;
 use crate::names::{FileName, InstanceFolder};
 use crate::plan::plan;
 use crate::progress::Progress;
@@ -110,6 +111,15 @@ fn do_task(
         TransferTask::Probe { store } => {
             progress.begin("testing the store");
             Ok(answer(crate::store::probe(store, &order.own_store, order.cluster)?))
+        }
+        TransferTask::ProbeShared { store, token, step } => {
+            progress.begin("testing the store");
+            let file = (order.cluster, *token);
+            Ok(answer(crate::store::probe_shared(store, &order.own_store, file, *step)?))
+        }
+        TransferTask::Measure { store, plan, shift_ms } => {
+            let expired_at = UnixMs(clock::unix_ms().0.saturating_sub(*shift_ms));
+            measure(&open(store)?, (plan, order.cluster), expired_at, progress).map(answer)
         }
         TransferTask::Verify { store, id } => {
             let store = open(store)?;

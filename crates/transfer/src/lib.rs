@@ -26,6 +26,7 @@ mod job;
 mod keys;
 mod listing;
 mod manifest;
+mod measure;
 mod memory;
 mod names;
 mod outlet;

@@ -432,6 +432,12 @@ pub(crate) struct CloneInstance {
     /// Port of the new instance [default: the next free one]
     #[arg(long, value_parser = port)]
     pub(crate) port: Option<u16>,
+    /// Only check that the data is there and fits
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Also if the hosts lack disk space or memory for the copy
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Print the outcome as JSON
     #[arg(long)]
     pub(crate) json: bool,

@@ -74,7 +74,7 @@ pub(crate) struct Recover {
     /// Only show what would change
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// With --keys or --from: also if the keys do not fit into maxmemory. With --undo: also if keys were restored since
+    /// Also if the data does not fit into maxmemory or onto the hosts. With --undo: also if keys were restored since
     #[arg(long)]
     pub(crate) force: bool,
     /// Let keys expire later, by the time that has passed since

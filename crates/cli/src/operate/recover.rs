@@ -79,10 +79,10 @@ pub(super) async fn clone(args: &CloneInstance) -> Result<()> {
         cluster: None,
         timeline: None,
         shard_ops: BTreeMap::new(),
-        force: false,
+        force: args.force,
         into: Destination::New { name, endpoint: None, port: args.port },
         shift_expiry: false,
-        dry_run: false,
+        dry_run: args.dry_run,
     };
     if !args.json {
         say(format_args!("source: {} {}", args.name, target_text(&request.target)));

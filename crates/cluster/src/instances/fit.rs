@@ -7,12 +7,13 @@
 //! ```
 //!
 //! Nodes report the size of a whole shard, so its data is taken to be spread evenly over its slots.
-//! Where that is wrong, the controller gives the scaling up later: see `resharding/stall.rs`.
+//! Where that is wrong, the controller gives the scaling up later: see `skew.rs` and `resharding/stall.rs`.
+//! A restore or a clone gets the same checks of memory and hosts, with sizes from the store.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::Usage;
+use api::{Description, Usage};
 use base::number::parse_memory;
 use base::text::size;
 use base::{ShardId, Tick, UnixMs};
@@ -31,7 +32,7 @@ const DISK_FACTOR: u64 = 2;
 /// The default of `disk-low-bytes`. Nodes make no checkpoints below twice that.
 const DISK_LOW_BYTES: u64 = 64 << 20;
 /// A cache counts as full within this part of its limit.
-const FULL_PART: u64 = 20;
+pub(super) const FULL_PART: u64 = 20;
 
 /// What a check found, in sentences with figures.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -77,7 +78,7 @@ pub fn check(
     if is_resharded || room.is_tighter_than(&former) {
         change.check_memory(&room, &former, &mut findings);
     }
-    findings.obstacles.extend(counted(change.full_hosts(), "hosts"));
+    findings.obstacles.extend(counted(full_hosts(observed, new, &change.growth()), "hosts"));
     if is_resharded {
         findings.obstacles.extend(counted(change.lost_shards(), "shards"));
         findings.obstacles.extend(counted(change.wrong_clocks(), "hosts"));
@@ -85,7 +86,58 @@ pub fn check(
     findings
 }
 
-/// Names the shards of a restored instance that are at their `maxmemory`. A store does not know the memory that its data will take.
+/// Whether the restored instance `name` may have less memory than its data had `then`. Otherwise the data fits as well as it did.
+pub fn has_less_memory(after: &State, name: &str, then: &Description) -> bool {
+    let spec = after.limits.get(name).map(|limits| &limits.spec.name);
+    let is_lower = |instance: &Instance| maxmemory(&instance.params) < maxmemory(&then.params);
+    spec.is_some_and(|spec| then.spec.as_ref() != Some(spec))
+        || after.instances.get(name).is_some_and(is_lower)
+}
+
+/// What speaks against a restore that creates the instance `name` in the state `after`. `sizes`: by shard in the store.
+pub fn check_restore(
+    after: &State,
+    observed: &Observed,
+    (name, then): (&str, &Description),
+    sizes: &BTreeMap<ShardId, Usage>,
+) -> Findings {
+    let Some(instance) = after.instances.get(name) else { return Findings::default() };
+    let usages = observed.nodes.values().filter_map(|seen| seen.state.as_ref()?.usage);
+    let base_bytes = usages.map(|usage| usage.base_bytes).min().unwrap_or(0);
+    let room = Room::of(after, instance);
+    let (mut growth, mut excesses) = (BTreeMap::<&str, u64>::new(), Vec::new());
+    for shard in instance.shards.iter().filter_map(|id| after.shards.get(id)) {
+        let stored = after.seeds.get(&shard.id).and_then(|seed| sizes.get_key_value(&seed.shard));
+        let Some((stored, usage)) = stored else { continue };
+        for node in shard.nodes.iter().filter_map(|id| after.nodes.get(id)) {
+            let bytes = growth.entry(&node.host).or_default();
+            *bytes = bytes.saturating_add(usage.data_bytes);
+        }
+        let usage = Usage { base_bytes, ..*usage };
+        excesses.push(Excess { shard: *stored, usage, limit: room.bytes, is_later: true });
+    }
+    excesses.retain(|excess| excess.bytes() > 0 && has_less_memory(after, name, then));
+    let mut obstacles = Vec::from_iter(memory_obstacle(excesses, &room));
+    obstacles.extend(counted(full_hosts(observed, instance, &growth), "hosts"));
+    Findings { obstacles, unchecked: Vec::new() }
+}
+
+/// A first guess of the data of each shard of a restore: the store's estimate, or what the shard holds now if that is more.
+pub fn guess_sizes(
+    state: &State,
+    observed: &Observed,
+    plan: &api::RecoveryPlan,
+) -> BTreeMap<ShardId, Usage> {
+    let guess = |id: ShardId| {
+        let live = state.shards.get(&id).and_then(|shard| usage_of(observed, shard));
+        let stored = plan.notes.estimated_bytes.get(&id).copied().unwrap_or(0);
+        let live = live.unwrap_or_default();
+        (id, Usage { data_bytes: live.data_bytes.max(stored), ..live })
+    };
+    plan.shards.iter().map(|shard| guess(shard.shard)).collect()
+}
+
+/// Names the shards of a restored instance that are at their `maxmemory`.
 pub fn overfull_after_restore(state: &State, observed: &Observed, name: &str) -> Vec<String> {
     let Some(instance) = state.instances.get(name) else { return Vec::new() };
     let room = Room::of(state, instance);
@@ -111,6 +163,12 @@ fn parts(state: &State, instance: &Instance) -> BTreeMap<ShardId, usize> {
     scaling.map_or_else(|| state.slots_held(instance), |scaling| scaling.parts.clone())
 }
 
+/// `u64::MAX`: no limit.
+fn maxmemory(params: &BTreeMap<String, String>) -> u64 {
+    let bytes = params.get("maxmemory").and_then(|value| parse_memory(value));
+    bytes.filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
+}
+
 /// The memory that each shard of an instance may take.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Room {
@@ -122,14 +180,10 @@ pub(crate) struct Room {
 
 impl Room {
     pub(crate) fn of(state: &State, instance: &Instance) -> Room {
-        let limit = |params: &BTreeMap<String, String>| {
-            let bytes = params.get("maxmemory").and_then(|value| parse_memory(value));
-            bytes.filter(|bytes| *bytes > 0).unwrap_or(u64::MAX)
-        };
-        let bytes = limit(&state.params_of_nodes(instance));
+        let bytes = maxmemory(&state.params_of_nodes(instance));
         let scaled = state.limits.get(&instance.name).zip(state.scalings.get(&instance.name));
         let final_bytes = scaled.map_or(bytes, |(limits, scaling)| {
-            limit(&instance.params).min(limits.spec.memory / scaling.parts.len().max(1) as u64)
+            maxmemory(&instance.params).min(limits.spec.memory / scaling.parts.len().max(1) as u64)
         });
         let policy = instance.params.get("maxmemory-policy").map_or("noeviction", String::as_str);
         Room { bytes, final_bytes, policy: policy.to_ascii_lowercase() }
@@ -234,12 +288,7 @@ impl Change<'_> {
             excesses.extend(all.filter(|it| it.bytes() > slack).max_by_key(Excess::bytes));
         }
         findings.unchecked.extend(counted(unknown, "shards"));
-        if !excesses.is_empty() {
-            excesses.sort_by_key(|excess| Reverse(excess.bytes()));
-            let named = counted(excesses.iter().map(ToString::to_string).collect(), "shards");
-            let outcome = consequence(&excesses, room);
-            findings.obstacles.push(format!("{}: {outcome}", named.join(", ")));
-        }
+        findings.obstacles.extend(memory_obstacle(excesses, room));
     }
 
     /// By host: the bytes of data that it gets. A replica that is still to be placed is counted where most disk space is left.
@@ -275,29 +324,6 @@ impl Change<'_> {
         growth
     }
 
-    fn full_hosts(&self) -> Vec<String> {
-        let low = self.instance.params.get("disk-low-bytes").and_then(|value| parse_memory(value));
-        let margin = low.unwrap_or(DISK_LOW_BYTES).saturating_mul(2);
-        let mut found = Vec::new();
-        for (host, bytes) in self.growth() {
-            let resources = self.observed.resources.of(host);
-            let on_disk = bytes.saturating_mul(DISK_FACTOR).saturating_add(margin);
-            let needs = [
-                ("disk space", on_disk, resources.disk_free_bytes),
-                ("memory", bytes, resources.memory_free_bytes),
-            ];
-            for (what, needed, free) in needs {
-                if let Some(free) = free.filter(|free| *free < needed) {
-                    let (needed, free) = (size(needed as f64), size(free as f64));
-                    found.push(format!(
-                        "host {host} needs about {needed} of {what} and has {free} free"
-                    ));
-                }
-            }
-        }
-        found
-    }
-
     /// Shards that give or take slots.
     fn moving(&self) -> impl Iterator<Item = &Shard> {
         let ids = self.transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]);
@@ -323,6 +349,41 @@ impl Change<'_> {
         let wrong = wrong.filter(|(host, _)| hosts.len() > 1 && hosts.contains(host));
         wrong.map(|(_, text)| text).collect()
     }
+}
+
+/// The hosts that have no room for their part of an instance. `growth`: the bytes of data that each host gets.
+fn full_hosts(
+    observed: &Observed,
+    instance: &Instance,
+    growth: &BTreeMap<&str, u64>,
+) -> Vec<String> {
+    let low = instance.params.get("disk-low-bytes").and_then(|value| parse_memory(value));
+    let margin = low.unwrap_or(DISK_LOW_BYTES).saturating_mul(2);
+    let mut found = Vec::new();
+    for (host, bytes) in growth {
+        let resources = observed.resources.of(host);
+        let on_disk = bytes.saturating_mul(DISK_FACTOR).saturating_add(margin);
+        let needs = [
+            ("disk space", on_disk, resources.disk_free_bytes),
+            ("memory", *bytes, resources.memory_free_bytes),
+        ];
+        for (what, needed, free) in needs {
+            if let Some(free) = free.filter(|free| *free < needed) {
+                let (needed, free) = (size(needed as f64), size(free as f64));
+                found.push(format!(
+                    "host {host} needs about {needed} of {what} and has {free} free"
+                ));
+            }
+        }
+    }
+    found
+}
+
+/// One sentence about all shards that do not fit.
+fn memory_obstacle(mut excesses: Vec<Excess>, room: &Room) -> Option<String> {
+    excesses.sort_by_key(|excess| Reverse(excess.bytes()));
+    let named = counted(excesses.iter().map(ToString::to_string).collect(), "shards");
+    (!named.is_empty()).then(|| format!("{}: {}", named.join(", "), consequence(&excesses, room)))
 }
 
 /// A shard's memory against its limit.
@@ -365,6 +426,10 @@ fn consequence(excesses: &[Excess], room: &Room) -> String {
     let bytes = size(sum(&|it| it.bytes().min(it.usage.data_bytes)) as f64);
     let (keys, policy) = (sum(&|it| it.usage.keys), &room.policy);
     match (evicted, is_stuck) {
+        // The keys of a restore could not be counted.
+        _ if keys == 0 && room.policy != "noeviction" => {
+            format!("{policy} will evict keys, or writes will be refused")
+        }
         (0, _) => format!("writes will be refused, because {policy} can evict no key"),
         (_, false) => format!("{policy} will evict about {evicted} of {keys} keys ({bytes})"),
         (_, true) => {

@@ -3,5 +3,6 @@
 pub mod fit;
 pub mod model;
 pub mod settings;
+pub(crate) mod skew;
 pub(crate) mod state;
 pub mod top_keys;

@@ -64,6 +64,8 @@ pub fn notes(plans: &BTreeMap<String, RecoveryPlan>) -> PlanNotes {
         all.written_after_cut = all.written_after_cut.max(notes.written_after_cut);
         all.other_clusters.extend(&notes.other_clusters);
         all.holes.extend(notes.holes.iter().cloned());
+        all.estimated_bytes.extend(&notes.estimated_bytes);
+        all.key_id = all.key_id.or_else(|| notes.key_id.clone());
     }
     all.holes.sort();
     all.holes.dedup();

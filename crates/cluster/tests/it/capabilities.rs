@@ -20,6 +20,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::RoutedAddress,
     Capability::NetworkDrill,
     Capability::Regions,
+    Capability::StoreChecks,
 ];
 
 type Change = fn(&mut World);

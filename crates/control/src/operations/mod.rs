@@ -17,6 +17,7 @@ mod resize;
 pub(crate) mod restore;
 mod restore_keys;
 mod restore_plan;
+mod restore_room;
 pub(crate) mod runner;
 pub(crate) mod scale;
 pub(crate) mod stores;

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{
-    ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, Target,
-    is_shared,
+    ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, StoreName,
+    Target, is_shared,
 };
 use base::{UnixMs, clock};
 use cluster::backups;
@@ -21,14 +21,14 @@ use cluster::backups::model::{BackupChange, Backups};
 use cluster::instances::fit;
 use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
 use cluster::placement::ports;
-use cluster::restore::model::RecoveryChange;
+use cluster::restore::model::{RecoveryChange, Restoration};
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, has_lapsed, inheritance};
 use cluster::state::{Command, Instance, State};
 
 use super::restore_plan::{PLANNED, plan_up_to_writes};
-use super::runner::{Runner, conflict};
-use super::{resize, restore_keys};
+use super::runner::{Runner, conflict, is_interruption};
+use super::{resize, restore_keys, restore_room};
 use crate::changes::commit::{UPGRADE_HINT, check_understood};
 use crate::changes::facts::{silent_hosts, taken_ports};
 use crate::changes::free;
@@ -62,7 +62,15 @@ pub(super) async fn plan(
         runner.check_recent("nothing was changed")?;
     }
     runner.until_workers_report().await?;
-    let (Joined { plan, hosts }, warnings) = find(runner, store, request).await?;
+    let is_gone = !controller.consensus.state().instances.contains_key(runner.name());
+    let may_be_older = is_gone && request.store.is_none() && request.target != Target::Newest;
+    let (store, (Joined { plan, hosts }, warnings)) = match find(runner, store, request).await {
+        // Every instance begins in the default store.
+        Err(error) if may_be_older && !store.is_empty() && !is_interruption(&error) => {
+            ("", find(runner, "", request).await.map_err(|_| error)?)
+        }
+        found => (store, found?),
+    };
     let mut restore = Restore {
         store: store.to_owned(),
         request: request.clone(),
@@ -78,7 +86,11 @@ pub(super) async fn plan(
         Destination::Keys(_) => return restore_keys::check(runner, restore).await,
         Destination::InPlace => {}
         Destination::New { name: new, .. } => {
-            let from = (store, restore.cluster == controller.cluster);
+            // With the ID in the policy, a host refuses another key in the key file.
+            let named = StoreName::parse(store);
+            let key_id = named.key_id.or(restore.plan.notes.key_id.as_deref());
+            let store = StoreName { key_id, ..named }.to_string();
+            let from = (store.as_str(), restore.cluster == controller.cluster);
             let then = &mut restore.plan.instance;
             let Inheritance { policy, access, warnings } =
                 controller.with(|state, _, _| inheritance(state, then, from, new))?;
@@ -86,6 +98,10 @@ pub(super) async fn plan(
             restore.warnings.extend(warnings);
         }
     }
+    let trial = restoration(runner, &restore, &endpoint(runner, &restore)?)?;
+    let (new, trial) = (new_name(runner, &restore), BackupChange::Restore(trial).into());
+    let warnings = restore_room::check(runner, &restore, (&new, trial)).await?;
+    restore.warnings.extend(warnings);
     if request.dry_run {
         return finish(runner, &restore, None).await;
     }
@@ -133,6 +149,9 @@ async fn find(
     let waits = is_live && *target == Target::Newest;
     let planned = plan_up_to_writes(runner, store, (&origin, target), waits).await;
     let (joined, mut warnings) = planned.map_err(explain)?;
+    if matches!(target, Target::Newest | Target::At(_)) {
+        warnings.extend(went_on_elsewhere(runner, store, &joined.plan)?);
+    }
     let others = joined.plan.notes.other_clusters.iter().map(ToString::to_string);
     let others = others.collect::<Vec<String>>().join(", ");
     if others.is_empty() {
@@ -155,6 +174,26 @@ async fn find(
     Ok((joined, warnings))
 }
 
+/// The warning that `store` does not have the newest data, because the instance has changed its store or its key.
+fn went_on_elsewhere(
+    runner: &Runner,
+    store: &str,
+    plan: &api::RecoveryPlan,
+) -> Result<Option<String>, ApiError> {
+    let (name, own) = (runner.name(), runner.controller.cluster);
+    let last = runner.controller.with(|state, _, _| state.store_of(name))?;
+    let (read, newest) = (StoreName::parse(store), StoreName::parse(&last));
+    let key_ids = plan.notes.key_id.as_deref().zip(newest.key_id);
+    let is_same = read.place.trim_end_matches('/') == newest.place.trim_end_matches('/')
+        && read.key_file.is_some() == newest.key_file.is_some()
+        && key_ids.is_none_or(|(read, newest)| read == newest);
+    // The default store is also the answer for an instance that is not known any more.
+    let is_known = !last.is_empty() && plan.cluster.is_none_or(|cluster| cluster == own);
+    Ok((is_known && !is_same).then(|| {
+        format!("the archive of {name} went on in the store {last}, which may have newer data")
+    }))
+}
+
 /// The name of the instance that loads the data.
 fn new_name(runner: &Runner, restore: &Restore) -> String {
     match &restore.request.into {
@@ -163,36 +202,51 @@ fn new_name(runner: &Runner, restore: &Restore) -> String {
     }
 }
 
+/// The endpoint that the request names, or else the next free one.
+fn endpoint(runner: &Runner, restore: &Restore) -> Result<String, ApiError> {
+    match &restore.request.into {
+        Destination::New { endpoint: Some(named), .. } => Ok(named.clone()),
+        Destination::New { .. } | Destination::InPlace | Destination::Keys(_) => {
+            free_endpoint(&runner.controller, runner.name())
+        }
+    }
+}
+
+/// The instance that loads the data.
+fn restoration(
+    runner: &Runner,
+    restore: &Restore,
+    endpoint: &str,
+) -> Result<Box<Restoration>, ApiError> {
+    let controller = &runner.controller;
+    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let (silent, taken) = (silent_hosts(controller)?, taken_ports(controller)?);
+    let wish = Wish {
+        name: &new_name(runner, restore),
+        endpoint,
+        replaces: (restore.request.into == Destination::InPlace).then(|| runner.name()),
+        store: &restore.store,
+        cluster: restore.cluster,
+        shift_ms: restore.shift_ms,
+        silent: &silent,
+        taken: &taken,
+    };
+    controller.with(|state, _, _| Box::new(recovery::restoration(state, &joined, wish)))
+}
+
 /// Creates the instance that loads the data.
 async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
-    let (controller, new) = (&runner.controller, new_name(runner, restore));
-    let (named, replaces) = match &restore.request.into {
-        Destination::New { endpoint, .. } => (endpoint.clone(), None),
-        Destination::InPlace | Destination::Keys(_) => (None, Some(runner.name())),
-    };
-    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let controller = &runner.controller;
+    let is_named = matches!(restore.request.into, Destination::New { endpoint: Some(_), .. });
     let _choosing = CHOOSING.lock().await;
     loop {
-        let endpoint =
-            named.clone().map_or_else(|| free_endpoint(controller, runner.name()), Ok)?;
+        let endpoint = endpoint(runner, restore)?;
         free::check_port(controller, &endpoint).await?;
-        let (silent, taken) = (silent_hosts(controller)?, taken_ports(controller)?);
-        if replaces.is_some() {
+        if restore.request.into == Destination::InPlace {
             runner.instance(&controller.consensus.state())?;
             check_not_replaced(controller, runner.name())?;
         }
-        let wish = Wish {
-            name: &new,
-            endpoint: &endpoint,
-            replaces,
-            store: &restore.store,
-            cluster: restore.cluster,
-            shift_ms: restore.shift_ms,
-            silent: &silent,
-            taken: &taken,
-        };
-        let restoration =
-            controller.with(|state, _, _| Box::new(recovery::restoration(state, &joined, wish)))?;
+        let restoration = restoration(runner, restore, &endpoint)?;
         let command = match restore.access.clone() {
             Some(access) => {
                 let command = Command::from(RecoveryChange::Restore { restoration, access });
@@ -204,7 +258,7 @@ async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
         match runner.advance(attend(restore), vec![command]).await {
             // Another request has taken this endpoint since it was chosen.
             Err(error)
-                if named.is_none()
+                if !is_named
                     && error.code == ErrorCode::Exists
                     && is_taken(controller, &endpoint)? => {}
             advanced => return advanced,

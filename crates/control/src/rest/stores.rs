@@ -1,9 +1,9 @@
 //! Questions about stores that hosts answer while a request waits: does a store work, and which backups does a host have?
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use api::{ApiError, Backup, Capability, ErrorCode, StoreName, TransferTask};
+use api::{ApiError, Backup, Capability, ErrorCode, ProbeStep, StoreName, TransferTask, is_shared};
 use cluster::backups::{self};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
@@ -11,10 +11,13 @@ use tokio::time::timeout;
 
 use super::app::App;
 use super::failure::Failure;
+use crate::changes::facts::hash_seed;
 use crate::operations::workers;
 
 /// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
 const PROBE_WAIT: Duration = Duration::from_secs(8);
+
+const FORCE_HINT: &str = "nothing was changed. To choose the store without a test, add --force";
 
 /// Gives a task to the worker of a host. `None`: there is no answer within `wait`.
 async fn ask<T: DeserializeOwned>(
@@ -50,6 +53,7 @@ pub(super) async fn choose(
             .into());
     }
     hosts.retain(|_| !is_forced);
+    let deadline = Instant::now() + PROBE_WAIT;
     let task = TransferTask::Probe { store: store.to_owned() };
     let probes =
         hosts.iter().map(|host| ask::<Option<String>>(app, host, task.clone(), PROBE_WAIT));
@@ -59,8 +63,7 @@ pub(super) async fn choose(
             Some(Ok(key_id)) => key_ids.extend(key_id),
             Some(Err(error)) => {
                 let text = format!("host {host} cannot use the store: {}", error.message);
-                let hint = "nothing was changed. To choose the store without a test, add --force";
-                return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
+                return Err(ApiError::new(ErrorCode::Conflict, text).hint(FORCE_HINT).into());
             }
             None => {}
         }
@@ -71,8 +74,48 @@ pub(super) async fn choose(
             .hint("copy one key to all hosts")
             .into());
     }
+    if is_shared(store) {
+        prove_shared(app, store, hosts, deadline).await?;
+    }
     let key_id = key_ids.first().map(String::as_str).or(name.key_id);
     Ok(StoreName { key_id, ..name }.to_string())
+}
+
+/// One host writes a file, and the others must see it. An empty mount point passes the test of each host alone.
+async fn prove_shared(
+    app: &App,
+    store: &str,
+    mut hosts: Vec<String>,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    app.controller.with(|_, observed, _| {
+        hosts.retain(|host| !observed.agent_lacks(host, Capability::StoreChecks));
+    })?;
+    let left = || deadline.saturating_duration_since(Instant::now());
+    let Some((writer, readers @ [_, ..])) = hosts.split_first().filter(|_| !left().is_zero())
+    else {
+        return Ok(());
+    };
+    let token = hash_seed();
+    let task = |step| TransferTask::ProbeShared { store: store.to_owned(), token, step };
+    let mut answers = Vec::new();
+    if let Some(Ok(true)) = ask(app, writer, task(ProbeStep::Write), left()).await {
+        let read = readers.iter().map(|host| ask::<bool>(app, host, task(ProbeStep::Read), left()));
+        answers = join_all(read).await;
+    }
+    // The answer does not wait for this: a bucket may refuse it, or be slow.
+    let (cleaner, host, remove) = (app.clone(), writer.clone(), task(ProbeStep::Remove));
+    tokio::spawn(async move { ask::<bool>(&cleaner, &host, remove, PROBE_WAIT).await });
+    let blind = readers.iter().zip(answers).filter(|(_, answer)| matches!(answer, Some(Ok(false))));
+    let blind: Vec<&str> = blind.map(|(host, _)| host.as_str()).collect();
+    if blind.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "the store is not shared: a file that host {writer} wrote is missing on host {}. Check that it is mounted on each host",
+        blind.join(", ")
+    );
+    Err(ApiError::new(ErrorCode::Conflict, text).hint(FORCE_HINT))
 }
 
 /// The warning about backups that leave the cluster with a host. The host gets `wait` to list those that no archive reports any more.

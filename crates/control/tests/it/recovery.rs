@@ -34,6 +34,8 @@ pub(crate) struct Site {
     /// New nodes do not get their data.
     pub(crate) holds_seeds: bool,
     notes: PlanNotes,
+    /// The parameters that a plan names, if they were not the present ones.
+    params_then: Option<BTreeMap<String, String>>,
     /// What a restore of keys finds of the memory, and how often keys were written.
     memory: Vec<ShardMemory>,
     writes_count: usize,
@@ -55,6 +57,7 @@ async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
         damage: None,
         holds_seeds: false,
         notes: PlanNotes::default(),
+        params_then: None,
         memory: Vec::new(),
         writes_count: 0,
     };
@@ -144,7 +147,8 @@ impl Site {
     fn answer(&mut self, task: TransferTask) -> Value {
         match task {
             TransferTask::Plan { source, target, .. } => {
-                let instance = self.described[&source.instance].clone();
+                let mut instance = self.described[&source.instance].clone();
+                instance.params = self.params_then.clone().unwrap_or(instance.params);
                 let shard = ShardPlan { shard: instance.timeline, end: END, slots: SlotSet::all() };
                 let at_ms = if let Target::At(at) = target { at } else { now() };
                 json!(RecoveryPlan {
@@ -158,6 +162,11 @@ impl Site {
             }
             TransferTask::FindShard { .. } => unreachable!("no shard is lost here"),
             TransferTask::Probe { store } => json!(store.contains("key-file").then_some("01")),
+            TransferTask::ProbeShared { .. } => unreachable!("there is one host"),
+            TransferTask::Measure { plan, .. } => {
+                let usage = api::Usage { data_bytes: 40 << 20, keys: 10, ..api::Usage::default() };
+                json!(BTreeMap::from([(plan.shards[0].shard, usage)]))
+            }
             TransferTask::List { .. } => json!([backup("old-1", ShardId(7))]),
             TransferTask::Verify { .. } => {
                 json!(Check { at_ms: now(), outcome: CheckOutcome::Verified, why: None })
@@ -486,6 +495,24 @@ async fn keys_that_do_not_fit_are_refused_before_any_is_written() {
 }
 
 #[tokio::test]
+async fn a_restore_in_place_that_does_not_fit_is_refused_unless_forced() {
+    let (world, mut site) = running_with(&[("maxmemory", "20mb")]).await;
+    let client = &world.client;
+    site.params_then = Some(BTreeMap::new());
+    let in_place = newest(Destination::InPlace);
+    for dry_run in [true, false] {
+        let request = RestoreRequest { dry_run, ..in_place.clone() };
+        let why = site.result::<Restored>(client, client.restore(NAME, &request)).await;
+        let why = why.expect_err("refused");
+        assert!(why.contains("40 MiB and does not fit into maxmemory 20 MiB"), "{why}");
+    }
+    assert!(client.deleted().await.expect("a list").is_empty());
+    let forced = RestoreRequest { force: true, ..in_place };
+    site.result::<Restored>(client, client.restore(NAME, &forced)).await.expect("restored");
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn an_instance_that_is_gone_comes_back_with_its_policy_and_its_allow_list() {
     let (world, mut site) = running().await;
     let client = &world.client;
@@ -513,6 +540,29 @@ async fn an_instance_that_is_gone_comes_back_with_its_policy_and_its_allow_list(
     assert_eq!(made.expect("restored").warnings, [""; 0]);
     assert_eq!(client.backup_policy("back").await.expect("a policy"), policy);
     assert_eq!(client.access("back").await.expect("a list").networks, allow.allow);
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_instance_from_another_site_keeps_to_the_key_that_it_was_restored_with() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let store = ChangeBackupPolicy { store: Some("shared:/old".into()), ..Default::default() };
+    site.during(client, client.change_backup_policy(NAME, &store)).await.expect("a store");
+    site.turn(client).await;
+    site.notes.key_id = Some("01".into());
+    let store = "shared:/new?encrypt-key-file=/key";
+    let new = |name: &str| RestoreRequest {
+        store: Some(store.into()),
+        ..newest(Destination::New { name: name.into(), endpoint: None, port: None })
+    };
+    let foreign = RestoreRequest { cluster: Some(ClusterId(0xabc)), ..new("copy") };
+    site.result::<Restored>(client, client.restore(NAME, &foreign)).await.expect("restored");
+    let policy = client.backup_policy("copy").await.expect("a policy");
+    assert_eq!(policy.store, format!("{store}&key-id=01"));
+    let own = RestoreRequest { dry_run: true, ..new("other") };
+    let told = site.result::<Restored>(client, client.restore(NAME, &own)).await.expect("a plan");
+    assert!(told.warnings.concat().contains("went on in the store shared:/old"), "{told:?}");
     world.server.stop().await;
 }
 

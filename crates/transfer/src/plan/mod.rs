@@ -24,6 +24,7 @@ use crate::error::TransferError;
 use crate::instances::{self, Named};
 use crate::listing::Listing;
 use crate::manifest::Manifest;
+use crate::measure;
 use crate::names::InstanceFolder;
 use crate::settings;
 use crate::store::Store;
@@ -393,7 +394,7 @@ impl<'s> Search<'s> {
 
     /// `then`: the description of that time; `None`: the newest one counts.
     fn answer(
-        self,
+        mut self,
         parts: Vec<Part>,
         then: Option<Description>,
     ) -> Result<RecoveryPlan, TransferError> {
@@ -401,9 +402,12 @@ impl<'s> Search<'s> {
         let (mut shards, mut bytes) = (Vec::new(), 0);
         for (at, End { position: end, .. }, slots) in parts {
             let listing = &self.shards[at].listing;
-            bytes += listing.route_to(end, &[])?.bytes();
+            let route = listing.route_to(end, &[])?;
+            bytes += route.bytes();
+            self.notes.estimated_bytes.insert(listing.folder.shard, measure::estimate(&route));
             shards.push(ShardPlan { shard: listing.folder.shard, end, slots });
         }
+        self.notes.key_id = self.store.key_id();
         let cluster = Some(self.folder.cluster);
         let newest = self.instance;
         let instance = match then {

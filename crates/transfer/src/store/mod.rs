@@ -36,7 +36,7 @@ use cipher::{Decryptor, Encryptor, Key};
 use clients::{Clients, Retries};
 use directory::Directory;
 use pace::Pace;
-pub(crate) use probe::probe;
+pub(crate) use probe::{probe, probe_shared};
 use settings::Settings;
 
 /// What [`Store::get`] reads at most: descriptions and manifests, not data (bytes).
@@ -205,6 +205,11 @@ impl Store {
     /// Whether each request takes a while, and may cost money.
     pub(crate) fn is_bucket(&self) -> bool {
         matches!(self.place, Place::Bucket(_))
+    }
+
+    /// The ID of the key that the store is encrypted with.
+    pub(crate) fn key_id(&self) -> Option<String> {
+        self.key.as_ref().map(Key::id)
     }
 
     /// By which it can be opened again on this host.

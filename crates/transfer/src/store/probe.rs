@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::ProbeStep;
 use base::ClusterId;
 
 use super::clients::Retries;
@@ -19,6 +20,22 @@ pub(crate) fn probe(
     Store::open_with(name, own, Settings::environment(), Retries::FEW)?.probe(cluster)
 }
 
+/// Writes, looks for or removes the file by which hosts prove that they share a store. Returns whether the file is there afterwards.
+pub(crate) fn probe_shared(
+    name: &str,
+    own: &Path,
+    (cluster, token): (ClusterId, u64),
+    step: ProbeStep,
+) -> Result<bool, StoreError> {
+    let store = Store::open_with(name, own, Settings::environment(), Retries::FEW)?;
+    let file = format!("{cluster}/probe/shared-{token:016x}");
+    match step {
+        ProbeStep::Write => store.put(&file, CONTENT).map(|()| true),
+        ProbeStep::Read => store.has(&file),
+        ProbeStep::Remove => store.remove(&file).map(|()| false),
+    }
+}
+
 impl Store {
     pub(super) fn probe(&self, cluster: ClusterId) -> Result<Option<String>, StoreError> {
         let folder = format!("{cluster}/probe");
@@ -33,6 +50,6 @@ impl Store {
             let why = "the file was written, but is not listed or has other content".to_owned();
             return Err(StoreError::Other { store: self.name.clone(), name, why });
         }
-        Ok(self.key.as_ref().map(super::Key::id))
+        Ok(self.key_id())
     }
 }

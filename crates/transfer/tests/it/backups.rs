@@ -1,18 +1,19 @@
 //! Backups: made when the log has digests, tested by them, exported, deleted.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use api::{
-    Backup, BackupCut, BackupOrder, Check, CheckOutcome, Exported, JobWork, Origin, RecoveryPlan,
-    Target, TransferTask,
+    Backup, BackupCut, BackupOrder, Check, CheckOutcome, Exported, JobWork, Origin, ProbeStep,
+    RecoveryPlan, Target, TransferTask, Usage,
 };
 use base::{ShardId, SlotSet, UnixMs};
 use image::FileLoader;
 use store::{Graveyard, Rng, Store as Data, digest};
 use testkit::wait::until;
 use transfer::Archiver;
-use wire::effect::Effect;
+use wire::effect::{Effect, Expiry};
 
 use crate::node::{CLUSTER, Moment, Node, job, rebuild, seed};
 
@@ -264,4 +265,53 @@ fn a_backup_is_exported_once_and_deleted() {
     task::<()>(&store, delete()).unwrap();
     assert!(list(&store).is_empty());
     assert!(task::<()>(&store, delete()).unwrap_err().contains("has no backup"));
+}
+
+/// A backup of 8 MiB that compress very well: more than waits for the writer of an export.
+fn large_backup(dir: &Path) -> PathBuf {
+    let (store, mut node) = (dir.join("backups"), Node::begin(dir, 0, 3));
+    let mut archiver = node.archiver(&store);
+    let value = vec![7; 1 << 20];
+    for key in 0..8 {
+        node.say(&Effect::SetString { key: &[key], value: &value, expiry: Expiry::Clear });
+    }
+    order(&node, &mut archiver);
+    node.digest();
+    wait_for_backup(&node, &mut archiver);
+    store
+}
+
+#[test]
+fn the_data_of_a_restore_is_measured_whatever_its_files_take() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = large_backup(dir.path());
+    let source = Origin { instance: "shop".to_owned(), ..Origin::default() };
+    let target = Target::Backup(ID.to_owned());
+    let plan: RecoveryPlan =
+        task(&store, TransferTask::Plan { store: String::new(), source, target }).unwrap();
+    assert!(plan.notes.estimated_bytes[&ShardId(0)] >= plan.bytes);
+    let measure = TransferTask::Measure { store: String::new(), plan: Box::new(plan), shift_ms: 0 };
+    let usage = task::<BTreeMap<ShardId, Usage>>(&store, measure).unwrap()[&ShardId(0)];
+    assert!(usage.keys == 8 && (8 << 20..12 << 20).contains(&usage.data_bytes), "{usage:?}");
+}
+
+#[test]
+fn only_a_host_with_the_same_store_sees_the_probe() {
+    let dir = tempfile::tempdir().unwrap();
+    let probe = |mounted: &str, step| {
+        let store = format!("shared:{}", dir.path().join(mounted).display());
+        task::<bool>(dir.path(), TransferTask::ProbeShared { store, token: 7, step }).unwrap()
+    };
+    probe("share", ProbeStep::Write);
+    assert!(probe("share", ProbeStep::Read) && !probe("empty", ProbeStep::Read));
+    probe("share", ProbeStep::Remove);
+    assert!(!probe("share", ProbeStep::Read));
+}
+
+#[test]
+fn an_export_that_cannot_write_fails_with_the_reason() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = large_backup(dir.path());
+    let why = task::<Exported>(&store, export_to(&dir.path().join("none/dump.rdb"))).unwrap_err();
+    assert!(why.contains("No such file or directory"), "{why}");
 }
