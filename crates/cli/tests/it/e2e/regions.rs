@@ -1,6 +1,7 @@
 //! Global instances: two clusters on loopback that share their instance `default` under the name `default`.
 
 use std::net::UdpSocket;
+use std::ops::Range;
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -220,6 +221,61 @@ fn counters_stay_exact_through_a_failover_and_a_scaling() {
         sums => Some(format!("{sums:?}")),
     });
     a.run_line("global verify default");
+}
+
+/// Increments each counter until that is acknowledged. Returns a counter for each attempt that may have counted as well.
+fn increment(site: &Site, counters: Range<usize>) -> Vec<usize> {
+    let (mut unanswered, mut client) = (Vec::new(), site.client());
+    for counter in counters {
+        let key = format!("n:{counter}");
+        eventually("an acknowledged INCR", || {
+            if let Ok(Response::Integer(_)) = client.call(&[b"INCR", key.as_bytes()]) {
+                return Some(());
+            }
+            unanswered.push(counter);
+            client = site.client();
+            None
+        });
+    }
+    unanswered
+}
+
+#[test]
+fn each_acknowledged_increment_counts_once_through_a_pause_and_killed_masters() {
+    const COUNTERS: usize = 10_000;
+    let (a, b) = (region("a", &[]), region("b", &[]));
+    for site in [&a, &b] {
+        site.run_line("instance set default --durability sync");
+    }
+    link(&a, "", &b, "");
+    let kill_master = |site: &Site| {
+        let before = site.wait_ready();
+        site.signal(pid(master(&before)), Signal::KILL);
+        site.wait_shard("a new master", |shard| shard["epoch"] != before["epoch"]);
+    };
+    let resume = || [&a, &b].map(|site| site.run_line("global resume default"));
+    let events: [&dyn Fn(); 4] =
+        [&|| pause(&a, &b), &|| kill_master(&a), &|| _ = resume(), &|| kill_master(&b)];
+    let (mut unanswered, part) = (Vec::new(), COUNTERS / events.len());
+    for (event, first) in events.iter().zip((0..).step_by(part)) {
+        thread::scope(|scope| {
+            let writers =
+                [&a, &b].map(|site| scope.spawn(move || increment(site, first..first + part)));
+            event();
+            unanswered.extend(writers.into_iter().flat_map(|it| it.join().expect("a writer")));
+        });
+    }
+    settle(&a, &b);
+    let keys: String = (0..COUNTERS).map(|counter| format!(" n:{counter}")).collect();
+    let values = a.client().say(&format!("MGET{keys}"));
+    assert!(values == b.client().say(&format!("MGET{keys}")), "the regions differ");
+    let Response::Array(values) = values else { panic!("{values:?}") };
+    for (counter, value) in values.into_iter().map(text).enumerate() {
+        let most = 2 + unanswered.iter().filter(|it| **it == counter).count();
+        let is_right = value.parse().is_ok_and(|value| (2..=most).contains(&value));
+        assert!(is_right, "n:{counter} is {value}; without a reply: {unanswered:?}");
+    }
+    println!("{} INCRs were acknowledged, and {} more were not", 2 * COUNTERS, unanswered.len());
 }
 
 #[test]
