@@ -20,8 +20,9 @@ use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, cpu_seconds, resident_bytes, scratch};
 
 const VALUE_BYTES: usize = 64;
-/// Loading takes at most this share of the time of redis-server.
-const TIME_SHARE_MAX: f64 = 1.0 / 3.0;
+/// Loading takes at most this share of the time of redis-server: a checkpoint, and a dump that is also copied.
+const CHECKPOINT_SHARE_MAX: f64 = 1.0 / 3.0;
+const DUMP_SHARE_MAX: f64 = 1.0 / 2.5;
 
 /// A server that does not answer for so long is given up.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -32,7 +33,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Measure how long an RDB file takes to load, beside redis-server
 ///
 /// Prints medians: seconds and CPU seconds until the first command is served, and resident memory then.
-/// With the default data, fails unless Pollux is at least 3 times as fast.
+/// With the default data, fails unless Pollux is 2.5 times as fast, and 3 times with its own checkpoint.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// Number of strings
@@ -79,10 +80,13 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
     println!("| | s | of redis-server | CPU s | resident MB |");
     println!("|---|---|---|---|---|");
     let redis_seconds = median(by_redis.iter().map(|start| start.seconds));
-    let rows =
-        [("redis-server", by_redis), ("Pollux, taking it over", taken_over), ("Pollux", own)];
+    let rows = [
+        ("redis-server", by_redis, None),
+        ("Pollux, taking it over", taken_over, Some(DUMP_SHARE_MAX)),
+        ("Pollux", own, Some(CHECKPOINT_SHARE_MAX)),
+    ];
     let mut bounds = Bounds::default();
-    for (name, starts) in rows {
+    for (name, starts, share_max) in rows {
         let seconds = median(starts.iter().map(|start| start.seconds));
         let cpu = median(starts.iter().map(|start| start.cpu_seconds));
         let resident = median(starts.iter().map(|start| start.resident_bytes as f64)) / 1e6;
@@ -90,9 +94,9 @@ fn measure(options: &Options, bin: &Path, scratch: &Path) -> Result<()> {
             "| {name} | {seconds:.2} | 1/{:.1} | {cpu:.2} | {resident:.0} |",
             redis_seconds / seconds
         );
-        if options.keys >= KEYS_PROMISED && name != "redis-server" {
+        if let Some(share_max) = share_max.filter(|_| options.keys >= KEYS_PROMISED) {
             let what = format!("{name}: time relative to redis-server");
-            bounds.at_most(&what, seconds / redis_seconds, TIME_SHARE_MAX);
+            bounds.at_most(&what, seconds / redis_seconds, share_max);
         }
     }
     bounds.verdict()

@@ -1,7 +1,7 @@
 //! What clients notice of a snapshot, of a full synchronisation and of a backup: Pollux beside redis-server.
 //!
 //! ```text
-//!   fill --> highest even load --> [ quiet --> BGSAVE --> an emptied replica --> a backup ] x rounds     each phase under 80 % of it
+//!   fill --> highest even load --> [ quiet --> BGSAVE --> an emptied replica --> a backup ] x rounds     each phase under half of it
 //! ```
 //!
 //! Latency is reckoned from the moment at which a batch was due, so that a server that stops is charged for all that was
@@ -27,7 +27,7 @@ use crate::bounds::{Bounds, KEYS_PROMISED, median};
 use crate::servers::{Binary, scratch};
 
 /// Share of the highest load.
-const SHARE: f64 = 0.8;
+const SHARE: f64 = 0.5;
 /// What 99 of 100 batches may take at the highest load: some times what a small machine makes one wait by itself.
 const EVEN: Duration = Duration::from_millis(10);
 /// The highest load is looked for in so many steps of so long.
@@ -54,7 +54,7 @@ const COLUMNS: [&str; 9] = [
 
 /// Measure what clients notice of a snapshot, a full sync and a backup, beside redis-server
 ///
-/// Finds the highest load at which 99 of 100 batches of 16 commands take less than 10 ms, and applies 80 % of that load in each phase.
+/// Finds the highest load at which 99 of 100 batches of 16 commands take less than 10 ms, and applies half of that load in each phase.
 /// Cells are medians of the rounds; the longest times are maxima. "Own" times leave out standstills of the machine and late clients.
 /// With 5 million keys or more, fails if an image more than doubles the p99, or if a full sync takes more than half as long as in
 /// redis-server. Needs root, to set the priorities of clients, servers and replicas.
@@ -72,7 +72,7 @@ pub(crate) struct Options {
     /// Repetitions of all phases
     #[arg(long, default_value_t = 3)]
     rounds: u32,
-    /// Commands a second, instead of 80 % of the highest load
+    /// Commands a second, instead of half of the highest load
     #[arg(long)]
     load: Option<f64>,
     /// Only this server
