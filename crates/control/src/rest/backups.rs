@@ -46,7 +46,8 @@ pub(super) async fn change_policy(
     };
     let before = policy_of(&app, &name)?;
     let store = change(&before)?.store;
-    let chosen = match store == before.store {
+    // A policy may lack the ID of its key. Naming the key again notes it.
+    let chosen = match store == before.store && request.encrypt_key_file.is_none() {
         true => None,
         false => Some(stores::choose(&app, &name, &store, request.force).await?),
     };

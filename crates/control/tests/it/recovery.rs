@@ -567,6 +567,19 @@ async fn an_instance_from_another_site_keeps_to_the_key_that_it_was_restored_wit
 }
 
 #[tokio::test]
+async fn naming_the_key_again_notes_its_id() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    for (force, expect) in [(true, "=/key"), (false, "=/key&key-id=01")] {
+        let encrypt_key_file = Some("/key".to_owned());
+        let change = ChangeBackupPolicy { encrypt_key_file, force, ..Default::default() };
+        let policy = site.during(client, client.change_backup_policy(NAME, &change)).await;
+        assert!(policy.expect("a key").store.ends_with(expect), "{expect}");
+    }
+    world.server.stop().await;
+}
+
+#[tokio::test]
 async fn only_deleted_instances_are_erased() {
     let (world, mut site) = running().await;
     let (client, request) = (&world.client, EraseRequest::default());
