@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a shard has too many, another too few, both have masters, the copies of the other are complete?   --> BeginMove
-//!   the taking shard follows closely?                                                                 --> FenceMove
+//!   the taking shard follows closely, and has as many copies in sync (`copies.rs`)?                   --> FenceMove
 //!   it has the last op on the slots?                     --> CommitMove     too late? --> FenceMove(false), again later
 //!   one of the two has another master?                   --> GiveUpMove --> what was copied is removed --> BeginMove
 //!   a shard that is to go has no slots any more?         --> ForgetShard
@@ -17,6 +17,7 @@
 //! What nodes say and do: docs/design/slot-moves.md.
 
 pub(crate) mod balance;
+mod copies;
 pub mod model;
 mod orders;
 mod progress;
@@ -86,6 +87,8 @@ fn advance(
     }
     let seen = observed.resharding.of(id)?;
     let taken = taken(desired, observed, to, id, now);
+    // The copy itself may have pushed a replica out of the in-sync set. The commit is refused if the set changes after this check.
+    let is_protected = copies::shortage(desired, one).is_none();
     match one.phase {
         MovePhase::Copy => {
             let part = |id: &ShardId| scaling.parts.get(id).copied().unwrap_or(0);
@@ -102,8 +105,11 @@ fn advance(
             let is_calm = from.switchover.is_none() && to.switchover.is_none();
             let is_ready = is_led && is_calm && taken.stage == FOLLOWING && seen.is_close();
             let pause_ms = (RETRY_MS * u64::from(seen.vain())).min(RETRY_MS_MAX);
-            (is_ready && seen.phase_ms(now) >= pause_ms)
+            (is_ready && is_protected && seen.phase_ms(now) >= pause_ms)
                 .then_some(SlotChange::FenceMove { id, fenced: true })
+        }
+        MovePhase::Fence { .. } if !is_protected => {
+            Some(SlotChange::FenceMove { id, fenced: false })
         }
         MovePhase::Fence { revision: fence } => {
             let has_all = seen.fenced_at().zip(taken).is_some_and(|(last, it)| it.op >= last);

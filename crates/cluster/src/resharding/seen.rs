@@ -8,8 +8,8 @@ use base::{Epoch, ShardId, Tick};
 
 use crate::edition::model::Conversion;
 use crate::observed::{Observed, SeenNode};
-use crate::resharding::balance;
 use crate::resharding::model::{Move, MovePhase, Scaling};
+use crate::resharding::{balance, copies};
 use crate::state::{Instance, Mastership, Shard, State};
 
 /// Commands on slots are held when the taking shard lags no more than this, ms.
@@ -327,7 +327,7 @@ impl Stalls {
     }
 }
 
-/// Why the taking shard cannot copy, and how long that obstacle is tolerated, ms.
+/// Why the taking shard cannot copy or take over the slots, and how long that obstacle is tolerated, ms.
 pub(super) fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Option<(String, u64)> {
     let master = desired.shards.get(&one.to)?.master()?;
     let disk = &observed.nodes.get(&master)?.state.as_ref()?.disk;
@@ -335,7 +335,9 @@ pub(super) fn obstacle(desired: &State, observed: &Observed, one: &Move) -> Opti
         let free = size(disk.free_bytes as f64);
         return Some((format!("the disk of {master} is nearly full ({free} free)"), FULL_MS_MAX));
     }
-    let error = taken(desired, observed, one)?.error.clone()?;
+    let Some(error) = taken(desired, observed, one)?.error.clone() else {
+        return copies::shortage(desired, one).map(|why| (why, u64::MAX));
+    };
     let patience_ms = if error.contains("maxmemory") { FULL_MS_MAX } else { FAILING_MS_MAX };
     Some((error, patience_ms))
 }

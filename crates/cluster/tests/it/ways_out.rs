@@ -439,3 +439,41 @@ fn an_undrained_host_gets_nodes_back_until_it_has_its_share() {
         assert_eq!((["a", "b", "c"].map(count), added), ([share; 3], share), "{replicas}");
     }
 }
+
+/// The copy has pushed node-2, the replica of the taking shard, out of the in-sync set.
+#[test]
+fn a_move_is_committed_only_when_the_taker_has_as_many_copies() {
+    let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "copying"}));
+    shop.apply(Command::NoteData { node: NodeId(6) });
+    shop.told = Box::new(|node, state| {
+        state["set_held"] = json!(u32::MAX);
+        match node.0 {
+            1 => state["moves"] = json!([{"id": 1, "do": "take", "stage": "following", "op": 9}]),
+            5 => state["moves"] = json!([{"id": 1, "do": "give", "stage": "fenced", "op": 9}]),
+            _ => {}
+        }
+    });
+    let step = |shop: &mut Shop, in_sync: &[u32]| {
+        let taker = shop.state.shards.get_mut(&ShardId(0)).expect("the taker");
+        taker.in_sync = in_sync.iter().copied().map(NodeId).collect();
+        shop.pass(0);
+        shop.pass(40_000);
+        let mut plan = decide(&shop.state, &shop.observed, shop.now).into_iter();
+        let change = plan.find_map(|command| match command {
+            Command::ChangeSlots(change) => Some(change),
+            _ => None,
+        })?;
+        shop.apply(Command::ChangeSlots(change.clone()));
+        Some(change)
+    };
+    let fence = |fenced| Some(SlotChange::FenceMove { id: 1, fenced });
+    for _ in 0..20 {
+        assert_eq!(step(&mut shop, &[1]), None);
+    }
+    check(&shop.findings(), "waits for the replicas of shard-0 to be in sync (1 of 2 copies)");
+    assert!(!shop.take_way_out(), "a slow link is no reason to give up");
+    assert_eq!(step(&mut shop, &[1, 2]), fence(true));
+    assert_eq!(step(&mut shop, &[1]), fence(false));
+    assert_eq!(step(&mut shop, &[1, 2]), fence(true));
+    assert!(matches!(step(&mut shop, &[1, 2]), Some(SlotChange::CommitMove { .. })));
+}
