@@ -41,7 +41,9 @@ pub(crate) async fn begin_with(
 ) -> Result<Option<u64>, ProposeError> {
     let change = OperationCommand::Begin(Box::new(operation));
     let command = Command::Operate { change, with: commands.clone() };
-    if may_commit(controller, &command).await {
+    // A switch of zones needs its operation, which holds the accepted loss. Every version with zones has operations.
+    let is_of_zones = commands.iter().any(|command| matches!(command, Command::ChangeZones(_)));
+    if is_of_zones || may_commit(controller, &command).await {
         return Ok(Some(controller.commit(&command).await?.revision));
     }
     for command in commands {
