@@ -51,7 +51,7 @@ pub(super) async fn take_over(client: &Client, failover: &ZoneFailover) -> Resul
     if !down.is_empty() {
         bail!(Trouble::new(
             format!("the takeover is done, but these have no copy here: {}", down.join(", ")),
-            "they serve again when all silent hosts are back or removed: see `pollux status`",
+            "if a host with a copy returns here, run this command again. Otherwise they serve when all silent hosts are back or removed",
         ));
     }
     Ok(())

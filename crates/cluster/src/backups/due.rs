@@ -10,7 +10,7 @@
 
 use base::calendar::DateTime;
 use base::text::size;
-use base::{Tick, UnixMs};
+use base::{ShardId, Tick, UnixMs};
 
 use super::catalog::{Found, find_all};
 use super::schedule::Schedule;
@@ -23,6 +23,8 @@ const MINUTE_MS: u64 = 60_000;
 const NEW_MS: u64 = 10_000;
 /// A backup that nobody complains about may take so long.
 const PATIENCE_MS: u64 = 24 * 60 * MINUTE_MS;
+/// The longest ID that workers accept, bytes.
+const ID_BYTES_MAX: usize = 64;
 
 /// What the decision rests on.
 struct Facts<'a> {
@@ -74,7 +76,8 @@ pub(super) fn next(
     match step {
         Step::Order { due } => is_ready(desired, observed, name, now).then(|| {
             // An earlier timeline or instance of this name may have a backup of the same minute.
-            let id = if due <= backups.since { id_now(name, time) } else { named(name, due) };
+            let stamp = if due <= backups.since { second(time) } else { minute(due) };
+            let id = named(name, &stamp, distinction(desired, name));
             BackupChange::Order { instance, id, due: Some(due) }
         }),
         Step::Retry { why } => Some(BackupChange::Retry { instance, id, why }),
@@ -168,16 +171,32 @@ fn describe(found: &Found) -> String {
     format!("{keys}{}, in {}", size(backup.bytes as f64), backup.store)
 }
 
-/// `shop-20261221-0300`
-fn named(instance: &str, due: UnixMs) -> String {
-    let DateTime { year, month, day, hour, minute, .. } = DateTime::of(due);
-    format!("{instance}-{year:04}{month:02}{day:02}-{hour:02}{minute:02}")
+/// `20261221-0300`
+fn minute(time: UnixMs) -> String {
+    let DateTime { year, month, day, hour, minute, .. } = DateTime::of(time);
+    format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}")
 }
 
-/// `shop-20261221-030517`, of one that somebody asks for at this moment.
-pub fn id_now(instance: &str, time: UnixMs) -> String {
-    let second = DateTime::of(time).second;
-    format!("{}{second:02}", named(instance, time))
+/// `20261221-030517`
+fn second(time: UnixMs) -> String {
+    format!("{}{:02}", minute(time), DateTime::of(time).second)
+}
+
+/// The timeline that IDs must name after a takeover: the lost zone may go on making backups at the same times.
+fn distinction(desired: &State, name: &str) -> Option<ShardId> {
+    desired.timeline_of(desired.instances.get(name)?).filter(|_| desired.has_lost_hosts())
+}
+
+/// `shop-20261221-0300`, or with a timeline `shop-20261221-0300-t1004`. A long name is cut: the timeline identifies the instance.
+fn named(instance: &str, stamp: &str, timeline: Option<ShardId>) -> String {
+    let end = timeline.map_or_else(|| format!("-{stamp}"), |it| format!("-{stamp}-t{}", it.0));
+    let name = instance.get(..ID_BYTES_MAX.saturating_sub(end.len())).unwrap_or(instance);
+    format!("{name}{end}")
+}
+
+/// `shop-20261221-030517`: the ID of a backup that a user asks for at this moment.
+pub fn id_now(desired: &State, instance: &str, time: UnixMs) -> String {
+    named(instance, &second(time), distinction(desired, instance))
 }
 
 #[cfg(test)]
@@ -281,7 +300,9 @@ mod tests {
     #[test]
     fn a_backup_is_named_after_its_time() {
         let time = at(3 * HOUR).plus_ms(17_400);
-        assert_eq!(named("shop", time), "shop-20260101-0300");
-        assert_eq!(id_now("shop", time), "shop-20260101-030017");
+        assert_eq!(named("shop", &minute(time), None), "shop-20260101-0300");
+        assert_eq!(id_now(&State::default(), "shop", time), "shop-20260101-030017");
+        let long = named(&"x".repeat(48), &second(time), Some(ShardId(1004)));
+        assert_eq!(long, "x".repeat(42) + "-20260101-030017-t1004");
     }
 }

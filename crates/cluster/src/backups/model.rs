@@ -17,11 +17,11 @@ pub struct Backups {
     pub since: UnixMs,
     /// Former names of the instance. A restore to an earlier time looks under these names.
     pub former: Vec<FormerName>,
-    /// The instance's folder in a store. Set only if the shard that the folder is named after is gone.
+    /// The instance's folder in a store. Set only if the folder is not named after the first shard.
     pub timeline: Option<ShardId>,
     /// The ID of the instance, if it differs from the timeline. A restore in place keeps the ID, and begins a new timeline.
     pub id: Option<ShardId>,
-    /// Timelines that restores in place have replaced, the oldest first.
+    /// Timelines that restores in place and takeovers have ended, the oldest first.
     pub earlier: Vec<ShardId>,
     /// The newest restore of keys into the running instance.
     pub keys_restored: Option<KeysRestored>,

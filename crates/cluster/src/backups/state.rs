@@ -17,6 +17,7 @@ use base::text::size;
 use base::{ShardId, UnixMs};
 
 use crate::backups::model::{BackupChange, Backups, OrderedBackup};
+use crate::restore::state::recovery::EARLIER_COUNT_MAX;
 use crate::state::{Instance, Rejected, State};
 
 /// Deleted instances whose store is remembered.
@@ -65,6 +66,16 @@ impl State {
     pub fn timeline_of(&self, instance: &Instance) -> Option<ShardId> {
         let noted = self.backups.get(&instance.name).and_then(|backups| backups.timeline);
         noted.or_else(|| instance.shards.first().copied())
+    }
+
+    /// The archive of the instance goes on in another folder from `at` on. Earlier times are restored from the timeline before.
+    pub(crate) fn begin_timeline(&mut self, name: &str, timeline: ShardId, at: UnixMs) {
+        let ended = self.instances.get(name).and_then(|instance| self.timeline_of(instance));
+        let backups = self.backups_mut(name);
+        backups.id = backups.id.or(ended);
+        backups.earlier.extend(ended);
+        backups.earlier.drain(..backups.earlier.len().saturating_sub(EARLIER_COUNT_MAX));
+        (backups.timeline, backups.since, backups.ordered) = (Some(timeline), at, None);
     }
 
     /// What is needed to create the instance again.

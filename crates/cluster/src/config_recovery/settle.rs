@@ -20,7 +20,7 @@ use api::{NodePhase, NodeState, ProcessId};
 use base::{Epoch, NodeId, Tick};
 
 use crate::config_recovery::takeover::{
-    Survivors, acts_as_master, host_to_report, newest_epoch, survivors,
+    Survivors, acts_as_master, host_to_report, late_copy, newest_epoch, survivors,
 };
 use crate::observed::Observed;
 use crate::state::{Command, Shard, State};
@@ -121,7 +121,13 @@ pub(crate) fn concern(
     let what = match survivors(desired, observed, shard, now) {
         Survivors::Pending(what) => Some(what),
         Survivors::Copy(..) => None,
-        Survivors::Undecided => why_unsettled(desired, observed, shard, now),
+        Survivors::Undecided => why_unsettled(desired, observed, shard, now).map(|what| {
+            let copy = late_copy(desired, observed, shard, now);
+            let node = copy.and_then(|copy| desired.nodes.get(&copy.node));
+            let Some(node) = node else { return what };
+            let (id, zone) = (node.id, desired.zone_of(node));
+            format!("{what}. Or `pollux zone failover {zone}` goes on with the copy of {id}")
+        }),
     };
     let what = what.unwrap_or_else(|| "the leases of the old config servers to end".to_owned());
     Some(format!(

@@ -295,8 +295,14 @@ pub(super) fn survivors(
     shard: &Shard,
     now: Tick,
 ) -> Survivors {
-    if desired.takeover.as_ref().is_none_or(|it| !it.instances.contains(&shard.instance)) {
+    if !desired.is_taken_over(&shard.instance) {
         return Survivors::Undecided;
+    }
+    let accepted = late_copy(desired, observed, shard, now);
+    if let Some(copy) = accepted.filter(|_| desired.is_loss_accepted(shard)) {
+        let live = |id: &NodeId| observed.live_state(desired, *id, now);
+        let states: Vec<&NodeState> = shard.nodes.iter().filter_map(live).collect();
+        return Survivors::Copy(copy.node, newest_epoch(shard, &states));
     }
     let survives = |host: &str| !desired.goes_on_without(&shard.instance, host);
     let is_missing = |host: &&String| survives(host) && !observed.hosts.contains_key(*host);
@@ -316,6 +322,24 @@ pub(super) fn survivors(
         Some(copy) => Survivors::Copy(copy.node, newest_epoch(shard, &states)),
         None => Survivors::Undecided,
     }
+}
+
+/// The best copy of a shard that is still unsettled after a takeover, outside of the lost zones. If its host was silent at the takeover,
+/// the preview has not shown it, so it becomes master only when a user accepts the loss.
+pub(crate) fn late_copy<'a>(
+    desired: &State,
+    observed: &'a Observed,
+    shard: &Shard,
+    now: Tick,
+) -> Option<&'a NodeState> {
+    if !shard.unsettled || !desired.has_lost_hosts() {
+        return None;
+    }
+    let nodes = shard.nodes.iter().filter_map(|id| desired.nodes.get(id));
+    let nodes = nodes.filter(|node| !desired.is_given_up(&node.host));
+    let states: Vec<&NodeState> =
+        nodes.filter_map(|node| observed.live_state(desired, node.id, now)).collect();
+    best_copy(desired, shard, &states).filter(|_| !follows_absent_master(&states))
 }
 
 /// What a shard waits for while a host has not reported, with the way out.

@@ -113,8 +113,7 @@ pub(crate) fn is_known(desired: &State, instance: &Instance) -> bool {
     // A shard without slots is no matter to clients.
     let is_settled = |shard: &Shard| !shard.unsettled || shard.slots.is_empty();
     // After a takeover the old maps name masters that are lost, and a shard without a copy must not hold up the others.
-    let takeover = desired.takeover.as_ref();
-    let is_taken_over = takeover.is_some_and(|it| it.instances.contains(&instance.name));
+    let is_taken_over = desired.is_taken_over(&instance.name);
     !desired.unsure.contains(&instance.name) && (is_taken_over || shards.all(is_settled))
 }
 

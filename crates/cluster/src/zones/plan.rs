@@ -6,7 +6,8 @@ use api::progress::Progress;
 use api::{ApiError, Cause, Edition, ErrorCode, NodePhase, ZoneMove, ZoneWay};
 use base::Tick;
 
-use crate::config_recovery::takeover::may_hold_writes;
+use crate::config_recovery::settle;
+use crate::config_recovery::takeover::{late_copy, may_hold_writes};
 use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::mastership::switchover::is_complete;
 use crate::observed::Observed;
@@ -131,6 +132,10 @@ fn plan_shard(
         None => ZoneWay::NoCopy,
         Some(best) if has_master && shard.master() == Some(best.node) => ZoneWay::Stays,
         Some(_) if has_master => ZoneWay::Switchover,
+        // The in-sync set is that of the old group, and promotes no node.
+        Some(_) if shard.unsettled && desired.has_lost_hosts() => {
+            late_copy(desired, observed, shard, now).map_or(ZoneWay::NoCopy, |_| ZoneWay::Forced)
+        }
         Some(_) if has_successor(desired, observed, shard, now) => ZoneWay::Failover,
         Some(_) => ZoneWay::Forced,
     };
@@ -147,7 +152,9 @@ fn plan_shard(
         way,
         node: best.map(|best| best.node),
         lag_ops: link.map_or(0, |link| link.lag_ops).max(missing),
-        lag_ms: link.map_or(0, |link| link.lag_ms),
+        // A link counts as up for some seconds after its last message.
+        lag_ms: link
+            .map_or(0, |link| link.lag_ms.max(link.silent_ms.filter(|_| !has_master).unwrap_or(0))),
     }
 }
 
@@ -227,7 +234,8 @@ fn why_not_there(
         return (!serves).then(|| format!("the master {} does not serve yet", master.id));
     }
     if observed.live_master(desired, shard, now).is_none() {
-        return Some("it has no master yet".to_owned());
+        let why = settle::concern(desired, observed, shard, now);
+        return Some(why.unwrap_or_else(|| "it has no master yet".to_owned()));
     }
     let why = |node: &&Node| {
         let why = if node.priority == 0 {

@@ -138,6 +138,12 @@ impl State {
         self.zone_switches().any(|switch| switch.instances.contains(&shard.instance))
     }
 
+    /// Whether a running failover gives up the master of a shard of this instance.
+    pub(crate) fn is_forced_over(&self, instance: &str) -> bool {
+        let mut forced = self.zone_switches().flat_map(|switch| switch.forced.keys());
+        forced.any(|id| self.shards.get(id).is_some_and(|shard| shard.instance == instance))
+    }
+
     /// Whether a user has accepted the loss of the ops that only the present master of this shard has.
     pub(crate) fn is_loss_accepted(&self, shard: &Shard) -> bool {
         let is_same = |epoch: &Epoch| *epoch == shard.epoch;

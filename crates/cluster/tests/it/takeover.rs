@@ -1,12 +1,14 @@
 //! Zone b takes over from zone a: when that may begin, and what the new config servers decide.
 
-use api::{Agent, ClusterStatus, HostReport, MemberStatus, NodeReport, TakeoverPlan};
-use base::{Epoch, NodeId, ShardId, Tick};
+use api::{Agent, ClusterStatus, HostReport, MemberStatus, NodeReport, TakeoverPlan, ZoneWay};
+use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
+use cluster::backups::id_now;
 use cluster::config_recovery::takeover::{Refusal, Survey, plan};
 use cluster::observed::Observed;
 use cluster::reconcile::decide;
 use cluster::resharding::routes::routes;
 use cluster::state::{Command, State};
+use cluster::zones;
 
 use crate::state::apply;
 use crate::world::{CLUSTER, World, print};
@@ -127,8 +129,26 @@ fn the_preview_names_the_newest_usable_copy_and_what_is_known_of_its_lag() {
 
 /// The state of the new group.
 fn taken_over(before: &World) -> State {
+    take_over(before, &planned(before))
+}
+
+const TAKEN_AT: UnixMs = UnixMs(60_000);
+
+fn take_over(before: &World, plan: &TakeoverPlan) -> State {
+    let mut state = before.desired.clone();
+    state.shards_made = 1;
     let members = [1, 3].map(|id| (id, format!("10.0.0.{id}:7379")));
-    before.desired.clone().after_takeover(&planned(before), members.into(), [1].into())
+    state.after_takeover(plan, members.into(), [1].into(), TAKEN_AT)
+}
+
+/// What the new leader has seen at `now`, when these hosts report as in `world`.
+fn observe(state: &State, world: &World, hosts: &[&str], now: Tick) -> Observed {
+    let mut observed = Observed::new(Tick(0));
+    for host in hosts {
+        let report = HostReport { revision: state.revision, ..report(world, host) };
+        observed.accept(CLUSTER, state, &report, now).expect("a good report");
+    }
+    observed
 }
 
 #[test]
@@ -149,11 +169,8 @@ fn the_votes_return_with_the_failback() {
 
 /// Applies what the new leader decides, `ms` after its election, when these hosts report as in `world`.
 fn run(state: &mut State, world: &World, hosts: &[&str], ms: u64) -> Vec<Command> {
-    let (mut observed, now) = (Observed::new(Tick(0)), Tick(0).plus_ms(ms));
-    for host in hosts {
-        let report = HostReport { revision: state.revision, ..report(world, host) };
-        observed.accept(CLUSTER, state, &report, now).expect("a good report");
-    }
+    let now = Tick(0).plus_ms(ms);
+    let mut observed = observe(state, world, hosts, now);
     let mut done = Vec::new();
     for _ in 0..6 {
         observed.refresh(state, now);
@@ -222,5 +239,50 @@ fn a_node_of_the_lost_zone_is_not_removed_before_it_has_set_its_writes_aside() {
         state.failed_zones.retain(|_| is_given_up);
         run(&mut state, &later, &["b1", "b2"], 400_000);
         assert_eq!(state.shards[&ShardId(0)].nodes.contains(&NodeId(1)), is_given_up);
+    }
+}
+
+#[test]
+fn a_takeover_begins_a_timeline_whose_backups_have_names_of_their_own() {
+    let before = world(&format!("{MASTER}\n{REPLICA}"));
+    let mut state = taken_over(&before);
+    let (old, new) = (ShardId(0), ShardId(1001));
+    let described = state.description_of(&state.instances["a"]).expect("the instance");
+    assert_eq!((described.timeline, described.since_ms), (new, TAKEN_AT));
+    assert_eq!((described.id, described.earlier), (Some(old), vec![old]));
+    assert!(state.shards_made > new.0, "no shard gets the name of the timeline");
+    assert_eq!(id_now(&before.desired, "a", TAKEN_AT), "a-19700101-000100");
+    assert_eq!(id_now(&state, "a", TAKEN_AT), "a-19700101-000100-t1001");
+    let newest = |state: &State| state.newest_whole_timeline(&state.instances["a"]);
+    assert_eq!(newest(&state), Some(old), "a shard without a master has archived nothing since");
+    run(&mut state, &before, &["b1", "b2"], 2_100);
+    assert_eq!(newest(&state), Some(new));
+
+    let without_copy = taken_over(&world(MASTER));
+    assert_eq!(newest(&without_copy), Some(old), "its history goes on in zone a");
+}
+
+#[test]
+fn a_copy_that_returns_after_the_takeover_leads_when_a_user_accepts_the_loss() {
+    // Another shard of the instance may have had a copy at the takeover.
+    for had_copy in [false, true] {
+        let world = world(&format!("{MASTER}\n{REPLICA}\nzones a b"));
+        let plan = plan(&world.desired, &survey(&world, &["b2"]), "b").expect("zone a is lost");
+        let mut state = take_over(&world, &plan);
+        let takeover = state.takeover.as_mut().expect("a takeover");
+        takeover.instances.extend(had_copy.then(|| "a".to_owned()));
+        let (hosts, now) = (["b1", "b2"], Tick(0).plus_ms(2_100));
+        run(&mut state, &world, &hosts, 2_100);
+        assert_eq!(state.shards[&ShardId(0)].master(), None, "no user has seen its lag");
+
+        let mut switch = zones::plan::failover(&state, "b").expect("a standby zone");
+        let observed = observe(&state, &world, &hosts, now);
+        let moves = zones::plan::moves(&state, &observed, &switch, now).expect("b is alive");
+        assert_eq!((moves[0].way, moves[0].lag_ms), (ZoneWay::Forced, 7_000));
+        switch.forced.insert(ShardId(0), Epoch(3));
+        crate::zones::begin(&mut state, &switch);
+        run(&mut state, &world, &hosts, 2_100);
+        let shard = &state.shards[&ShardId(0)];
+        assert_eq!((shard.master(), shard.epoch), (Some(NodeId(2)), Epoch(10_004)), "{had_copy}");
     }
 }

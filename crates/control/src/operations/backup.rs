@@ -24,7 +24,7 @@ pub(super) async fn order(runner: &Runner) -> Result<(), ApiError> {
             Some(other) => {
                 Progress::Waiting(0, format!("waits for backup {}, which is being made", other.id))
             }
-            None => Progress::Done(backups::id_now(name, observed.backups.time)),
+            None => Progress::Done(backups::id_now(state, name, observed.backups.time)),
         })
     });
     let id = id.await?;

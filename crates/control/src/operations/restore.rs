@@ -124,7 +124,7 @@ async fn find(
     let (instance, shard_ops) = (name.to_owned(), shard_ops.clone());
     let mut origin = Origin { cluster: *cluster, instance, timeline: *timeline, shard_ops };
     let (present, Backups { since, policy, .. }) = runner.controller.with(|state, _, _| {
-        let present = state.instances.get(name).and_then(|it| state.timeline_of(it));
+        let present = state.instances.get(name).and_then(|it| state.newest_whole_timeline(it));
         (present, state.backups_of(name))
     })?;
     let is_own = cluster.is_none() && request.store.is_none();

@@ -41,7 +41,12 @@ pub(super) async fn take_over(
     let consensus = &app.controller.consensus;
     let (state, members) = (consensus.state(), consensus.servers().members);
     let plan = plan(&app, &state, &request.zone).await?;
-    let first = (*state).clone().after_takeover(&plan, members.clone(), consensus.voters());
+    let first = (*state).clone().after_takeover(
+        &plan,
+        members.clone(),
+        consensus.voters(),
+        base::clock::unix_ms(),
+    );
     let group = GroupId::random().map_err(not_founded)?;
     let new = NewGroup { group, revision: first.revision, members };
     let from = format!(

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Description, EarlierPart, is_shared};
+use api::{Backup, Description, EarlierPart, is_shared};
 use base::{ShardId, UnixMs};
 
 use super::{Archiver, BACKUPS_TOLD, is_due};
@@ -84,7 +84,10 @@ impl Archiver {
                 }
                 let mut listing = known.remove(&folder).unwrap_or_else(|| Listing::new(folder));
                 listing.refresh(&self.store, UnixMs(0))?;
-                for part in listing.backups(self.store.name()) {
+                // A zone that is cut off goes on with the timeline that a takeover has ended. Its later backups are not of this data.
+                let is_taken_over = instance.shards.contains(&folder.shard);
+                let is_past = |part: &Backup| !is_taken_over || part.at_ms <= instance.since_ms;
+                for part in listing.backups(self.store.name()).into_iter().filter(is_past) {
                     let manifest = listing.catalog.backups.get(&part.id);
                     let parts_count = manifest.map_or(0, |it| it.instance.shards.len());
                     backups.push(EarlierPart { part, parts_count });

@@ -3,20 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::TakeoverPlan;
+use base::{ShardId, UnixMs};
 
 use crate::config_recovery::model::Takeover;
 use crate::operations::model::Phase;
-use crate::state::State;
+use crate::state::{Instance, Shard, State};
 
 impl State {
     /// Like [`State::after_loss`], but the lost hosts are not waited for, and the config servers (`members`: number and `ip:port`)
-    /// keep their numbers: they rejoin the new group.
+    /// keep their numbers: they rejoin the new group. Each instance that is taken over begins a timeline at `at`.
     #[must_use]
     pub fn after_takeover(
         mut self,
         plan: &TakeoverPlan,
         members: BTreeMap<u64, String>,
         voters: BTreeSet<u64>,
+        at: UnixMs,
     ) -> State {
         // Without a failback since the last takeover, the present votes are not at home.
         let earlier = self.takeover.take().filter(|_| !self.failed_zones.is_empty());
@@ -29,12 +31,43 @@ impl State {
         state.failed_zones.extend(plan.lost_zones.iter().cloned());
         state.failed_zones.remove(&plan.zone);
         let surviving = plan.shards.iter().filter(|shard| shard.copy.is_some());
-        state.takeover = Some(Takeover {
+        let takeover = Takeover {
             lost_hosts: plan.silent_hosts.iter().cloned().collect(),
             instances: surviving.map(|shard| shard.instance.clone()).collect(),
             voters,
-        });
+        };
+        // The lost zone may have ops that the survivors lack, and may go on sending them to stores and to other regions.
+        for name in &takeover.instances {
+            let timeline = ShardId(state.shards_made);
+            state.shards_made += 1;
+            state.begin_timeline(name, timeline, at);
+            // The new timeline gets its first backup at once.
+            state.backups.entry(name.clone()).or_default().last_due = UnixMs(0);
+            state.break_timeline(name, &[]);
+        }
+        state.takeover = Some(takeover);
         state
+    }
+
+    /// Whether a takeover has given up hosts that may still run a second history. That ends with the failback.
+    pub(crate) fn has_lost_hosts(&self) -> bool {
+        self.takeover.as_ref().is_some_and(|takeover| !takeover.lost_hosts.is_empty())
+    }
+
+    /// Whether the instance goes on without the lost hosts: it had a copy at the takeover, or a user accepts a copy that returned later.
+    pub(crate) fn is_taken_over(&self, instance: &str) -> bool {
+        self.takeover.as_ref().is_some_and(|takeover| takeover.instances.contains(instance))
+            || self.has_lost_hosts() && self.is_forced_over(instance)
+    }
+
+    /// The timeline that has the newest state of all shards. A shard that was not taken over has nothing in the timeline of the takeover.
+    pub fn newest_whole_timeline(&self, instance: &Instance) -> Option<ShardId> {
+        let is_down = |shard: &Shard| shard.unsettled && !shard.slots.is_empty();
+        let mut shards = instance.shards.iter().filter_map(|id| self.shards.get(id));
+        match self.takeover.as_ref().filter(|it| it.instances.contains(&instance.name)) {
+            Some(_) if shards.any(is_down) => self.backups_of(&instance.name).earlier.pop(),
+            _ => self.timeline_of(instance),
+        }
     }
 
     /// The config servers that get their votes back from `voters`, because a failback has ended the takeover. `None`: the votes stay.
@@ -53,9 +86,8 @@ impl State {
 
     /// Whether the instance was taken over without this host. What the host has of the instance then decides nothing.
     pub(crate) fn goes_on_without(&self, instance: &str, host: &str) -> bool {
-        self.takeover.as_ref().is_some_and(|takeover| {
-            takeover.instances.contains(instance) && takeover.lost_hosts.contains(host)
-        })
+        self.takeover.as_ref().is_some_and(|takeover| takeover.lost_hosts.contains(host))
+            && self.is_taken_over(instance)
     }
 
     /// Whether a takeover has given up the host, and there has been no failback since.

@@ -17,7 +17,6 @@ use crate::instances::state::creation::{Ports, Seat};
 use crate::placement::choice::{Side, spread_to_homes};
 use crate::resharding::model::Leftover;
 use crate::restore::model::{Replacement, SeededShard, ShardChange};
-use crate::restore::state::recovery::EARLIER_COUNT_MAX;
 use crate::state::{Mastership, Rejected, Shard, State};
 
 impl State {
@@ -51,10 +50,7 @@ impl State {
         let timeline = self.instances.get(name).and_then(|instance| self.timeline_of(instance));
         let backups = self.backups.entry(name.clone()).or_default();
         if has_slots {
-            backups.id = backups.id.or(timeline);
-            backups.earlier.extend(timeline);
-            backups.earlier.drain(..backups.earlier.len().saturating_sub(EARLIER_COUNT_MAX));
-            (backups.timeline, backups.since, backups.ordered) = (Some(new), at, None);
+            self.begin_timeline(name, new, at);
             self.copies.remove(name);
         } else if timeline == Some(old) {
             backups.timeline = timeline;

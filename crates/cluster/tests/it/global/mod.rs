@@ -7,6 +7,7 @@ use cluster::global::roster::Step;
 use cluster::state::Command;
 use fleet::{Cluster, DAY_MS, Fleet};
 use protocol::global::{ChannelPhase, Origin, PeerStep, WriteMode};
+use serde_json::json;
 
 use crate::simulation::Chance;
 use crate::state::apply;
@@ -302,4 +303,21 @@ fn regions_agree_on_their_members_after_random_joins_losses_and_cuts() {
         let roster = &fleet.clusters[0].global().expect("it never leaves").roster;
         assert_eq!(roster.at(Step::Active).count(), members);
     }
+}
+
+/// The lost zone may have sent writes to other regions that the surviving zone lacks.
+#[test]
+fn a_region_that_is_taken_over_returns_as_a_new_timeline() {
+    let mut fleet = Fleet::joined(2);
+    let copy = json!({"node": "node-1", "host": "h", "opid": 500, "is_master": false});
+    let plan = json!({
+        "zone": "b", "server": 1, "revision": 1, "lost_zones": ["a"], "silent_hosts": [], "silent_servers": [],
+        "shards": [{"instance": "a", "shard": "shard-0", "copy": copy}], "warnings": [],
+    });
+    let plan = serde_json::from_value(plan).expect("a plan");
+    let state = &mut fleet.clusters[0].world.desired;
+    let after = state.clone().after_takeover(&plan, [].into(), [].into(), base::UnixMs(1));
+    // The model has no failovers, so its shard keeps the master.
+    (state.globals, state.revision) = (after.globals, after.revision);
+    assert_eq!(next_origin(&mut fleet, 0), Origin::Return);
 }
