@@ -277,6 +277,72 @@ fn a_move_that_is_larger_than_expected_goes_on_only_if_forced() {
 }
 
 #[test]
+fn a_scaling_stops_before_uneven_data_exceeds_the_part_of_a_shard() {
+    // Shard 2 gives half of its slots to shard 0, which may then have 75 MiB.
+    for (moved_mib, is_forced, stops) in [(20, false, false), (39, false, true), (39, true, false)]
+    {
+        let take = json!({"id": 1, "do": "take", "stage": "following", "keys": 25 * moved_mib});
+        let mut shop = Shop::moving(&[], take.clone());
+        shop.apply(spec(150));
+        if is_forced {
+            shop.apply(ShardChange::ForceScaling { name: NAME.to_owned() }.into());
+        }
+        shop.told = Box::new(move |node, state| {
+            if node == NodeId(1) {
+                state["moves"] = json!([take]);
+                state["usage"]["keys"] = json!(1000 + 25 * moved_mib);
+                state["usage"]["data_bytes"] = json!((40 + moved_mib) * MIB);
+            }
+        });
+        shop.pass(100);
+        assert_eq!(shop.take_way_out(), stops, "{moved_mib} MiB");
+        let reason = shop.state.scalings[NAME].given_up.clone().unwrap_or_default();
+        check(&reason, if stops { "shard-0 would need about 80 MiB" } else { "" });
+    }
+}
+
+#[test]
+fn a_restore_needs_room_in_its_shards_and_on_its_hosts() {
+    let mut shop = Shop::new(&[]);
+    let mut then = shop.state.description_of(&shop.state.instances[NAME]).expect("a description");
+    let restore = crate::backups::restoration("copy", crate::backups::halves(), None);
+    let mut after = fit::after(&shop.state, &[restore.into()]).expect("a restore");
+    let usage = api::Usage { data_bytes: 40 * MIB, keys: 1000, ..Default::default() };
+    let sizes = [0, 1].map(|shard| (ShardId(shard), usage)).into();
+    let found = |shop: &Shop, after: &State, then: &api::Description| {
+        fit::check_restore(after, &shop.observed, ("copy", then), &sizes).obstacles.join("; ")
+    };
+    check(&found(&shop, &after, &then), "");
+    let params = &mut after.instances.get_mut("copy").expect("the copy").params;
+    params.insert("maxmemory".into(), "21mb".into());
+    params.insert("maxmemory-policy".into(), "allkeys-lru".into());
+    check(&found(&shop, &after, &then), "allkeys-lru will evict about 1000 of 2000 keys");
+    then.params.insert("maxmemory".into(), "21mb".into());
+    check(&found(&shop, &after, &then), "");
+    shop.free_disk("c", 150 * MIB);
+    check(&found(&shop, &after, &then), "of disk space and has 150 MiB free");
+}
+
+#[test]
+fn an_undeleted_instance_gets_its_proxies_on_the_same_hosts() {
+    for wanted in [["a", "b"], ["a", "c"], ["b", "c"]] {
+        let mut shop = Shop::new(&[]);
+        for (proxy, host) in shop.state.proxies.values_mut().zip(wanted) {
+            proxy.host = host.to_owned();
+        }
+        let number = crate::backups::discard(&mut shop.state, NAME);
+        shop.apply(crate::backups::undelete(number, NAME, 6400, &[]).into());
+        for _ in wanted {
+            let mut plan = decide(&shop.state, &shop.observed, shop.now).into_iter();
+            shop.apply(plan.find(|it| matches!(it, Command::AddProxy { .. })).expect("a proxy"));
+        }
+        let hosts: Vec<&str> = shop.state.proxies_of(NAME).map(|it| it.host.as_str()).collect();
+        assert_eq!(hosts, wanted);
+        assert!(shop.state.former_proxy_hosts.is_empty());
+    }
+}
+
+#[test]
 fn handovers_that_fail_are_explained_and_given_up_in_the_end() {
     let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "following"}));
     for attempt in 1..=20 {
