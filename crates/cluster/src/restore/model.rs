@@ -119,22 +119,6 @@ pub struct Undeletion {
     pub replaces: Option<String>,
 }
 
-impl Deleted {
-    /// The instance's folder in a store.
-    pub fn timeline(&self) -> Option<ShardId> {
-        self.backups.timeline.or(self.instance.shards.first().copied())
-    }
-
-    /// See [`State::id_of`](crate::state::State::id_of).
-    pub fn id(&self) -> Option<ShardId> {
-        self.backups.id.or(self.timeline())
-    }
-
-    pub(super) fn has_data_on(&self, host: &str) -> bool {
-        self.nodes.iter().any(|node| node.host == host)
-    }
-}
-
 /// Raft identifies a variant by its position. Add new commands to [`Command`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ShardChange {

@@ -28,6 +28,22 @@ const FORMER_COUNT_MAX: usize = 16;
 /// Deleted instances that can come back; the oldest go for good before there are more.
 const RECYCLED_COUNT_MAX: usize = 256;
 
+impl Deleted {
+    /// The instance's folder in a store.
+    pub fn timeline(&self) -> Option<ShardId> {
+        self.backups.timeline.or(self.instance.shards.first().copied())
+    }
+
+    /// See [`State::id_of`].
+    pub fn id(&self) -> Option<ShardId> {
+        self.backups.id.or(self.timeline())
+    }
+
+    fn has_data_on(&self, host: &str) -> bool {
+        self.nodes.iter().any(|node| node.host == host)
+    }
+}
+
 impl State {
     /// Deleted instances that can come back and have data on the host.
     pub fn deleted_on<'a>(&'a self, host: &'a str) -> impl Iterator<Item = (u64, &'a Deleted)> {
