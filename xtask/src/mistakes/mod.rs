@@ -126,7 +126,7 @@ impl Check {
             Check::Images => ("kernel", &["synchronization::a_damaged_image"]),
             Check::Fences | Check::Moves => ("kernel", &["moves::"]),
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
-            Check::Regions => ("merge", &["simulation"]),
+            Check::Regions => ("merge", &["simulation::regions_converge_through_all_faults"]),
         }
     }
 
