@@ -30,7 +30,7 @@ pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
 fn libraries(root: &Path, packages: &[&str]) -> Result<BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .current_dir(root)
-        .args(["tree", "--frozen", "--prefix", "none", "--format", "{p} [{f}]"])
+        .args(["tree", "--locked", "--prefix", "none", "--format", "{p} [{f}]"])
         .args(packages)
         .output()?;
     ensure!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
