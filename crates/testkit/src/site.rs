@@ -427,12 +427,23 @@ pub fn pids_in(dir: &Path) -> Vec<u32> {
         .collect()
 }
 
-/// Those of them that have `role` behind the program's name, say `agent`.
+/// Those of these processes that have `role` after the program's name, say `agent`.
+///
+/// A child has the command line of its parent until it runs its own program, and is left out.
 pub fn pids_of_in(dir: &Path, role: &str) -> Vec<u32> {
     let is_one = |pid: &u32| {
         command_line(*pid).is_some_and(|line| line.get(1).is_some_and(|arg| arg == role))
     };
-    pids_in(dir).into_iter().filter(is_one).collect()
+    let found: Vec<u32> = pids_in(dir).into_iter().filter(is_one).collect();
+    let is_own = |pid: &u32| parent_of(*pid).is_some_and(|parent| !found.contains(&parent));
+    found.iter().copied().filter(is_own).collect()
+}
+
+/// `None`: the process has ended.
+fn parent_of(pid: u32) -> Option<u32> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The program's name in brackets is followed by the state and the parent.
+    stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
 }
 
 /// The answer of a config server to `GET path`; `None`: another one leads, or there is no such thing.
