@@ -3,20 +3,17 @@
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
 use testkit::differential::contents;
-use testkit::ports::free_address;
 use testkit::site::Site;
 use testkit::wait::until;
 
-use super::{Own, connect, fill, new_instance, refused, told, wait_archived};
+use super::{Own, connect, fill, new_instance, own_address, refused, told, wait_archived};
 
 pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     let jobs = Own::create(site, "jobs", "single");
     fill(&mut jobs.client());
     let before = contents(&mut jobs.client()).unwrap();
     assert_eq!(site.client().say("GET number"), Response::Null, "it lives beside the first one");
-    // Far from those that the restores beside this choose: they take the next ones that are free.
-    (0..100).for_each(|_| _ = free_address());
-    let address = free_address();
+    let address = own_address();
     let port = address.port().to_string();
     let again = refused(site, &["instance", "create", "jobs", "--port", &port]);
     assert!(again.contains("jobs"), "{again}");

@@ -14,6 +14,8 @@ mod s3;
 mod undo;
 mod worker;
 
+use std::net::SocketAddr;
+use std::sync::Mutex;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
@@ -78,7 +80,7 @@ struct Own<'s> {
 
 impl<'s> Own<'s> {
     fn create(site: &'s Site, name: &str, edition: &str) -> Own<'s> {
-        let address = free_address();
+        let address = own_address();
         let port = address.port().to_string();
         site.run(&["instance", "create", name, "--port", &port, "--edition", edition]);
         Own { site, address: address.to_string() }
@@ -87,6 +89,16 @@ impl<'s> Own<'s> {
     fn client(&self) -> Client {
         connect(self.site, &self.address)
     }
+}
+
+/// A free address, followed by ports that no other check gets: a restore takes the next free port after that of its source.
+fn own_address() -> SocketAddr {
+    const COPIES_COUNT_MAX: usize = 16;
+    static CHOOSING: Mutex<()> = Mutex::new(());
+    let _choosing = CHOOSING.lock().unwrap();
+    let address = free_address();
+    (0..COPIES_COUNT_MAX).for_each(|_| _ = free_address());
+    address
 }
 
 /// A connection to an instance, as soon as it serves.
