@@ -123,7 +123,7 @@ methods! {
     remove_region(name: &str, region: &str) -> JobStatus = REMOVE_REGION;
     promote_region(name: &str; request: PromoteRegion) -> PromotePlan = PROMOTE_REGION;
     global_conflicts(name: &str, limit: u16) -> Vec<GlobalConflict> = GLOBAL_CONFLICTS, ASKS_REGIONS;
-    verify_global(name: &str; request: VerifyGlobal) -> JobStatus = VERIFY_GLOBAL;
+    verify_global(name: &str; request: VerifyGlobal) -> JobStatus = VERIFY_GLOBAL, ASKS_REGIONS;
 
     // The cluster
     cluster() -> ClusterStatus = CLUSTER, ANY_SERVER;

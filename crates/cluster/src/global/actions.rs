@@ -313,8 +313,11 @@ impl Region<'_> {
         let active = self.global.peers().filter(|member| member.step == Step::Active);
         let wanted = active.filter(|member| only.is_none_or(|only| only == member.site));
         let sites: Vec<String> = wanted.map(|member| member.site.clone()).collect();
+        let name = &self.global.name;
         match sites.is_empty() {
-            true => Err(conflict("there is no other active region to compare with")),
+            true => Err(conflict("there is no other active region to compare with").hint(format!(
+                "a region that joins or was restored is compared when `pollux global status {name}` shows it as active here"
+            ))),
             false => Ok(sites),
         }
     }

@@ -1,5 +1,7 @@
 //! `/v1/global`: the global instances of which this cluster has a region.
 
+use std::time::Duration;
+
 use api::{
     ApiError, CLUSTER_HEADER, ChangeGlobal, CreateGlobal, ErrorCode, GlobalConflict, GlobalHealth,
     GlobalInvite, GlobalStatus, GlobalToken, HealthConditions, JoinGlobal, LeaveGlobal,
@@ -16,6 +18,7 @@ use cluster::global::message::Message;
 use cluster::global::model::Global;
 use cluster::global::phase::GlobalPhase;
 use cluster::global::report::Region;
+use cluster::global::roster::Step;
 use protocol::global::GlobalAccess;
 use serde::de::DeserializeOwned;
 
@@ -30,6 +33,8 @@ use crate::regions::{self, inspect};
 
 const CONFLICTS_COUNT_DEFAULT: usize = 100;
 const CONFLICTS_COUNT_MAX: usize = 1000;
+/// A join ends in the joining region, and the other regions hear of it a moment later. A comparison waits this long for that news.
+const JOIN_NEWS_MAX: Duration = Duration::from_secs(5);
 
 pub(super) fn routes(table: Table) -> Table {
     table
@@ -236,6 +241,11 @@ async fn verify(
     body: Bytes,
 ) -> JobAnswer {
     let request: VerifyGlobal = parse_or_default(&body)?;
+    let is_joining = |global: &Global| global.peers().any(|member| member.step == Step::Joining);
+    let joined = app
+        .controller
+        .wait(JOIN_NEWS_MAX, |state, _, _| !state.global_named(&name).is_some_and(is_joining));
+    joined.await?;
     let (global, sites) = with_region(&app.controller, &name, |region| {
         Ok((region.global.clone(), region.sites_to_verify(&request)?))
     })?;

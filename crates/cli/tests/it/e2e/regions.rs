@@ -345,6 +345,7 @@ fn a_spoiled_key_is_found_and_repaired_and_a_restored_region_catches_up() {
     wait_reply(&b, "GET later", "7");
     wait_reply(&b, "GET removed", "nil");
     wait_status(&b, "/regions/1/state", &json!("active"));
+    assert_eq!(differing_keys(&a), 0, "at once, before a has heard that b is active");
     wait_reply(&b, "SET restored 1", "OK");
     wait_reply(&a, "GET restored", "1");
     assert_eq!(differing_keys(&a), 0);
