@@ -91,7 +91,7 @@ methods! {
     verify(name: &str) -> VerifyOrdered = VERIFY;
     import(; request: ImportRequest) -> InstanceSummary = IMPORT;
     /// Without an `operation` in the response, the caller must request the cutover.
-    import_file(file: &str, force: bool; request: ImportRequest) -> InstanceSummary = IMPORT;
+    import_file(file: &str, force: bool, any_port: bool; request: ImportRequest) -> InstanceSummary = IMPORT;
     cutover(name: &str; request: CutoverRequest) -> CutoverOutcome = CUTOVER,
         longer_by(request.timeout_ms.unwrap_or(0).saturating_add(COMPARING_MS_MAX));
     hot_keys(name: &str, limit: u16) -> HotKeys = HOT_KEYS, ASKS_NODES;

@@ -24,6 +24,8 @@ const fn boolean(name: &'static str, description: &'static str) -> Parameter {
 pub(super) const AFTER: Parameter = integer("after", "Only entries with a higher number.");
 pub(super) const ALL: Parameter =
     text("all", "With any value: all metrics, even if this server does not lead.");
+pub(super) const ANY_PORT: Parameter =
+    boolean("any_port", "`true`: if the port is taken, the instance gets the next free one.");
 pub(super) const BEFORE: Parameter = integer("before", "Only entries with a lower number.");
 pub(super) const CODE: Parameter =
     text("code", "The authorization code from the provider of OpenID Connect.");

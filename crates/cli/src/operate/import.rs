@@ -57,12 +57,20 @@ impl Stop {
     }
 }
 
-/// Creates the instance and returns when it has the data. `force`: the data may be above `maxmemory`.
+#[derive(Clone, Copy)]
+pub(super) struct Options {
+    /// The data may be above `maxmemory`.
+    pub(super) force: bool,
+    /// If the port is taken when the file is loaded, the instance gets the next free port.
+    pub(super) any_port: bool,
+}
+
+/// Creates the instance and returns when it has the data.
 pub(super) async fn create(
     dir: &Path,
     request: CreateInstance,
     from: &str,
-    force: bool,
+    options: Options,
 ) -> Result<()> {
     let from = origin(from)
         .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?;
@@ -70,9 +78,9 @@ pub(super) async fn create(
     let mut stop = Stop::listen()?;
     match from {
         Origin::Server(source) => {
-            stop.or(follow_server(&client, dir, request, source, force)).await
+            stop.or(follow_server(&client, dir, request, source, options.force)).await
         }
-        Origin::File(path) => take_file(&client, dir, request, &path, force, &mut stop).await,
+        Origin::File(path) => take_file(&client, dir, request, &path, options, &mut stop).await,
     }
 }
 
@@ -119,7 +127,7 @@ async fn take_file(
     dir: &Path,
     request: CreateInstance,
     path: &Path,
-    force: bool,
+    Options { force, any_port }: Options,
     stop: &mut Stop,
 ) -> Result<()> {
     let name = request.name.clone();
@@ -133,7 +141,7 @@ async fn take_file(
     server.check_databases(&request)?;
     let request = ImportRequest { instance: request, source: server.source() };
     // Not to be stopped: else nobody would know whether there is an instance to be removed.
-    let made = client.import_file(&path.to_string_lossy(), force, &request).await;
+    let made = client.import_file(&path.to_string_lossy(), force, any_port, &request).await;
     let done = match made {
         Ok(made) => stop.or(copy(client, dir, &made, force)).await,
         Err(error) => Err(unreachable(dir, error)),

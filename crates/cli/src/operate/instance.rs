@@ -88,7 +88,8 @@ async fn create(args: args::Create) -> Result<()> {
         say(told);
     }
     if let Some(from) = &args.from {
-        return import::create(&args.at.dir, request, from, args.force).await;
+        let options = import::Options { force: args.force, any_port: false };
+        return import::create(&args.at.dir, request, from, options).await;
     }
     let client = connect(&args.at.dir)?;
     let made =

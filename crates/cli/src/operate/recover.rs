@@ -243,7 +243,8 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
     if args.json {
         keep_for_json();
     }
-    import::create(dir, request, from, args.force).await?;
+    let options = import::Options { force: args.force, any_port: args.port.is_none() };
+    import::create(dir, request, from, options).await?;
     if args.json {
         let made = client.instance(&name).await.map_err(|error| unreachable(dir, error))?;
         let (at_ms, bytes) = written(Path::new(from)).with_context(|| from.to_owned())?;
@@ -276,7 +277,7 @@ fn written(path: &Path) -> io::Result<(UnixMs, u64)> {
     Ok((newest, bytes))
 }
 
-/// That no instance has. Whether another program has it the config servers say.
+/// The first port that no instance has. The leader searches on from there; a leader of 0.3.0 takes exactly this port.
 fn free_port(status: &Status) -> u16 {
     let endpoints = status.instances.iter().map(|instance| &instance.endpoint);
     let used = endpoints.filter_map(|endpoint| endpoint.rsplit_once(':')?.1.parse::<u16>().ok());

@@ -49,22 +49,22 @@ pub fn taken(desired: &State, observed: &Observed, endpoint: &str, now: Tick) ->
     hosts.find_map(|host| taken_on(desired, observed, endpoint, host))
 }
 
-/// The first endpoint at this address, from this port on, that nobody has on any host.
+/// The first port at this address, from this port on, that nobody has on any host.
 pub fn next_free(
     desired: &State,
     observed: &Observed,
     config_servers: &[String],
     (bind, from): (&str, u16),
     now: Tick,
-) -> Option<String> {
+) -> Option<u16> {
     let is_used = |port: u16| {
         let mut used = desired.instances.values().flat_map(|it| [it.port(), it.tls_port()]);
         used.any(|other| other == Some(port))
     };
-    let ports = (from..=u16::MAX).filter(|port| !is_used(*port));
-    ports.map(|port| endpoint(bind, port)).find(|endpoint| {
-        refusal(desired, config_servers, endpoint, None).is_none()
-            && taken(desired, observed, endpoint, now).is_none()
+    (from..=u16::MAX).filter(|port| !is_used(*port)).find(|port| {
+        let endpoint = endpoint(bind, *port);
+        refusal(desired, config_servers, &endpoint, None).is_none()
+            && taken(desired, observed, &endpoint, now).is_none()
     })
 }
 

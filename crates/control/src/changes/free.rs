@@ -15,6 +15,40 @@ use crate::controller::Controller;
 /// How long to wait for another program to release a wanted port. Agents report a free port within half a second.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Held from the choice of a free port until the instance has the port, so that two requests do not choose the same port.
+static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+/// Calls `create` with the first free port at `bind`, from the port `from` on. Chooses again if a request that named this port was quicker.
+pub(crate) async fn with_free_port<T, F: Future<Output = Result<T, ApiError>>>(
+    controller: &Controller,
+    (bind, from): (&str, u16),
+    create: impl Fn(u16) -> F,
+) -> Result<T, ApiError> {
+    let _choosing = CHOOSING.lock().await;
+    loop {
+        let port = next_port(controller, (bind, from))?;
+        let is_taken = || {
+            let state = controller.consensus.state();
+            state.instances.values().any(|it| [it.port(), it.tls_port()].contains(&Some(port)))
+        };
+        match create(port).await {
+            Err(error) if error.code == ErrorCode::Exists && is_taken() => {}
+            created => return created,
+        }
+    }
+}
+
+/// The first port at `bind`, from the port `from` on, that is free at present.
+pub(crate) fn next_port(controller: &Controller, at: (&str, u16)) -> Result<u16, ApiError> {
+    let servers = controller.config_servers();
+    let port = controller
+        .with(|state, observed, now| ports::next_free(state, observed, &servers, at, now))?;
+    port.ok_or_else(|| {
+        ApiError::new(ErrorCode::Conflict, "no port is free on all hosts")
+            .hint("name one with --port")
+    })
+}
+
 /// A name that is free again as soon as the last node of its former instance is removed.
 pub(crate) fn check_name(controller: &Controller, name: &str) -> Result<(), ApiError> {
     let unknown = controller.with(|state, observed, _| unknown::refusal(state, observed, name))?;

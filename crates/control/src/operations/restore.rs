@@ -20,7 +20,6 @@ use cluster::backups;
 use cluster::backups::model::{BackupChange, Backups};
 use cluster::instances::fit;
 use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
-use cluster::placement::ports;
 use cluster::restore::model::{RecoveryChange, Restoration};
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, has_lapsed, inheritance};
@@ -33,9 +32,6 @@ use crate::changes::commit::{UPGRADE_HINT, check_understood};
 use crate::changes::facts::{silent_hosts, taken_ports};
 use crate::changes::free;
 use crate::controller::Controller;
-
-/// Held from the choice of a free port until the instance has the port, so that two restores do not choose the same port.
-pub(super) static CHOOSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// How long to wait for new writes to reach the store. They normally arrive within seconds.
 const ARCHIVED_MAX: Duration = Duration::from_secs(60);
@@ -202,14 +198,13 @@ fn new_name(runner: &Runner, restore: &Restore) -> String {
     }
 }
 
-/// The endpoint that the request names, or else the next free one.
+/// The endpoint that the request names, or else the next one that is free at present.
 fn endpoint(runner: &Runner, restore: &Restore) -> Result<String, ApiError> {
-    match &restore.request.into {
-        Destination::New { endpoint: Some(named), .. } => Ok(named.clone()),
-        Destination::New { .. } | Destination::InPlace | Destination::Keys(_) => {
-            free_endpoint(&runner.controller, runner.name())
-        }
+    if let Destination::New { endpoint: Some(named), .. } = &restore.request.into {
+        return Ok(named.clone());
     }
+    let (bind, from) = home(&runner.controller, runner.name())?;
+    Ok(api::endpoint(&bind, free::next_port(&runner.controller, (&bind, from))?))
 }
 
 /// The instance that loads the data.
@@ -236,34 +231,31 @@ fn restoration(
 
 /// Creates the instance that loads the data.
 async fn create(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
-    let controller = &runner.controller;
-    let is_named = matches!(restore.request.into, Destination::New { endpoint: Some(_), .. });
-    let _choosing = CHOOSING.lock().await;
-    loop {
-        let endpoint = endpoint(runner, restore)?;
-        free::check_port(controller, &endpoint).await?;
-        if restore.request.into == Destination::InPlace {
-            runner.instance(&controller.consensus.state())?;
-            check_not_replaced(controller, runner.name())?;
-        }
-        let restoration = restoration(runner, restore, &endpoint)?;
-        let command = match restore.access.clone() {
-            Some(access) => {
-                let command = Command::from(RecoveryChange::Restore { restoration, access });
-                check_understood(controller, &command, UPGRADE_HINT).await?;
-                command
-            }
-            None => BackupChange::Restore(restoration).into(),
-        };
-        match runner.advance(attend(restore), vec![command]).await {
-            // Another request has taken this endpoint since it was chosen.
-            Err(error)
-                if !is_named
-                    && error.code == ErrorCode::Exists
-                    && is_taken(controller, &endpoint)? => {}
-            advanced => return advanced,
-        }
+    if let Destination::New { endpoint: Some(named), .. } = &restore.request.into {
+        return create_at(runner, restore, named.clone()).await;
     }
+    let (bind, from) = home(&runner.controller, runner.name())?;
+    let create = |port| create_at(runner, restore, api::endpoint(&bind, port));
+    free::with_free_port(&runner.controller, (&bind, from), create).await
+}
+
+async fn create_at(runner: &Runner, restore: &Restore, endpoint: String) -> Result<(), ApiError> {
+    let controller = &runner.controller;
+    free::check_port(controller, &endpoint).await?;
+    if restore.request.into == Destination::InPlace {
+        runner.instance(&controller.consensus.state())?;
+        check_not_replaced(controller, runner.name())?;
+    }
+    let restoration = restoration(runner, restore, &endpoint)?;
+    let command = match restore.access.clone() {
+        Some(access) => {
+            let command = Command::from(RecoveryChange::Restore { restoration, access });
+            check_understood(controller, &command, UPGRADE_HINT).await?;
+            command
+        }
+        None => BackupChange::Restore(restoration).into(),
+    };
+    runner.advance(attend(restore), vec![command]).await
 }
 
 fn attend(restore: &Restore) -> Phase {
@@ -451,24 +443,6 @@ pub(crate) fn home(controller: &Controller, name: &str) -> Result<(String, u16),
         let port = known.and_then(|instance| instance.port()).unwrap_or(PORT_FIRST);
         (bind.map_or(HOST_BIND, |(bind, _)| bind).to_owned(), port)
     })
-}
-
-/// The next free endpoint for a copy of the instance.
-pub(super) fn free_endpoint(controller: &Controller, name: &str) -> Result<String, ApiError> {
-    let (servers, (bind, from)) = (controller.config_servers(), home(controller, name)?);
-    let endpoint = controller.with(|state, observed, now| {
-        ports::next_free(state, observed, &servers, (&bind, from), now)
-    })?;
-    endpoint.ok_or_else(|| {
-        ApiError::new(ErrorCode::Conflict, "no port is free on all hosts")
-            .hint("name one with --port")
-    })
-}
-
-/// Whether an instance has this endpoint.
-fn is_taken(controller: &Controller, endpoint: &str) -> Result<bool, ApiError> {
-    controller
-        .with(|state, _, _| state.instances.values().any(|instance| instance.endpoint == endpoint))
 }
 
 /// How the wait for a new instance has ended.

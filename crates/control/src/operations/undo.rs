@@ -11,9 +11,10 @@ use cluster::restore::model::Undeletion;
 use cluster::restore::recovery::{Damage, stand_in};
 use cluster::restore::recycle_bin::{ended, is_stopped};
 
-use super::restore::{CHOOSING, Loaded, check_not_replaced, free_endpoint, overfull, until_served};
+use super::restore::{Loaded, check_not_replaced, home, overfull, until_served};
 use super::runner::{Runner, conflict};
 use crate::changes::facts::taken_ports;
+use crate::changes::free;
 use crate::controller::Controller;
 
 /// How long healthy nodes may take to stop. Short enough that a waiting request is answered before its client times out.
@@ -42,19 +43,25 @@ pub(super) async fn stop_former(
     runner.check_recent("nothing was changed")?;
     runner.until_workers_report().await?;
     let ended = until_stopped(controller, number).await?;
-    let _choosing = CHOOSING.lock().await;
-    runner.instance(&controller.consensus.state())?;
-    check_not_replaced(controller, name)?;
-    let undeletion = Undeletion {
-        number,
-        name: stand_in(name),
-        endpoint: free_endpoint(controller, name)?,
-        taken: taken_ports(controller)?,
-        ended,
-        replaces: Some(name.to_owned()),
+    let (bind, from) = home(controller, name)?;
+    let undelete = |port| {
+        let (endpoint, ended) = (api::endpoint(&bind, port), ended.clone());
+        async move {
+            runner.instance(&controller.consensus.state())?;
+            check_not_replaced(controller, name)?;
+            let undeletion = Undeletion {
+                number,
+                name: stand_in(name),
+                endpoint,
+                taken: taken_ports(controller)?,
+                ended,
+                replaces: Some(name.to_owned()),
+            };
+            let undelete = BackupChange::Undelete(Box::new(undeletion));
+            runner.advance(Phase::StartFormer(result.clone()), vec![undelete.into()]).await
+        }
     };
-    let undelete = BackupChange::Undelete(Box::new(undeletion));
-    runner.advance(Phase::StartFormer(result.clone()), vec![undelete.into()]).await
+    free::with_free_port(controller, (&bind, from), undelete).await
 }
 
 pub(super) async fn start_former(runner: &Runner, result: &Restored) -> Result<(), ApiError> {

@@ -1,8 +1,8 @@
 //! Instances that take over the data of a running server: the import, and the cutover that ends it.
 
 use api::{
-    ApiError, CutoverRequest, Edition, ErrorCode, ImportRequest, InstanceSummary, OperationKind,
-    Source,
+    ApiError, CreateInstance, CutoverRequest, Edition, ErrorCode, ImportRequest, InstanceSummary,
+    OperationKind, Source,
 };
 use auth::Actor;
 use axum::body::Bytes;
@@ -17,6 +17,7 @@ use super::app::App;
 use super::failure::{Failure, parse};
 use super::instances::{check_agents, create_from};
 use crate::changes::facts::no_instance;
+use crate::changes::free::with_free_port;
 use crate::operations::runner;
 
 const TIMEOUT_MAX_MS: u64 = 3_600_000;
@@ -29,12 +30,14 @@ pub(super) struct FromFile {
     file: Option<String>,
     #[serde(default)]
     force: bool,
+    #[serde(default)]
+    any_port: bool,
 }
 
 pub(super) async fn create(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
-    Query(FromFile { file, force }): Query<FromFile>,
+    Query(FromFile { file, force, any_port }): Query<FromFile>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
     let ImportRequest { instance, source } = parse(&body)?;
@@ -51,7 +54,14 @@ pub(super) async fn create(
     };
     let text = format!("import {name} from {from}");
     let operation = Operation::new(OperationKind::Import, Some(name), text, &actor.who, phase);
-    create_from(&app, instance, Some((source, operation))).await
+    let create = |port| {
+        let import = (source.clone(), operation.clone());
+        create_from(&app, CreateInstance { port, ..instance.clone() }, Some(import))
+    };
+    Ok(match any_port {
+        true => with_free_port(&app.controller, (&instance.bind, instance.port), create).await?,
+        false => create(instance.port).await?,
+    })
 }
 
 pub(super) fn only_one_shard() -> ApiError {

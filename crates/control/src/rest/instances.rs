@@ -54,7 +54,7 @@ pub(super) async fn create(
     State(app): State<App>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
-    create_from(&app, parse(&body)?, None).await
+    Ok(create_from(&app, parse(&body)?, None).await?)
 }
 
 /// Creates an instance. `import`: a server to follow, and the operation that tracks the copy.
@@ -62,7 +62,7 @@ pub(super) async fn create_from(
     app: &App,
     request: CreateInstance,
     import: Option<(Source, Operation)>,
-) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
+) -> Result<(StatusCode, Json<InstanceSummary>), ApiError> {
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
@@ -92,7 +92,7 @@ pub(super) async fn create_from(
     };
     let (source, import) = import.unzip();
     let command = match (source, request.edition) {
-        (Some(_), Edition::Cluster) => return Err(only_one_shard().into()),
+        (Some(_), Edition::Cluster) => return Err(only_one_shard()),
         (Some(source), _) => Command::CreateFrom { instance: Box::new(command), source },
         (None, Edition::Cluster) => of_cluster(app, command, request.size())?,
         (None, Edition::Single | Edition::Standard) => command,

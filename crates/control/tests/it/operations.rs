@@ -118,6 +118,27 @@ async fn a_dry_run_is_not_written_to_raft() {
     world.server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_at_the_same_moment_get_different_ports() {
+    let (world, _host) = single_with_host().await;
+    world.client.create_instance(&instance("first", 0, 7000)).await.expect("created");
+    let import = async |name: &str, any_port: bool| {
+        let (user, password) = (String::new(), String::new());
+        let source = Source { host: "old".into(), port: 6379, user, password, ending: Ending::No };
+        let request = ImportRequest { instance: instance(name, 0, 7000), source };
+        world.client.import_file("dump.rdb", false, any_port, &request).await
+    };
+    let named = import("named", false).await.expect_err("its port is taken");
+    assert_eq!(named.code(), Some(ErrorCode::Exists));
+    let (a, b) = tokio::join!(import("a", true), import("b", true));
+    let mut endpoints = [a, b].map(|made| made.expect("created").endpoint);
+    endpoints.sort();
+    assert_eq!(endpoints, ["127.0.0.1:7001", "127.0.0.1:7002"]);
+    let again = import("a", true).await.expect_err("its name is taken");
+    assert_eq!(again.code(), Some(ErrorCode::Exists));
+    world.server.stop().await;
+}
+
 /// An instance whose master follows a source. The source never sends its last write, and never confirms that a fence is lifted.
 async fn following() -> (Single, Host) {
     let (world, mut host) = single_with_host().await;
