@@ -31,6 +31,10 @@ fn let_go(region: Region<'_>) -> Option<Command> {
         if global.departure.is_some() && is_older {
             return None;
         }
+        // A region that has left tells nobody again, so only a member that remains may let it go.
+        if departure == Departure::Leave && !will_remain(region) {
+            return None;
+        }
         let (mut roster, name) = (global.roster.clone(), global.roster.name_of(site));
         let event = match departure {
             Departure::Leave => {
@@ -44,6 +48,15 @@ fn let_go(region: Region<'_>) -> Option<Command> {
         };
         (roster != global.roster).then(|| store(global, roster, Some(event)))
     })
+}
+
+/// Whether no member will seal this region at its own request: it does not ask, or it is the oldest of active members that all ask.
+fn will_remain(region: Region<'_>) -> bool {
+    let global = region.global;
+    let asks = |member: &Member| region.message_of(member).is_some_and(|it| it.departure.is_some());
+    global.departure.is_none()
+        || global.roster.coordinator().is_some_and(|oldest| oldest.site == global.site)
+            && global.peers().filter(|member| member.step == Step::Active).all(asks)
 }
 
 /// A joining region may have copied writes of a sealed member that it cannot pass on. So it begins again after the removal.

@@ -67,6 +67,11 @@ impl Global {
         self.inside().is_some_and(|member| member.step == Step::Active)
     }
 
+    /// Whether this region is active, and no other region is.
+    pub fn is_last_active(&self) -> bool {
+        self.is_active() && self.peers().all(|member| member.step != Step::Active)
+    }
+
     /// The other members with which this region exchanges writes, or is about to.
     pub fn peers(&self) -> impl Iterator<Item = &Member> {
         self.roster.live().filter(|member| member.site != self.site)

@@ -135,7 +135,7 @@ fn reorder(region: Region<'_>) -> Option<Command> {
 }
 
 fn with_timeline(desired: &State, mut global: Global, member: MemberId) -> Global {
-    global.departure = None;
+    global.departure.take_if(|departure| *departure == Departure::Return);
     let order = order_for(&global, member);
     with_order(desired, global, order)
 }
@@ -191,10 +191,12 @@ fn judge_clock(region: Region<'_>) -> Option<Command> {
 /// Asks for a new timeline when a shard has lost its stamps, or the log that another region needs.
 fn notice_loss(region: Region<'_>) -> Option<Command> {
     let Region { desired, global, observed, now } = region;
-    if global.departure == Some(Departure::Leave) {
+    // A region that leaves needs its stamps only if the others must copy from it.
+    if global.departure == Some(Departure::Leave) && !global.is_last_active() {
         return None;
     }
-    let mut new = Global { departure: Some(Departure::Return), ..global.clone() };
+    let mut new = global.clone();
+    new.departure.get_or_insert(Departure::Return);
     let mut unstamped = region.shards().filter(|shard| !global.replaced.contains(&shard.id));
     if let Some(shard) =
         unstamped.find(|it| observed.regions.unstamped_ms(it.id, now) >= UNSTAMPED_MS_MAX)
@@ -213,19 +215,25 @@ fn notice_loss(region: Region<'_>) -> Option<Command> {
 
 /// A region that asks to be sealed, and has no active member to ask, decides for itself.
 fn go_on_alone(region: Region<'_>) -> Option<Command> {
-    let Region { desired, global, observed, .. } = region;
+    let Region { desired, global, observed, now } = region;
     let departure = global.departure?;
     if departure == Departure::Leave && !global.roster.sites.contains_key(&global.site) {
         return Some(global.forget("this region has left"));
     }
-    if !global.is_active() || global.peers().any(|member| member.step == Step::Active) {
+    if !global.is_last_active() {
         return None;
     }
-    if departure == Departure::Leave {
-        // A region that joins or is shut out needs this one's data first.
-        return global.is_alone().then(|| global.forget("the last region has left"));
+    if departure == Departure::Leave && global.is_alone() {
+        return Some(global.forget("the last region has left"));
     }
-    if desired.is_moving_slots(&global.instance) {
+    // A joining region may have become active and let this region go, just before this region ended that join.
+    let is_let_go = |message: &Message| message.roster.is_removed(&global.site);
+    if departure == Departure::Leave && observed.regions.messages(global, now).any(is_let_go) {
+        return Some(global.forget("this region has left"));
+    }
+    // A region that joins or is shut out needs the data of a leaving region first, and only shards with stamps can give it.
+    let is_needless = departure == Departure::Leave && global.replaced.is_empty();
+    if is_needless || desired.is_moving_slots(&global.instance) {
         return None;
     }
     let mut new = Global { origin: Origin::Found, replaced: [].into(), ..global.clone() };
@@ -241,7 +249,9 @@ fn complete_join(region: Region<'_>) -> Option<Command> {
     let Region { desired, global, .. } = region;
     let is_confirmed = |shard| region.progress(shard).is_some_and(|it| it.is_join_confirmed);
     let is_done = global.origin != Origin::Established
-        && global.departure.is_none()
+        && global
+            .departure
+            .is_none_or(|it| it == Departure::Leave && global.origin == Origin::Found)
         && global.roster.at(Step::Sealed).next().is_none()
         && region.shard_without_order().is_none()
         && (global.origin == Origin::Found || region.serving_shards().all(is_confirmed));

@@ -6,7 +6,7 @@
 use base::size::parse as parse_size;
 use protocol::global::time_of;
 
-use super::model::Global;
+use super::model::{Departure, Global};
 use super::report::Region;
 use super::roster::{Member, Step};
 use crate::placement::resources::is_disk_short;
@@ -97,5 +97,7 @@ pub(super) fn may_shut_out(region: Region<'_>) -> bool {
         member.site == global.site || member.is_live() && away_ms(region, member).is_none()
     };
     let (here, all) = (counted().filter(|member| is_here(member)).count(), counted().count());
-    here * 2 > all || here * 2 == all && counted().next().is_some_and(is_here)
+    // The other side may have let a leaving region go, and then rightly counts without it.
+    global.departure != Some(Departure::Leave)
+        && (here * 2 > all || here * 2 == all && counted().next().is_some_and(is_here))
 }

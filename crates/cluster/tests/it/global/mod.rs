@@ -183,6 +183,75 @@ fn a_loss_of_stamps_or_log_begins_a_new_timeline() {
 }
 
 #[test]
+fn the_last_active_region_leaves_although_it_loses_its_stamps() {
+    for leaves_first in [true, false] {
+        let mut fleet = Fleet::joined(2);
+        fleet.isolate(1);
+        wait_a_week(&mut fleet);
+        assert_eq!(states(&fleet.clusters[0]), "region-1 active, region-2 shut out");
+        let leave = |fleet: &mut Fleet| {
+            let depart = fleet.clusters[0].global().expect("global").depart();
+            fleet.clusters[0].commit(depart);
+        };
+        if leaves_first {
+            leave(&mut fleet);
+        }
+        fleet.clusters[0].stamps = None;
+        assert_eq!(next_origin(&mut fleet, 0), Origin::Found);
+        if !leaves_first {
+            leave(&mut fleet);
+        }
+        fleet.cuts.clear();
+        fleet.settle();
+        assert!(fleet.clusters[0].global().is_none(), "it has left");
+        assert_eq!(states(&fleet.clusters[1]), "region-2 active");
+    }
+}
+
+#[test]
+fn a_region_that_leaves_is_let_go_only_by_a_region_that_remains() {
+    let mut fleet = Fleet::joined(3);
+    fleet.cuts.insert((0, 2));
+    for cluster in &mut fleet.clusters[1..] {
+        cluster.commit(cluster.global().expect("global").depart());
+    }
+    // The first region seals the second, which hears of the third region's wish before it hears of its own seal.
+    fleet.call(1, 0);
+    fleet.decide(0);
+    fleet.call(2, 1);
+    fleet.decide(1);
+    fleet.call(2, 1);
+    fleet.decide(2);
+    fleet.cuts.clear();
+    fleet.settle();
+    assert_eq!(states(&fleet.clusters[0]), "region-1 active");
+}
+
+#[test]
+fn a_region_that_has_not_heard_that_it_was_let_go_shuts_nobody_out_and_leaves() {
+    let mut fleet = Fleet::new(2);
+    fleet.join(1, 0, JoinGlobal::default()).expect("accepted");
+    while !fleet.clusters[1].global().expect("global").is_active() {
+        fleet.run(1);
+    }
+    let first = &mut fleet.clusters[0];
+    assert_eq!(states(first), "region-1 active, region-2 joining");
+    first.commit(first.global().expect("global").depart());
+    fleet.call(0, 1);
+    // The reply is lost.
+    fleet.clusters[0].elect();
+    fleet.isolate(0);
+    wait_a_week(&mut fleet);
+    assert_eq!(states(&fleet.clusters[1]), "region-2 active");
+    assert_eq!(fleet.clusters[0].global().expect("global").peers().count(), 1);
+    fleet.clusters[0].stamps = None;
+    assert_eq!(next_origin(&mut fleet, 0), Origin::Found);
+    fleet.cuts.clear();
+    fleet.settle();
+    assert!(fleet.clusters[0].global().is_none(), "it has left");
+}
+
+#[test]
 fn after_a_promotion_the_old_site_returns_read_only() {
     let mut fleet = Fleet::new(2);
     fleet.join(1, 0, JoinGlobal { read_only: true, ..JoinGlobal::default() }).expect("accepted");
@@ -277,8 +346,8 @@ fn disturb(fleet: &mut Fleet, chance: &mut Chance) {
 #[test]
 fn regions_agree_on_their_members_after_random_joins_losses_and_cuts() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let seeds = number("SEED").map_or(0..number("SEEDS").unwrap_or(20), |seed| seed..seed + 1);
-    for seed in seeds {
+    let (first, count) = number("SEED").map_or((0, 20), |seed| (seed, 1));
+    for seed in first..first + number("SEEDS").unwrap_or(count) {
         println!("SEED={seed}");
         let mut chance = Chance::new(seed);
         let count = 2 + chance.index(4);
