@@ -11,6 +11,7 @@
 //! | sorted set | the member | the score: 8 bytes, little-endian |
 //! | stream | the 16 bytes of an ID | the entry's fields and values, as a list |
 //! | stream | empty | empty. It says that the stream exists, also without entries |
+//! | stream | 17 zero bytes and the name of a consumer group | empty. It says that the group exists |
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -18,12 +19,13 @@ use std::ops::Range;
 use base::UnixMs;
 use store::Kind;
 use wire::effect::End;
+use wire::stream::StreamId;
 
 use crate::amount::Amount;
 use crate::codec::{fields, variants};
 use crate::plain;
 use crate::sketch::{self, Rank};
-use crate::stamp::Stamp;
+use crate::stamp::{Region, Stamp};
 
 pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
 
@@ -41,7 +43,7 @@ pub struct Change<'a> {
     pub(crate) edits: Vec<Edit<'a>>,
 }
 
-/// A field, a member, an entry of a stream, or the text of a string.
+/// A field, a member, an entry or a group of a stream, or the text of a string.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Element<'a> {
     pub(crate) kind: Kind,
@@ -132,6 +134,20 @@ pub(crate) enum Edit<'a> {
     },
     /// Raises registers of the HyperLogLog that a string is. Never empty: a rank of 0 only creates the key.
     Raise(Vec<Rank>),
+    /// Creates a consumer group, or sets its position. Of the entries that the writer had, those up to `position`
+    /// are done and the others are open.
+    Group {
+        element: Element<'a>,
+        position: StreamId,
+        /// The stamp of the newest entry that the writer had of each region, if it is above the horizon.
+        seen: Vec<Stamp>,
+    },
+    /// These entries are done for a consumer group, or are open again.
+    Ack {
+        group: Bytes<'a>,
+        ids: Vec<StreamId>,
+        is_done: bool,
+    },
 }
 
 impl Change<'_> {
@@ -143,11 +159,13 @@ impl Change<'_> {
             | Edit::Add { .. }
             | Edit::Push { .. }
             | Edit::Replace { .. }
+            | Edit::Group { .. }
             | Edit::Raise(_) => true,
             Edit::Remove { .. }
             | Edit::Clear { .. }
             | Edit::Deadline { .. }
             | Edit::Seen { .. }
+            | Edit::Ack { .. }
             | Edit::Pull(_) => false,
         })
     }
@@ -177,6 +195,13 @@ impl Change<'_> {
             Edit::Push { values, .. } => !values.is_empty(),
             Edit::Raise(ranks) => !ranks.is_empty() && ranks.iter().copied().all(sketch::is_rank),
             Edit::Pull(stretch) | Edit::Replace { stretch, .. } => is_stretch(stretch),
+            Edit::Group { element, seen, .. } => {
+                element.kind == Kind::Stream
+                    && plain::group_of(&element.name).is_some()
+                    && seen.len() <= Region::COUNT.into()
+                    && seen.iter().all(is_past)
+            }
+            Edit::Ack { ids, .. } => ids.is_sorted(),
         };
         self.horizon < self.stamp && self.edits.iter().all(is_edit)
     }
@@ -198,4 +223,6 @@ variants!(Edit<'a> {
     8 => Replace { stretch, value },
     9 => Set { value, deadline },
     10 => Raise(ranks),
+    11 => Group { element, position, seen },
+    12 => Ack { group, ids, is_done },
 });

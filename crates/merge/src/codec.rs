@@ -19,6 +19,7 @@ use std::ops::Range;
 use base::UnixMs;
 use store::Kind;
 use wire::effect::End;
+use wire::stream::StreamId;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 const VERSION: u8 = 1;
@@ -138,6 +139,7 @@ macro_rules! written_as {
 written_as!(bool, u8, |flag| u8::from(*flag), |byte| (byte <= 1).then_some(byte == 1));
 written_as!(u16, u64, |number| u64::from(*number), |number| number.try_into().ok());
 written_as!(UnixMs, u64, |time| time.0, |ms| Some(UnixMs(ms)));
+written_as!(StreamId, (u64, u64), |id| (id.ms, id.seq), |(ms, seq)| Some(StreamId::new(ms, seq)));
 written_as!(
     i128,
     (u64, u64),

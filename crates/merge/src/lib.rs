@@ -37,7 +37,7 @@ pub use codec::DecodeError;
 pub use host::{Conflict, Host};
 pub use key::{Cause, Redo, Unsent};
 pub use note::{ALL_SLOTS, Batch, Batcher, Flush, Mark, Membership, Note, Report, Slots};
-pub use plain::{digest, own_stream_id};
+pub use plain::{WAITING, digest, own_stream_id, waiting};
 pub use progress::{Peer, Progress};
 pub use rules::{RESENT_BYTES_MAX, Refusal, Rule, rule};
 pub use shard::{AWAY_GRACE_MS, Counted, Hold, KeyFilter, LoadError, Mode, Receipt, Shard, Via};

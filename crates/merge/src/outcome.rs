@@ -1,5 +1,7 @@
 //! The outcome of a merge: what must happen to a value, and the ordinary effects that do it.
 
+mod group;
+
 use std::collections::BTreeSet;
 
 use base::UnixMs;
@@ -12,12 +14,15 @@ use crate::change::{Bytes, Element, TEXT};
 use crate::host::{Conflict, Host};
 use crate::plain;
 use crate::sketch::{self, Rank};
+pub(crate) use group::GroupStep;
 
 #[derive(Debug)]
 pub(crate) struct Outcome<'c> {
     pub(crate) steps: Vec<Step<'c>>,
     /// The deadline of the key afterwards, if the key exists then.
     pub(crate) deadline: Option<UnixMs>,
+    /// The time of the write.
+    pub(crate) at: UnixMs,
 }
 
 #[derive(Debug)]
@@ -34,6 +39,8 @@ pub(crate) enum Step<'c> {
         at: Option<UnixMs>,
     },
     List(ListStep<'c>),
+    /// Changes the consumer group with this name.
+    Group(Bytes<'c>, GroupStep),
     /// Raises registers of a HyperLogLog.
     Raise(&'c [Rank]),
     /// This write has lost against a later one.
@@ -52,7 +59,7 @@ pub(crate) enum ListStep<'c> {
 
 impl Outcome<'_> {
     pub(crate) fn carry_out(self, host: &mut dyn Host, db: u16, key: &[u8]) {
-        let mut target = Target { host, db, key };
+        let mut target = Target { host, db, key, at: self.at };
         // The effect that sets a string also sets its deadline.
         let ends_with_text =
             matches!(self.steps.last(), Some(Step::Put { element, .. }) if *element == TEXT);
@@ -70,6 +77,7 @@ impl Outcome<'_> {
                 Step::List(ListStep::Set { index, value }) => {
                     target.apply(&Effect::ListSet { key, index, value });
                 }
+                Step::Group(group, step) => target.change_group(&group, step),
                 Step::Raise(ranks) => target.raise(ranks),
                 Step::Lost { element, value } => target.report(element, value),
             }
@@ -82,7 +90,7 @@ impl Outcome<'_> {
     }
 }
 
-/// Elements that one effect removes at most.
+/// Elements that one effect names at most.
 const NAMES_PER_EFFECT: usize = 1024;
 /// A HyperLogLog is compared and written in pieces of this size (bytes).
 const PIECE_BYTES: usize = 32;
@@ -92,6 +100,7 @@ struct Target<'t> {
     host: &'t mut dyn Host,
     db: u16,
     key: &'t [u8],
+    at: UnixMs,
 }
 
 impl Target<'_> {
@@ -155,8 +164,17 @@ impl Target<'_> {
         }
     }
 
-    fn remove(&mut self, kind: Kind, names: Vec<&[u8]>) {
+    fn remove(&mut self, kind: Kind, mut names: Vec<&[u8]>) {
         let key = self.key;
+        if kind == Kind::Stream {
+            let groups = names.extract_if(.., |name| plain::group_of(name).is_some());
+            for group in groups.filter_map(plain::group_of) {
+                self.apply(&Effect::StreamRemoveGroup { key, group });
+            }
+            if names.is_empty() {
+                return;
+            }
+        }
         self.apply(&match kind {
             Kind::String | Kind::List => Effect::Delete { key },
             Kind::Hash => Effect::HashDelete { key, fields: names },
@@ -236,9 +254,11 @@ impl Target<'_> {
         let (key, pairs) =
             (self.key, plain::pairs_of(value).expect("values are checked when they are decoded"));
         let is_late = matches!(self.value(), Some(Value::Stream(stream)) if id <= stream.last_id());
+        let passed = self.groups_past(id);
         self.apply(&match is_late {
             true => Effect::StreamInsert { key, id, pairs },
             false => Effect::StreamAdd { key, id, pairs },
         });
+        passed.iter().for_each(|group| self.open_late(group, id));
     }
 }

@@ -1,13 +1,20 @@
 //! The values of a store, seen as the maps from names to values that [changes](crate::change) speak of.
 
 use base::UnixMs;
-use store::{Entry, Kind, Value};
+use store::stream::Group;
+use store::{Entry, Kind, Stream, Value};
 use wire::listpack::TextBuffer;
 use wire::stream::{StreamId, node};
 
 use crate::change::Element;
 use crate::codec::Field;
 use crate::stamp::Region;
+
+/// The consumer that holds the open entries below a group's position which no consumer of this region has got.
+pub const WAITING: &[u8] = b"pollux:waiting";
+
+/// Makes the name of a group's element longer than that of an entry.
+const GROUP_PREFIX: &[u8] = &[0; StreamId::BYTES + 1];
 
 pub(crate) fn contains(stored: Option<Value<'_>>, Element { kind, name }: &Element<'_>) -> bool {
     match stored.filter(|stored| stored.kind() == *kind) {
@@ -16,7 +23,10 @@ pub(crate) fn contains(stored: Option<Value<'_>>, Element { kind, name }: &Eleme
         Some(Value::Hash(hash)) => hash.contains(name),
         Some(Value::Set(set)) => set.contains(name),
         Some(Value::Zset(zset)) => zset.score(name).is_some(),
-        Some(Value::Stream(stream)) => id_of(name).is_none_or(|id| stream.entry(id).is_some()),
+        Some(Value::Stream(stream)) => match id_of(name) {
+            Some(id) => stream.entry(id).is_some(),
+            None => group_of(name).is_none_or(|group| stream.group(group).is_some()),
+        },
     }
 }
 
@@ -30,7 +40,7 @@ pub(crate) fn get(stored: Option<Value<'_>>, element: &Element<'_>) -> Option<Ve
         Value::Zset(zset) => zset.score(name).map(|score| score.to_le_bytes().to_vec()),
         Value::Stream(stream) => match id_of(name) {
             Some(id) => stream.entry(id).map(|entry| value_of_entry(&entry)),
-            None => Some(Vec::new()),
+            None => contains(stored, element).then(Vec::new),
         },
     }
 }
@@ -43,7 +53,10 @@ pub(crate) fn names(stored: Value<'_>) -> Vec<Vec<u8>> {
         Value::Set(set) => set.iter().map(|member| member.to_vec()).collect(),
         Value::Zset(zset) => zset.iter().map(|(_, member)| member.to_vec()).collect(),
         Value::Stream(stream) => {
-            stream.range(StreamId::MIN, StreamId::MAX).map(|entry| name_of(entry.id)).collect()
+            let entries = stream.range(StreamId::MIN, StreamId::MAX).map(|entry| name_of(entry.id));
+            entries
+                .chain(stream.groups().map(|(group, _)| group_element(group).name.into_owned()))
+                .collect()
         }
     }
 }
@@ -58,7 +71,11 @@ pub(crate) fn is_name(Element { kind, name }: &Element<'_>) -> bool {
         Kind::List => false,
         Kind::String => name.is_empty(),
         Kind::Hash | Kind::Set | Kind::Zset => true,
-        Kind::Stream => name.is_empty() || id_of(name).is_some_and(|id| id > StreamId::MIN),
+        Kind::Stream => {
+            name.is_empty()
+                || group_of(name).is_some()
+                || id_of(name).is_some_and(|id| id > StreamId::MIN)
+        }
     }
 }
 
@@ -67,7 +84,9 @@ pub(crate) fn is_value(element: &Element<'_>, value: &[u8]) -> bool {
         && match element.kind {
             Kind::String | Kind::Hash | Kind::List => true,
             Kind::Zset => score_of(value).is_some(),
-            Kind::Stream if !element.name.is_empty() => pairs_of(value).is_some(),
+            Kind::Stream if !element.name.is_empty() => {
+                id_of(&element.name).is_some() && pairs_of(value).is_some()
+            }
             Kind::Set | Kind::Stream => value.is_empty(),
         }
 }
@@ -82,6 +101,34 @@ pub(crate) fn name_of(id: StreamId) -> Vec<u8> {
 
 pub(crate) fn id_of(name: &[u8]) -> Option<StreamId> {
     name.try_into().ok().map(StreamId::from_bytes)
+}
+
+pub(crate) fn group_element(group: &[u8]) -> Element<'static> {
+    Element::new(Kind::Stream, [GROUP_PREFIX, group].concat())
+}
+
+/// The consumer group that an element of a stream stands for.
+pub(crate) fn group_of(name: &[u8]) -> Option<&[u8]> {
+    name.strip_prefix(GROUP_PREFIX)
+}
+
+pub(crate) fn find_group<'v>(
+    stored: Option<Value<'v>>,
+    group: &[u8],
+) -> Option<(&'v Stream, &'v Group)> {
+    let Value::Stream(stream) = stored? else { return None };
+    Some((stream, stream.group(group)?))
+}
+
+/// Whether the group neither delivers the entry nor waits for its acknowledgement. Otherwise the entry is open.
+pub(crate) fn is_done(group: &Group, id: StreamId) -> bool {
+    id <= group.last_id && group.find_pending(id).is_none()
+}
+
+/// The IDs that XREADGROUP delivers before those after the group's position. Their entries may have been removed.
+pub fn waiting(group: &Group) -> impl Iterator<Item = StreamId> {
+    let ids = group.consumer(WAITING).into_iter().flat_map(|consumer| consumer.pending());
+    ids.take_while(|id| *id <= group.last_id)
 }
 
 pub(crate) fn value_of_pairs(pairs: &Vec<&[u8]>) -> Vec<u8> {
@@ -116,11 +163,20 @@ pub fn own_stream_id(region: Region, lowest: StreamId) -> Option<StreamId> {
     }
 }
 
-/// The digest of what regions share of a key. That is all of it, but of a stream only the deadline and the entries.
+/// The digest of what regions share of a key. That is all of it, except for a stream:
+/// there it is the deadline, the entries, the groups, and which entries are done for each group.
 pub fn digest(entry: &Entry) -> u64 {
     let Value::Stream(stream) = entry.value() else { return store::digest::of_entry(entry) };
     let mut head = Vec::new();
     (entry.key(), entry.expiry()).put(&mut head);
+    for (name, group) in stream.groups() {
+        // A delivery changes the position and the pending entries, but neither of these two.
+        let mut passed = stream.range_back(StreamId::MIN, group.last_id).map(|entry| entry.id);
+        let last_done = passed.find(|id| is_done(group, *id));
+        let before = group.pending().map(|(id, _)| id).take_while(|id| Some(*id) < last_done);
+        let open: Vec<StreamId> = before.filter(|id| stream.entry(*id).is_some()).collect();
+        (name, (last_done, open)).put(&mut head);
+    }
     stream.range(StreamId::MIN, StreamId::MAX).fold(
         store::digest::of_string(&head),
         |sum, entry| {

@@ -85,18 +85,19 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::StreamInsert { key, .. } | Effect::StreamAddNode { key, .. }
         | Effect::StreamDelete { key, .. }
         | Effect::StreamTrim { key, .. }
-        // These two effects are sent only if they create the stream.
-        | Effect::StreamSet { key, .. }
-        | Effect::StreamSetGroup { key, .. } => Rule::Merged(key),
+        | Effect::StreamSetGroup { key, .. }
+        | Effect::StreamRemoveGroup { key, .. }
+        // These three are sent only if they change which entries are done for the group.
+        | Effect::StreamAck { key, .. }
+        | Effect::StreamClaim { key, .. }
+        | Effect::StreamRemoveConsumer { key, .. }
+        // This one is sent only if it creates the stream.
+        | Effect::StreamSet { key, .. } => Rule::Merged(key),
         Effect::FlushDb | Effect::FlushAll => Rule::Flush,
         Effect::Rename { .. } | Effect::Copy { .. } | Effect::Move { .. } => Rule::Unfolded,
         Effect::SwapDb { .. } => Rule::Refused(Refusal::SwapDb),
-        Effect::StreamRemoveGroup { .. }
-        | Effect::StreamSetConsumer { .. }
-        | Effect::StreamRemoveConsumer { .. }
+        Effect::StreamSetConsumer { .. }
         | Effect::StreamDeliver { .. }
-        | Effect::StreamClaim { .. }
-        | Effect::StreamAck { .. }
         | Effect::FunctionLoad { .. }
         | Effect::FunctionDelete { .. }
         | Effect::FunctionFlush
@@ -246,6 +247,12 @@ fn translate_stream<'a>(effect: &Effect<'a>, draft: &mut Draft<'_, 'a>) {
         (Effect::StreamAdd { id, pairs, .. } | Effect::StreamInsert { id, pairs, .. }, _) => {
             draft.keep_stream();
             draft.put(entry(*id), plain::value_of_pairs(pairs), false);
+            // A client may have set a position beyond the end of the stream.
+            if let Some(Value::Stream(stream)) = draft.stored {
+                for (name, _) in stream.groups().filter(|(_, group)| plain::is_done(group, *id)) {
+                    draft.acknowledge(name.to_vec(), [*id], true);
+                }
+            }
         }
         (Effect::StreamAddNode { first, listpack, .. }, _) => {
             let node =
@@ -266,7 +273,32 @@ fn translate_stream<'a>(effect: &Effect<'a>, draft: &mut Draft<'_, 'a>) {
             let oldest = stream.range(StreamId::MIN, StreamId::MAX).take(*count as usize);
             oldest.for_each(|old| draft.remove(entry(old.id), Cause::Client));
         }
-        (Effect::StreamSet { .. } | Effect::StreamSetGroup { .. }, None) => draft.keep_stream(),
+        (Effect::StreamSet { .. }, None) => draft.keep_stream(),
+        _ => translate_group(effect, draft),
+    }
+}
+
+/// A pending entry after the position stays open when it is acknowledged: the group delivers it again.
+fn translate_group<'a>(effect: &Effect<'a>, draft: &mut Draft<'_, 'a>) {
+    match *effect {
+        Effect::StreamSetGroup { group, last_id, .. } => draft.start_group(group, last_id),
+        Effect::StreamRemoveGroup { group, .. } => {
+            draft.remove(plain::group_element(group), Cause::Client)
+        }
+        Effect::StreamAck { group, ref ids, .. } => {
+            let Some((_, found)) = plain::find_group(draft.stored, group) else { return };
+            draft.acknowledge(group, ids.iter().copied().filter(|id| *id <= found.last_id), true);
+        }
+        Effect::StreamRemoveConsumer { group, consumer, .. } => {
+            let Some((_, found)) = plain::find_group(draft.stored, group) else { return };
+            let ids = found.consumer(consumer).into_iter().flat_map(|it| it.pending());
+            draft.acknowledge(group, ids.filter(|id| *id <= found.last_id), true);
+        }
+        Effect::StreamClaim { group, ref claims, .. } => {
+            let Some((_, found)) = plain::find_group(draft.stored, group) else { return };
+            let ids = claims.iter().map(|claim| claim.id);
+            draft.acknowledge(group, ids.filter(|id| plain::is_done(found, *id)), false);
+        }
         _ => {}
     }
 }

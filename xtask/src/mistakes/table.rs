@@ -393,4 +393,11 @@ pub(super) const MISTAKES: &[Mistake] = &[
         right: "!progress.is_fenced",
         wrong: "progress.is_fenced || true",
     },
+    Mistake {
+        check: Check::Regions,
+        what: "the position of a consumer group skips entries that its writer had not seen",
+        file: "merge/src/key/groups.rs",
+        right: "written <= self.horizon",
+        wrong: "written <= self.stamp",
+    },
 ];

@@ -17,6 +17,7 @@ use wire::record::Flags;
 use wire::resp::reply::ErrorReply;
 
 use super::Keyspace;
+use super::notify::MergedEvents;
 pub(crate) use state::Global;
 
 /// Conflicts that one call remembers.
@@ -67,6 +68,10 @@ pub(crate) struct Writer<'k> {
     pub(crate) now: UnixMs,
     /// Notes are those of the former timeline.
     pub(crate) is_former: bool,
+    /// Changes come from another region, so no command publishes their keyspace events.
+    pub(crate) is_merging: bool,
+    /// The events of such a change, until the next note. A batch ends with a note.
+    events: Option<MergedEvents>,
     buffer: Vec<u8>,
     /// The bytes of the notes, and the stamp of a mark among them.
     bytes: u64,
@@ -81,10 +86,21 @@ impl Host for Writer<'_> {
     }
 
     fn apply(&mut self, db: u16, effect: &Effect<'_>) {
-        self.keys.apply_in(db, effect, Flags::NONE);
+        let outcome = self.keys.apply_in(db, effect, Flags::NONE);
+        self.events.iter_mut().for_each(|events| events.add(effect, outcome));
+        // These may open entries for a blocked XREADGROUP.
+        if let Effect::StreamSetGroup { key, .. } | Effect::StreamClaim { key, .. } = effect {
+            self.keys.interest.arrived(db, key);
+        }
     }
 
     fn note(&mut self, note: &Note<'_>) {
+        if self.is_merging {
+            self.events.take().into_iter().for_each(|events| self.keys.notify_merged(&events));
+            if let Note::Change(change) = note {
+                self.events = self.keys.merged_events(change.db, change.key);
+            }
+        }
         self.buffer.clear();
         note.encode(&mut self.buffer);
         if self.is_former {
@@ -206,6 +222,8 @@ impl Keyspace {
             now: global.now(self.times()),
             keys: self,
             is_former: false,
+            is_merging: false,
+            events: None,
             buffer,
             bytes: 0,
             conflicts: Vec::new(),

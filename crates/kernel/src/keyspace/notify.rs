@@ -14,7 +14,8 @@
 //! - With the parameter empty the queue stays empty.
 //! - An event is queued after the change that it tells of.
 
-use wire::effect::Effect;
+use store::Outcome;
+use wire::effect::{Effect, End};
 
 use super::Keyspace;
 
@@ -184,6 +185,28 @@ impl Keyspace {
         was_there
     }
 
+    /// `None`: no events are wanted.
+    #[inline]
+    pub(super) fn merged_events(&self, db: u16, key: &[u8]) -> Option<MergedEvents> {
+        (self.notices.wanted.classes != 0).then(|| MergedEvents {
+            db,
+            key: key.into(),
+            value: None,
+            deadline: None,
+        })
+    }
+
+    pub(super) fn notify_merged(&mut self, events: &MergedEvents) {
+        let MergedEvents { db, ref key, value, deadline } = *events;
+        let last = match self.store.db(db).get(key) {
+            Some(_) => deadline,
+            None => value.filter(|(_, event)| *event != "del").map(|_| (Class::Generic, "del")),
+        };
+        for (class, event) in value.into_iter().chain(last) {
+            self.notify_in(db, class, event, key);
+        }
+    }
+
     pub(crate) fn set_wanted(&mut self, wanted: Wanted) {
         self.notices.wanted = wanted;
     }
@@ -237,6 +260,59 @@ impl Stored {
             (true, false) => Stored::Nothing,
         }
     }
+}
+
+/// The events of one write from another region.
+///
+/// Only its last effect on the value and its last on a deadline count. A merge has an effect for each element, and may
+/// pass through values that no client sees.
+#[derive(Debug)]
+pub(super) struct MergedEvents {
+    db: u16,
+    key: Box<[u8]>,
+    value: Option<(Class, &'static str)>,
+    deadline: Option<(Class, &'static str)>,
+}
+
+impl MergedEvents {
+    pub(super) fn add(&mut self, effect: &Effect<'_>, outcome: Outcome) {
+        match merged_event(effect, outcome) {
+            event @ Some((_, "expire" | "persist" | "hexpire" | "hpersist")) => {
+                self.deadline = event
+            }
+            event => self.value = event.or(self.value),
+        }
+    }
+}
+
+/// The event of the simplest command that has this effect, for the effects that a merge makes.
+fn merged_event(effect: &Effect<'_>, outcome: Outcome) -> Option<(Class, &'static str)> {
+    Some(match *effect {
+        Effect::Delete { .. } => (Class::Generic, "del"),
+        Effect::ExpireAt { .. } => (Class::Generic, "expire"),
+        Effect::Persist { .. } => (Class::Generic, "persist"),
+        Effect::SetString { .. } | Effect::SetRange { .. } => (Class::String, "set"),
+        Effect::ListPush { end: End::Head, .. } => (Class::List, "lpush"),
+        Effect::ListPush { end: End::Tail, .. } => (Class::List, "rpush"),
+        Effect::ListPop { end: End::Head, .. } => (Class::List, "lpop"),
+        Effect::ListPop { end: End::Tail, .. } => (Class::List, "rpop"),
+        Effect::ListSet { .. } => (Class::List, "lset"),
+        Effect::ListInsert { .. } => (Class::List, "linsert"),
+        Effect::ListRemove { .. } => (Class::List, "lrem"),
+        Effect::HashSet { .. } | Effect::HashSetAndKeep { .. } => (Class::Hash, "hset"),
+        Effect::HashDelete { .. } => (Class::Hash, "hdel"),
+        Effect::HashExpire { .. } => (Class::Hash, "hexpire"),
+        Effect::HashPersist { .. } => (Class::Hash, "hpersist"),
+        Effect::SetAdd { .. } => (Class::Set, "sadd"),
+        Effect::SetRemove { .. } => (Class::Set, "srem"),
+        Effect::ZsetAdd { .. } => (Class::Zset, "zadd"),
+        Effect::ZsetRemove { .. } => (Class::Zset, "zrem"),
+        Effect::StreamAdd { .. } | Effect::StreamInsert { .. } => (Class::Stream, "xadd"),
+        Effect::StreamDelete { .. } => (Class::Stream, "xdel"),
+        Effect::StreamSetGroup { .. } if outcome.0 == 1 => (Class::Stream, "xgroup-create"),
+        Effect::StreamRemoveGroup { .. } => (Class::Stream, "xgroup-destroy"),
+        _ => return None,
+    })
 }
 
 /// The key that is there when an effect that can create one is done. Effects that only ever change or remove what is

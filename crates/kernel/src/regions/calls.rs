@@ -93,6 +93,7 @@ impl Regions {
             keys.begin_command();
             let received = keys.with_global(|global, writer| {
                 let now = writer.keys.times().system_now();
+                writer.is_merging = true;
                 let received = global.shard.receive(writer, batch, via, now);
                 if writer.conflict_count > 0 {
                     *self.conflict_counts.entry(from).or_default() += writer.conflict_count;

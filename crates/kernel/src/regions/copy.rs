@@ -107,7 +107,14 @@ impl<'b> Chunk<'b> {
         while !input.is_empty() {
             let (db, bytes) = (number(&mut input)?, take_bytes(&mut input)?);
             slots.contains(&Slot::of(wire::effect::only_key(bytes)?).get()).then_some(())?;
-            effects.push((db, Effect::decode(bytes).ok()?));
+            let mut effect = Effect::decode(bytes).ok()?;
+            // The donor's consumers stay there. Here their pending entries are still to be delivered.
+            if let Effect::StreamSetConsumer { consumer, .. }
+            | Effect::StreamClaim { consumer, .. } = &mut effect
+            {
+                *consumer = merge::WAITING;
+            }
+            effects.push((db, effect));
         }
         Some(Chunk { slots, image, receipts, effects })
     }

@@ -85,10 +85,7 @@ impl Region {
 
     /// Runs commands that are separated by `; `. Returns their replies, separated by spaces.
     fn say(&mut self, commands: &str) -> String {
-        let replies = commands.split("; ").map(|command| match self.client.say(command) {
-            Response::Integer(number) => number.to_string(),
-            other => text(&other),
-        });
+        let replies = commands.split("; ").map(|command| flat(&self.client.say(command)));
         replies.collect::<Vec<_>>().join(" ")
     }
 
@@ -263,4 +260,108 @@ fn keys_that_an_absent_region_cannot_know_are_freed_when_they_expire() {
     until("the new keys are freed", || a.say("DBSIZE") == "1");
     exchange(&mut a, &mut b);
     assert_eq!([a.say("GET known; DBSIZE"), b.say("GET known; DBSIZE")], ["v 1", "v 1"]);
+}
+
+/// The words of a reply, separated by spaces.
+fn flat(reply: &Response) -> String {
+    match reply {
+        Response::Array(items) => items.iter().map(flat).collect::<Vec<_>>().join(" "),
+        Response::Integer(number) => number.to_string(),
+        other => text(other),
+    }
+}
+
+/// The IDs of the new entries that a consumer of the group `g` gets.
+fn read_jobs(region: &mut Region, options: &str) -> String {
+    let reply = region.say(&format!("XREADGROUP GROUP g c {options} STREAMS jobs >"));
+    assert!(reply.starts_with("jobs") || reply == "Null", "{reply}");
+    reply.split(' ').filter(|word| word.contains('-')).collect::<Vec<_>>().join(" ")
+}
+
+fn add_jobs(region: &mut Region, times: &[u64]) {
+    for ms in times {
+        assert_eq!(region.say(&format!("XADD jobs {ms}-0 f v")), format!("{ms}-0"));
+    }
+}
+
+#[test]
+fn a_consumer_group_goes_on_in_a_promoted_region() {
+    let (mut a, mut b) = pair();
+    b.reorder(|order| order.mode = WriteMode::ReadOnly);
+    a.say("XGROUP CREATE jobs g $ MKSTREAM");
+    add_jobs(&mut a, &[1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(read_jobs(&mut a, "COUNT 1 NOACK"), "1-0");
+    assert_eq!(read_jobs(&mut a, "COUNT 5"), "2-0 3-0 4-0 5-0 6-0");
+    assert_eq!(a.say("XACK jobs g 5-0; RENAME jobs old; COPY old jobs; XDEL jobs 2-0"), "1 OK 1 1");
+    exchange(&mut a, &mut b);
+    assert!(b.say("XREADGROUP GROUP g c STREAMS jobs >").starts_with("READONLY"));
+
+    b.reorder(|order| order.mode = WriteMode::Writable);
+    assert_eq!(read_jobs(&mut b, "COUNT 1"), "3-0");
+    assert_eq!(read_jobs(&mut b, "COUNT 9"), "4-0 6-0 7-0");
+    assert_eq!(b.say("XACK jobs g 3-0 4-0 6-0 7-0"), "4");
+    exchange(&mut a, &mut b);
+    for region in [&mut a, &mut b] {
+        assert_eq!(read_jobs(region, "COUNT 9"), "");
+        let info = region.say("XINFO GROUPS jobs");
+        assert!(info.ends_with("pending 0 last-delivered-id 7-0 entries-read 7 lag 0"), "{info}");
+    }
+}
+
+#[test]
+fn a_blocked_consumer_gets_late_entries_and_learns_of_changes_to_its_group() {
+    let (mut a, mut b) = pair();
+    a.say("XGROUP CREATE jobs g $ MKSTREAM");
+    add_jobs(&mut a, &[5]);
+    assert_eq!(read_jobs(&mut a, "NOACK"), "5-0");
+    let mut observer = a.node.agent().become_client();
+    for (command, reply, info) in [
+        ("XADD jobs 1-0 f late", "jobs 1-0 f late", "entries-read 2 lag 0"),
+        ("XGROUP SETID jobs g 1-0", "jobs 5-0 f v", "entries-read 2 lag 0"),
+        ("XGROUP DESTROY jobs g", "NOGROUP", ""),
+    ] {
+        a.client.ask("XREADGROUP GROUP g c BLOCK 0 STREAMS jobs >");
+        until("the client blocks", || {
+            observer.info_field::<u32>("clients", "blocked_clients").unwrap() == 1
+        });
+        b.say(command);
+        exchange(&mut a, &mut b);
+        let got = flat(&a.client.hear());
+        assert!(got.starts_with(reply), "{command}: {got}");
+        assert!(a.say("XINFO GROUPS jobs").ends_with(info), "{command}");
+    }
+}
+
+#[test]
+fn a_consumer_group_keeps_its_open_entries_through_a_join_and_a_return() {
+    let (mut a, mut b) = (Region::start(A, Origin::Found, B), Region::start(B, Origin::Join, A));
+    add_jobs(&mut a, &[1, 2]);
+    a.say("XGROUP CREATE jobs g 0; XREADGROUP GROUP g c STREAMS jobs >; XACK jobs g 2-0");
+    b.copy_from(&mut a).unwrap();
+    add_jobs(&mut a, &[3, 4]);
+    add_jobs(&mut b, &[5]);
+    assert_eq!(read_jobs(&mut b, "NOACK"), "1-0 5-0");
+    shut_out(&mut a, &mut b);
+    b.copy_from(&mut a).unwrap();
+    exchange(&mut a, &mut b);
+    assert_eq!(read_jobs(&mut a, "COUNT 9"), "3-0 4-0");
+    // A new position also skips entries that wait.
+    b.say("XGROUP SETID jobs g 3-0");
+    assert_eq!(read_jobs(&mut b, "COUNT 9"), "4-0 5-0");
+    exchange(&mut a, &mut b);
+    assert_eq!(a.say("XPENDING jobs g"), "1 4-0 4-0 c 1");
+}
+
+#[test]
+fn writes_from_another_region_publish_keyspace_events() {
+    let (mut a, mut b) = pair();
+    b.agent.order(
+        r#"SETTINGS {"instance":"shop","params":{"notify-keyspace-events":"KA"},"users":{}}"#,
+    );
+    b.say("SUBSCRIBE __keyspace@0__:k");
+    a.say("INCR k; SET k 1; INCR k; EXPIRE k 1000; DEL k; HSET k f 1 g 2; HDEL k f g; XADD k * f v; FLUSHDB; SADD k m");
+    exchange(&mut a, &mut b);
+    for event in ["set", "set", "set", "expire", "del", "hset", "hdel", "del", "xadd", "sadd"] {
+        assert_eq!(flat(&b.client.hear()), format!("message __keyspace@0__:k {event}"));
+    }
 }

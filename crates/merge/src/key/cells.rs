@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use base::allocation::size_class;
+use wire::stream::StreamId;
 
 use super::cell::Cell;
 use super::tree_bytes;
 use crate::codec::Field;
+use crate::plain;
+use crate::stamp::Stamp;
 
 type Name = Box<[u8]>;
 
@@ -49,6 +52,19 @@ impl Cells {
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&[u8], &Cell)> {
         let few = self.few.iter().map(|(name, cell)| (name, cell));
         few.chain(&self.many).map(|(name, cell)| (&**name, cell))
+    }
+
+    /// The entries of a stream that have a stamp.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (StreamId, Stamp)> {
+        let present = self.iter().filter(|(_, cell)| cell.has_value);
+        present.filter_map(|(name, cell)| Some((plain::id_of(name)?, cell.written)))
+    }
+
+    /// The stamp of an entry of a stream. Zero if it is at rest or missing.
+    pub(crate) fn entry_stamp(&self, id: StreamId) -> Stamp {
+        self.get(&id.to_bytes())
+            .filter(|cell| cell.has_value)
+            .map_or(Stamp::ZERO, |cell| cell.written)
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&[u8], &mut Cell)> {

@@ -5,13 +5,14 @@ use std::ops::Range;
 use base::UnixMs;
 use store::{Kind, Value};
 use wire::effect::End;
+use wire::stream::StreamId;
 
 use super::KeyStamps;
 use crate::amount::Amount;
 use crate::change::{Bytes, Edit, Element, TEXT};
 use crate::plain;
 use crate::sketch::{self, Rank};
-use crate::stamp::Stamp;
+use crate::stamp::{Region, Stamp};
 
 /// The cause of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,6 +138,36 @@ impl<'k, 'a> Draft<'k, 'a> {
     /// Says that the key is a stream, which unlike other values may be empty.
     pub(crate) fn keep_stream(&mut self) {
         self.put(Element::new(Kind::Stream, &[]), &[], false);
+    }
+
+    /// Creates a consumer group or sets its position. Its pending entries stay open.
+    pub(crate) fn start_group(&mut self, group: &'a [u8], position: StreamId) {
+        if let Some((_, found)) = plain::find_group(self.stored, group) {
+            let pending = found.pending().map(|(id, _)| id);
+            self.acknowledge(group, pending.take_while(|id| *id <= position), false);
+        }
+        let mut seen = vec![Stamp::ZERO; Region::COUNT.into()];
+        for (_, written) in self.key.cells.entries() {
+            let newest = &mut seen[usize::from(written.region().get())];
+            *newest = written.max(*newest);
+        }
+        seen.retain(|newest| *newest > self.horizon);
+        self.keep_stream();
+        self.edits.push(Edit::Group { element: plain::group_element(group), position, seen });
+    }
+
+    /// Says that these entries are done for a consumer group, or are open again.
+    pub(crate) fn acknowledge(
+        &mut self,
+        group: impl Into<Bytes<'a>>,
+        ids: impl IntoIterator<Item = StreamId>,
+        is_done: bool,
+    ) {
+        let mut ids = Vec::from_iter(ids);
+        ids.sort_unstable();
+        if !ids.is_empty() {
+            self.edits.push(Edit::Ack { group: group.into(), ids, is_done });
+        }
     }
 
     pub(crate) fn push(&mut self, end: End, values: Vec<Bytes<'a>>) {

@@ -8,14 +8,16 @@ use std::collections::BTreeSet;
 
 use base::UnixMs;
 use store::{Kind, Value};
+use wire::stream::StreamId;
 
 use super::KeyStamps;
 use super::cell::Cell;
 use super::cells::Cells;
 use super::counter::{Counter, Run};
+use super::groups::{Ack, Start};
 use super::list::ListOrder;
 use crate::change::{Change, Edit, Element, Stretch, TEXT, Tally};
-use crate::outcome::{Outcome, Step};
+use crate::outcome::{GroupStep, Outcome, Step};
 use crate::plain;
 use crate::sketch::Rank;
 use crate::stamp::Stamp;
@@ -68,7 +70,7 @@ impl<'k, 'c> Merging<'k, 'c> {
     }
 
     fn finish(self) -> Outcome<'c> {
-        Outcome { steps: self.steps, deadline: self.key.deadline.at }
+        Outcome { steps: self.steps, deadline: self.key.deadline.at, at: self.stamp.time() }
     }
 
     fn edit(&mut self, edit: &'c Edit<'_>, settled: Stamp) {
@@ -108,6 +110,13 @@ impl<'k, 'c> Merging<'k, 'c> {
                 }
             }
             Edit::Raise(ranks) => self.raise(ranks),
+            Edit::Group { element, position, seen } => {
+                self.start_group(
+                    element,
+                    Start { stamp, position: *position, horizon, seen: seen.clone() },
+                );
+            }
+            Edit::Ack { group, ids, is_done } => self.acknowledge(group, ids, *is_done),
             Edit::Pull(stretch) => {
                 let steps = self.list_with(stretch).map(|list| list.pull(stretch, horizon, stamp));
                 self.steps.extend(steps.into_iter().flatten().map(Step::List));
@@ -180,7 +189,47 @@ impl<'k, 'c> Merging<'k, 'c> {
     fn put(&mut self, element: &'c Element<'_>, value: &'c [u8]) {
         if !self.write(element, self.stamp, Some(value)) {
             self.steps.push(Step::Lost { element, value });
+        } else if let (Kind::Stream, Some(groups)) = (element.kind, &self.key.groups)
+            && let Some(id) = plain::id_of(&element.name)
+        {
+            // The write of a third region may have overtaken the entry.
+            let done = groups.by_name.iter().filter(|(_, group)| group.is_done(id, self.stamp));
+            self.steps.extend(
+                done.map(|(name, _)| {
+                    Step::Group(name.to_vec().into(), GroupStep::Finish(vec![id]))
+                }),
+            );
         }
+    }
+
+    fn start_group(&mut self, element: &'c Element<'_>, start: Start) {
+        if !self.write(element, self.stamp, Some(&[])) {
+            return;
+        }
+        let name = plain::group_of(&element.name).expect("names are checked when they are decoded");
+        let (cells, position) = (&self.key.cells, start.position);
+        let group = self.key.groups.get_or_insert_default().get_or_insert(name);
+        group.start = Some(Box::new(start));
+        // The position alone decides for all entries without stamps.
+        let acknowledged = group.acks.keys().map(|id| (*id, cells.entry_stamp(*id)));
+        let exceptions: BTreeSet<StreamId> = cells
+            .entries()
+            .chain(acknowledged)
+            .filter(|(id, written)| group.is_done(*id, *written) != (*id <= position))
+            .map(|(id, _)| id)
+            .collect();
+        let (open, done) = exceptions.into_iter().partition(|id| *id <= position);
+        let steps = [GroupStep::Start { position, open }, GroupStep::Finish(done)];
+        self.steps.extend(steps.map(|step| Step::Group(name.into(), step)));
+    }
+
+    fn acknowledge(&mut self, name: &'c [u8], ids: &[StreamId], is_done: bool) {
+        let (cells, ack) = (&self.key.cells, Ack { stamp: self.stamp, is_done });
+        let group = self.key.groups.get_or_insert_default().get_or_insert(name);
+        let mut ids = ids.to_vec();
+        ids.retain(|id| group.acknowledge(*id, cells.entry_stamp(*id), ack));
+        let step = if is_done { GroupStep::Finish(ids) } else { GroupStep::Open(ids) };
+        self.steps.push(Step::Group(name.into(), step));
     }
 
     /// Sets or removes the value of an element. Returns whether this write wins.

@@ -7,6 +7,7 @@
 //! | the latest write of an element wins, and increments add to it | `cells` |
 //! | the registers of a HyperLogLog rise above its latest write | `cells` |
 //! | a list keeps every push | `list` |
+//! | the latest write decides whether an entry is done for a consumer group | `groups` |
 //! | the latest deadline wins | `deadline` |
 //!
 //! Invariants
@@ -18,6 +19,7 @@ mod cell;
 mod cells;
 mod counter;
 mod draft;
+mod groups;
 mod list;
 mod merging;
 mod raises;
@@ -34,6 +36,7 @@ use cells::Cells;
 use counter::{Counter, Run};
 pub use draft::Cause;
 pub(crate) use draft::Draft;
+use groups::Groups;
 use list::ListOrder;
 pub(crate) use unsent::Receipted;
 pub use unsent::{Redo, Unsent};
@@ -53,6 +56,7 @@ pub(crate) struct KeyStamps {
     deadline: Deadline,
     cells: Cells,
     list: Option<Box<ListOrder>>,
+    groups: Option<Box<Groups>>,
 }
 
 /// The short form for a key that was only set and deleted. It is what a cache needs for most of its keys.
@@ -94,6 +98,7 @@ impl KeyStamps {
             },
             cells: Cells::default(),
             list: list_len(value).map(|len| Box::new(ListOrder::at_rest(len))),
+            groups: None,
         };
         if brief.set > stamps.cleared {
             let text = Cell::at_rest(value, &TEXT);
@@ -118,6 +123,7 @@ impl KeyStamps {
         let is_same = has_same_value
             && (self.kind == Some(Kind::String) || self.newest == Stamp::ZERO)
             && self.list.is_none()
+            && self.groups.is_none()
             && self.retyped <= flushed
             && [self.latest, self.deadline.as_of] == [brief.latest(); 2];
         is_same.then_some(brief)
@@ -144,6 +150,7 @@ impl KeyStamps {
             self.cells.retain(|_, cell| cell.collect(kind, settled));
             self.list.iter_mut().for_each(|list| list.collect(settled));
         }
+        self.groups.take_if(|groups| !groups.collect(settled));
         self.latest > settled
     }
 
@@ -176,6 +183,7 @@ impl KeyStamps {
     pub(crate) fn heap_bytes(&self, samples: usize) -> usize {
         self.cells.heap_bytes(samples)
             + self.list.as_ref().map_or(0, |list| size_of::<ListOrder>() + list.heap_bytes())
+            + self.groups.as_ref().map_or(0, |groups| groups.heap_bytes())
     }
 }
 
@@ -189,5 +197,5 @@ fn tree_bytes<Item>(len: usize) -> usize {
     len.div_ceil(6) * 11 * size_of::<Item>()
 }
 
-fields!(KeyStamps { latest, kind, newest, retyped, cleared, deadline, cells, list });
+fields!(KeyStamps { latest, kind, newest, retyped, cleared, deadline, cells, list, groups });
 fields!(Brief { set, deleted });

@@ -1,8 +1,9 @@
 //! What a member that was shut out had written and the others never got, worked out from its stamps alone.
 
 use base::UnixMs;
-use store::{Entry, Kind, Value};
+use store::{Entry, Kind, Stream, Value};
 use wire::effect::End;
+use wire::stream::{StreamId, node};
 
 use super::cell::Deadline;
 use super::{Cell, Draft, KeyStamps, Run};
@@ -11,6 +12,16 @@ use crate::change::{Bytes, Element, TEXT, Tally};
 use crate::plain;
 use crate::sketch::{self, Rank};
 use crate::stamp::{Region, Stamp};
+
+/// Entries that one change acknowledges again at most.
+const ACKS_PER_WRITE: usize = 1024;
+
+/// The ID of an entry with a digest of its fields: the others may have another entry with that ID.
+type Fingerprint = (StreamId, u64);
+
+fn fingerprint(entry: &node::Entry<'_>) -> Fingerprint {
+    (entry.id, store::digest::of_string(&plain::value_of_entry(entry)))
+}
 
 /// What the other members have of a region's writes to one key.
 pub(crate) struct Receipted<'r> {
@@ -49,6 +60,9 @@ enum Write {
     Expire(Option<Bytes<'static>>, Option<UnixMs>),
     Push(End, Vec<Vec<u8>>),
     Raise(Vec<Rank>),
+    /// A CREATE or a SETID of a consumer group, with the entries that are done and in no `Acks`.
+    Group(Element<'static>, Vec<Fingerprint>),
+    Acks(Box<[u8]>, Vec<Fingerprint>),
     /// Pops and LSETs. The others no longer know which elements they name.
     ListEdits,
 }
@@ -84,11 +98,16 @@ impl Unsent {
     /// The field, member or ID of the element that it sets, removes or adds to. That of a string is empty.
     pub fn element(&self) -> Option<&[u8]> {
         match &self.write {
-            Write::Put(element, _) | Write::Remove(element) | Write::Add(element, _) => {
-                Some(&element.name)
-            }
+            Write::Put(element, _)
+            | Write::Remove(element)
+            | Write::Add(element, _)
+            | Write::Group(element, _) => Some(&element.name),
             Write::Raise(_) => Some(&[]),
-            Write::Delete | Write::Expire(..) | Write::Push(..) | Write::ListEdits => None,
+            Write::Delete
+            | Write::Expire(..)
+            | Write::Push(..)
+            | Write::Acks(..)
+            | Write::ListEdits => None,
         }
     }
 
@@ -98,7 +117,10 @@ impl Unsent {
         match &self.write {
             Write::Delete | Write::Remove(_) | Write::ListEdits => false,
             Write::Push(..) => allows(Kind::List),
-            Write::Put(element, _) => allows(element.kind) && !plain::contains(theirs, element),
+            Write::Acks(..) => allows(Kind::Stream),
+            Write::Put(element, _) | Write::Group(element, _) => {
+                allows(element.kind) && !plain::contains(theirs, element)
+            }
             Write::Add(element, amount) => {
                 let text = plain::get(theirs, element).filter(|_| element.kind != Kind::Zset);
                 allows(element.kind)
@@ -128,7 +150,12 @@ impl Unsent {
             Write::Put(element, own) => plain::get(value, element).as_ref() == Some(own),
             Write::Expire(None, at) => theirs.and_then(Entry::expiry) == *at,
             Write::Expire(Some(field), at) => plain::field_deadline(value, field) == *at,
-            Write::Add(..) | Write::Push(..) | Write::Raise(_) | Write::ListEdits => false,
+            Write::Acks(..) => true,
+            Write::Add(..)
+            | Write::Group(..)
+            | Write::Push(..)
+            | Write::Raise(_)
+            | Write::ListEdits => false,
         }
     }
 
@@ -142,12 +169,46 @@ impl Unsent {
             }
             Write::Add(element, amount) => draft.add(element.clone(), *amount),
             Write::Raise(ranks) => draft.raise(ranks),
+            Write::Group(element, done) => {
+                let group = plain::group_of(&element.name).expect("it is the element of a group");
+                // The position must not pass an entry that only the others had.
+                let common = match draft.stored {
+                    Some(Value::Stream(stream)) => {
+                        let entries = stream.range(StreamId::MIN, StreamId::MAX);
+                        entries
+                            .take_while(|entry| done.binary_search(&fingerprint(entry)).is_ok())
+                            .last()
+                    }
+                    _ => None,
+                };
+                let position = common.map_or(StreamId::MIN, |entry| entry.id);
+                draft.start_group(group, position);
+                acknowledge_again(
+                    draft,
+                    group,
+                    &done[done.partition_point(|(id, _)| *id <= position)..],
+                );
+            }
+            Write::Acks(group, done) => {
+                if plain::find_group(draft.stored, group).is_some() {
+                    acknowledge_again(draft, group, done);
+                }
+            }
             Write::Expire(Some(field), at) => draft.expire_field(field, *at),
             Write::Expire(None, at) if draft.stored.is_some() => draft.expire(*at),
             Write::Delete | Write::Remove(_) | Write::Expire(..) | Write::ListEdits => {}
             Write::Push(end, values) => draft.push(*end, values.iter().map(Bytes::from).collect()),
         }
     }
+}
+
+fn acknowledge_again<'a>(draft: &mut Draft<'_, 'a>, group: &'a [u8], done: &[Fingerprint]) {
+    let Some(Value::Stream(stream)) = draft.stored else { return };
+    let same =
+        done.iter().filter(|own| stream.entry(own.0).is_some_and(|it| fingerprint(&it) == **own));
+    let is_open =
+        |id: &StreamId| stream.group(group).is_none_or(|found| !plain::is_done(found, *id));
+    draft.acknowledge(group, same.map(|(id, _)| *id).filter(is_open), true);
 }
 
 impl KeyStamps {
@@ -180,9 +241,15 @@ impl KeyStamps {
         let mut writes = Vec::from_iter(is_owed(self.cleared).then_some(Write::Delete));
         if let Some(kind) = self.kind {
             for (name, cell) in self.cells.iter() {
+                if kind == Kind::Stream && cell.has_value && plain::group_of(name).is_some() {
+                    continue;
+                }
                 let element = Element::new(kind, name.to_vec());
                 self.unsent_of_cell(cell, element, stored, others, &mut writes);
             }
+        }
+        if let Some(Value::Stream(stream)) = stored {
+            self.unsent_of_groups(stream, others, &mut writes);
         }
         if let Some(order) = &self.list {
             writes.extend(order.edits().any(is_owed).then_some(Write::ListEdits));
@@ -202,6 +269,28 @@ impl KeyStamps {
             writes.push(Write::Expire(None, self.deadline.at));
         }
         writes.into_iter().map(unsent).collect()
+    }
+
+    /// These writes come after the entries that they name.
+    fn unsent_of_groups(&self, stream: &Stream, others: &Receipted<'_>, writes: &mut Vec<Write>) {
+        for (name, stamps) in self.groups.iter().flat_map(|groups| &groups.by_name) {
+            let Some(group) = stream.group(name) else { continue };
+            let is_owed = |id| stamps.acks.get(&id).is_some_and(|ack| others.lack(ack.stamp));
+            if stamps.start.as_ref().is_some_and(|start| others.lack(start.stamp)) {
+                let passed = stream.range(StreamId::MIN, group.last_id);
+                let done = passed.filter(|it| plain::is_done(group, it.id) && !is_owed(it.id));
+                writes.push(Write::Group(
+                    plain::group_element(name),
+                    done.map(|it| fingerprint(&it)).collect(),
+                ));
+            }
+            let ids = stamps.acks.keys().filter(|id| is_owed(**id) && plain::is_done(group, **id));
+            let done: Vec<Fingerprint> =
+                ids.filter_map(|id| stream.entry(*id).map(|it| fingerprint(&it))).collect();
+            writes.extend(
+                done.chunks(ACKS_PER_WRITE).map(|it| Write::Acks(name.clone(), it.to_vec())),
+            );
+        }
     }
 
     fn unsent_of_cell(

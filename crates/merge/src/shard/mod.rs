@@ -231,7 +231,7 @@ impl Shard {
             {
                 brief.set = change.stamp;
                 let put = Step::Put { element: TEXT.clone(), value: value[..].into() };
-                return Outcome { steps: vec![put], deadline: *deadline };
+                return Outcome { steps: vec![put], deadline: *deadline, at: change.stamp.time() };
             }
             let stored = store.db(change.db).get_at(place, change.key);
             let stamps = row.lengthen(stored, flushed);

@@ -7,7 +7,6 @@ use merge::{
     Note, Refusal, Shard, Via,
 };
 use store::{Db, Rng, Value};
-use wire::effect::Effect;
 use wire::stream::StreamId;
 
 use crate::node::{Node, Record, data_of, member};
@@ -184,27 +183,19 @@ fn an_eviction_after_a_del_removes_a_counter_everywhere() {
 }
 
 #[test]
-fn a_late_entry_leaves_groups_and_counters_of_a_stream_alone() {
+fn a_late_entry_waits_in_a_group_and_leaves_the_rest_alone() {
     let mut trio = trio();
-    trio.run(A, "XADD k 5-0 f a; XADD k 6-0 f a; XDEL k 6-0; XGROUP k workers");
-    let (key, group, id) = (&b"k"[..], &b"workers"[..], StreamId::new(5, 0));
-    let deliver = Effect::StreamDeliver {
-        key,
-        group,
-        consumer: b"c",
-        at: START,
-        last_id: id,
-        entries_read: None,
-        ids: vec![id],
-    };
-    trio.nodes[A].write(0, &deliver, merge::Cause::Client).unwrap();
+    trio.run(A, "XADD k 5-0 f a; XADD k 6-0 f a; XDEL k 6-0; XGROUP CREATE k g 0");
+    trio.run(A, "XREADGROUP GROUP g c STREAMS k >");
     trio.run(B, "XADD k 1-0 f b");
     trio.settle();
-    assert_eq!(trio.show(A), "k = {1-0: b, 5-0: a}");
+    assert_eq!(trio.show(A), "k = {1-0: b, 5-0: a} (g: 1-0 5-0)");
     let Value::Stream(stream) = trio.nodes[A].entry(0, "k").unwrap().value() else { panic!() };
     let sixth = StreamId::new(6, 0);
     assert_eq!((stream.last_id(), stream.max_deleted(), stream.entries_added()), (sixth, sixth, 3));
-    assert!(stream.group(group).unwrap().find_pending(id).is_some());
+    let group = stream.group(b"g").unwrap();
+    assert!(group.consumer(b"c").unwrap().pending().eq([StreamId::new(5, 0)]));
+    assert!(merge::waiting(group).eq([StreamId::new(1, 0)]));
     let [a, b] = [A, B].map(|region| merge::digest(trio.nodes[region].entry(0, "k").unwrap()));
     assert_eq!(a, b);
 }
@@ -299,7 +290,8 @@ fn the_stamps_that_only_a_checkpoint_still_has_are_counted() {
 
 const EVERY_EDIT: &str = "SET s 1 EX 5; INCRBY s 1; SET s 2; HSET h f 1 g 2; HINCRBY h f 1; HEXPIRE h 5 FIELDS 1 f; HDEL h g; \
     SADD m a; ZADD z 1 m; ZINCRBY z 0.5 m; RPUSH l a b c; LSET l 4 x; LREM l 0 y; LPUSH l d; RPOP l; XADD x 3-1 f v; \
-    XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v; PFADD p a b; PFADD p 1:40";
+    XADD x 9-1 f v; XDEL x 5-0; DEL old; SET k v; PFADD p a b; PFADD p 1:40; XGROUP CREATE x g 0; \
+    XREADGROUP GROUP g c STREAMS x >; XACK x g 9-1; XGROUP SETID x g $; XGROUP CREATE x h $; XGROUP DESTROY x h";
 
 /// A has made every kind of edit, and B has not received them.
 fn busy_trio() -> Trio {

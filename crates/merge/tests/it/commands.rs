@@ -7,17 +7,18 @@ use wire::effect::{Effect, End, Expiry};
 use wire::hyperloglog;
 use wire::stream::{Sequence, StreamId};
 
+use crate::groups::target_of;
 use crate::node::{Node, count_of, elements_of, list_of, unfold};
 
 fn bytes<'a>(words: &[&'a str]) -> Vec<&'a [u8]> {
     words.iter().map(|word| word.as_bytes()).collect()
 }
 
-fn number<T: std::str::FromStr>(word: &str) -> T {
+pub(crate) fn number<T: std::str::FromStr>(word: &str) -> T {
     word.parse().unwrap_or_else(|_| panic!("{word} is not a number"))
 }
 
-fn stream_id(word: &str) -> StreamId {
+pub(crate) fn stream_id(word: &str) -> StreamId {
     let Some((ms, Sequence::Given(seq))) = StreamId::parse(word.as_bytes()) else {
         panic!("{word} is not an ID")
     };
@@ -40,6 +41,9 @@ impl Node {
     /// Runs a command. `expire KEY [FIELD]` and `evict KEY` stand for what a master removes by itself.
     pub(crate) fn run(&mut self, db: u16, command: &str) -> Result<(), Refusal> {
         let words: Vec<&str> = command.split(' ').collect();
+        if target_of(&words).is_some() {
+            return self.run_on_group(db, &words);
+        }
         let found = words.get(1).and_then(|key| self.entry(db, key)).map(Entry::kind);
         if kind_for(words[0]).zip(found).is_some_and(|(needed, found)| needed != found) {
             return Ok(());
@@ -192,10 +196,6 @@ impl Node {
             ["XDEL", _, id] => Effect::StreamDelete { key, ids: vec![stream_id(id)] },
             ["XTRIM", _, "MAXLEN", len] => {
                 Effect::StreamTrim { key, count: stream?.len().saturating_sub(number(len)) as u64 }
-            }
-            // Short for XGROUP CREATE with MKSTREAM.
-            ["XGROUP", _, group] => {
-                Effect::StreamSetGroup { key, group: group.as_bytes(), last_id, entries_read: None }
             }
             _ => panic!("unknown command {words:?}"),
         })

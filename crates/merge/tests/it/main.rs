@@ -7,6 +7,7 @@
 mod channels;
 mod commands;
 mod conflicts;
+mod groups;
 mod node;
 mod one_key;
 mod simulation;

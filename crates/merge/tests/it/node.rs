@@ -8,7 +8,7 @@ use merge::{
     Shard, Stamp, Via,
 };
 use store::{Entry, Graveyard, Rng, Store, Value};
-use wire::effect::{Effect, End, Expiry};
+use wire::effect::{Claim, Effect, End, Expiry};
 use wire::listpack::Element;
 use wire::stream::StreamId;
 
@@ -189,7 +189,7 @@ pub(crate) fn elements_of(entry: Option<&Entry>) -> BTreeMap<String, String> {
     }
 }
 
-/// The encoded effects that build an entry under a missing key, without the groups of a stream.
+/// The encoded effects that build an entry under a missing key.
 pub(crate) fn unfold(entry: &Entry, key: &[u8]) -> Vec<Vec<u8>> {
     let mut effects = Vec::new();
     let mut add = |effect: Effect<'_>| effects.push(encoded(&effect));
@@ -234,6 +234,16 @@ pub(crate) fn unfold(entry: &Entry, key: &[u8]) -> Vec<Vec<u8>> {
                 max_deleted,
                 entries_added: stream.entries_added(),
             });
+            for (group, about) in stream.groups() {
+                let (last_id, entries_read) = (about.last_id, about.entries_read);
+                add(Effect::StreamSetGroup { key, group, last_id, entries_read });
+                for (id, pending) in about.pending() {
+                    let (consumer, at) = (about.owner(pending).name(), pending.at);
+                    let claims = vec![Claim { id, at, count: pending.count }];
+                    add(Effect::StreamSetConsumer { key, group, consumer, seen: at, active: None });
+                    add(Effect::StreamClaim { key, group, consumer, claims });
+                }
+            }
         }
     }
     entry.expiry().into_iter().for_each(|at| add(Effect::ExpireAt { key, at }));

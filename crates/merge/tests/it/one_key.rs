@@ -10,11 +10,11 @@ use crate::simulation::setting;
 use crate::trio::{A, B, C, Trio};
 
 /// Seeds of every run of the tests. `SEEDS=n` runs more.
-const SEEDS: u64 = 700;
+const SEEDS: u64 = 900;
 const STEPS: usize = 60;
 
 /// Each seed uses one row.
-const COMMANDS: [&[&str]; 11] = [
+const COMMANDS: [&[&str]; 14] = [
     &["INCRBY k 1", "INCRBY k 10", "DEL k", "evict k"],
     &["INCRBY k 1", "SET k 100", "EXPIRE k 5", "PERSIST k", "expire k", "DEL k"],
     &["HINCRBY k f 1", "HINCRBY k f 10", "DEL k", "HDEL k f", "evict k"],
@@ -26,7 +26,37 @@ const COMMANDS: [&[&str]; 11] = [
     &["PFADD k 1:1", "PFADD k 1:2 2:1", "PFADD k 1:3", "PFADD k 3:40", "DEL k", "evict k"],
     &["PFADD k 1:1", "PFADD k 2:1", "PFADD k", "INCRBY k 1", "SET k 5", "DEL k", "evict k"],
     &["PFADD k 1:1", "PFADD k 1:2", "SADD k m", "FLUSHDB", "EXPIRE k 5", "DEL k"],
+    &[
+        CREATE,
+        "XADD k * f v",
+        "XADD k * f v",
+        TAKE,
+        TAKE,
+        "XGROUP SETID k g 0",
+        "XGROUP SETID k g $",
+    ],
+    &[
+        CREATE,
+        CREATE,
+        "XADD k * f v",
+        "XADD k 1-0 f v",
+        TAKE,
+        "XGROUP DESTROY k g",
+        "DEL k",
+        "evict k",
+    ],
+    &[
+        CREATE,
+        "XADD k 1-0 f v",
+        "XADD k 2-0 f v",
+        TAKE,
+        "XCLAIM k g c 0 1-0 FORCE",
+        "XACK k g 1-0",
+        "XGROUP SETID k g 1-0",
+    ],
 ];
+const CREATE: &str = "XGROUP CREATE k g $ MKSTREAM";
+const TAKE: &str = "XREADGROUP GROUP g c COUNT 1 NOACK STREAMS k >";
 
 /// Returns the steps, and the regions at the end.
 fn play(seed: u64) -> (Vec<String>, Trio) {

@@ -4,6 +4,7 @@ use base::UnixMs;
 use merge::{ALL_SLOTS, Hold, KeyFilter, Membership, Via};
 use store::{Entry, Kind, Value};
 
+use crate::groups::{done_of, stream_of};
 use crate::node::{Node, count_of, elements_of, list_of, member, text};
 
 pub(crate) const A: usize = 0;
@@ -81,7 +82,7 @@ impl Trio {
     }
 }
 
-/// Deadlines are shown in whole seconds after `START`.
+/// Deadlines are shown in whole seconds after `START`, and consumer groups with their open entries.
 fn show(entry: &Entry) -> String {
     let ttl = |at: Option<UnixMs>| {
         at.map_or(String::new(), |at| format!(" (TTL {})", (at.0 - START.0) / 1000))
@@ -98,5 +99,16 @@ fn show(entry: &Entry) -> String {
         Kind::List => format!("[{elements}]"),
         _ => format!("{{{elements}}}"),
     };
-    format!("{} = {value}{}", text(entry.key()), ttl(entry.expiry()))
+    let groups = stream_of(Some(entry)).into_iter().flat_map(|it| it.groups()).map(|(name, _)| {
+        let done = done_of(Some(entry), &text(name)).unwrap();
+        let open =
+            Vec::from_iter(elements_of(Some(entry)).into_keys().filter(|id| !done.contains(id)));
+        format!(
+            " ({}: {})",
+            text(name),
+            if open.is_empty() { "none".into() } else { open.join(" ") }
+        )
+    });
+    let groups: String = groups.collect();
+    format!("{} = {value}{groups}{}", text(entry.key()), ttl(entry.expiry()))
 }

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | counters, also in a hash and a sorted set | the sum of the acknowledged increments, plus at most those without a reply |
 //! | lists | each acknowledged push once, and each push without a reply at most once |
+//! | a stream with a consumer group | each acknowledged entry. An entry is done after an XACK, and never without one |
 //! | contested keys: set, changed and deleted at random | the same in all regions |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
@@ -26,6 +27,11 @@ const PUSHES_PER_LIST: u64 = 200;
 const PAUSE: Duration = Duration::from_millis(10);
 const RECONNECT: Duration = Duration::from_millis(50);
 const REPLY_TIME: Duration = Duration::from_secs(3);
+
+/// All regions add jobs to this stream, and read them in the group `g`.
+const JOBS: &str = "shared:+:jobs";
+/// One of this many steps of a writer concerns the jobs.
+const STEPS_PER_JOB: usize = 10;
 
 /// How a counter is incremented and read. `#` stands for the number of the key. The second part of a key names no region.
 const COUNTERS: [(&str, &str); 3] = [
@@ -49,9 +55,79 @@ pub(super) struct Tally {
     /// By the command that reads the counter: the least and the most that it may hold.
     counters: BTreeMap<String, (u64, u64)>,
     lists: BTreeMap<String, Account>,
+    jobs: Jobs,
     serials: u64,
     pub(super) acknowledged: u64,
     pub(super) unanswered: u64,
+}
+
+/// The IDs of jobs.
+#[derive(Debug, Default)]
+struct Jobs {
+    /// The writer that creates the group, by its seed. A CREATE in a second region could open jobs again.
+    creator: Option<u64>,
+    has_group: bool,
+    added: BTreeSet<String>,
+    /// An XACK was sent, and was answered with 1.
+    may_be_done: BTreeSet<String>,
+    done: BTreeSet<String>,
+}
+
+impl Jobs {
+    fn judge(&self, client: &mut Client) -> Result<Vec<String>> {
+        if !self.has_group {
+            return Ok(Vec::new());
+        }
+        let info = words(call(client, &format!("XINFO GROUPS {JOBS}"))?)?;
+        let Some(position) = info.iter().skip_while(|word| *word != "last-delivered-id").nth(1)
+        else {
+            return Ok(vec![format!("{JOBS} has no group")]);
+        };
+        let all = job_ids(call(client, &format!("XRANGE {JOBS} - +"))?)?;
+        let passed = job_ids(call(client, &format!("XRANGE {JOBS} - {position}"))?)?;
+        let pending = job_ids(call(client, &format!("XPENDING {JOBS} g - + {}", all.len()))?)?;
+        let done = &passed - &pending;
+        let faults = [
+            ("are lost", &self.added - &all),
+            ("were skipped", &done - &self.may_be_done),
+            ("are open after an XACK", &self.done - &done),
+        ];
+        let lines = faults.iter().filter_map(|(what, ids)| {
+            Some(format!("{} jobs {what}, such as {}", ids.len(), ids.first()?))
+        });
+        Ok(lines.collect())
+    }
+}
+
+/// No other word in replies about the jobs has a dash.
+fn job_ids(reply: Response) -> std::io::Result<BTreeSet<String>> {
+    Ok(words(reply)?.into_iter().filter(|word| word.contains('-')).collect())
+}
+
+/// Adds a job, reads some, and acknowledges most of them.
+fn work(client: &mut Client, tally: &Mutex<Tally>, seed: u64, random: &mut Random) -> Result<()> {
+    if !locked(tally).jobs.has_group {
+        if *locked(tally).jobs.creator.get_or_insert(seed) == seed {
+            let reply = call(client, &format!("XGROUP CREATE {JOBS} g 0 MKSTREAM"))?;
+            locked(tally).jobs.has_group =
+                !matches!(reply, Response::Error(text) if !text.starts_with("BUSYGROUP"));
+        }
+        return Ok(());
+    }
+    let added = job_ids(call(client, &format!("XADD {JOBS} * f v"))?)?;
+    locked(tally).jobs.added.extend(added);
+    let count = random.between(1, 3);
+    for id in
+        job_ids(call(client, &format!("XREADGROUP GROUP g c COUNT {count} STREAMS {JOBS} >"))?)?
+    {
+        if random.between(0, 3) > 0 {
+            locked(tally).jobs.may_be_done.insert(id.clone());
+            if words(call(client, &format!("XACK {JOBS} g {id}"))?)? == ["1"] {
+                locked(tally).jobs.done.insert(id);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// What a write adds to the tally.
@@ -101,9 +177,9 @@ impl Tally {
         }
     }
 
-    /// Reads the counters and lists of one region, and returns a line for each wrong key.
+    /// Reads the jobs, counters and lists of one region, and returns a line for each wrong key.
     pub(super) fn judge(&self, client: &mut Client) -> Result<Vec<String>> {
-        let mut wrong = Vec::new();
+        let mut wrong = self.jobs.judge(client)?;
         for (read, (least, most)) in &self.counters {
             let value = words(call(client, read)?)?.first().map_or(Ok(0), |word| word.parse())?;
             if !(least..=most).contains(&&value) {
@@ -145,6 +221,11 @@ pub(super) fn write(storm: &Storm, tally: &Mutex<Tally>, seed: u64) {
         };
         while !storm.is_over() {
             thread::sleep(PAUSE);
+            if random.between(1, STEPS_PER_JOB) == 1
+                && work(&mut client, tally, seed, &mut random).is_err()
+            {
+                break;
+            }
             let (command, entry) = locked(tally).next_write(&mut random);
             let reply = call(&mut client, &command);
             let is_acknowledged = !matches!(reply, Ok(Response::Error(_)) | Err(_));

@@ -108,6 +108,10 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     };
     let entries_read = options.entries_read;
     cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
+    if cx.keys.is_global() {
+        // To clients the waiting entries are undelivered, so the new position decides for them, too.
+        cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer: merge::WAITING });
+    }
     cx.keys.notify(Class::Stream, "xgroup-setid", key);
     cx.reply.ok();
     Ok(())

@@ -217,10 +217,12 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
     let mut served = Served::begin(&mut cx.reply);
     for (key, after) in read.keys.iter().zip(from) {
         let reader = Reader { key, group, consumer, count: read.count, is_noack: read.is_noack };
-        if after == NEW {
-            reader.read_new(cx, &mut served)?;
-        } else {
+        if after != NEW {
             reader.read_pending(cx, &mut served, after)?;
+        } else if cx.keys.is_global() {
+            reader.read_new_in_region(cx, &mut served)?;
+        } else {
+            reader.read_new(cx, &mut served)?;
         }
     }
     if served.finish(&mut cx.reply) { Ok(()) } else { read.wait(cx, None) }
@@ -313,6 +315,69 @@ impl Reader<'_> {
         if is_new {
             cx.keys.notify(Class::Stream, "xgroup-createconsumer", key);
         }
+        Ok(())
+    }
+
+    /// As `read_new`, in a global instance. The entries that wait below the position come first, and NOACK is an
+    /// acknowledgement: to other regions a new position would be a SETID.
+    #[inline(never)]
+    fn read_new_in_region(
+        &self,
+        cx: &mut CommandContext<'_>,
+        served: &mut Served,
+    ) -> Result<(), Stop> {
+        let Reader { key, group, consumer, .. } = *self;
+        let at = cx.keys.now();
+        self.meet(cx.keys)?;
+        let Some((stream, found)) = self.look(cx.keys)? else { return Ok(()) };
+        let (mut got, mut done) = (Vec::new(), Vec::new());
+        let waiting = merge::waiting(found).filter_map(|id| {
+            let entry = stream.entry(id);
+            done.extend(entry.is_none().then_some(id));
+            entry
+        });
+        let new = found.last_id.next().into_iter().flat_map(|id| stream.range(id, StreamId::MAX));
+        let mut entries = waiting.chain(new).take(self.count.unwrap_or(usize::MAX)).peekable();
+        if entries.peek().is_some() {
+            served.stream(&mut cx.reply, key);
+            put_counted(&mut cx.reply, |reply| {
+                let (mut last_id, mut read) = (found.last_id, found.entries_read);
+                for entry in &mut entries {
+                    if entry.id > last_id {
+                        (last_id, read) = (entry.id, stream.read_with(read, entry.id));
+                    }
+                    got.push((entry.id, last_id, read));
+                    put_entry(reply, &entry);
+                }
+                got.len()
+            });
+        }
+        drop(entries);
+        if self.is_noack {
+            done.extend(got.iter().map(|(id, ..)| *id));
+        }
+        in_parts(
+            got.into_iter(),
+            |_| size_of::<StreamId>(),
+            |part| {
+                let (_, last_id, entries_read) = *part.last().expect("a part is not empty");
+                let ids = part.iter().map(|(id, ..)| *id).collect();
+                cx.keys.apply(Effect::StreamDeliver {
+                    key,
+                    group,
+                    consumer,
+                    at,
+                    last_id,
+                    entries_read,
+                    ids,
+                });
+            },
+        );
+        in_parts(
+            done.into_iter(),
+            |_| size_of::<StreamId>(),
+            |ids| _ = cx.keys.apply(Effect::StreamAck { key, group, ids: ids.to_vec() }),
+        );
         Ok(())
     }
 

@@ -134,13 +134,8 @@ A stream keeps every entry, in the order of the IDs.
 With `*`, each region gives out IDs of its own: the sequence number modulo 16 is the number of the region.
 If clients choose the same ID, the later entry wins.
 XDEL and XTRIM remove the entries that their region had, and DEL all that were added earlier.
-
-Consumer groups stay in their region, with their positions, consumers and pending entries.
-XGROUP, XREADGROUP, XACK, XCLAIM and XSETID are not sent, so create a group in each region that reads.
-Groups of the same name in two regions each get every entry, and an entry that one has acknowledged is still new to the other.
-A group or a reader skips an entry from another region if it has already read a higher ID.
-A region that joins or returns takes the groups of the region that it copies, in place of its own.
-So add the jobs of a queue in the region that reads them, or keep the queue outside of `--keys`.
+XREAD skips an entry from another region if the client has already read a higher ID. A consumer group does not.
+XSETID is not sent.
 ",
         &[
             ["", "XADD k * f a", "XADD k * f b", "k = {1000001-0: a, 1000002-1: b}"],
@@ -149,6 +144,34 @@ So add the jobs of a queue in the region that reads them, or keep the queue outs
             ["XADD k 1-0 f x", "XDEL k 1-0", "XADD k 2-0 f b", "k = {2-0: b}"],
             ["XADD k 1-0 f x", "XADD k 2-0 f a", "XTRIM k MAXLEN 0", "k = {2-0: a}"],
             ["XADD k 1-0 f x", "XADD k 2-0 f a", "DEL k", "no key"],
+        ],
+    ),
+    (
+        "Consumer groups",
+        "\
+Regions share the groups of a stream, and which entries are *done* for each group.
+An entry is done after XACK, a read with NOACK, or XGROUP DELCONSUMER of its consumer.
+All other entries are *open*, and [each region delivers them](regions.md#consumer-groups).
+Consumers and deliveries are not sent.
+
+Of XGROUP CREATE, SETID and DESTROY the latest wins, and DEL removes the groups that were created or set earlier.
+CREATE and SETID decide only for the entries that their region had, and a later acknowledgement wins against them.
+The examples show each group with its open entries.
+",
+        &[
+            ["", "XGROUP CREATE k g $ MKSTREAM", "XADD k 1-0 f b", "k = {1-0: b} (g: 1-0)"],
+            ["XADD k 1-0 f x; XADD k 2-0 f y; XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >; XACK k g 2-0", "", "k = {1-0: x, 2-0: y} (g: 1-0)"],
+            ["XADD k 1-0 f x; XADD k 2-0 f y; XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >; XACK k g 1-0", "XREADGROUP GROUP g c STREAMS k >; XACK k g 2-0", "k = {1-0: x, 2-0: y} (g: none)"],
+            ["XGROUP CREATE k g 0 MKSTREAM", "XADD k 1-0 f a", "XADD k 2-0 f b; XREADGROUP GROUP g c NOACK STREAMS k >", "k = {1-0: a, 2-0: b} (g: 1-0)"],
+            ["", "XADD k 1-0 f a", "XADD k 2-0 f b; XGROUP CREATE k g $", "k = {1-0: a, 2-0: b} (g: 1-0)"],
+            ["", "XGROUP CREATE k g 0 MKSTREAM; XADD k 1-0 f a; XREADGROUP GROUP g c NOACK STREAMS k >", "XGROUP CREATE k g 0 MKSTREAM", "k = {1-0: a} (g: none)"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "XREADGROUP GROUP g c NOACK STREAMS k >", "XGROUP SETID k g 0", "k = {1-0: x} (g: 1-0)"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "XGROUP SETID k g 0", "XREADGROUP GROUP g c NOACK STREAMS k >", "k = {1-0: x} (g: none)"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "XGROUP DESTROY k g", "XREADGROUP GROUP g c NOACK STREAMS k >", "k = {1-0: x}"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "XGROUP DESTROY k g", "XGROUP SETID k g $", "k = {1-0: x} (g: none)"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "DEL k", "XREADGROUP GROUP g c NOACK STREAMS k >", "no key"],
+            ["XADD k 1-0 f x; XGROUP CREATE k g 0", "DEL k", "XADD k 2-0 f b", "k = {2-0: b}"],
+            ["XADD k 1-0 f x; XADD k 2-0 f y; XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >; XACK k g 2-0; RENAME k to", "", "to = {1-0: x, 2-0: y} (g: 1-0)"],
         ],
     ),
     (
@@ -239,7 +262,8 @@ Libraries of functions, loaded scripts and published messages stay in their regi
 pub(super) const RETURN_RULES: &str = "\
 A region that [joins again](regions.md#when-a-region-is-away) copies the data of the others.
 They no longer know when they wrote, so its unsent writes replace nothing of that data, even if they are later.
-It makes again its increments, pushes and PFADDs, and the keys, fields, members and entries that the others do not have.
+It makes again its increments, pushes, PFADDs and XACKs.
+So it does with the keys, fields, members, entries and consumer groups that the others do not have.
 So a key that it wrote returns even if another region has removed that key meanwhile.
 It does not make again its removals, pops, flushes, or new values and deadlines for what the others have.
 For each key with such a write it sets its own value aside in a file, or a DEL if it had removed the key.
@@ -272,4 +296,35 @@ pub(super) const RETURNS: &[(Example, bool)] = &[
     (["HSET k f v", "HEXPIRE k 100 FIELDS 1 f", "HSET k f new", "k = {f: new}"], true),
     (["SADD k m n", "SREM k m; SADD k a", "", "k = {a, m, n}"], true),
     (["XADD k 1-0 f x", "XADD k 2-0 f a", "XADD k 3-0 f b", "k = {1-0: x, 2-0: a, 3-0: b}"], false),
+    (
+        [
+            "XADD k 1-0 f x; XGROUP CREATE k g 0",
+            "XADD k 3-0 f a; XREADGROUP GROUP g c NOACK STREAMS k >",
+            "XADD k 2-0 f b",
+            "k = {1-0: x, 2-0: b, 3-0: a} (g: 2-0)",
+        ],
+        false,
+    ),
+    (
+        [
+            "XADD k 1-0 f x",
+            "XADD k 3-0 f a; XGROUP CREATE k g $",
+            "XADD k 2-0 f b",
+            "k = {1-0: x, 2-0: b, 3-0: a} (g: 2-0)",
+        ],
+        false,
+    ),
+    (
+        [
+            "XGROUP CREATE k g 0 MKSTREAM",
+            "XADD k 1-0 f a; XREADGROUP GROUP g c NOACK STREAMS k >",
+            "XADD k 1-0 f b",
+            "k = {1-0: b} (g: 1-0)",
+        ],
+        true,
+    ),
+    (
+        ["XADD k 1-0 f x; XGROUP CREATE k g 0", "XGROUP SETID k g $", "", "k = {1-0: x} (g: 1-0)"],
+        true,
+    ),
 ];

@@ -3,19 +3,22 @@
 //! The last letter of a key says how it is used. The oracle knows the value of all but the wild keys, which get every
 //! command, and of which it is only required that all regions have the same.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use merge::{Region, own_stream_id};
 use store::{Entry, Rng};
 use wire::stream::StreamId;
 
-use super::oracle::Deed;
+use super::oracle::{Deed, GROUP};
+use crate::groups::done_of;
 use crate::node::{elements_of, list_of};
 
-/// Counter, string with increments, string of a cache, hash, set, sorted set, list, stream.
-pub(super) const JUDGED: [char; 8] = ['n', 's', 't', 'h', 'm', 'z', 'l', 'x'];
+/// Counter, string with increments, string of a cache, hash, set, sorted set, list, stream, stream with a consumer group.
+pub(super) const JUDGED: [char; 9] = ['n', 's', 't', 'h', 'm', 'z', 'l', 'x', 'q'];
 pub(super) const WILD: [char; 2] = ['v', 'w'];
 
 /// The commands for wild keys, by type. `K` is the key, `O` another one, `F` a name, `N` a small number, `V` a value.
-const WILD_COMMANDS: [&[&str]; 8] = [
+const WILD_COMMANDS: [&[&str]; 9] = [
     &[
         "DEL K",
         "EXPIRE K N",
@@ -79,7 +82,22 @@ const WILD_COMMANDS: [&[&str]; 8] = [
         "XADD K N-N F V F N",
         "XDEL K N-N",
         "XTRIM K MAXLEN N",
-        "XGROUP K F",
+        "XGROUP CREATE K F $ MKSTREAM",
+    ],
+    &[
+        "XADD K * F V",
+        "XADD K N-N F V",
+        "XADD K N-N F V",
+        "XDEL K E",
+        "XGROUP CREATE K a 0 MKSTREAM",
+        "XGROUP CREATE K F N-N",
+        "XGROUP SETID K a E",
+        "XGROUP DESTROY K F",
+        "XGROUP DELCONSUMER K a F",
+        "XREADGROUP GROUP a F COUNT N STREAMS K >",
+        "XREADGROUP GROUP F F NOACK STREAMS K >",
+        "XACK K a E",
+        "XCLAIM K a F 0 E FORCE",
     ],
     &["PFADD K F", "PFADD K V V", "PFADD K V", "PFADD K 1:1", "PFADD K 1:2", "PFADD K 2:40"],
 ];
@@ -126,6 +144,23 @@ impl Clients {
                 "DEL K",
             ],
             "x" => &["XADD K I f V", "XADD K I f V", "XADD K I f V", "XDEL K E", "DEL K"],
+            "q" if done_of(entry, GROUP).is_none() => {
+                &["XADD K I f V", "XGROUP CREATE K g 0 MKSTREAM", "XGROUP CREATE K g $ MKSTREAM"]
+            }
+            "q" if self.rng.index(8) == 0 => &[
+                "XGROUP SETID K g E",
+                "XGROUP SETID K g E",
+                "XDEL K E",
+                "XGROUP DESTROY K g",
+                "DEL K",
+            ],
+            "q" => &[
+                "XADD K I f V",
+                "XADD K I f V",
+                "XREADGROUP GROUP g F COUNT N STREAMS K >",
+                "XREADGROUP GROUP g F COUNT 1 NOACK STREAMS K >",
+                "XACK K g E",
+            ],
             _ => WILD_COMMANDS[self.wild[self.rng.index(self.wild.len())]],
         };
         let pattern = patterns[self.rng.index(patterns.len())];
@@ -171,6 +206,8 @@ pub(super) fn deed_of(command: &str) -> Option<Deed> {
             write(name, Some(value))
         }
         ["HDEL" | "SREM" | "ZREM" | "XDEL", _, name] => write(name, None),
+        ["XGROUP", "DESTROY", _, name] => write(name, None),
+        ["XGROUP", _, _, name, ..] => write(name, Some("")),
         ["INCRBY", _, amount] => add("", amount),
         ["HINCRBY", _, name, amount] | ["ZINCRBY", _, amount, name] => add(name, amount),
         _ => return None,
@@ -188,6 +225,18 @@ pub(super) fn deeds_between(before: &[String], after: &[String], is_head: bool) 
         .collect()
 }
 
+/// The elements of a judged key. To the oracle its consumer group is one of them.
+pub(super) fn judged_elements(entry: Option<&Entry>) -> BTreeMap<String, String> {
+    let mut elements = elements_of(entry);
+    elements.extend(done_of(entry, GROUP).map(|_| (GROUP.into(), String::new())));
+    elements
+}
+
+/// The entries that are done for the group of a judged key.
+pub(super) fn judged_done(entry: Option<&Entry>) -> BTreeSet<String> {
+    done_of(entry, GROUP).unwrap_or_default()
+}
+
 /// The commands that build the value of a judged key.
 pub(super) fn commands_for(key: &str, entry: &Entry) -> Vec<String> {
     let elements =
@@ -195,7 +244,7 @@ pub(super) fn commands_for(key: &str, entry: &Entry) -> Vec<String> {
             "h" => format!("HSET {key} {name} {value}"),
             "m" => format!("SADD {key} {name}"),
             "z" => format!("ZADD {key} {value} {name}"),
-            "x" => format!("XADD {key} {name} f {value}"),
+            "x" | "q" => format!("XADD {key} {name} f {value}"),
             _ => format!("SET {key} {value}"),
         });
     elements

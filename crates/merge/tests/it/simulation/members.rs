@@ -2,15 +2,17 @@
 //!
 //! Each step concerns one shard or one quarter of the slots. Clients, channels and faults go on between the steps.
 
+use std::collections::BTreeSet;
+
 use merge::{Host, Member, Membership, Receipt, Redo, Stamp, Unsent};
 use wire::effect::Effect;
 use wire::stream::StreamId;
 
 use super::REGIONS;
-use super::clients::{commands_for, is_judged};
+use super::clients::{commands_for, is_judged, judged_done, judged_elements};
 use super::oracle::Deed;
 use super::world::{Site, TAGS, World, quarter_of, slots_of};
-use crate::node::{DATABASES, Node, data_of, elements_of, list_of, member, text, unfold};
+use crate::node::{DATABASES, Node, data_of, list_of, member, text, unfold};
 
 /// Why a region joins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -287,7 +289,8 @@ impl World {
         for (db, key) in self.keys.clone().into_iter().filter(|(_, key)| is_judged(key)) {
             let (view, position) =
                 (self.view(region, &key), self.phase.positions[quarter_of(key.as_bytes())]);
-            owed.push((self.oracle.owed(db, &key, &view, position), db, key));
+            let done = judged_done(self.owner(region, &key).node.entry(db, &key));
+            owed.push((self.oracle.owed(db, &key, &view, position), done, db, key));
         }
         self.lose_unsent();
         let old = self.replace_site(region);
@@ -309,9 +312,15 @@ impl World {
             let redo = Redo::new(writes, self.owner(region, &key).node.entry(db, &key));
             redo.writes.into_iter().for_each(|write| _ = self.redo(write));
         }
-        for (deeds, db, key) in owed {
+        for (deeds, done, db, key) in owed {
             let is_of_key = |it: &&[Unsent]| (it[0].db, &*it[0].key) == (db, key.as_bytes());
-            self.redo_owed(db, &key, deeds, by_key.clone().find(is_of_key).unwrap_or_default());
+            self.redo_owed(
+                db,
+                &key,
+                deeds,
+                &done,
+                by_key.clone().find(is_of_key).unwrap_or_default(),
+            );
         }
         self.hold_all(region);
     }
@@ -325,10 +334,18 @@ impl World {
     }
 
     /// Makes the unsent writes of a judged key again. The oracle gets what it has found owed, with the new stamps.
-    fn redo_owed(&mut self, db: u16, key: &str, mut owed: Vec<Deed>, unsent: &[Unsent]) {
+    /// `done` has the entries that were done for the group in the member's own data.
+    fn redo_owed(
+        &mut self,
+        db: u16,
+        key: &str,
+        mut owed: Vec<Deed>,
+        done: &BTreeSet<String>,
+        unsent: &[Unsent],
+    ) {
         let region = self.phase.region;
         let entry = self.owner(region, key).node.entry(db, key);
-        let (redo, theirs) = (Redo::new(unsent, entry), elements_of(entry));
+        let (redo, theirs) = (Redo::new(unsent, entry), judged_elements(entry));
         // What would replace something of the copy is not owed. It must be set aside, unless it changes nothing.
         owed.retain(|deed| {
             let is_needless = match deed {
@@ -341,11 +358,14 @@ impl World {
             false
         });
         for write in redo.writes {
+            let done_before = judged_done(self.owner(region, key).node.entry(db, key));
             let stamp = self.redo(write);
+            let finished = &judged_done(self.owner(region, key).node.entry(db, key)) - &done_before;
+            assert!(finished.is_subset(done), "{key}: the return skips some of {finished:?}");
             let after = list_of(self.owner(region, key).node.entry(db, key));
             let name = write.element().map(|name| match <[u8; 16]>::try_from(name) {
                 Ok(id) => StreamId::from_bytes(id).to_string(),
-                Err(_) => text(name),
+                Err(_) => text(name).trim_start_matches('\0').into(),
             });
             let is_write = |deed: &Deed| matches!(deed, Deed::Write(written, _) if Some(written) == name.as_ref());
             let has_write = owed.iter().any(is_write);
@@ -354,7 +374,10 @@ impl World {
                 Deed::Push { value, .. } => after.contains(value),
                 deed => is_write(deed),
             };
-            let deeds: Vec<Deed> = owed.extract_if(.., is_made).collect();
+            let deeds: Vec<Deed> = owed
+                .extract_if(.., is_made)
+                .chain(finished.into_iter().map(Deed::Finish))
+                .collect();
             let facts = stamp.map(|stamp| self.facts(region, db, key, deeds, stamp));
             self.oracle.facts.extend(facts.unwrap_or_default());
         }

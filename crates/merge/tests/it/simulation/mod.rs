@@ -3,6 +3,7 @@
 //! When all faults have ended:
 //! - all regions have equal digests,
 //! - each judged key has the value that the [oracle] works out: counters are exact, and no removed key is back,
+//! - a consumer group has skipped no entry, and delivers none again that was acknowledged,
 //! - no region has applied a change twice,
 //! - no region has stamps left, and idle regions send no writes.
 //!
@@ -174,10 +175,16 @@ fn judge(world: &mut World) {
         let is_open = history.is_open() || world.oracle.open.contains(&(*db, key.clone()));
         if !is_open {
             assert_eq!(
-                (elements_of(entry), list_of(entry)),
+                (clients::judged_elements(entry), list_of(entry)),
                 (history.elements(), history.list()),
                 "{key}, and the oracle"
             );
+            let (done, [must, may]) = (clients::judged_done(entry), history.done());
+            assert!(
+                must.is_subset(&done) && done.is_subset(&may),
+                "{key} has done {done:?}; the oracle says {must:?} to {may:?}"
+            );
+            world.story.count("entries done for a group", done.len());
         }
         world.story.count(if is_open { "keys left open by a flush" } else { "keys judged" }, 1);
     }
@@ -200,6 +207,6 @@ fn regions_converge_through_all_faults() {
         story.0.into_iter().for_each(|(what, times)| total.count(what, times));
     }
     println!("{count} seeds: {:#?}", total.0);
-    let is_lively = total.0.len() == 16 && total.0.values().all(|times| *times >= 10);
+    let is_lively = total.0.len() == 17 && total.0.values().all(|times| *times >= 10);
     assert!(count < SEEDS || is_lively, "too little has happened");
 }

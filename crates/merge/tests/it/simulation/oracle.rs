@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use merge::{Member, Stamp};
 
+/// The consumer group of a judged stream. CREATE, SETID and DESTROY write an element with this name.
+pub(super) const GROUP: &str = "g";
+
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Deed {
     /// Sets an element, or removes it.
@@ -19,6 +22,8 @@ pub(super) enum Deed {
         is_head: bool,
     },
     Pop(String),
+    /// A client has acknowledged this entry, or has set the group past it.
+    Finish(String),
 }
 
 #[derive(Clone, Debug)]
@@ -106,7 +111,7 @@ impl<'f> History<'f> {
                         .iter()
                         .any(|other| matches!(&other.deed, Deed::Pop(popped) if popped == value))
             }
-            Deed::Delete | Deed::Evict | Deed::Flush | Deed::Pop(_) => false,
+            Deed::Delete | Deed::Evict | Deed::Flush | Deed::Pop(_) | Deed::Finish(_) => false,
         };
         let mut winners: Vec<&Fact> = self.facts.iter().copied().filter(counts).collect();
         winners.sort_by_key(|fact| (fact.stamp, fact.view.moment));
@@ -137,6 +142,33 @@ impl<'f> History<'f> {
             }
         }
         elements
+    }
+
+    /// The entries that must be done for the group, and those that may be.
+    /// The two differ in entries that were finished before a CREATE or SETID which had not seen them.
+    pub(super) fn done(&self) -> [BTreeSet<String>; 2] {
+        let winners = self.winners();
+        let write_of = |name: &str| {
+            winners
+                .iter()
+                .find(|fact| matches!(&fact.deed, Deed::Write(written, Some(_)) if written == name))
+        };
+        let (mut must, mut may) = (BTreeSet::new(), BTreeSet::new());
+        for fact in &self.facts {
+            if let Deed::Finish(id) = &fact.deed
+                && let (Some(start), Some(entry)) = (write_of(GROUP), write_of(id))
+                && fact.stamp >= entry.stamp
+            {
+                let is_seen = start.view.has_seen(entry);
+                if fact.stamp > start.stamp || (fact.stamp == start.stamp && is_seen) {
+                    must.insert(id.clone());
+                }
+                if fact.stamp >= start.stamp || !is_seen {
+                    may.insert(id.clone());
+                }
+            }
+        }
+        [must, may]
     }
 
     pub(super) fn list(&self) -> Vec<String> {

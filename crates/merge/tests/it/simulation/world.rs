@@ -203,6 +203,12 @@ impl World {
         }
         let entry = site.servers[site.owners[quarter_of(key.as_bytes())]].node.entry(db, &key);
         let command = self.clients.command(&key, entry, site.member.region);
+        // The oracle knows no groups from before a join. Wild keys have them.
+        let is_global =
+            self.owner(region, &key).progress_at(Slot::of(key.as_bytes()).get()).is_some();
+        if !is_global && clients::is_judged(&key) && command.starts_with("XGROUP") {
+            return;
+        }
         self.run(region, db, &key, &command);
     }
 
@@ -210,6 +216,9 @@ impl World {
         let server = self.sites[region].owners[quarter_of(key.as_bytes())];
         let node = self.node(region, server);
         let (before, logged) = (list_of(node.entry(db, key)), node.data.log.len());
+        // A new position decides for all entries again.
+        let done =
+            clients::judged_done(node.entry(db, key).filter(|_| !command.starts_with("XGROUP")));
         node.data.stamp = None;
         let is_refused = node.run(db, command).is_err();
         let (stamp, is_cleanup) = (node.data.stamp, command.starts_with(char::is_lowercase));
@@ -224,6 +233,9 @@ impl World {
             &before,
             &list_of(node.entry(db, key)),
             command.starts_with("LPUSH"),
+        );
+        deeds.extend(
+            clients::judged_done(node.entry(db, key)).difference(&done).cloned().map(Deed::Finish),
         );
         super::trace(|| {
             format!(
