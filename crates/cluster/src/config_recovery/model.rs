@@ -33,4 +33,7 @@ pub struct Takeover {
     /// The config servers that had the votes before. Empty: the takeover was made by 0.3.0.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub voters: BTreeSet<u64>,
+    /// The state knows the slot maps up to this version, so a host with such a map has nothing to add.
+    #[serde(default)]
+    pub known_routes: u64,
 }

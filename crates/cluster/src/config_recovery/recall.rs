@@ -1,5 +1,6 @@
 //! Hosts remember which shard has which slots, and whether an instance has proxies at all. Where the state is an older copy, the newest map
-//! of all hosts is the true one: nodes act upon a map only after their agent has written it down. Pure.
+//! of all hosts is the true one: nodes act upon a map only after their agent has written it down. After a takeover the hosts
+//! with the newest map may be lost, so a map counts only if it is newer than the state. Pure.
 //!
 //! | the state says | the newest map | then |
 //! |---|---|---|
@@ -43,9 +44,11 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
                 let shard = only_shard(desired, observed, instance, now).filter(|_| is_clear)?;
                 Some(recall_owner(EndpointOwner::Master(shard)))
             }
-            (true, shards) => {
-                let is_whole = unheard_host(desired, observed, name).is_none();
-                is_whole.then(|| recall_slots(shards.unwrap_or_default()))
+            (true, _) if unheard_host(desired, observed, name).is_some() => None,
+            (true, Some(shards)) => Some(recall_slots(shards)),
+            (true, None) => {
+                let slots = shards(desired, instance).map(|it| (it.id, it.slots.clone())).collect();
+                Some(Command::RecallSlots { name: name.clone(), slots })
             }
         }
     };

@@ -26,7 +26,7 @@ impl Recall {
         } else if report.revision >= desired.unsure_since {
             self.heard.insert(report.host.clone());
             for (name, routes) in &report.routes {
-                let known = self.maps.get(name).map_or(0, |known| known.version);
+                let known = self.maps.get(name).map_or(desired.known_routes(), |it| it.version);
                 if known < routes.version && !desired.goes_on_without(name, &report.host) {
                     self.maps.insert(name.clone(), routes.clone());
                 }

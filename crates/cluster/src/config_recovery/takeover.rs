@@ -119,6 +119,10 @@ pub fn plan(desired: &State, survey: &Survey, zone: &str) -> Result<TakeoverPlan
             let live = |id: &NodeId| survey.observed.live_state(desired, *id, NOW);
             let states: Vec<&NodeState> = shard.nodes.iter().filter_map(live).collect();
             let copy = best_copy(desired, shard, &states);
+            if copy.is_none() && shard.slots.is_empty() {
+                // A scaling has added the shard or emptied it, so no client misses it.
+                continue;
+            }
             let is_slow = |id: &&NodeId| {
                 let seen = survey.observed.nodes.get(id).filter(|_| live(id).is_none());
                 seen.is_some_and(|seen| seen.process.running().is_some() && !seen.lost_data)

@@ -59,14 +59,21 @@ fn paired(desired: &State) -> impl Iterator<Item = &Instance> {
 }
 
 /// Each shard of the switch, with its instance and the zone that gets its master.
+///
+/// A shard without slots and without a master is left out: it has no keys to lose, and may have no copy yet.
 fn shards<'a>(
     desired: &'a State,
+    observed: &'a Observed,
     switch: &'a ZoneSwitch,
+    now: Tick,
 ) -> impl Iterator<Item = (&'a Instance, &'a Shard, &'a str)> {
     paired(desired).filter(|it| switch.instances.contains(&it.name)).flat_map(move |instance| {
         let zone = instance.master_zone(&switch.after);
         let shards = instance.shards.iter().filter_map(|id| desired.shards.get(id));
-        shards.map(move |shard| (instance, shard, zone))
+        let counts = move |shard: &&Shard| {
+            !shard.slots.is_empty() || observed.live_master(desired, shard, now).is_some()
+        };
+        shards.filter(counts).map(move |shard| (instance, shard, zone))
     })
 }
 
@@ -92,7 +99,7 @@ pub fn moves(
         }
         Ok(plan_shard(desired, observed, shard, zone, now))
     };
-    shards(desired, switch).map(plan).collect()
+    shards(desired, observed, switch, now).map(plan).collect()
 }
 
 /// A zone stays failed over until its nodes have set aside their writes from before a takeover. Until then no node there is removed.
@@ -201,7 +208,7 @@ pub fn progress(
     now: Tick,
 ) -> Progress<String> {
     let (mut count, mut zones, mut waits) = (0, BTreeSet::new(), Vec::new());
-    for (instance, shard, zone) in shards(desired, switch) {
+    for (instance, shard, zone) in shards(desired, observed, switch, now) {
         count += 1;
         zones.insert(zone);
         let why = why_not_there(desired, observed, shard, zone, now)

@@ -1,7 +1,8 @@
 //! Zone b takes over from zone a: when that may begin, and what the new config servers decide.
 
 use api::{Agent, ClusterStatus, HostReport, MemberStatus, NodeReport, TakeoverPlan, ZoneWay};
-use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
+use base::routes::Routes;
+use base::{Epoch, NodeId, ShardId, SlotSet, Tick, UnixMs};
 use cluster::backups::id_now;
 use cluster::config_recovery::takeover::{Refusal, Survey, plan};
 use cluster::observed::Observed;
@@ -284,5 +285,38 @@ fn a_copy_that_returns_after_the_takeover_leads_when_a_user_accepts_the_loss() {
         run(&mut state, &world, &hosts, 2_100);
         let shard = &state.shards[&ShardId(0)];
         assert_eq!((shard.master(), shard.epoch), (Some(NodeId(2)), Epoch(10_004)), "{had_copy}");
+    }
+}
+
+#[test]
+fn the_slot_map_of_a_surviving_host_counts_only_if_it_is_newer_than_the_state() {
+    let mut world = world(&format!("{MASTER}\n{REPLICA}\nproxies 1\nproxy-1 host b1 serves"));
+    world.desired.revision = 50;
+    let mut map = routes(&world.desired, "b1").remove("a").expect("a map");
+    map.shards[0].shard = ShardId(7);
+    for (version, owner) in [(49, ShardId(0)), (51, ShardId(7))] {
+        let (mut state, now) = (taken_over(&world), Tick(0).plus_ms(2_100));
+        let mut observed = observe(&state, &world, &["b2"], now);
+        let routes = [("a".to_owned(), Routes { version, ..map.clone() })].into();
+        let report = HostReport { revision: state.revision, routes, ..report(&world, "b1") };
+        observed.accept(CLUSTER, &state, &report, now).expect("a good report");
+        let mut plan = decide(&state, &observed, now).into_iter();
+        let recall = plan.find(|command| matches!(command, Command::RecallSlots { .. }));
+        apply(&mut state, recall.expect("all survivors have reported")).expect("a good command");
+        assert_eq!(state.shards[&owner].slots, SlotSet::all(), "version {version}");
+    }
+}
+
+#[test]
+fn a_shard_without_slots_needs_no_copy_in_the_zone_that_goes_on() {
+    let mut world = world(&format!("{MASTER}\nzones a b"));
+    for (slots, awaited) in [(SlotSet::all(), 1), (SlotSet::default(), 0)] {
+        world.desired.shards.get_mut(&ShardId(0)).expect("the shard").slots = slots;
+        assert_eq!(planned(&world).shards.len(), awaited);
+        let (state, now) = (&world.desired, Tick(0).plus_ms(9_000));
+        let observed = observe(state, &world, &["b1", "b2"], now);
+        let switch = zones::plan::failover(state, "b").expect("a standby zone");
+        let moves = zones::plan::moves(state, &observed, &switch, now).expect("b is alive");
+        assert_eq!(moves.len(), awaited);
     }
 }

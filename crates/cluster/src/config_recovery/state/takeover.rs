@@ -20,6 +20,7 @@ impl State {
         voters: BTreeSet<u64>,
         at: UnixMs,
     ) -> State {
+        let known_routes = if self.unsure.is_empty() { self.revision } else { self.known_routes() };
         // Without a failback since the last takeover, the present votes are not at home.
         let earlier = self.takeover.take().filter(|_| !self.failed_zones.is_empty());
         let voters = earlier.map(|it| it.voters).filter(|it| !it.is_empty()).unwrap_or(voters);
@@ -35,6 +36,7 @@ impl State {
             lost_hosts: plan.silent_hosts.iter().cloned().collect(),
             instances: surviving.map(|shard| shard.instance.clone()).collect(),
             voters,
+            known_routes,
         };
         // The lost zone may have ops that the survivors lack, and may go on sending them to stores and to other regions.
         for name in &takeover.instances {
@@ -47,6 +49,11 @@ impl State {
         }
         state.takeover = Some(takeover);
         state
+    }
+
+    /// See [`Takeover::known_routes`]. 0 without a takeover.
+    pub(crate) fn known_routes(&self) -> u64 {
+        self.takeover.as_ref().map_or(0, |takeover| takeover.known_routes)
     }
 
     /// Whether a takeover has given up hosts that may still run a second history. That ends with the failback.
