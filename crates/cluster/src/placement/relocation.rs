@@ -7,7 +7,7 @@
 //!
 //! Nothing is remembered between two steps: each looks at which nodes are worth keeping, and another one leaves only when as many
 //! others as the shard needs hold at least as much as it does. So a complete copy stays until enough others are complete, whatever
-//! is drained, lost or replaced meanwhile: the half-made copy is the one that goes.
+//! is drained, lost or replaced meanwhile: the half-made copy is the one that goes. Each of two zones keeps its best copy.
 //!
 //! Only under a living master: without one there is nobody to copy from.
 //!
@@ -81,6 +81,7 @@ pub(crate) fn step(
                 && shard.master() != Some(node.id)
                 && (is_settled || why(node).is_some())
                 && others_with(node, held(node)) >= wanted
+                && !is_best_of_zone(desired, observed, shard, node, now)
         };
         let node = nodes.filter(leaves).min_by_key(|node| held(node))?;
         let reason = why(node).unwrap_or_else(|| "the others stand better".into());
@@ -185,7 +186,31 @@ fn kept<'a>(desired: &'a State, observed: &Observed, shard: &Shard, now: Tick) -
     {
         seats.remove(at);
     }
-    worth_keeping(seats, shard.nodes_wanted())
+    // A zone whose only node is drained needs a seat for the replacement.
+    let needs_seat = |node: &Node| {
+        seats.iter().all(|seat| seat.spot.zone != desired.zone_of(node))
+            && is_best_of_zone(desired, observed, shard, node, now)
+    };
+    let is_reserved = shard.nodes.iter().filter_map(|id| desired.nodes.get(id)).any(needs_seat);
+    worth_keeping(seats, shard.nodes_wanted() - usize::from(is_reserved))
+}
+
+/// Whether the node has a usable copy in one of the two zones of its instance, and no other node there holds as much.
+fn is_best_of_zone(
+    desired: &State,
+    observed: &Observed,
+    shard: &Shard,
+    node: &Node,
+    now: Tick,
+) -> bool {
+    let held = |node: &Node| holds(desired, observed, shard, node, now);
+    let zone = desired.zone_of(node);
+    let side = desired.instance_of(shard.id).map(|instance| Side::of(instance, zone));
+    let mut others = shard.nodes.iter().filter_map(|id| desired.nodes.get(id));
+    matches!(side, Some(Side::Home | Side::Standby))
+        && held(node) >= Holds::Earlier
+        && !others
+            .any(|it| it.id != node.id && desired.zone_of(it) == zone && held(it) >= held(node))
 }
 
 /// The seat that makes way for the newest node, if that node is on an undrained host with fewer nodes: see [`refill`].
