@@ -175,7 +175,12 @@ impl Sharding {
 
     /// Whether this node answers for all of these slots as their master.
     pub(crate) fn serves_all(&self, slots: &SlotSet) -> bool {
-        self.standing == Standing::Master && slots.iter().all(|slot| self.slots.contains(slot))
+        self.standing == Standing::Master && self.owns_all(slots)
+    }
+
+    /// Whether the routes give all of these slots to the shard of this node.
+    pub(crate) fn owns_all(&self, slots: &SlotSet) -> bool {
+        slots.iter().all(|slot| self.slots.contains(slot))
     }
 
     /// Whether this is a shard that has nothing yet, or nothing any more.

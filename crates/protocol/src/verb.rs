@@ -29,7 +29,7 @@ verbs! {
     Denied = "DENIED", Map = "MAP", Probe = "PROBE", Script = "SCRIPT", Learn = "LEARN",
     // Between nodes.
     Publish = "PUBLISH", Listens = "LISTENS", Sync = "SYNC", Slots = "SLOTS", Serves = "SERVES",
-    Ready = "READY", Hold = "HOLD", Release = "RELEASE",
+    Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE",
     // From an agent to a node or a proxy. Only a proxy takes DRAIN.
     State = "STATE", Metrics = "METRICS", Settings = "SETTINGS", Routes = "ROUTES", Access = "ACCESS",
     Drain = "DRAIN", Shutdown = "SHUTDOWN",

@@ -25,6 +25,7 @@
 //!   MOVES <JSON> [version]                           the shard's part in moves of slots: see crate::moves
 //!   SLOTS <move> <slots> <position> [COMPARE]        by a master of another shard: it copies these slots from here
 //!   SERVES <slots>                                   by the same, before it deletes its copy: OK if this master serves them all
+//!   OWNS <slots>                                     the same to a replica: OK if its routes give them all to its shard
 //!   LISTENS <0 | 1>                                  by another node: whether clients listen there that came without a proxy
 //!   PUBLISH <ALL | DIRECT | PROXIED> <version of its routes> <channel> <message>
 //!                                                    by another node, behind LISTENS; no answer: see crate::pubsub
@@ -76,6 +77,7 @@ use crate::cuts::Ready;
 use crate::frontend::{Ask, Request};
 use crate::metrics;
 use crate::replicate::{Order, Replication};
+use crate::sharding::Sharding;
 
 const FOREIGN: ErrorReply = ErrorReply::new("ERR this address is for the cluster's own traffic");
 const NOT_FOR_PROXIES: ErrorReply =
@@ -154,7 +156,8 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Client => client(cx, peer, &words)?,
         Verb::Sync => return sync(cx, peer, epoch, &words),
         Verb::Slots => return slots(cx, peer, &words),
-        Verb::Serves => serves(cx, &words)?,
+        Verb::Serves => has_slots(cx, &words, Sharding::serves_all)?,
+        Verb::Owns => has_slots(cx, &words, Sharding::owns_all)?,
         Verb::Publish => return publish(cx, peer, &words),
         Verb::Ready => return ready(cx, peer, &words),
         Verb::Hold => hold(cx, peer, &words)?,
@@ -564,10 +567,14 @@ fn slots(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     Ok(())
 }
 
-fn serves(cx: &NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+fn has_slots(
+    cx: &NodeContext<'_>,
+    words: &[&[u8]],
+    has: fn(&Sharding, &SlotSet) -> bool,
+) -> Result<(), ErrorReply> {
     count(words, 1)?;
     let slots: SlotSet = word(words, 0, "slots")?;
-    let is_served = cx.node.sharding.as_ref().is_some_and(|sharding| sharding.serves_all(&slots));
+    let is_served = cx.node.sharding.as_ref().is_some_and(|sharding| has(sharding, &slots));
     is_served.then_some(()).ok_or(ErrorReply::new("TRYAGAIN this node does not serve them yet"))
 }
 

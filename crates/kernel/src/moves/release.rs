@@ -1,9 +1,12 @@
 //! Deleting a copy of slots that are another shard's.
 //!
 //! Invariant: a copy that may be the only one stays. It is deleted after the master of each shard that has its slots by the routes
-//! has said that it serves them.
+//! has said that it serves them, and its replicas have said that they have those routes. The deletion reaches other zones by the log,
+//! and a zone that takes over must not look for the slots in this shard.
 
+use base::routes::NodeRoute;
 use base::{Awake, SlotSet, Tick};
+use protocol::Verb;
 use replication::slots::{OwnerCheck, SlotsTarget};
 
 use super::MoveContext;
@@ -72,16 +75,17 @@ fn ask_owners(cx: MoveContext<'_>, slots: &SlotSet) -> Result<OwnerCheck, String
     for route in sharding.routes().shards.iter().filter(|route| route.slots.meets(slots)) {
         let master = route.master.as_ref();
         let master = master.ok_or_else(|| format!("{} has no master", route.shard))?;
-        let target = SlotsTarget {
+        let target = |asked: &NodeRoute| SlotsTarget {
             identity: replication.identity().clone(),
             epoch: replication.epoch(),
             shard: route.shard,
-            node: master.node,
-            address: master.address,
+            node: asked.node,
+            address: asked.address,
         };
         let part: SlotSet = slots.iter().filter(|slot| route.slots.contains(*slot)).collect();
         unowned = unowned.saturating_sub(part.len());
-        owners.push((target, part));
+        owners.push((target(master), Verb::Serves, part.clone()));
+        owners.extend(route.replicas.iter().map(|it| (target(it), Verb::Owns, part.clone())));
     }
     if unowned > 0 {
         return Err(format!("the routes give {unowned} of them to no shard"));

@@ -228,13 +228,22 @@ fn the_giver_keeps_its_copy_until_the_taker_serves_the_slots() {
     shards.copy();
     shards.hand_over();
     // The giver hears of the commit first.
-    let committed = routes(&shards.nodes, shards.at, 2, [STAYING, MOVING]);
-    shards.agents[0].order(&format!("ROUTES {}", serde_json::to_string(&committed).unwrap()));
+    let at = free_endpoint();
+    let replica = Node::start_of(dir.path(), 3, ShardId(1), at);
+    let mut committed = routes(&shards.nodes, shards.at, 2, [STAYING, MOVING]);
+    committed.shards[1].replicas.push(route(&replica, at));
+    let committed = format!("ROUTES {}", serde_json::to_string(&committed).unwrap());
+    shards.agents[0].order(&committed);
     shards.order(0, Some(MoveTask::Drop));
-    let kept = shards.until(0, |state| state.error.is_some() || state.stage == "done");
-    assert_eq!((kept.stage.as_str(), kept.keys), ("dropping", 2));
-    assert!(kept.error.unwrap().contains("shard-1"));
-    shards.commit([STAYING, MOVING]);
+    let waits_for = |shards: &mut Shards, node: &str| {
+        let names_node = |state: &MoveState| state.error.iter().any(|why| why.contains(node));
+        let kept = shards.until(0, |state| names_node(state) || state.stage == "done");
+        assert_eq!((kept.stage.as_str(), kept.keys), ("dropping", 2), "{node}");
+    };
+    waits_for(&mut shards, "node-2 of shard-1");
+    shards.agents[1].order(&committed);
+    waits_for(&mut shards, "node-3 of shard-1");
+    replica.agent().order(&committed);
     shards.until(0, |state| state.stage == "done");
     assert_eq!(shards.say(1, "EXISTS bar {bar}2"), "Integer(2)");
 }
