@@ -1,5 +1,6 @@
 //! One message, and its delivery to one recipient.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::Alarm;
@@ -62,6 +63,8 @@ pub struct Destination {
     options: WebhookOptions,
     server: Option<Mail>,
     ehlo_name: String,
+    /// The numbers of the alarms whose beginning the recipient has received.
+    told: BTreeSet<u64>,
 }
 
 /// The result of sending a message.
@@ -80,6 +83,7 @@ impl Destination {
             options: recipient.options.clone(),
             server: state.mail.clone(),
             ehlo_name: state.ehlo_name.clone(),
+            told: recipient.told.clone(),
         }
     }
 
@@ -94,7 +98,7 @@ impl Destination {
     async fn send(&self, message: &Message, arrived: &mut News) -> Result<(), String> {
         match (&self.address, &self.server) {
             (Address::Webhook(url), _) => {
-                webhook::post(&url.0, &self.options, message, arrived).await
+                webhook::post(&url.0, &self.options, (message, &self.told), arrived).await
             }
             (Address::Email(to), Some(server)) => {
                 mail::send(server, &self.ehlo_name, to, message).await?;

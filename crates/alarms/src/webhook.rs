@@ -3,7 +3,7 @@
 //! The URL is a secret, because the URL of a chat service contains a token. So errors never quote it. Redirects are not
 //! followed: they would send the alarms to another host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::WebhookFormat;
 use base::text::shortened;
@@ -105,7 +105,7 @@ pub fn shown(url: &str) -> String {
 pub(crate) async fn post(
     url: &str,
     options: &WebhookOptions,
-    message: &Message,
+    (message, told): (&Message, &BTreeSet<u64>),
     arrived: &mut News,
 ) -> Result<(), String> {
     let format = format_of(url, options);
@@ -113,6 +113,10 @@ pub(crate) async fn post(
     let mut url = whole_url.clone();
     let parameter = format::take_parameter(&mut url, format)?;
     let (client, headers) = (outbound::client(&url)?, header_map(options)?);
+    let send = |part: &Message| {
+        let request = client.post(url.clone()).json(&format::body(format, &parameter, part));
+        request.headers(headers.clone()).timeout(DELIVERY_TIMEOUT).send()
+    };
     // The next part is the last.
     let mut parts = vec![message.news.clone()];
     while let Some(news) = parts.pop() {
@@ -121,10 +125,19 @@ pub(crate) async fn post(
             parts.extend(news.halves().into_iter().rev());
             continue;
         }
+        // PagerDuty ignores the end of an alert that was never opened.
+        if format == WebhookFormat::PagerDuty
+            && news.over.iter().any(|it| !told.contains(&it.number))
+        {
+            let begin =
+                Message { news: News { raised: news.over.clone(), over: Vec::new() }, ..*message };
+            let answer = send(&begin).await.map_err(|error| outbound::why_unanswered(&error))?;
+            if !answer.status().is_success() {
+                return Err(refusal(answer, &secrets(&whole_url, options)).await);
+            }
+        }
         let part = Message { news, ..*message };
-        let request = client.post(url.clone()).json(&format::body(format, &parameter, &part));
-        let answer = request.headers(headers.clone()).timeout(DELIVERY_TIMEOUT).send().await;
-        let answer = answer.map_err(|error| outbound::why_unanswered(&error))?;
+        let answer = send(&part).await.map_err(|error| outbound::why_unanswered(&error))?;
         if answer.status().is_success() {
             arrived.raised.extend(part.news.raised);
             arrived.over.extend(part.news.over);
@@ -280,9 +293,28 @@ mod tests {
         for (format, count) in [(WebhookFormat::Json, 4), (WebhookFormat::PagerDuty, 2)] {
             let options = WebhookOptions { format: Some(format), ..WebhookOptions::default() };
             let mut arrived = News::default();
-            let sent = post(&small_service().await, &options, &message, &mut arrived).await;
+            let sent =
+                post(&small_service().await, &options, (&message, &BTreeSet::new()), &mut arrived)
+                    .await;
             assert_eq!(sent.unwrap_err(), "it answers 429 Too Many Requests: slow down");
             assert_eq!(arrived.raised, message.news.raised[..count], "{format}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_alarm_that_pagerduty_has_missed_takes_two_events() {
+        let message = Message::of(
+            base::ClusterId(7),
+            News { raised: Vec::new(), over: (1..=3).map(alarm).collect() },
+        );
+        let options =
+            WebhookOptions { format: Some(WebhookFormat::PagerDuty), ..WebhookOptions::default() };
+        for (told, count) in [(BTreeSet::from([1, 2, 3]), 2), (BTreeSet::new(), 1)] {
+            let mut arrived = News::default();
+            post(&small_service().await, &options, (&message, &told), &mut arrived)
+                .await
+                .unwrap_err();
+            assert_eq!(arrived.over.len(), count);
         }
     }
 }
