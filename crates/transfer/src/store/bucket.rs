@@ -10,7 +10,6 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -109,13 +108,17 @@ impl Bucket {
 
     pub(super) fn read(&self, name: &str) -> Result<Download, StoreError> {
         let way = &self.way;
-        let (path, bytes) = (way.path(name), self.size(name)?);
+        let path = way.path(name);
+        let about = way.runtime.block_on(way.objects().head(&path));
+        let about = about.map_err(|error| way.explain(name, &error))?;
         let mut download = Download {
             way: way.clone(),
             name: name.to_owned(),
             path,
             asked: 0,
-            bytes,
+            bytes: about.size,
+            // A weak tag never matches.
+            tag: about.e_tag.filter(|tag| !tag.starts_with("W/")),
             coming: None,
             piece: Bytes::new(),
         };
@@ -253,6 +256,8 @@ pub(super) struct Download {
     /// How many of its bytes were asked for.
     asked: u64,
     bytes: u64,
+    /// The ETag of the version that is being read.
+    tag: Option<String>,
     coming: Option<JoinHandle<object_store::Result<Bytes>>>,
     /// What has come and was not read yet.
     piece: Bytes,
@@ -265,7 +270,12 @@ impl Download {
             let range = self.asked..self.bytes.min(self.asked + PART_BYTES as u64);
             self.asked = range.end;
             let (objects, path) = (self.way.objects(), self.path.clone());
-            self.coming = Some(self.way.runtime.spawn(fetch(objects, path, range)));
+            // The object may be replaced meanwhile. Pieces of two versions would look like damage.
+            let options = match self.bytes <= PART_BYTES as u64 {
+                true => GetOptions::new(),
+                false => GetOptions::new().with_range(Some(range)).with_if_match(self.tag.clone()),
+            };
+            self.coming = Some(self.way.runtime.spawn(fetch(objects, path, options)));
         }
     }
 }
@@ -273,9 +283,8 @@ impl Download {
 async fn fetch(
     objects: Arc<dyn Objects>,
     path: Path,
-    range: Range<u64>,
+    options: GetOptions,
 ) -> object_store::Result<Bytes> {
-    let options = GetOptions::new().with_range(Some(range));
     objects.get_opts(&path, options).await?.bytes().await
 }
 

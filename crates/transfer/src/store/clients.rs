@@ -161,6 +161,8 @@ impl Recipe {
     fn settings(&self, needs_checksums: bool) -> Result<Settings, StoreError> {
         let mut settings = self.environment.with_file()?;
         self.service.complete(&mut settings).map_err(|why| self.wrong(why))?;
+        // Files are removed one by one, and some servers lack DeleteObjects.
+        settings.set_default("AWS_DISABLE_BULK_DELETE", "true");
         if needs_checksums {
             settings.set_default(CHECKSUM, "SHA256");
         }

@@ -14,6 +14,12 @@ use super::settings::{Profiles, Settings, parse};
 const IDENTITY: &str = "POLLUX_STORE_IDENTITY";
 const CONNECTION_STRING: &str = "AZURE_STORAGE_CONNECTION_STRING";
 
+/// Credentials that `object_store` ignores unless a second variable is set.
+const AWS_PAIRS: [(&str, &str); 2] = [
+    ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+];
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Service {
     Aws,
@@ -81,6 +87,16 @@ impl Service {
         endpoint.is_some_and(|endpoint| endpoint.to_ascii_lowercase().starts_with("http://"))
     }
 
+    /// Refuses if all the credentials lack a part: `object_store` would ask the metadata service instead.
+    fn check_whole(self, settings: &Settings) -> Result<(), String> {
+        let lack = |name: &&str| {
+            let (_, needed) = AWS_PAIRS.iter().find(|(first, _)| first == name)?;
+            settings.get(needed).is_none().then(|| format!("{name} is set, but {needed} is not"))
+        };
+        let given = self.credentials().iter().filter(|name| settings.get(name).is_some());
+        given.map(lack).collect::<Option<Vec<String>>>().map_or(Ok(()), |all| Err(all.join("; ")))
+    }
+
     /// Adds what profiles and connection strings say. The error tells the user what is missing.
     pub(super) fn complete(self, settings: &mut Settings) -> Result<(), String> {
         let uses_machine = match settings.get(IDENTITY) {
@@ -101,6 +117,9 @@ impl Service {
                     self.credentials()[0]
                 ));
             }
+        }
+        if !uses_machine {
+            self.check_whole(settings)?;
         }
         let allow_http = format!("{}ALLOW_HTTP", self.prefix());
         let is_allowed = settings.has_any(&[&allow_http, "AZURE_STORAGE_USE_EMULATOR"]);
@@ -234,6 +253,16 @@ mod tests {
         );
         for wrong in ["secret", "AccountKey=secret", "AccountName=a"] {
             assert!(!check(wrong).unwrap_err().contains("secret"));
+        }
+    }
+
+    #[test]
+    fn half_of_the_credentials_is_refused() {
+        for (first, second) in AWS_PAIRS {
+            assert!(completed(Service::Aws, &[(first, "x")]).unwrap_err().contains(second));
+            for other in [(second, "x"), ("AWS_ACCESS_KEY_ID", "x"), (IDENTITY, "machine")] {
+                assert!(completed(Service::Aws, &[(first, "x"), other]).is_ok(), "{other:?}");
+            }
         }
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn is_removal(&self) -> bool {
-        self.query.starts_with("delete")
+        self.method == "DELETE" && self.query.is_empty()
     }
 
     fn parameter(&self, name: &str) -> Option<String> {
@@ -128,10 +128,13 @@ impl Content {
                 self.objects.insert(key, body);
                 String::new()
             }
-            ("POST", _) if request.is_removal() => {
-                let text = String::from_utf8(body).unwrap();
-                self.objects.retain(|key, _| !text.contains(&format!("<Key>{key}</Key>")));
-                "<DeleteResult><Deleted><Key>k</Key></Deleted></DeleteResult>".to_owned()
+            ("DELETE", _) if request.is_removal() => {
+                self.objects.remove(&key);
+                String::new()
+            }
+            // Like some real servers, this one lacks DeleteObjects.
+            ("POST", _) if request.parameter("delete").is_some() => {
+                return (405, String::new(), Vec::new());
             }
             ("POST", _) if request.parameter("uploads").is_some() => {
                 "<Result><UploadId>1</UploadId></Result>".to_owned()

@@ -325,3 +325,14 @@ fn an_encrypted_store_has_no_clear_text_and_needs_its_key() {
         assert!(matches!(store.get("a/b"), Err(StoreError::Damaged { .. })));
     }
 }
+
+#[test]
+fn an_object_that_is_replaced_during_a_download_is_not_pieced_together() {
+    let store = bucket(|request| match request.head.contains("if-match: \"1\"") {
+        true => Fate::Refused(412, "PreconditionFailed", "It was replaced"),
+        false => Fate::Served,
+    });
+    store.put("long", &long()).unwrap();
+    let error = store.get("long").map(drop).unwrap_err();
+    assert!(matches!(error, StoreError::Other { .. }), "{error}");
+}
