@@ -12,7 +12,7 @@ use std::io::{self, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use api::{Check, CheckOutcome};
-use base::{Position, Slot, SlotSet, UnixMs};
+use base::{Position, Slot, SlotSet, UnixMs, clock};
 use store::Store as Data;
 use store::digest::SlotDigests;
 use wire::effect::Effect;
@@ -83,10 +83,59 @@ pub(crate) fn check(
         checking.wrong.extend(obstacle(listing, manifest, &slots));
     }
     let note = checking.judge(&slots, now);
-    let text = serde_json::to_vec(&note).expect("a description is JSON");
-    let file = manifest.folder().file(&FileName::Check(manifest.id.clone()));
-    store.put(&file, &text)?;
+    record(store, manifest, &note)?;
     Ok(note)
+}
+
+fn record(store: &Store, manifest: &Manifest, note: &CheckNote) -> Result<(), TransferError> {
+    let text = serde_json::to_vec(note).expect("a description is JSON");
+    let file = manifest.folder().file(&FileName::Check(manifest.id.clone()));
+    Ok(store.put(&file, &text)?)
+}
+
+/// A reader has met this error. If a file is at fault, the backups that need it no longer count as verified.
+pub(crate) fn note_damage(store: &Store, error: &TransferError) {
+    if let Some(file) = error.file()
+        && let Err(failure) = mark_damaged(store, file, &error.to_string())
+    {
+        tracing::warn!(%failure, "the backups with {file} are not marked as damaged");
+    }
+}
+
+fn mark_damaged(store: &Store, file: &str, why: &str) -> Result<(), TransferError> {
+    let Some(folder) = ShardFolder::of(file) else { return Ok(()) };
+    let Some(name) = folder.name_of(file).map(|name| name.to_string()) else { return Ok(()) };
+    // The file is read again, because the damage may have happened on the way.
+    let sum = store.read(file).map_err(TransferError::from).and_then(|from| {
+        let mut from = Summed::new(from);
+        io::copy(&mut from, &mut io::sink())
+            .map_err(|error| TransferError::reading(file, &error))?;
+        Ok(from.sum())
+    });
+    let sum = match sum {
+        Err(error) if !error.is_damage() => return Err(error),
+        sum => sum.ok(),
+    };
+    let catalog = Listing::read(store, folder)?.catalog;
+    for (id, manifest) in &catalog.backups {
+        let is_known =
+            catalog.checks.get(id).is_some_and(|it| it.check.outcome == CheckOutcome::Damaged);
+        if !is_known
+            && manifest.files.iter().any(|it| it.name == name && Some(&it.sum) != sum.as_ref())
+        {
+            let check = Check {
+                at_ms: clock::unix_ms(),
+                outcome: CheckOutcome::Damaged,
+                why: Some(why.to_owned()),
+            };
+            record(
+                store,
+                manifest,
+                &CheckNote { check, keys: 0, damaged_files: vec![name.clone()] },
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// What keeps a restore from the data although all files of the manifest are sound.

@@ -56,10 +56,17 @@ impl TransferError {
 
     /// Whether this file of the store is at fault.
     pub(crate) fn is_about(&self, wanted: &str) -> bool {
+        self.file() == Some(wanted)
+    }
+
+    /// The file of the store that is at fault.
+    pub(crate) fn file(&self) -> Option<&str> {
         match self {
-            TransferError::Damaged { file, .. } => file == wanted,
-            TransferError::Store(StoreError::Missing { name, .. }) => name == wanted,
-            _ => false,
+            TransferError::Damaged { file, .. } => Some(file),
+            TransferError::Store(
+                StoreError::Missing { name, .. } | StoreError::Damaged { name, .. },
+            ) => Some(name),
+            _ => None,
         }
     }
 

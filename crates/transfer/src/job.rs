@@ -15,7 +15,7 @@ use binlog::Owner;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::check::check;
+use crate::check::{check, note_damage};
 use crate::erase::erase;
 use crate::error::TransferError;
 use crate::export::export;
@@ -68,7 +68,16 @@ pub fn run_job(
 fn perform(order: &JobOrder, progress: &mut Progress<'_>) -> Result<Value, TransferError> {
     let JobOrder { cluster, own_store, .. } = order;
     match &order.work {
-        JobWork::Task(task) => do_task(order, task, progress),
+        JobWork::Task(task) => do_task(order, task, progress).inspect_err(|error| {
+            if let TransferTask::Plan { store, .. }
+            | TransferTask::Measure { store, .. }
+            | TransferTask::Export { store, .. }
+            | TransferTask::Keys { store, .. } = task
+                && let Ok(store) = Store::open(store, own_store)
+            {
+                note_damage(&store, error);
+            }
+        }),
         JobWork::Seed { seed, dir, shard, node, incarnation } => {
             let (cluster, shard, node, incarnation) = (*cluster, *shard, *node, *incarnation);
             let owner = Owner { cluster, shard, node, incarnation };

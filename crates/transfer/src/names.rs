@@ -57,6 +57,13 @@ pub(crate) struct ShardFolder {
 }
 
 impl ShardFolder {
+    /// The folder of the file with this whole name.
+    pub(crate) fn of(file: &str) -> Option<ShardFolder> {
+        let mut parts = file.split('/');
+        let (cluster, timeline) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        Some(InstanceFolder { cluster, timeline }.shard(parts.next()?.parse().ok()?))
+    }
+
     /// The whole name of a file.
     pub(crate) fn file(self, name: &FileName) -> String {
         format!("{self}/{name}")

@@ -26,6 +26,7 @@ use wire::record;
 
 use crate::LOG_DIRECTORY;
 use crate::catalog::{Image, Route};
+use crate::check::note_damage;
 use crate::error::TransferError;
 use crate::head::{Seal, Sealed, copy_with_lead};
 use crate::listing::Listing;
@@ -70,6 +71,7 @@ pub(crate) fn rebuild(
         match rebuild.run(&route, owner, progress) {
             Ok(()) => break,
             Err(error) => {
+                note_damage(store, &error);
                 // An older image may do.
                 let image = route
                     .image

@@ -139,3 +139,27 @@ fn a_store_that_takes_nothing_is_tidied_all_the_same() {
     assert!(archiver.state().error.is_some());
     assert_eq!(fs::read_dir(&log).unwrap().count(), 0);
 }
+
+#[test]
+fn a_restore_that_meets_a_damaged_file_marks_its_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = dir.path().join("backups");
+    let mut node = Node::begin(dir.path(), 0, 7);
+    node.write(20);
+    node.checkpoint(None);
+    let end = node.digest();
+    assert!(work(&node, Arc::new(Store::open("", &store).unwrap())));
+    let verify = api::TransferTask::Verify { store: String::new(), id: "b".into() };
+    assert_eq!(job(&store, JobWork::Task(verify)).unwrap()["outcome"], "verified");
+    let image = files_in(&store)
+        .into_iter()
+        .find(|it| it.extension().is_some_and(|it| it == "rdb"))
+        .unwrap();
+    let mut bytes = fs::read(&image).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(image, bytes).unwrap();
+    assert!(rebuild(&store, seed(0, end.position), &dir.path().join("new")).is_err());
+    let list =
+        job(&store, JobWork::Task(api::TransferTask::List { store: String::new() })).unwrap();
+    assert_eq!(list[0]["check"]["outcome"], "damaged", "{list}");
+}
