@@ -32,6 +32,20 @@ pub fn outlook(servers: &ClusterStatus) -> String {
     }
 }
 
+/// What to do when the config servers have no leader.
+pub fn way_out(servers: &ClusterStatus) -> String {
+    let voters = || servers.members.iter().filter(|member| member.voter);
+    let is_known = voters().any(|member| !member.answers());
+    let missing = voters().filter(|member| !is_known || !member.answers());
+    let missing: Vec<&str> = missing.map(|member| member.address.as_str()).collect();
+    let (count, missing) = (voters().count(), missing.join(", "));
+    format!(
+        "at least {} of {count} must be alive: start {missing} again. If their zone is lost, `pollux zone failover ZONE` lets the zone \
+         that is left take over. If they are lost for good, see `pollux config restore --help`",
+        count / 2 + 1
+    )
+}
+
 /// One line for each server that does not answer, with what to do.
 pub fn warnings(servers: &ClusterStatus) -> Vec<String> {
     missing(servers).into_iter().map(|(_, warning)| warning).collect()
@@ -42,13 +56,19 @@ pub fn missing(servers: &ClusterStatus) -> Vec<(u64, String)> {
     let silent = servers.members.iter().filter(|member| !member.answers());
     let warning = |member: &MemberStatus| {
         let seconds = member.silent_ms.unwrap_or_default() / 1000;
+        // A removal needs a majority.
+        let remedy = match losses_left(servers) {
+            Some(_) => format!(
+                "Start it, or replace it: `pollux config remove {}`, then let another one join",
+                member.id
+            ),
+            None => "Start it; `pollux status` names other ways out".to_owned(),
+        };
         let warning = format!(
-            "config server {} ({}) has not answered for {seconds} s; {}. Start it, or replace it: `pollux config remove {}`, then let another \
-             one join",
+            "config server {} ({}) has not answered for {seconds} s; {}. {remedy}",
             member.id,
             member.address,
-            outlook(servers),
-            member.id
+            outlook(servers)
         );
         (member.id, warning)
     };
@@ -96,5 +116,16 @@ mod tests {
         let text = warnings(&servers(&[0, 0, 9_000], 0)).concat();
         assert!(text.contains("config server 3 (10.0.0.3:7379)"), "{text}");
         assert!(text.contains("9 s") && text.contains("stops them"), "{text}");
+    }
+
+    #[test]
+    fn without_a_majority_only_commands_that_work_are_advised() {
+        let servers = servers(&[0, 9_000, 9_000], 0);
+        let text = way_out(&servers);
+        for part in ["start 10.0.0.2:7379, 10.0.0.3:7379 again", "zone failover", "config restore"]
+        {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(!warnings(&servers).concat().contains("config remove"));
     }
 }

@@ -62,6 +62,9 @@ fn servers_text(servers: &ClusterStatus) -> String {
             server.id
         ));
     }
+    if majority::losses_left(servers).is_none() {
+        return format!("{text}\n{}", majority::way_out(servers));
+    }
     for server in servers.members.iter().filter(|server| !server.answers()) {
         text.push_str(&format!(
             "\nstart config server {0} again, or replace it: `pollux config remove {0}`, then let another one join",
@@ -99,6 +102,10 @@ mod tests {
         let told = servers_text(&servers);
         assert!(told.contains("silent for 12 s") && told.contains("config remove 3"), "{told}");
         assert!(told.contains("stops them"), "{told}");
+        let mut alone = servers.clone();
+        alone.members[1].silent_ms = Some(12_000);
+        let told = servers_text(&alone);
+        assert!(told.contains("zone failover") && !told.contains("config remove"), "{told}");
         servers.members[2].silent_ms = Some(900);
         assert!(servers_text(&servers).contains("the loss of 1"));
         assert!(!servers_text(&servers).contains("catching up"));

@@ -55,7 +55,7 @@ pub(super) fn unreachable(dir: &Path, error: ClientError) -> anyhow::Error {
         ClientError::Refused(refusal) => refusal.into(),
         ClientError::Leaderless { .. } => Trouble::new(
             error.to_string(),
-            "nothing was changed; most of them must be alive: see `pollux config list`",
+            "nothing was changed; most of them must be alive: see `pollux config list`, and `pollux status` for the ways out",
         )
         .into(),
         ClientError::Unreachable { .. } | ClientError::Stranger { .. } => Trouble::new(

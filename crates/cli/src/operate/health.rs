@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use api::client::{Client, ClientError};
-use api::{ClusterStatus, Health, HealthWord};
+use api::{ClusterStatus, Health, HealthWord, majority};
 use cluster::status::health::report;
 use control::probe::serves;
 
@@ -40,7 +40,10 @@ pub(crate) async fn health(args: &args::Health) -> Result<()> {
 /// Why there is no status. Where config servers answer, they lack a leader.
 pub(super) async fn why_unknown(client: &Client, dir: &Path, error: ClientError) -> anyhow::Error {
     match client.cluster().await {
-        Ok(servers) if servers.leader.is_none() => leaderless(&servers).into(),
+        // A server without a vote holds no election, so it goes on naming a leader that is lost.
+        Ok(servers) if servers.leader.is_none() || majority::losses_left(&servers).is_none() => {
+            leaderless(&servers).into()
+        }
         Ok(_) | Err(_) => unreachable(dir, error),
     }
 }
@@ -50,16 +53,9 @@ pub(super) fn no_instance(name: &str) -> Trouble {
 }
 
 fn leaderless(servers: &ClusterStatus) -> Trouble {
-    let voters = servers.members.iter().filter(|server| server.voter);
-    let voters: Vec<&str> = voters.map(|server| server.address.as_str()).collect();
-    let needed = voters.len() / 2 + 1;
     Trouble::new(
         "the config servers have no leader: masters go on, but nobody takes over when one fails",
-        format!(
-            "at least {needed} of {} must be alive: start {} again; if most are lost for good, see `pollux config restore --help`",
-            voters.len(),
-            voters.join(", ")
-        ),
+        majority::way_out(servers),
     )
 }
 

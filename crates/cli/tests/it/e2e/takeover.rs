@@ -100,6 +100,9 @@ fn take_over(machines: &Machines) {
     let preview = || json(machines, B, &["zone", "failover", "b", "--dry-run"]);
     let plan = within(PATIENCE, POLL, "a preview", preview).unwrap();
     assert_eq!(plan["silent_hosts"], serde_json::json!(["a", "c"]), "{plan}");
+    let status = machines.pollux_on(B, &["status"]);
+    let advice = String::from_utf8_lossy(&status.stderr);
+    assert!(!status.status.success() && advice.contains("pollux zone failover"), "{status:?}");
     assert_eq!(list(&plan["shards"]).filter(|it| it["copy"]["host"] == "b").count(), 3, "{plan}");
     let begin = Instant::now();
     let output = until_decided(machines, &["b", "--yes"]);
