@@ -96,7 +96,8 @@ async fn finish(client: &Client, args: &ZoneSwitch, plan: &ZonePlan) -> Result<(
 fn plan_text(moves: &[ZoneMove]) -> String {
     let mut table = table(&["INSTANCE", "SHARD", "TO ZONE", "NODE", "HOW", "LOST"]);
     for ZoneMove { instance, shard, zone, way, node, lag_ops, lag_ms } in moves {
-        let lag = format!("{lag_ops} ops ({lag_ms} ms), and any since the master was last heard");
+        // Nobody knows what the master wrote after it was last heard, so only the time is an upper bound.
+        let lag = format!("any write of the last {lag_ms} ms; at least {lag_ops} ops");
         let (how, lost) = match way {
             ZoneWay::Stays => ("is master already", "nothing".to_owned()),
             ZoneWay::Switchover => ("switchover", "nothing".to_owned()),

@@ -88,7 +88,8 @@ const moveTable = (rows) =>
       {
         title: "How",
         class: "wide",
-        show: (move) => WAYS[move.way] + (move.way === "forced" ? `, lacks ${format.plural(move.lag_ops, "op")}` : ""),
+        show: (move) =>
+          WAYS[move.way] + (move.way === "forced" ? `, lacks any write of the last ${format.count(move.lag_ms)} ms` : ""),
       },
     ],
   });
