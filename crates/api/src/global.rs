@@ -102,6 +102,9 @@ pub struct JoinGlobal {
     /// With `read_only`: go ahead although the instance has keys.
     #[serde(default)]
     pub accept_data_loss: bool,
+    /// Go ahead although the data does not fit.
+    #[serde(default)]
+    pub force: bool,
     /// As for the creation.
     #[serde(default)]
     pub advertise: Vec<String>,

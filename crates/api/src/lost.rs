@@ -29,6 +29,12 @@ pub struct ArchivedShard {
     /// The archive goes on after a hole, which this describes. The plan ends before the hole.
     #[serde(default)]
     pub hole: Option<String>,
+    /// About how much memory the data takes. 0: the worker is too old to say.
+    #[serde(default)]
+    pub estimated_bytes: u64,
+    /// The settings of the instance at the last op, if the store has them.
+    #[serde(default)]
+    pub instance: Option<crate::Description>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

@@ -28,6 +28,7 @@ mod reply;
 mod report;
 mod rights;
 mod server;
+mod slots;
 mod target;
 mod value;
 
@@ -41,4 +42,5 @@ pub use prefixes::find_prefixes;
 pub use removal::{check as check_removal, remove};
 pub use report::{clients, close_client, slow_commands};
 pub use server::ConfigServer;
+pub use slots::large_slots;
 pub use value::{Part, page};

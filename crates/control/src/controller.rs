@@ -278,10 +278,19 @@ impl Controller {
     }
 
     async fn commit_at(&self, command: &Command, decided: Tick) -> Result<Applied, ProposeError> {
-        let applied = self.consensus.propose(command.clone()).await?;
+        // A failover must not wait for an upgrade: with an older config server it stays on its timeline.
+        let branching = command.on_new_timeline().filter(|it| self.is_readable_by_all(it));
+        let applied = self.consensus.propose(branching.unwrap_or_else(|| command.clone())).await?;
         self.note(command, &applied, decided);
         self.notify();
         Ok(applied)
+    }
+
+    /// Whether every config server can read the command. For a silent server, the committed capabilities count.
+    fn is_readable_by_all(&self, command: &Command) -> bool {
+        let common = self.consensus.state().capabilities.common;
+        let mut servers = self.consensus.capabilities().into_values();
+        servers.all(|known| known.unwrap_or(common).has(command.capabilities()))
     }
 
     /// Remembers what the leader alone needs of a command that was committed.

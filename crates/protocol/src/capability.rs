@@ -66,6 +66,8 @@ capabilities! {
     Regions = "regions", [Agent, Node];
     /// The worker tasks that measure the data of a restore, and prove that hosts share a store.
     StoreChecks = "store-checks", [Agent];
+    /// The Raft command with which a forced promotion begins a timeline.
+    ForcedTimeline = "forced-timeline", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

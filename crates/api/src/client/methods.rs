@@ -74,6 +74,8 @@ const PROBES_STORE: Timeouts = Timeouts {
 };
 /// The config server asks other regions, and waits for a region that does not answer.
 const ASKS_REGIONS: Timeouts = PROBES_STORE;
+/// The config server waits for archives, or has nodes count their keys.
+const AWAITS_HOSTS: Timeouts = PROBES_STORE;
 /// An agent reports metrics once a second, so a late report is useless.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -83,15 +85,15 @@ methods! {
     create_instance(; request: CreateInstance) -> InstanceSummary = CREATE_INSTANCE;
     change_instance(name: &str; request: ChangeInstance) -> InstanceStatus = CHANGE_INSTANCE, for_change(request);
     instance_settings(name: &str) -> InstanceSettings = INSTANCE_SETTINGS, AWAIT_LEADER;
-    scale(name: &str; request: ScaleRequest) -> ScalePlan = SCALE;
+    scale(name: &str; request: ScaleRequest) -> ScalePlan = SCALE, AWAITS_HOSTS;
     failover(name: &str; request: FailoverRequest) -> FailoverOutcome = FAILOVER,
         longer_by(request.timeout_ms.unwrap_or(0));
     drill(name: &str; request: DrillRequest) -> DrillPlan =
         if request.check_only { DRILL.retry(Retry::Always) } else { DRILL };
     verify(name: &str) -> VerifyOrdered = VERIFY;
-    import(; request: ImportRequest) -> InstanceSummary = IMPORT;
+    import(force: bool, data_bytes: u64; request: ImportRequest) -> InstanceSummary = IMPORT;
     /// Without an `operation` in the response, the caller must request the cutover.
-    import_file(file: &str, force: bool, any_port: bool; request: ImportRequest) -> InstanceSummary = IMPORT;
+    import_file(file: &str, force: bool, any_port: bool, data_bytes: u64; request: ImportRequest) -> InstanceSummary = IMPORT;
     cutover(name: &str; request: CutoverRequest) -> CutoverOutcome = CUTOVER,
         longer_by(request.timeout_ms.unwrap_or(0).saturating_add(COMPARING_MS_MAX));
     hot_keys(name: &str, limit: u16) -> HotKeys = HOT_KEYS, ASKS_NODES;
@@ -157,7 +159,7 @@ methods! {
     delete_backup(id: &str) -> JobStatus = DELETE_BACKUP;
     restore(name: &str; request: RestoreRequest) -> JobStatus = RESTORE;
     undo_restore(name: &str) -> JobStatus = UNDO_RESTORE;
-    restore_shard(name: &str; request: RestoreShard) -> JobStatus = RESTORE_SHARD;
+    restore_shard(name: &str, force: bool; request: RestoreShard) -> JobStatus = RESTORE_SHARD;
     job(id: u64) -> JobStatus = JOB;
     operation(id: u64) -> OperationStatus = OPERATION;
     cancel_operation(id: u64) -> OperationStatus = CANCEL_OPERATION;
@@ -216,8 +218,8 @@ impl Client {
     }
 
     /// Removes the data of an instance for good, also if the instance is in the recycle bin.
-    pub async fn remove_instance(&self, name: &str) -> Result<(), ClientError> {
-        self.call(DELETE_INSTANCE.ignoring_response(), &[("name", name), ("now", "true")], &())
+    pub async fn remove_instance(&self, name: &str) -> Result<InstanceStatus, ClientError> {
+        self.call_within(DELETE_INSTANCE, &[("name", name), ("now", "true")], &(), AWAITS_HOSTS)
             .await
     }
 
@@ -300,7 +302,7 @@ fn for_change(request: &ChangeInstance) -> Timeouts {
         .bind
         .as_ref()
         .is_some_and(|bind| bind.starts_with(VIP) || bind.starts_with(crate::ROUTED));
-    let turn_away = is_slow.then_some(ANSWER_TIMEOUT);
+    let turn_away = (is_slow || request.spec.is_some()).then_some(ANSWER_TIMEOUT);
     Timeouts { answer: 2 * ANSWER_TIMEOUT, turn_away, ..AWAIT_LEADER }
 }
 

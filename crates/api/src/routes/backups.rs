@@ -46,7 +46,8 @@ pub const RESTORE_SHARD: Call<RestoreShard, JobStatus> = post(
     "/v1/instances/{name}/restore-shard",
     OPERATOR,
     "Restore a shard that has lost all of its nodes from its archive",
-);
+)
+.query(&[query::FORCE]);
 pub const DELETED: Call<(), Vec<DeletedInstance>> =
     get("/v1/deleted", Anyone, "Deleted instances that can come back")
         .scope(Scope::Lists(&[("", "name")]));

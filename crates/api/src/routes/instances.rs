@@ -50,7 +50,7 @@ pub const VERIFY: Call<(), VerifyOrdered> =
         .retry(Retry::Idempotent);
 pub const IMPORT: Call<ImportRequest, InstanceSummary> =
     post("/v1/imports", ADMINISTRATOR, "Create an instance that follows a running server")
-        .query(&[query::FILE, query::FORCE, query::ANY_PORT]);
+        .query(&[query::FILE, query::FORCE, query::ANY_PORT, query::DATA_BYTES]);
 pub const CUTOVER: Call<CutoverRequest, CutoverOutcome> = post(
     "/v1/instances/{name}/cutover",
     OPERATOR,

@@ -31,6 +31,10 @@ pub(super) const CODE: Parameter =
     text("code", "The authorization code from the provider of OpenID Connect.");
 pub(super) const CURSOR: Parameter =
     text("cursor", "The cursor from the previous response. Omit it for the first page.");
+pub(super) const DATA_BYTES: Parameter = integer(
+    "data_bytes",
+    "The memory that the data takes in the source. The hosts must have room for it. Default: 0, no check.",
+);
 pub(super) const DB: Parameter = integer("db", "Number of the database. Default: 0.");
 pub(super) const ERROR: Parameter =
     text("error", "Why the provider refuses the sign-in, as a code.");

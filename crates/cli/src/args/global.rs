@@ -141,6 +141,9 @@ pub(crate) struct Join {
     /// With --read-only: go ahead although the instance has keys
     #[arg(long, requires = "read_only", visible_alias = "yes")]
     pub(crate) accept_data_loss: bool,
+    /// Join although the data does not fit into maxmemory or onto the hosts. Keys may be evicted in all regions
+    #[arg(long)]
+    pub(crate) force: bool,
     /// Limit of each channel to and from this region, such as 10mb [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub(crate) bytes_per_second: Option<u64>,

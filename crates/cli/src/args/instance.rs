@@ -340,7 +340,7 @@ pub(crate) struct Create {
     /// Start with this data: a dump.rdb, an appendonlydir, or a running server, which the instance then follows
     #[arg(long, value_name = "FILE | redis://[USER:PASSWORD@]HOST:PORT")]
     pub(crate) from: Option<String>,
-    /// Import the data although it is above maxmemory, so that keys are evicted or writes refused
+    /// Import the data although it does not fit into maxmemory or onto the hosts. Keys may be evicted, or writes refused
     #[arg(long, requires = "from")]
     pub(crate) force: bool,
     /// Two zones: the first has all masters, the second a full copy and proxies

@@ -9,10 +9,10 @@ use wire::resp::response::{Response, ResponseLimits};
 
 const LIMITS: ResponseLimits = ResponseLimits { bytes_max: 1 << 20, depth_max: 4 };
 
-/// The answer to a command, after AUTH if there is a password. An error reply is an error. `patience` is that for each step.
+/// The answer to a command, after AUTH with the arguments `login`, if there are any. An error reply is an error. `patience` is that for each step.
 pub(super) fn ask(
     address: &SocketAddr,
-    password: Option<&str>,
+    login: &[&str],
     words: &[&str],
     patience: Duration,
 ) -> Result<Response> {
@@ -20,8 +20,8 @@ pub(super) fn ask(
     stream.set_read_timeout(Some(patience))?;
     stream.set_write_timeout(Some(patience))?;
     let mut client = Client::new(LIMITS);
-    if let Some(password) = password {
-        client.queue(&["AUTH", password]);
+    if !login.is_empty() {
+        client.queue(&[&["AUTH"], login].concat());
     }
     Ok(client.call(&mut stream, words)?)
 }

@@ -8,7 +8,7 @@
 //! So a file may lie on any machine that the hosts of the cluster can reach.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -21,6 +21,7 @@ use base::clock;
 use cluster::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::ask::ask;
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use super::loader::FileServer;
 use super::origin::{Origin, origin};
@@ -59,7 +60,7 @@ impl Stop {
 
 #[derive(Clone, Copy)]
 pub(super) struct Options {
-    /// The data may be above `maxmemory`.
+    /// The data may be above `maxmemory`, or too large for the hosts.
     pub(super) force: bool,
     /// If the port is taken when the file is loaded, the instance gets the next free port.
     pub(super) any_port: bool,
@@ -95,8 +96,10 @@ async fn follow_server(
         source.password = std::env::var(PASSWORD_VARIABLE).unwrap_or_default();
     }
     sentinel::check(&source).await?;
+    let bytes = data_bytes(source.clone()).await?;
     let request = ImportRequest { instance: request, source };
-    let made = client.import(&request).await.map_err(|error| unreachable(dir, error))?;
+    let made =
+        client.import(force, bytes, &request).await.map_err(|error| unreachable(dir, error))?;
     let name = &made.name;
     say(format_args!("instance {name} created; endpoint {}", made.endpoint));
     let Some(state) = until_copied(client, &made, FirstCopy::new(false)).await? else {
@@ -121,6 +124,25 @@ async fn follow_server(
     Ok(())
 }
 
+/// The memory that the data takes in the source. 0, with a warning, if this machine cannot find that out.
+async fn data_bytes(source: Source) -> Result<u64> {
+    let asked = tokio::task::spawn_blocking(move || {
+        let mut login = vec![source.user.as_str(), source.password.as_str()];
+        login.retain(|word| !word.is_empty());
+        let mut addresses = (source.host.as_str(), source.port).to_socket_addrs().ok()?;
+        let info = addresses
+            .find_map(|it| ask(&it, &login, &["INFO", "memory"], sentinel::PATIENCE).ok())?;
+        let info = String::from_utf8_lossy(info.as_bytes()?);
+        let field =
+            |name: &str| info.lines().find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok());
+        field("used_memory_dataset:").into_iter().chain(field("used_memory:")).min()
+    });
+    Ok(asked.await?.unwrap_or_else(|| {
+        say("warning: the source does not tell its size, so the room on the hosts is not checked");
+        0
+    }))
+}
+
 /// The instance has all data of the file, or there is none.
 async fn take_file(
     client: &Client,
@@ -139,9 +161,10 @@ async fn take_file(
     }
     let server = stop.or(FileServer::start(path, reachable_ip(dir)?)).await?;
     server.check_databases(&request)?;
+    let bytes = stop.or(data_bytes(server.source())).await?;
     let request = ImportRequest { instance: request, source: server.source() };
     // Not to be stopped: else nobody would know whether there is an instance to be removed.
-    let made = client.import_file(&path.to_string_lossy(), force, any_port, &request).await;
+    let made = client.import_file(&path.to_string_lossy(), force, any_port, bytes, &request).await;
     let done = match made {
         Ok(made) => stop.or(copy(client, dir, &made, force)).await,
         Err(error) => Err(unreachable(dir, error)),

@@ -189,7 +189,7 @@ impl FileServer {
     }
 
     fn ask(&self, words: &[&str]) -> Result<String> {
-        match ask(&self.address, Some(&self.password), words, ANSWER)? {
+        match ask(&self.address, &[&self.password], words, ANSWER)? {
             Response::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
             other => bail!("unexpected reply {other:?}"),
         }

@@ -176,6 +176,9 @@ async fn undo(client: &Client, dir: &Path, args: &Recover) -> Result<()> {
             Moment(restored.at_ms)
         )),
     }
+    if !args.json {
+        restored.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    }
     Ok(())
 }
 

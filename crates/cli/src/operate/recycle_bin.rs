@@ -51,7 +51,8 @@ pub(super) async fn delete(client: &Client, name: &str) -> Result<(), ClientErro
 }
 
 async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
-    client.remove_instance(name).await?;
+    let removed = client.remove_instance(name).await?;
+    removed.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
     until_gone(client, name, None).await?;
     say(format_args!(
         "its archive and backups stay: `pollux instance erase {name} --yes` removes them"

@@ -11,7 +11,7 @@ use super::ask::ask;
 use crate::out::Trouble;
 
 /// It must not delay an import that only the hosts of the cluster can do.
-const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Refuses a source that is a Sentinel. One that cannot be asked from here, or not without a password, is let pass.
 pub(super) async fn check(source: &Source) -> Result<()> {
@@ -28,7 +28,7 @@ pub(super) async fn check(source: &Source) -> Result<()> {
 fn masters(host: &str, port: u16) -> Option<Vec<Response>> {
     let words = ["SENTINEL", "MASTERS"];
     let mut addresses = (host, port).to_socket_addrs().ok()?;
-    match addresses.find_map(|address| ask(&address, None, &words, PATIENCE).ok())? {
+    match addresses.find_map(|address| ask(&address, &[], &words, PATIENCE).ok())? {
         Response::Array(masters) => Some(masters),
         _ => None,
     }

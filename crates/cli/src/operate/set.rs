@@ -177,9 +177,12 @@ async fn tell_limits(client: &Client, args: &args::Set, instance: &InstanceStatu
     };
     say(format_args!("{name} is of specification {}: {}", spec.name, spec.limits()));
     if instance.scaling.is_some() {
-        let shards = spec.shards;
+        let command = match instance.operation.filter(|_| args.edition.is_none()) {
+            Some(id) => format!("operation wait {id}"),
+            None => format!("instance scale {name} --shards {}", spec.shards),
+        };
         say(format_args!(
-            "its slots are on their way: `pollux instance scale {name} --shards {shards}` shows how far they are"
+            "its slots are on their way: `pollux {command}` waits for them, and fails if the scaling is given up"
         ));
     }
     Ok(())

@@ -32,7 +32,7 @@ pub use due::{id_now, is_made, trouble, why_unarchived};
 pub use leaving::{leaving_with, stores_on_hosts};
 pub use policy::{changed, check_store};
 pub use schedule::Schedule;
-pub use seen::{SeenBackups, has_all_until, has_op};
+pub use seen::{SeenBackups, has_all_until, has_last_writes, has_op};
 
 use crate::backups::model::BackupChange;
 use crate::observed::Observed;

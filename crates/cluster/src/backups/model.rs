@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::{BackupPolicy, FormerName, Removal};
-use base::{NodeId, Position, ShardId, UnixMs};
+use base::{Epoch, NodeId, Position, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use crate::restore::model::{Keep, KeysRestored, Restoration, Undeletion};
@@ -21,8 +21,11 @@ pub struct Backups {
     pub timeline: Option<ShardId>,
     /// The ID of the instance, if it differs from the timeline. A restore in place keeps the ID, and begins a new timeline.
     pub id: Option<ShardId>,
-    /// Timelines that restores in place and takeovers have ended, the oldest first.
+    /// Timelines that restores in place, takeovers and forced failovers have ended, the oldest first.
     pub earlier: Vec<ShardId>,
+    /// The shards that had no master when a forced failover began the timeline, each with its epoch then and its last timeline.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub masterless: BTreeMap<ShardId, (Epoch, ShardId)>,
     /// The newest restore of keys into the running instance.
     pub keys_restored: Option<KeysRestored>,
     /// The backup that is being made.

@@ -18,7 +18,7 @@ use base::{ShardId, UnixMs};
 
 use crate::backups::model::{BackupChange, Backups, OrderedBackup};
 use crate::restore::state::recovery::EARLIER_COUNT_MAX;
-use crate::state::{Instance, Rejected, State};
+use crate::state::{Instance, Rejected, Shard, State};
 
 /// Deleted instances whose store is remembered.
 const LAST_STORES_COUNT_MAX: usize = 1024;
@@ -78,10 +78,25 @@ impl State {
         (backups.timeline, backups.since, backups.ordered) = (Some(timeline), at, None);
     }
 
+    /// The earlier timeline that has the newest data of a shard which has had no master since a forced failover.
+    pub(crate) fn timeline_left_in(&self, shard: &Shard) -> Option<ShardId> {
+        let (epoch, timeline) = self.backups.get(&shard.instance)?.masterless.get(&shard.id)?;
+        (*epoch == shard.epoch).then_some(*timeline)
+    }
+
+    /// Begins a timeline with the same shards, because they go on without ops that the archive may have.
+    pub(crate) fn branch_timeline(&mut self, name: &str, at: UnixMs) {
+        let timeline = ShardId(self.shards_made);
+        self.shards_made += 1;
+        self.begin_timeline(name, timeline, at);
+        // The new timeline gets its first backup at once.
+        self.backups_mut(name).last_due = UnixMs(0);
+    }
+
     /// What is needed to create the instance again.
     pub fn description_of(&self, instance: &Instance) -> Option<Description> {
         let shards = || instance.shards.iter().filter_map(|id| self.shards.get(id));
-        let nodes = shards().map(crate::state::Shard::nodes_wanted).max()?;
+        let nodes = shards().map(Shard::nodes_wanted).max()?;
         let backups = self.backups.get(&instance.name);
         Some(Description {
             name: instance.name.clone(),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::model::{Departure, JoinRequest};
 use super::roster::{GATEWAYS_COUNT_MAX, Roster};
+use crate::instances::model::Size;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Message {
@@ -27,6 +28,8 @@ pub struct Message {
 #[serde(default)]
 pub struct Report {
     pub metrics: RegionMetrics,
+    /// For the check of room in a region that joins.
+    pub size: Size,
     pub is_clock_off: bool,
     /// The steps that the in-sync sets of all shards hold. Empty while a shard does not say so.
     pub held: Vec<PeerOrder>,

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 use super::message::{Message, Report};
 use super::model::Global;
 use super::roster::{Member, Step};
+use crate::instances::model::Size;
 use crate::observed::Observed;
 use crate::state::{Shard, State};
 
@@ -102,6 +103,7 @@ impl<'a> Region<'a> {
         let targets = global.peers().filter(|_| global.inside().is_some());
         Report {
             metrics: self.metrics(),
+            size: Size::of(self.desired, self.observed, &global.instance),
             is_clock_off: global.is_clock_off,
             sealed: sealed.collect(),
             held,

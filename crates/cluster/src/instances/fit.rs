@@ -6,9 +6,9 @@
 //!                                                            +-- clocks of the hosts between which slots move
 //! ```
 //!
-//! Nodes report the size of a whole shard, so its data is taken to be spread evenly over its slots.
+//! Nodes report the size of a whole shard. Except for its [`LargeSlots`], the data is taken to be spread evenly over its slots.
 //! Where that is wrong, the controller gives the scaling up later: see `skew.rs` and `resharding/stall.rs`.
-//! A restore or a clone gets the same checks of memory and hosts, with sizes from the store.
+//! Data from elsewhere gets the same checks of memory and hosts: that of a restore, an undo, an import or a region.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Description, Usage};
 use base::number::parse_memory;
 use base::text::size;
-use base::{ShardId, Tick, UnixMs};
+use base::{ShardId, Slot, SlotSet, Tick, UnixMs};
 
 use crate::hosts::clocks;
+use crate::instances::model::Size;
 use crate::observed::Observed;
 use crate::placement::resources;
 use crate::resharding::balance::{self, Transfer};
@@ -33,6 +34,9 @@ const DISK_FACTOR: u64 = 2;
 const DISK_LOW_BYTES: u64 = 64 << 20;
 /// A cache counts as full within this part of its limit.
 pub(super) const FULL_PART: u64 = 20;
+
+/// The bytes of data in the slots that hold far more than their share, as with many keys under one hash tag.
+pub type LargeSlots = BTreeMap<Slot, u64>;
 
 /// What a check found, in sentences with figures.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -63,7 +67,7 @@ pub fn check(
     before: &State,
     after: &State,
     observed: &Observed,
-    name: &str,
+    (name, large): (&str, &LargeSlots),
     now: Tick,
 ) -> Findings {
     let Some((old, new)) = before.instances.get(name).zip(after.instances.get(name)) else {
@@ -73,17 +77,40 @@ pub fn check(
     let is_resharded = parts != self::parts(before, old);
     let (room, former) = (Room::of(after, new), Room::of(before, old));
     let transfers = balance::transfers(&after.slots_held(new), &parts);
-    let change = Change { before, after, observed, instance: new, transfers, is_resharded, now };
+    let mut slots: BTreeMap<ShardId, SlotSet> =
+        shards_of(after, new).map(|it| (it.id, it.slots.clone())).collect();
+    let moved =
+        transfers.iter().map(|transfer| balance::carry_out(&mut slots, *transfer)).collect();
+    let change = Change {
+        before,
+        after,
+        observed,
+        instance: new,
+        transfers,
+        moved,
+        large,
+        is_resharded,
+        now,
+    };
     let mut findings = Findings::default();
     if is_resharded || room.is_tighter_than(&former) {
         change.check_memory(&room, &former, &mut findings);
     }
-    findings.obstacles.extend(counted(full_hosts(observed, new, &change.growth()), "hosts"));
+    findings.obstacles.extend(counted(full_hosts(observed, new, &change.growth(), true), "hosts"));
     if is_resharded {
         findings.obstacles.extend(counted(change.lost_shards(), "shards"));
         findings.obstacles.extend(counted(change.wrong_clocks(), "hosts"));
     }
     findings
+}
+
+/// Whether slots will move, and one shard could not hold all the data. Only then do [`LargeSlots`] matter.
+pub fn depends_on_spread(before: &State, after: &State, observed: &Observed, name: &str) -> bool {
+    before.instances.get(name).zip(after.instances.get(name)).is_some_and(|(old, new)| {
+        parts(after, new) != parts(before, old)
+            && Size::of(before, observed, name).usage.used_bytes()
+                > Room::of(after, new).final_bytes
+    })
 }
 
 /// Whether the restored instance `name` may have less memory than its data had `then`. Otherwise the data fits as well as it did.
@@ -94,7 +121,7 @@ pub fn has_less_memory(after: &State, name: &str, then: &Description) -> bool {
         || after.instances.get(name).is_some_and(is_lower)
 }
 
-/// What speaks against a restore that creates the instance `name` in the state `after`. `sizes`: by shard in the store.
+/// What speaks against a restore that gives the instance `name` its data in the state `after`. `sizes`: by shard in the store.
 pub fn check_restore(
     after: &State,
     observed: &Observed,
@@ -102,24 +129,110 @@ pub fn check_restore(
     sizes: &BTreeMap<ShardId, Usage>,
 ) -> Findings {
     let Some(instance) = after.instances.get(name) else { return Findings::default() };
+    let arrival = |shard: &Shard| {
+        let stored = after.seeds.get(&shard.id).map_or(shard.id, |seed| seed.shard);
+        Some(Arrival { named: stored, kept: Usage::default(), added: *sizes.get(&stored)? })
+    };
+    // An undo has no seeds: its data is on the disks already.
+    let needs_disk = instance.shards.iter().any(|id| after.seeds.contains_key(id));
+    let slack = if has_less_memory(after, name, then) { 0 } else { u64::MAX };
+    check_arrivals((after, observed), instance, arrival, (slack, needs_disk))
+}
+
+/// What speaks against an import of this much data into the new instance `name`.
+/// An instance keeps all keys while it follows its source, so `maxmemory` is checked later, with the real size.
+pub fn check_import(after: &State, observed: &Observed, name: &str, data_bytes: u64) -> Findings {
+    let Some(instance) = after.instances.get(name) else { return Findings::default() };
+    let added = Usage { data_bytes, ..Usage::default() };
+    let arrival = |shard: &Shard| Some(Arrival { named: shard.id, kept: Usage::default(), added });
+    check_arrivals((after, observed), instance, arrival, (u64::MAX, true))
+}
+
+impl Size {
+    pub(crate) fn of(state: &State, observed: &Observed, name: &str) -> Size {
+        let Some(instance) = state.instances.get(name) else { return Size::default() };
+        let room = Room::of(state, instance);
+        let usages = || shards_of(state, instance).filter_map(|shard| usage_of(observed, shard));
+        let free = usages().map(|it| room.bytes.saturating_sub(it.used_bytes()));
+        let free = free.min().filter(|_| room.bytes != u64::MAX);
+        Size {
+            usage: usages().fold(Usage::default(), Usage::plus),
+            is_full_cache: usages().any(|usage| room.is_full_cache(&usage)),
+            free_bytes: free.map(|bytes| bytes.saturating_mul(instance.shards.len() as u64)),
+        }
+    }
+}
+
+/// What speaks against a join of the instance `name` with a region of the size `other`. Each gets the data of the other,
+/// except that a read-only region gives its own data up.
+pub fn check_join(
+    state: &State,
+    observed: &Observed,
+    (name, is_read_only): (&str, bool),
+    (region, other): (&str, Size),
+) -> Findings {
+    let Some(instance) = state.instances.get(name) else { return Findings::default() };
+    let arrival = |shard: &Shard| {
+        let kept = usage_of(observed, shard).filter(|_| !is_read_only).unwrap_or_default();
+        let added = other.usage.part(shard.slots.len() as u64, Slot::COUNT as u64);
+        (other.usage.keys > 0).then_some(Arrival { named: shard.id, kept, added })
+    };
+    let room = Room::of(state, instance);
+    // A full cache may get a region of the same size: it evicts all the time.
+    let slack = if other.is_full_cache { room.bytes / FULL_PART } else { 0 };
+    let mut findings = check_arrivals((state, observed), instance, arrival, (slack, true));
+    let own = Size::of(state, observed, name).usage;
+    if own.keys == 0 || is_read_only {
+        return findings;
+    }
+    if let Some(free) = other.free_bytes.filter(|free| *free < own.data_bytes) {
+        let (needed, free) = (size(own.data_bytes as f64), size(free as f64));
+        findings.obstacles.push(format!(
+            "region {region} would get about {needed}, and its maxmemory leaves {free}"
+        ));
+    }
+    if !findings.obstacles.is_empty() && other.usage.keys > 0 {
+        findings.obstacles.push("keys that both regions have are counted twice".to_owned());
+    }
+    findings
+}
+
+/// Data that a shard gets from outside its instance.
+struct Arrival {
+    /// The shard as the user knows it.
+    named: ShardId,
+    kept: Usage,
+    added: Usage,
+}
+
+/// Checks memory shard by shard, and hosts one by one. `slack`: the bytes by which a shard may exceed `maxmemory`.
+fn check_arrivals(
+    (state, observed): (&State, &Observed),
+    instance: &Instance,
+    arrival: impl Fn(&Shard) -> Option<Arrival>,
+    (slack, needs_disk): (u64, bool),
+) -> Findings {
     let usages = observed.nodes.values().filter_map(|seen| seen.state.as_ref()?.usage);
     let base_bytes = usages.map(|usage| usage.base_bytes).min().unwrap_or(0);
-    let room = Room::of(after, instance);
+    let room = Room::of(state, instance);
     let (mut growth, mut excesses) = (BTreeMap::<&str, u64>::new(), Vec::new());
-    for shard in instance.shards.iter().filter_map(|id| after.shards.get(id)) {
-        let stored = after.seeds.get(&shard.id).and_then(|seed| sizes.get_key_value(&seed.shard));
-        let Some((stored, usage)) = stored else { continue };
-        for node in shard.nodes.iter().filter_map(|id| after.nodes.get(id)) {
+    for shard in shards_of(state, instance) {
+        let Some(Arrival { named, kept, added }) = arrival(shard) else { continue };
+        for node in shard.nodes.iter().filter_map(|id| state.nodes.get(id)) {
             let bytes = growth.entry(&node.host).or_default();
-            *bytes = bytes.saturating_add(usage.data_bytes);
+            *bytes = bytes.saturating_add(added.data_bytes);
         }
-        let usage = Usage { base_bytes, ..*usage };
-        excesses.push(Excess { shard: *stored, usage, limit: room.bytes, is_later: true });
+        let usage = Usage { base_bytes, ..kept.plus(added) };
+        excesses.push(Excess { shard: named, usage, limit: room.bytes, is_later: true });
     }
-    excesses.retain(|excess| excess.bytes() > 0 && has_less_memory(after, name, then));
+    excesses.retain(|excess| excess.bytes() > slack);
     let mut obstacles = Vec::from_iter(memory_obstacle(excesses, &room));
-    obstacles.extend(counted(full_hosts(observed, instance, &growth), "hosts"));
+    obstacles.extend(counted(full_hosts(observed, instance, &growth, needs_disk), "hosts"));
     Findings { obstacles, unchecked: Vec::new() }
+}
+
+fn shards_of<'a>(state: &'a State, instance: &'a Instance) -> impl Iterator<Item = &'a Shard> {
+    instance.shards.iter().filter_map(|id| state.shards.get(id))
 }
 
 /// A first guess of the data of each shard of a restore: the store's estimate, or what the shard holds now if that is more.
@@ -153,8 +266,7 @@ pub fn overfull_after_restore(state: &State, observed: &Observed, name: &str) ->
         let (used, limit) = (size(usage.used_bytes() as f64), size(room.bytes as f64));
         Some(format!("{} holds {used}, and its maxmemory is {limit}: {outcome}", shard.id))
     };
-    let shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
-    counted(shards.filter_map(overfull).collect(), "shards")
+    counted(shards_of(state, instance).filter_map(overfull).collect(), "shards")
 }
 
 /// How many slots each shard is to have in the end.
@@ -228,34 +340,46 @@ struct Change<'a> {
     /// As it is after the change.
     instance: &'a Instance,
     transfers: Vec<Transfer>,
+    /// The slots of each transfer.
+    moved: Vec<SlotSet>,
+    large: &'a LargeSlots,
     is_resharded: bool,
     now: Tick,
 }
 
 impl Change<'_> {
     fn shards(&self) -> impl Iterator<Item = &Shard> {
-        self.instance.shards.iter().filter_map(|id| self.after.shards.get(id))
+        shards_of(self.after, self.instance)
     }
 
-    /// The data of so many slots of a shard.
-    fn share(&self, id: ShardId, slots: usize) -> Usage {
+    /// The data in these slots of a shard.
+    fn share(&self, id: ShardId, slots: &SlotSet) -> Usage {
         let Some(shard) = self.after.shards.get(&id) else { return Usage::default() };
         let usage = usage_of(self.observed, shard).unwrap_or_default();
-        usage.part(slots as u64, shard.slots.len() as u64)
+        let large_in = |slots: &SlotSet| {
+            let large = self.large.iter().filter(|(slot, _)| slots.contains(**slot));
+            large.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
+        };
+        // The sizes of large slots are estimates, and may exceed that of the shard.
+        let large = large_in(&shard.slots);
+        let whole = usage.data_bytes.max(large).max(1);
+        let even =
+            usage.part(whole - large, whole).part(slots.len() as u64, shard.slots.len() as u64);
+        even.plus(usage.part(large_in(slots), whole))
     }
 
     /// The data that the shard gets from others; `None`: it gets no slots.
     fn incoming(&self, shard: &Shard) -> Option<Usage> {
-        let transfers = self.transfers.iter().filter(|transfer| transfer.to == shard.id);
-        transfers.map(|transfer| self.share(transfer.from, transfer.slots)).reduce(Usage::plus)
+        let taken = self.transfers.iter().zip(&self.moved).filter(|(it, _)| it.to == shard.id);
+        taken.map(|(transfer, slots)| self.share(transfer.from, slots)).reduce(Usage::plus)
     }
 
     /// What the shard holds when all slots have moved.
     fn final_usage(&self, shard: &Shard) -> Usage {
-        let given = self.transfers.iter().filter(|transfer| transfer.from == shard.id);
-        let given: usize = given.map(|transfer| transfer.slots).sum();
-        let kept = self.share(shard.id, shard.slots.len().saturating_sub(given));
-        kept.plus(self.incoming(shard).unwrap_or_default())
+        let given = self.transfers.iter().zip(&self.moved).filter(|(it, _)| it.from == shard.id);
+        let mut kept = shard.slots.clone();
+        given.flat_map(|(_, slots)| slots.iter()).for_each(|slot| kept.remove(slot));
+        self.share(shard.id, &kept).plus(self.incoming(shard).unwrap_or_default())
     }
 
     fn check_memory(&self, room: &Room, former: &Room, findings: &mut Findings) {
@@ -356,6 +480,7 @@ fn full_hosts(
     observed: &Observed,
     instance: &Instance,
     growth: &BTreeMap<&str, u64>,
+    needs_disk: bool,
 ) -> Vec<String> {
     let low = instance.params.get("disk-low-bytes").and_then(|value| parse_memory(value));
     let margin = low.unwrap_or(DISK_LOW_BYTES).saturating_mul(2);
@@ -364,7 +489,7 @@ fn full_hosts(
         let resources = observed.resources.of(host);
         let on_disk = bytes.saturating_mul(DISK_FACTOR).saturating_add(margin);
         let needs = [
-            ("disk space", on_disk, resources.disk_free_bytes),
+            ("disk space", on_disk, resources.disk_free_bytes.filter(|_| needs_disk)),
             ("memory", *bytes, resources.memory_free_bytes),
         ];
         for (what, needed, free) in needs {

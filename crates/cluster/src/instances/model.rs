@@ -53,3 +53,14 @@ pub enum SpecChange {
     /// Creates an instance (`CreateInstance`, `CreateCluster` or `CreateFrom`) that has the limits from the beginning.
     Create { instance: Box<Command>, spec: Spec },
 }
+
+/// The data of an instance and its room, as regions tell each other.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Size {
+    pub usage: api::Usage,
+    /// How much more evenly spread data fits into `maxmemory`. `None`: there is no limit, or it is not known.
+    pub free_bytes: Option<u64>,
+    /// A shard evicts keys already.
+    pub is_full_cache: bool,
+}

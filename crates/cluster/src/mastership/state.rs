@@ -5,6 +5,14 @@ use base::{Epoch, NodeId, ShardId, UnixMs};
 
 use crate::state::{Command, Mastership, Rejected, Shard, State, Switchover, SwitchoverPhase};
 
+impl Command {
+    /// The form of a forced promotion that begins a timeline. `None`: this is no forced promotion.
+    pub fn on_new_timeline(&self) -> Option<Command> {
+        matches!(self, Command::Promote { record, .. } if record.cause == Cause::Forced)
+            .then(|| Command::PromoteOnNewTimeline { promotion: Box::new(self.clone()) })
+    }
+}
+
 impl State {
     pub(crate) fn change_mastership(
         &mut self,
@@ -26,6 +34,30 @@ impl State {
             Command::Vacate { shard, epoch, record } => self.vacate(at, (*shard, *epoch), record),
             other => unreachable!("{other:?} is about no mastership"),
         }
+    }
+
+    /// Shards that lost their masters together share one new timeline.
+    pub(crate) fn promote_on_new_timeline(
+        &mut self,
+        at: UnixMs,
+        promotion: &Command,
+    ) -> Result<Option<u64>, Rejected> {
+        let Command::Promote { shard, from_epoch, .. } = promotion else {
+            return Err(Rejected::Conflict("only a promotion begins a timeline".to_owned()));
+        };
+        let before = self.shard_in(*shard, *from_epoch)?.clone();
+        let event = self.change_mastership(at, promotion)?;
+        if self.timeline_left_in(&before).is_none() {
+            let name = before.instance;
+            let ended = self.instances.get(&name).and_then(|it| self.timeline_of(it));
+            self.branch_timeline(&name, at);
+            let shards =
+                self.shards.values().filter(|it| it.instance == name && it.master().is_none());
+            let left = |it: &Shard| Some((it.id, (it.epoch, self.timeline_left_in(it).or(ended)?)));
+            let masterless = shards.filter_map(left).collect();
+            self.backups.entry(name).or_default().masterless = masterless;
+        }
+        Ok(event)
     }
 
     fn promote(

@@ -98,6 +98,9 @@ pub enum Phase {
     StopFormer {
         number: u64,
         result: Restored,
+        /// The data need not fit.
+        #[serde(default)]
+        force: bool,
     },
     /// The former instance starts again, and replaces the restored instance.
     StartFormer(Restored),
@@ -106,6 +109,9 @@ pub enum Phase {
         store: String,
         archived: ShardId,
         request: RestoreShard,
+        /// The data need not fit.
+        #[serde(default)]
+        force: bool,
     },
     /// The replacement of the lost shard loads the data.
     LoadShard(ShardRestored),

@@ -99,6 +99,29 @@ pub(crate) fn cut(free: &SlotSet, near: &SlotSet, count: usize) -> SlotSet {
     chosen
 }
 
+/// Applies a transfer to the slots of each shard, and returns the slots that it moves.
+pub(crate) fn carry_out(slots: &mut BTreeMap<ShardId, SlotSet>, transfer: Transfer) -> SlotSet {
+    let Transfer { from, to, slots: count } = transfer;
+    let both = slots.get(&from).zip(slots.get(&to));
+    let moved = both.map(|(free, near)| cut(free, near, count)).unwrap_or_default();
+    give(slots, from, to, &moved);
+    moved
+}
+
+pub(crate) fn give(
+    slots: &mut BTreeMap<ShardId, SlotSet>,
+    from: ShardId,
+    to: ShardId,
+    moved: &SlotSet,
+) {
+    if let Some(from) = slots.get_mut(&from) {
+        moved.iter().for_each(|slot| from.remove(slot));
+    }
+    if let Some(to) = slots.get_mut(&to) {
+        moved.iter().for_each(|slot| to.insert(slot));
+    }
+}
+
 fn slot(index: usize) -> Option<Slot> {
     u16::try_from(index).ok().and_then(Slot::new)
 }

@@ -92,7 +92,7 @@ pub fn moves(
     let mut slots: BTreeMap<ShardId, SlotSet> =
         its.map(|shard| (shard.id, shard.slots.clone())).collect();
     for one in desired.moves.values().filter(|one| instance.shards.contains(&one.from)) {
-        give(&mut slots, one.from, one.to, &one.slots);
+        balance::give(&mut slots, one.from, one.to, &one.slots);
     }
     // The numbers that new ones will have.
     let missing = u32::try_from(wanted.saturating_sub(slots.len())).unwrap_or(0);
@@ -105,23 +105,13 @@ pub fn moves(
     let known = known.filter(|parts| parts.len() == wanted).cloned();
     let parts = known.unwrap_or_else(|| balance::parts(&held, wanted));
     let mut told = Vec::new();
-    for Transfer { from, to, slots: count } in balance::transfers(&held, &parts) {
-        let moved = balance::cut(&slots[&from], &slots[&to], count);
+    for transfer @ Transfer { from, to, slots: count } in balance::transfers(&held, &parts) {
+        let moved = balance::carry_out(&mut slots, transfer);
         let bytes = bytes_of(desired, observed, from, count);
         let about = bytes.map_or(String::new(), |bytes| format!(", about {}", size(bytes as f64)));
         told.push(format!("{from} -> {to}: {count} slots{about} ({moved})"));
-        give(&mut slots, from, to, &moved);
     }
     told
-}
-
-fn give(slots: &mut BTreeMap<ShardId, SlotSet>, from: ShardId, to: ShardId, moved: &SlotSet) {
-    if let Some(from) = slots.get_mut(&from) {
-        moved.iter().for_each(|slot| from.remove(slot));
-    }
-    if let Some(to) = slots.get_mut(&to) {
-        moved.iter().for_each(|slot| to.insert(slot));
-    }
 }
 
 /// What so many slots of the shard take in memory, if they are like its others.

@@ -6,10 +6,12 @@
 //! | the taking shard has no memory or disk space left | after 3 s without a new key |
 //! | the taking shard reports another error | after 10 min without a new key |
 //! | commands were held in vain | after 20 attempts |
+//! | a copy differed from its original | after 5 such copies |
 //! | a master or a replica is missing | never: the status says what is missing |
 
 use std::collections::BTreeSet;
 
+use api::EventKind;
 use base::Tick;
 use base::text::{lasted, size};
 
@@ -32,6 +34,9 @@ const FENCES_PER_TIME: u32 = 3;
 /// The most reasons for waiting that the status shows.
 const WAITS_TOLD_MAX: usize = 3;
 const VAIN_FENCES_MAX: u32 = 20;
+const WRONG_COPIES_MAX: usize = 5;
+/// The words with which a node reports a wrong copy.
+const DIFFERS: &str = "the copy differs";
 /// After this long without progress, ms, the status warns.
 const STALLED_MS: u64 = 60_000;
 
@@ -72,6 +77,17 @@ fn overflow(desired: &State, observed: &Observed, one: &Move, room: &Room) -> Op
     })
 }
 
+/// Why copying again is of no use. Each wrong copy ends its move, so only the events count them.
+fn wrong_copies(desired: &State, instance: &Instance) -> Option<String> {
+    let events =
+        desired.events.iter().rev().filter(|it| it.instance.as_ref() == Some(&instance.name));
+    let events = events.take_while(|event| event.kind != EventKind::ScalingStarted);
+    let mut wrong =
+        events.filter(|it| it.kind == EventKind::MoveGivenUp && it.message.contains(DIFFERS));
+    let first = wrong.nth(WRONG_COPIES_MAX - 1)?;
+    Some(format!("{WRONG_COPIES_MAX} copies were wrong: {}", first.message))
+}
+
 /// The command that gives the scaling up, if one of its moves cannot end.
 pub(super) fn give_up(
     desired: &State,
@@ -91,7 +107,9 @@ pub(super) fn give_up(
         Some(format!("{} cannot take {} slots of {}: {why}", one.to, one.slots.len(), one.from))
     };
     let copying = moves.into_iter().filter(|one| one.phase == MovePhase::Copy);
-    let reason = copying.filter(|one| desired.is_current(one)).find_map(why)?;
+    let reason = copying.filter(|one| desired.is_current(one)).find_map(why);
+    let reason = reason
+        .or_else(|| wrong_copies(desired, instance).filter(|_| scaling.given_up.is_none()))?;
     let (name, shards) = (instance.name.clone(), scaling.parts.len());
     Some(ShardChange::GiveUpScaling { name, shards, reason }.into())
 }

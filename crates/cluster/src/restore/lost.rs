@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use api::is_shared;
+use api::{EventKind, is_shared};
 use base::{NodeId, Tick};
 
 use crate::mastership::failover::{Rule, Verdict, choose};
@@ -125,8 +125,28 @@ fn fresh_start(desired: &State, observed: &Observed, shard: &Shard) -> String {
         true => {
             format!("`pollux restore {name} --shard {id}` restores it from its archive, or {empty}")
         }
+        false
+            if is_from_last_scaling(desired, shard) && desired.backups_of(name).policy.is_on() =>
+        {
+            format!("{}, or {empty}", earlier_state(name))
+        }
         false => empty,
     }
+}
+
+/// The way out for a shard whose own archive lacks keys, because they came from other shards a moment ago.
+pub fn earlier_state(name: &str) -> String {
+    format!(
+        "`pollux restore {name} --at TIME --in-place` takes all shards back, such as to a time before a scaling"
+    )
+}
+
+/// Whether the last scaling has added the shard. The archives of other shards then have its keys of before.
+fn is_from_last_scaling(desired: &State, shard: &Shard) -> bool {
+    let events =
+        desired.events.iter().rev().filter(|it| it.instance.as_ref() == Some(&shard.instance));
+    let mut before = events.skip_while(|event| event.kind != EventKind::ScalingStarted);
+    before.next().is_some() && before.all(|event| event.shard != Some(shard.id))
 }
 
 fn force(shard: &Shard) -> String {
@@ -144,6 +164,10 @@ fn has_archive(desired: &State, observed: &Observed, shard: &Shard) -> bool {
         let mut nodes = desired.nodes_of(host).filter(|node| node.shard == shard.id);
         nodes.any(|node| observed.nodes.get(&node.id).is_some_and(|seen| seen.lost_data))
     };
+    // Hosts report only the archives of the present timeline.
+    if desired.timeline_left_in(shard).is_some() {
+        return policy.is_on() && desired.hosts.keys().any(|host| is_alive(host));
+    }
     let mut archives = observed.backups.archives(instance);
     archives.any(|(host, it)| it.shard == shard.id && it.reach.is_some() && is_alive(host))
 }

@@ -82,6 +82,9 @@ impl State {
             Command::Promote { .. } | Command::Suspect { .. } | Command::Vacate { .. } => {
                 self.change_mastership(at, command)
             }
+            Command::PromoteOnNewTimeline { promotion } => {
+                self.promote_on_new_timeline(at, promotion)
+            }
             Command::JoinInSync { .. }
             | Command::AddInSync { .. }
             | Command::RemoveInSync { .. } => self.change_set(at, command),

@@ -513,24 +513,10 @@ pub enum Command {
     ChangeNetworkDrill(NetworkDrillChange),
     /// An instance becomes a region of a global instance, learns of other regions, or leaves.
     ChangeGlobal(#[serde(with = "crate::as_json")] Box<GlobalChange>),
-}
-
-impl From<InstanceAlarmChange> for Command {
-    fn from(change: InstanceAlarmChange) -> Command {
-        Command::ChangeInstanceAlarms(change)
-    }
-}
-
-impl From<BackupChange> for Command {
-    fn from(change: BackupChange) -> Command {
-        Command::ChangeBackups(change)
-    }
-}
-
-impl From<SpecChange> for Command {
-    fn from(change: SpecChange) -> Command {
-        Command::ChangeSpecs(change)
-    }
+    /// A forced `Promote` that also begins a timeline, so that the archive keeps the ops that it gives up.
+    PromoteOnNewTimeline {
+        promotion: Box<Command>,
+    },
 }
 
 /// What applying a command did.
@@ -571,40 +557,4 @@ pub enum AdministrationChange {
     Access(AccessChange),
     /// The entry gets its number and its time when this command is applied.
     Audit(Box<AuditEntry>),
-}
-
-impl From<PeopleChange> for Command {
-    fn from(change: PeopleChange) -> Command {
-        Command::ChangeAdministration(AdministrationChange::People(change))
-    }
-}
-
-impl From<AlarmChange> for Command {
-    fn from(change: AlarmChange) -> Command {
-        Command::ChangeAdministration(AdministrationChange::Alarms(change))
-    }
-}
-
-impl From<AccessChange> for Command {
-    fn from(change: AccessChange) -> Command {
-        Command::ChangeAdministration(AdministrationChange::Access(change))
-    }
-}
-
-impl From<ContactChange> for Command {
-    fn from(change: ContactChange) -> Command {
-        Command::ChangeContacts(change)
-    }
-}
-
-impl From<RecoveryChange> for Command {
-    fn from(change: RecoveryChange) -> Command {
-        Command::ChangeRecovery(change)
-    }
-}
-
-impl From<ShardChange> for Command {
-    fn from(change: ShardChange) -> Command {
-        Command::ChangeShards(change)
-    }
 }

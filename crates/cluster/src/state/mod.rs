@@ -30,6 +30,7 @@
 
 mod apply;
 mod command;
+mod conversions;
 mod edit;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

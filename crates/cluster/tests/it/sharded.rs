@@ -45,16 +45,20 @@ pub(crate) fn world() -> State {
 }
 
 pub(crate) fn promote(state: &mut State, shard: u32, node: u32) {
+    let command = promotion(state, shard, node);
+    apply(state, command).expect("promote");
+}
+
+pub(crate) fn promotion(state: &State, shard: u32, node: u32) -> Command {
     let shard = ShardId(shard);
-    let command = Command::Promote {
+    Command::Promote {
         shard,
         from_epoch: state.shards[&shard].epoch,
         node: NodeId(node),
         process: ProcessId { pid: node, started: 1 },
         report: ReportNumber::default(),
         record: record(Cause::Forced),
-    };
-    apply(state, command).expect("promote");
+    }
 }
 
 pub(crate) fn order(state: &State, node: u32) -> NodeOrder {

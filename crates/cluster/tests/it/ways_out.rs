@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{ChangeSpec, HealthWord, HostReport, MetricsReport, Seed};
 use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
 use cluster::instances::fit;
-use cluster::instances::model::SpecChange;
+use cluster::instances::model::{Size, SpecChange};
 use cluster::observed::Observed;
 use cluster::placement::resources;
 use cluster::reconcile::decide;
@@ -16,7 +16,7 @@ use cluster::state::{Command, State};
 use cluster::status::{health, status};
 use serde_json::{Value, json};
 
-use crate::sharded::{order, promote, world};
+use crate::sharded::{order, promote, promotion, world};
 use crate::state::apply;
 use crate::world::CLUSTER;
 
@@ -38,6 +38,7 @@ struct Shop {
     ahead: &'static str,
     /// Replicas report too, not only masters.
     has_replicas: bool,
+    large: fit::LargeSlots,
 }
 
 fn set(state: &State, params: &[(&str, &str)]) -> Command {
@@ -83,6 +84,7 @@ impl Shop {
             silent: "",
             ahead: "",
             has_replicas: false,
+            large: fit::LargeSlots::new(),
         };
         shop.pass(0);
         shop
@@ -131,7 +133,9 @@ impl Shop {
 
     fn obstacles(&self, command: Command) -> String {
         let after = fit::after(&self.state, &[command]).expect("a good command");
-        fit::check(&self.state, &after, &self.observed, NAME, self.now).obstacles.join("; ")
+        fit::check(&self.state, &after, &self.observed, (NAME, &self.large), self.now)
+            .obstacles
+            .join("; ")
     }
 
     /// Applies what the controller decides about lost shards and scalings that cannot end. Whether there was anything.
@@ -321,6 +325,85 @@ fn a_restore_needs_room_in_its_shards_and_on_its_hosts() {
     check(&found(&shop, &after, &then), "");
     shop.free_disk("c", 150 * MIB);
     check(&found(&shop, &after, &then), "of disk space and has 150 MiB free");
+}
+
+#[test]
+fn a_large_slot_counts_for_the_shard_that_gets_it() {
+    let mut shop = Shop::new(&[("maxmemory", "62mb")]);
+    // Shard 2 goes. Slot 0 stays where it is.
+    for (slot, expect) in [(0, ""), (16_000, "would need about 76 MiB")] {
+        shop.large = [(base::Slot::new(slot).expect("a slot"), 30 * MIB)].into();
+        check(&shop.obstacles(shards(2)), expect);
+    }
+}
+
+#[test]
+fn a_join_needs_room_in_both_regions() {
+    let mut shop = Shop::new(&[("maxmemory", "62mb")]);
+    let found = |shop: &Shop, mib: u64, free_mib: u64, is_read_only| {
+        let usage = api::Usage { data_bytes: mib * MIB, keys: mib, ..Default::default() };
+        let other = Size { usage, free_bytes: Some(free_mib * MIB), is_full_cache: false };
+        fit::check_join(&shop.state, &shop.observed, (NAME, is_read_only), ("west", other))
+            .obstacles
+            .join("; ")
+    };
+    for (mib, free_mib, is_read_only, expect) in [
+        (60, 120, false, ""),
+        (90, 120, false, "would need about 71 MiB and does not fit into maxmemory 62 MiB"),
+        (90, 0, true, ""),
+        (210, 0, true, "would need about 71 MiB"),
+        (0, 100, false, "region west would get about 120 MiB, and its maxmemory leaves 100 MiB"),
+    ] {
+        check(&found(&shop, mib, free_mib, is_read_only), expect);
+    }
+    shop.free_disk("a", 150 * MIB);
+    check(&found(&shop, 60, 120, false), "host a needs about 208 MiB of disk space");
+}
+
+#[test]
+fn a_scaling_whose_copies_always_differ_is_given_up() {
+    let mut shop = Shop::moving(&[], json!({"id": 1, "do": "take", "stage": "following"}));
+    let one = shop.state.moves[&1].clone();
+    for id in 1..=5 {
+        assert!(!shop.take_way_out(), "{id}");
+        shop.state.moves.insert(id, one.clone());
+        let reason = "the copy differs from the original in 1 of the slots".to_owned();
+        shop.apply(Command::ChangeSlots(SlotChange::GiveUpMove { id, reason }));
+    }
+    assert!(shop.take_way_out() && !shop.take_way_out());
+    check(shop.state.scalings[NAME].given_up.as_ref().expect("a reason"), "5 copies were wrong");
+    shop.apply(shards(2));
+    assert!(!shop.take_way_out(), "it can be tried again");
+}
+
+#[test]
+fn a_shard_that_is_lost_after_a_scaling_may_be_in_the_archives_of_others() {
+    let mut shop = Shop::new(&[]);
+    shop.apply(shards(4));
+    let added = shop.state.shards.get_mut(&ShardId(3)).expect("a new shard");
+    (added.slots, added.epoch) = ("0-99".parse().expect("slots"), Epoch(1));
+    added.nodes.clear();
+    check(&shop.findings(), "`pollux restore shop --at TIME --in-place`");
+}
+
+#[test]
+fn shards_that_are_forced_over_together_begin_one_timeline() {
+    let mut state = Shop::new(&[]).state;
+    let force = |state: &mut State, shard, node| {
+        let command = promotion(state, shard, node).on_new_timeline().expect("it is forced");
+        apply(state, command.clone()).expect("promoted");
+        apply(state, command).expect_err("its epoch is over");
+        let whole = state.newest_whole_timeline(&state.instances[NAME]).expect("a timeline");
+        (state.backups_of(NAME).earlier.len(), whole.0)
+    };
+    for shard in state.shards.values_mut().take(2) {
+        shard.mastership = cluster::state::Mastership::Vacant;
+    }
+    assert_eq!(force(&mut state, 0, 2), (1, 0), "shard 1 has nothing in the new timeline");
+    assert_eq!(force(&mut state.clone(), 0, 1), (2, 0), "nor in a further one");
+    assert_eq!(force(&mut state, 1, 4), (1, 3));
+    assert_eq!(force(&mut state, 1, 3), (2, 4), "a later loss begins another one");
+    assert_eq!(state.id_of(&state.instances[NAME]), Some(ShardId(0)));
 }
 
 #[test]

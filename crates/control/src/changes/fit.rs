@@ -1,13 +1,16 @@
 //! Checks a change of an instance before it is committed: see [`cluster::instances::fit`].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
 use base::clock;
-use cluster::instances::fit::{self, Findings};
+use browser::{Browser, InstanceClient, RequestKind};
+use cluster::instances::fit::{self, Findings, LargeSlots};
 use cluster::placement::resources;
-use cluster::state::{Command, Rejected};
+use cluster::state::{Command, Rejected, State};
+use futures_util::future::try_join_all;
 
 use super::commit::not_proposed;
 use crate::consensus::ProposeError;
@@ -15,12 +18,16 @@ use crate::controller::Controller;
 
 /// How long a check waits for reports that are newer than the request.
 const FRESH_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the search for large slots may take. A client waits for the answer meanwhile.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Refuses commands that the state would reject. Returns the other obstacles and warnings.
+/// With a `browser`, nodes are asked how the data is spread over their slots, if that matters.
 pub(crate) async fn check(
     controller: &Controller,
     name: &str,
     commands: &[Command],
+    browser: Option<&Arc<Browser>>,
 ) -> Result<Findings, ApiError> {
     if commands.is_empty() {
         return Ok(Findings::default());
@@ -28,7 +35,55 @@ pub(crate) async fn check(
     until_measured(controller, name).await?;
     let before = controller.consensus.state();
     let after = fit::after(&before, commands).map_err(|rejected| refusal(controller, rejected))?;
-    controller.with(|_, observed, now| fit::check(&before, &after, observed, name, now))
+    let check = |large: &LargeSlots| {
+        controller
+            .with(|_, observed, now| fit::check(&before, &after, observed, (name, large), now))
+    };
+    let mut findings = check(&LargeSlots::new())?;
+    let is_open = findings.obstacles.is_empty()
+        && controller.with(|_, seen, _| fit::depends_on_spread(&before, &after, seen, name))?;
+    let Some(browser) = browser.filter(|_| is_open) else { return Ok(findings) };
+    match tokio::time::timeout(SEARCH_TIMEOUT, large_slots(browser, &before, name)).await {
+        Ok(Ok(large)) => {
+            findings = check(&large)?;
+            if !findings.obstacles.is_empty() && !large.is_empty() {
+                findings.obstacles.push("the data is spread unevenly over the slots".to_owned());
+            }
+        }
+        Ok(Err(_)) | Err(_) => {
+            let text =
+                "a node does not answer: the data is taken to be spread evenly over the slots";
+            findings.unchecked.push(text.to_owned());
+        }
+    }
+    Ok(findings)
+}
+
+async fn large_slots(
+    browser: &Arc<Browser>,
+    state: &State,
+    name: &str,
+) -> Result<LargeSlots, ApiError> {
+    let client = InstanceClient::begin(browser, name, RequestKind::Read).await?;
+    let mut searches = Vec::new();
+    for shard in state.shards.values().filter(|shard| shard.instance == name) {
+        searches.push(browser::large_slots(&client, shard.id, shard.slots.iter().collect()));
+    }
+    Ok(try_join_all(searches).await?.into_iter().flatten().collect())
+}
+
+/// Refuses an import for which the hosts have no room. `create` makes the instance `name`.
+pub(crate) fn check_import(
+    controller: &Controller,
+    (name, create): (&str, &Command),
+    data_bytes: u64,
+) -> Result<(), ApiError> {
+    // The commit of the command reports why the state rejects it.
+    let Ok(after) = fit::after(&controller.consensus.state(), std::slice::from_ref(create)) else {
+        return Ok(());
+    };
+    judge(controller.with(|_, seen, _| fit::check_import(&after, seen, name, data_bytes))?, false)
+        .map(drop)
 }
 
 /// The answer to a command that the state rejects.
@@ -48,7 +103,7 @@ pub(crate) fn judge(findings: Findings, force: bool) -> Result<Vec<String>, ApiE
 }
 
 /// Waits a moment for the masters to report their size: data may just have been written, or this leader may be new.
-async fn until_measured(controller: &Controller, name: &str) -> Result<(), ApiError> {
+pub(crate) async fn until_measured(controller: &Controller, name: &str) -> Result<(), ApiError> {
     let asked = clock::tick();
     let measured = controller.wait(FRESH_TIMEOUT, |state, observed, _| {
         let shards = state.shards.values().filter(|shard| shard.instance == name);

@@ -6,8 +6,9 @@ use api::progress::Progress;
 use api::{ApiError, ErrorCode};
 use cluster::backups;
 use cluster::backups::model::BackupChange;
+use cluster::observed::Observed;
 use cluster::operations::model::Phase;
-use cluster::state::Command;
+use cluster::state::{Command, Instance, State};
 
 use super::runner::{Runner, conflict};
 
@@ -15,15 +16,23 @@ use super::runner::{Runner, conflict};
 const REPORT_MAX: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
+/// What holds backups up, to be appended to the progress. The hosts go on trying, so the operation waits.
+fn reason(state: &State, observed: &Observed, instance: &Instance) -> String {
+    let why = backups::why_unarchived(state, &instance.name);
+    let why = why.or_else(|| backups::trouble(observed, instance));
+    why.map_or(String::new(), |why| format!("; {why}"))
+}
+
 /// Orders the backup as soon as no other backup of the instance is being made.
 pub(super) async fn order(runner: &Runner) -> Result<(), ApiError> {
     let name = runner.name();
     let id = runner.until(|state, observed, _| {
-        runner.instance(state)?;
+        let why = reason(state, observed, runner.instance(state)?);
         Ok(match state.backups_of(name).ordered {
-            Some(other) => {
-                Progress::Waiting(0, format!("waits for backup {}, which is being made", other.id))
-            }
+            Some(other) => Progress::Waiting(
+                0,
+                format!("waits for backup {}, which is being made{why}", other.id),
+            ),
             None => Progress::Done(backups::id_now(state, name, observed.backups.time)),
         })
     });
@@ -57,12 +66,14 @@ pub(super) async fn make(runner: &Runner, id: &str) -> Result<(), ApiError> {
                 return Err(error.hint("`pollux events` says why"));
             }
             Some(backup) => {
-                Progress::Waiting(70, format!("{id}: shards in the store: {}", backup.shards.len()))
+                let why = reason(state, observed, instance);
+                Progress::Waiting(
+                    70,
+                    format!("{id}: shards in the store: {}{why}", backup.shards.len()),
+                )
             }
             None => {
-                let trouble = backups::why_unarchived(state, name);
-                let trouble = trouble.or_else(|| backups::trouble(observed, instance));
-                let why = trouble.map_or(String::new(), |why| format!("; {why}"));
+                let why = reason(state, observed, instance);
                 Progress::Waiting(30, format!("{id}: its data goes to the store{why}"))
             }
         })

@@ -5,17 +5,19 @@ use std::time::{Duration, Instant};
 
 use api::progress::Progress;
 use api::{
-    ApiError, ArchivedShard, Capabilities, Capability, ErrorCode, NodePhase, RestoreShard, Seed,
-    ShardRestored, TransferTask, is_shared,
+    ApiError, ArchivedShard, Capabilities, Capability, Description, ErrorCode, NodePhase,
+    PlanNotes, RecoveryPlan, RestoreShard, Seed, ShardRestored, TransferTask, is_shared,
 };
 use base::ShardId;
 use cluster::observed::Observed;
 use cluster::operations::model::Phase;
 use cluster::restore::lost;
 use cluster::restore::model::SeededShard;
+use cluster::restore::recovery::Joined;
 use cluster::state::{Shard, State};
 use futures_util::future::join_all;
 
+use super::restore_room::{self, Stored};
 use super::runner::{Runner, conflict};
 use super::workers::workers;
 use crate::changes::facts::{no_instance, taken_ports};
@@ -26,7 +28,10 @@ const TROUBLE_MAX: Duration = Duration::from_secs(60);
 const FOUND: u8 = 10;
 
 fn empty_hint(name: &str) -> String {
-    format!("`pollux instance failover {name} --accept-data-loss` goes on without its keys")
+    format!(
+        "{}; `pollux instance failover {name} --accept-data-loss` goes on without its keys",
+        lost::earlier_state(name)
+    )
 }
 
 pub(crate) fn lost_shard<'a>(
@@ -70,20 +75,54 @@ async fn find(
         let text = "no host can search the archive of a shard: finish the upgrade";
         return Err(error.unwrap_or_else(|| ApiError::new(ErrorCode::Conflict, text)));
     };
-    let homes = hosts.iter().zip(&answers).filter(|(_, answer)| answer.as_ref() == Ok(newest));
+    let is_same = |it: &ArchivedShard| it.timeline == newest.timeline && it.plan == newest.plan;
+    let homes = hosts.iter().zip(&answers).filter(|(_, answer)| answer.as_ref().is_ok_and(is_same));
     let homes = homes.filter(|_| !is_shared(store)).map(|(host, _)| host.clone());
     Ok((newest.clone(), homes.collect()))
+}
+
+/// The archive of the shard, for the check of room.
+fn stored<'a>(
+    runner: &Runner,
+    store: &'a str,
+    (found, homes): (&ArchivedShard, &BTreeSet<String>),
+) -> Result<Stored<'a>, ApiError> {
+    let state = runner.controller.consensus.state();
+    let then = found.instance.clone().or(state.description_of(runner.instance(&state)?));
+    let then = then.ok_or_else(|| no_instance(runner.name()))?;
+    let ArchivedShard { timeline, at_ms, bytes, estimated_bytes, .. } = *found;
+    let estimated_bytes = [(found.plan.shard, estimated_bytes.max(bytes))].into();
+    let plan = RecoveryPlan {
+        cluster: None,
+        instance: Description { timeline, ..then },
+        shards: vec![found.plan.clone()],
+        at_ms,
+        bytes,
+        notes: PlanNotes { estimated_bytes, ..PlanNotes::default() },
+    };
+    let hosts = match homes.is_empty() {
+        true => workers(&runner.controller, store)?.into_iter().take(1).collect(),
+        false => homes.clone(),
+    };
+    Ok(Stored {
+        store,
+        joined: Joined { plan, hosts: [(found.plan.shard, hosts)].into() },
+        shift_ms: 0,
+    })
 }
 
 pub(super) async fn plan(
     runner: &Runner,
     (store, archived): (&str, ShardId),
     request: RestoreShard,
+    force: bool,
 ) -> Result<(), ApiError> {
     let (controller, name) = (&runner.controller, runner.name());
     runner.until_workers_report().await?;
     let found = find(runner, store, archived).await.map_err(|error| error.hint(empty_hint(name)));
-    let (ArchivedShard { timeline, plan, at_ms, bytes, hole }, hosts) = found?;
+    let (found, hosts) = found?;
+    let stored = stored(runner, store, (&found, &hosts))?;
+    let ArchivedShard { timeline, plan, at_ms, bytes, hole, .. } = found;
     let taken = taken_ports(controller)?;
     let (command, missing) = controller.with(|state, observed, now| {
         let lost = lost_shard(state, observed, name, request.shard)?;
@@ -98,9 +137,13 @@ pub(super) async fn plan(
         ))
     })??;
     let warning = format!(
-        "{missing} slots came to the shard after its archive ends: their keys may be missing"
+        "{missing} slots came to the shard after its archive ends: their keys may be missing; {}",
+        lost::earlier_state(name)
     );
-    let warnings = Vec::from_iter(hole.into_iter().chain((missing > 0).then_some(warning)));
+    let mut warnings = Vec::from_iter(hole.into_iter().chain((missing > 0).then_some(warning)));
+    warnings.extend(
+        restore_room::check(runner, &stored, (name, std::slice::from_ref(&command)), force).await?,
+    );
     let result = ShardRestored { shard: None, at_ms, bytes, warnings };
     match request.dry_run {
         true => runner.done(result).await,

@@ -44,7 +44,7 @@ pub(super) async fn order(runner: &Runner, then: usize) -> Result<Vec<String>, A
             Some(now) => other_shards(name, then, now),
             None => format!("{name} had another size before the restore"),
         };
-        note(fact, "scale", scale::order(controller, name, &size, by).await.map(drop))?;
+        note(fact, "scale", scale::order(controller, name, &size, by, None).await.map(drop))?;
     }
     if let Some(edition) = edition.filter(|edition| *edition != Edition::Cluster) {
         note(of_edition(edition), "set", convert(runner, edition, None).await)?;

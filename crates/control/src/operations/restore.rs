@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use api::progress::Progress;
 use api::{
     ApiError, Destination, ErrorCode, HOST_BIND, Origin, RestoreRequest, Restored, StoreName,
-    Target, is_shared,
+    Target, TransferTask, is_shared,
 };
 use base::{UnixMs, clock};
 use cluster::backups;
@@ -24,9 +24,12 @@ use cluster::restore::model::{RecoveryChange, Restoration};
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
 use cluster::restore::{Inheritance, has_lapsed, inheritance};
 use cluster::state::{Command, Instance, State};
+use futures_util::future::join_all;
+use serde::de::IgnoredAny;
 
 use super::restore_plan::{PLANNED, plan_up_to_writes};
 use super::runner::{Runner, conflict, is_interruption};
+use super::workers::workers;
 use super::{resize, restore_keys, restore_room};
 use crate::changes::commit::{UPGRADE_HINT, check_understood};
 use crate::changes::facts::{silent_hosts, taken_ports};
@@ -45,6 +48,8 @@ const TROUBLE_MAX: Duration = Duration::from_secs(120);
 const ATTEND_EVERY: Duration = Duration::from_millis(RECENT_MS / 2);
 /// The longest time that hosts need to remove nodes without data.
 const REMOVED_MAX: Duration = Duration::from_secs(15);
+/// How long a failed restore waits for the workers to list the store.
+const LISTED_MAX: Duration = Duration::from_secs(5);
 /// The search for a free port begins here if the origin's port is not known.
 const PORT_FIRST: u16 = 6379;
 
@@ -96,7 +101,9 @@ pub(super) async fn plan(
     }
     let trial = restoration(runner, &restore, &endpoint(runner, &restore)?)?;
     let (new, trial) = (new_name(runner, &restore), BackupChange::Restore(trial).into());
-    let warnings = restore_room::check(runner, &restore, (&new, trial)).await?;
+    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+    let stored = restore_room::Stored { store, joined, shift_ms: restore.shift_ms };
+    let warnings = restore_room::check(runner, &stored, (&new, &[trial]), request.force).await?;
     restore.warnings.extend(warnings);
     if request.dry_run {
         return finish(runner, &restore, None).await;
@@ -291,6 +298,7 @@ pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiEr
         Loaded::Serves(endpoint) => return finish(runner, restore, Some(endpoint)).await,
         Loaded::Troubled(why) => (why, false),
         Loaded::Damaged(damage) => {
+            list_again(runner, &restore.store).await;
             let has_copy = !is_shared(&restore.store) && joined.do_without(&damage);
             (damage.why, has_copy)
         }
@@ -308,6 +316,16 @@ pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiEr
     let restore = Box::new(Restore { hosts: joined.hosts, ..restore.clone() });
     let error = (!has_copy).then_some(error);
     runner.advance(Phase::RemoveInstance { restore, error }, delete).await
+}
+
+/// Has the workers read the store again, so that they report the backups that the load has marked as damaged.
+async fn list_again(runner: &Runner, store: &str) {
+    let hosts = workers(&runner.controller, store).unwrap_or_default();
+    let task = TransferTask::List { store: store.to_owned() };
+    let asked =
+        hosts.iter().map(|host| runner.ask::<IgnoredAny>(host, task.clone(), (PLANNED, PLANNED)));
+    // A worker that misses this reads the store within an hour.
+    _ = tokio::time::timeout(LISTED_MAX, join_all(asked)).await;
 }
 
 /// Waits until the deleted instance's name is free again, or until a timeout. The data is still in the store.

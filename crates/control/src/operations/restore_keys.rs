@@ -65,6 +65,15 @@ pub(super) async fn write(runner: &Runner, restore: &Restore) -> Result<(), ApiE
     runner.done(KeysOutcome { warnings, memory: Vec::new(), ..done }).await
 }
 
+/// What remains of a cancelled restore. The worker is killed, so only its last report is known.
+pub(super) fn left(runner: &Runner) -> String {
+    let last =
+        runner.controller.with(|_, seen, _| seen.work.progress.get(&runner.operation.id).cloned());
+    let last =
+        last.ok().flatten().map_or(String::new(), |(_, doing)| format!(" (last report: {doing})"));
+    format!("keys that were written stay{last}; the same restore with --dry-run counts the rest")
+}
+
 fn has_maxmemory(controller: &Controller, name: &str) -> Result<bool, ApiError> {
     controller.with(|state, _, _| {
         let params = state.instances.get(name).map(|instance| state.params_of_nodes(instance));

@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use api::{ApiError, Capability, TransferTask, Usage};
+use api::{ApiError, Capability, OperationKind, TransferTask, Usage};
 use base::ShardId;
-use cluster::instances::fit::{self, Findings};
-use cluster::operations::model::Restore;
+use cluster::instances::fit;
 use cluster::restore::recovery::Joined;
 use cluster::state::Command;
 
@@ -15,18 +14,28 @@ use super::restore_plan::PLANNED;
 use super::runner::{Runner, conflict};
 use crate::changes::fit::judge;
 
-/// Refuses a restore without room, unless it is forced. `create` makes the instance `name`. Returns warnings for the user.
+/// Data in a store that an instance is about to get.
+pub(super) struct Stored<'a> {
+    pub(super) store: &'a str,
+    pub(super) joined: Joined,
+    /// Added to the expiry time of each key.
+    pub(super) shift_ms: u64,
+}
+
+/// Refuses a restore without room, unless it is forced. `commands` give the instance `name` the data. Returns warnings for the user.
 pub(super) async fn check(
     runner: &Runner,
-    restore: &Restore,
-    (name, create): (&str, Command),
+    stored: &Stored<'_>,
+    (name, commands): (&str, &[Command]),
+    force: bool,
 ) -> Result<Vec<String>, ApiError> {
-    let (controller, Restore { plan, request, .. }) = (&runner.controller, restore);
-    if request.force && !request.dry_run {
+    let (controller, plan) = (&runner.controller, &stored.joined.plan);
+    // A forced dry run still says what would happen.
+    if force && runner.operation.kind != OperationKind::Query {
         return Ok(Vec::new());
     }
-    // The commit of the command reports why the state rejects it.
-    let Ok(after) = fit::after(&controller.consensus.state(), &[create]) else {
+    // The commit of the commands reports why the state rejects them.
+    let Ok(after) = fit::after(&controller.consensus.state(), commands) else {
         return Ok(Vec::new());
     };
     let findings = |sizes: &BTreeMap<ShardId, Usage>| {
@@ -41,27 +50,30 @@ pub(super) async fn check(
     {
         return Ok(Vec::new());
     }
-    let findings = match measure(runner, restore).await {
-        Ok(sizes) => findings(&sizes)?,
+    match measure(runner, stored).await {
+        Ok(sizes) => judge(findings(&sizes)?, force),
         // The load reports a damaged file, and tries other copies.
-        Err(error) => {
-            runner.check_cancelled()?;
-            let text = format!("the data may not fit, and is not checked: {}", error.message);
-            Findings { obstacles: Vec::new(), unchecked: vec![text] }
-        }
-    };
-    judge(findings, request.force)
+        Err(error) => unchecked(runner, &error.message),
+    }
 }
 
-async fn measure(runner: &Runner, restore: &Restore) -> Result<BTreeMap<ShardId, Usage>, ApiError> {
-    let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
+/// The warning for a restore whose size is not known.
+pub(super) fn unchecked(runner: &Runner, why: &str) -> Result<Vec<String>, ApiError> {
+    runner.check_cancelled()?;
+    Ok(vec![format!("the data may not fit, and is not checked: {why}")])
+}
+
+async fn measure(
+    runner: &Runner,
+    stored: &Stored<'_>,
+) -> Result<BTreeMap<ShardId, Usage>, ApiError> {
     let mut sizes = BTreeMap::new();
-    for (host, plan) in joined.by_host() {
+    for (host, plan) in stored.joined.by_host() {
         let reported = runner.controller.with(|_, seen, _| seen.agent_capabilities(&host))?;
         if !reported.is_some_and(|reported| reported.has(Capability::StoreChecks)) {
             return Err(conflict(format!("host {host} runs an older version")));
         }
-        let (store, shift_ms) = (restore.store.clone(), restore.shift_ms);
+        let (store, shift_ms) = (stored.store.to_owned(), stored.shift_ms);
         let task = TransferTask::Measure { store, plan: Box::new(plan), shift_ms };
         let measured: BTreeMap<ShardId, Usage> =
             runner.ask(&host, task, (PLANNED, PLANNED)).await?;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use api::{ApiError, ErrorCode, OperationKind, ScalePlan, ScaleRequest};
+use browser::Browser;
 use cluster::instances::fit::after;
 use cluster::operations::model::{Operation, Phase};
 use cluster::resharding::model::SlotChange;
@@ -23,9 +24,11 @@ pub(crate) async fn order(
     name: &str,
     request: &ScaleRequest,
     by: &str,
+    browser: Option<&Arc<Browser>>,
 ) -> Result<ScalePlan, ApiError> {
     let plan = plan(controller, name, request)?;
-    let warnings = fit::judge(fit::check(controller, name, &plan.commands).await?, request.force)?;
+    let warnings =
+        fit::judge(fit::check(controller, name, &plan.commands, browser).await?, request.force)?;
     let moves = controller.with(|state, observed, _| {
         Some(moves(state, observed, state.instances.get(name)?, request.shards?))
     })?;

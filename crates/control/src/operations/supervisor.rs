@@ -106,10 +106,12 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
         Phase::RemoveInstance { restore, error } => {
             restore::remove(runner, restore, error.as_ref()).await
         }
-        Phase::StopFormer { number, result } => undo::stop_former(runner, *number, result).await,
+        Phase::StopFormer { number, result, force } => {
+            undo::stop_former(runner, *number, result, *force).await
+        }
         Phase::StartFormer(result) => undo::start_former(runner, result).await,
-        Phase::PlanShard { store, archived, request } => {
-            lost_shard::plan(runner, (store, *archived), *request).await
+        Phase::PlanShard { store, archived, request, force } => {
+            lost_shard::plan(runner, (store, *archived), *request, *force).await
         }
         Phase::LoadShard(result) => lost_shard::load(runner, result).await,
         Phase::QueueBackup => backup::order(runner).await,
@@ -135,7 +137,7 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
     let name = runner.name().to_owned();
     let unchanged = || Some((Vec::new(), "nothing was changed".to_owned()));
     match &runner.operation.phase {
-        Phase::WriteKeys(_) => Some((Vec::new(), "keys that were written stay".to_owned())),
+        Phase::WriteKeys(_) => Some((Vec::new(), restore_keys::left(runner))),
         Phase::LoadInstance(restore) => restore::take_back(runner, state, restore),
         Phase::Drain { host } => {
             let undrain = Command::DrainHost { host: host.clone(), draining: false };

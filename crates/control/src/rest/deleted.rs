@@ -1,5 +1,7 @@
 //! The recycle bin: deleted instances with their data, which come back or go for good.
 
+use std::time::Duration;
+
 use api::{
     ApiError, DeletedInstance, EraseRequest, ErrorCode, InstanceSummary, OperationKind, Undelete,
 };
@@ -26,6 +28,8 @@ use crate::operations::undo::until_stopped;
 
 /// How long deleted instances can come back: 7 days.
 const KEPT_MS: u64 = 7 * 86_400_000;
+/// Archives look at the log every 5 s, and older clients give a request up after 10 s.
+const ARCHIVED_MAX: Duration = Duration::from_secs(7);
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<DeletedInstance>>, Failure> {
     Ok(Json(app.controller.with(|state, _, _| recycle_bin::list(state))?))
@@ -41,6 +45,24 @@ pub(super) fn has_nothing(state: &Desired, observed: &Observed, name: &str) -> b
     let mut seen = seen.filter(|node| instance.shards.contains(&node.shard));
     let has_data = state.has_data(instance) || seen.any(|node| node.opid > 0);
     instance.deleting || is_copy || !has_data
+}
+
+/// Waits until the archive has the last writes of an instance that is about to be removed. Returns a warning if it lacks some.
+pub(super) async fn until_archived(app: &App, name: &str) -> Result<Option<String>, ApiError> {
+    let controller = &app.controller;
+    let asked = controller.with(|_, observed, now| (observed.backups.time, now))?;
+    let is_archived = |state: &Desired, observed: &Observed, now| {
+        backups::has_last_writes(state, observed, name, asked, now)
+    };
+    controller
+        .wait(ARCHIVED_MAX, |state, observed, now| is_archived(state, observed, now) != Some(false))
+        .await?;
+    controller.with(|state, observed, now| {
+        let is_expected =
+            !has_nothing(state, observed, name) && state.backups_of(name).policy.window_seconds > 0;
+        (is_expected && is_archived(state, observed, now) != Some(true))
+            .then(|| format!("the archive of {name} may lack its last writes"))
+    })
 }
 
 /// Moves an instance to the recycle bin. Its port is free when this returns, unless a node takes long to end.

@@ -19,6 +19,7 @@ use cluster::global::model::Global;
 use cluster::global::phase::GlobalPhase;
 use cluster::global::report::Region;
 use cluster::global::roster::Step;
+use cluster::instances::fit;
 use protocol::global::GlobalAccess;
 use serde::de::DeserializeOwned;
 
@@ -28,6 +29,7 @@ use super::health;
 use super::operations::{JobAnswer, accepted, spawn};
 use super::query::Query;
 use super::table::Table;
+use crate::changes::fit::{judge, until_measured};
 use crate::operations::global::{act, begin, no_global, with_region};
 use crate::regions::{self, inspect};
 
@@ -126,13 +128,34 @@ async fn join(
     if request.read_only && !request.accept_data_loss {
         check_empty(&app, &request.instance).await?;
     }
-    let mut global = actions::join(global, &request, regions::look(&token).await?)?;
+    until_measured(&app.controller, &request.instance).await?;
+    let (answer, offset_ms) = regions::look(&token).await?;
+    let mut global = actions::join(global, &request, (answer.clone(), offset_ms))?;
+    let warnings = check_room(&app, &request, &answer)?;
     global.servers = app.regions.prepare().await?;
     let description = format!("join the global instance {}", global.name);
     let event = format!("instance {} asks to join", global.instance);
     let action = (Some(global.clone().store(Some(event))), GlobalPhase::Join);
     let what = (OperationKind::GlobalJoin, description, actor.who.as_str());
-    Ok(accepted(begin(&app.controller, &what, &global, action).await?, what.1))
+    let id = begin(&app.controller, &what, &global, action).await?;
+    Ok(accepted(id, [vec![what.1], warnings].concat().join("; warning: ")))
+}
+
+/// Refuses a join without room. The size of the keys that patterns select is not known, so there it only warns.
+fn check_room(app: &App, request: &JoinGlobal, answer: &Message) -> Result<Vec<String>, ApiError> {
+    let (own, region) =
+        ((request.instance.as_str(), request.read_only), answer.roster.name_of(&answer.site));
+    let findings = app
+        .controller
+        .with(|state, seen, _| fit::check_join(state, seen, own, (region, answer.report.size)))?;
+    if answer.keys.is_empty() {
+        return judge(findings, request.force);
+    }
+    Ok(findings
+        .into_warnings()
+        .iter()
+        .map(|text| format!("if all keys are shared, {text}"))
+        .collect())
 }
 
 /// A read-only region writes nothing, so its own values of shared keys would be lost.

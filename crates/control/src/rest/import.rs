@@ -26,18 +26,20 @@ const FILE_BYTES_MAX: usize = 256;
 
 /// These options are not in the body, because a config server of 0.2.0 refuses unknown fields there.
 #[derive(Deserialize)]
-pub(super) struct FromFile {
+pub(super) struct Options {
     file: Option<String>,
     #[serde(default)]
     force: bool,
     #[serde(default)]
     any_port: bool,
+    #[serde(default)]
+    data_bytes: u64,
 }
 
 pub(super) async fn create(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
-    Query(FromFile { file, force, any_port }): Query<FromFile>,
+    Query(Options { file, force, any_port, data_bytes }): Query<Options>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
     let ImportRequest { instance, source } = parse(&body)?;
@@ -56,7 +58,12 @@ pub(super) async fn create(
     let operation = Operation::new(OperationKind::Import, Some(name), text, &actor.who, phase);
     let create = |port| {
         let import = (source.clone(), operation.clone());
-        create_from(&app, CreateInstance { port, ..instance.clone() }, Some(import))
+        create_from(
+            &app,
+            CreateInstance { port, ..instance.clone() },
+            Some(import),
+            if force { 0 } else { data_bytes },
+        )
     };
     Ok(match any_port {
         true => with_free_port(&app.controller, (&instance.bind, instance.port), create).await?,

@@ -54,14 +54,16 @@ pub(super) async fn create(
     State(app): State<App>,
     body: Bytes,
 ) -> Result<(StatusCode, Json<InstanceSummary>), Failure> {
-    Ok(create_from(&app, parse(&body)?, None).await?)
+    Ok(create_from(&app, parse(&body)?, None, 0).await?)
 }
 
 /// Creates an instance. `import`: a server to follow, and the operation that tracks the copy.
+/// `data_bytes`: the size of the data that the hosts must have room for; 0: no check.
 pub(super) async fn create_from(
     app: &App,
     request: CreateInstance,
     import: Option<(Source, Operation)>,
+    data_bytes: u64,
 ) -> Result<(StatusCode, Json<InstanceSummary>), ApiError> {
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
@@ -103,6 +105,9 @@ pub(super) async fn create_from(
         }
         None => command,
     };
+    if data_bytes > 0 {
+        fit::check_import(&app.controller, (&request.name, &command), data_bytes)?;
+    }
     let command = free::kept_apart(&app.controller, command).await;
     let proposed = match import {
         Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
@@ -197,8 +202,9 @@ pub(super) async fn change(
     for command in commands {
         commit(&app.controller, command).await?;
     }
-    effects.extend(specs::assign(&app, &name, &request, &actor.who).await?.or(lag));
-    let operation = conversion::start(&app, &name, &request, &actor.who).await?;
+    let (scaling, late) = specs::assign(&app, &name, &request, &actor.who).await?;
+    effects.extend(late.or(lag));
+    let operation = conversion::start(&app, &name, &request, &actor.who).await?.or(scaling);
     Ok(Json(InstanceStatus { effects, operation, ..find(&app, &name).map_err(after_commit)? }))
 }
 
@@ -370,7 +376,11 @@ pub(super) async fn delete(
     let is_for_good = app
         .controller
         .with(|state, observed, _| now || deleted::has_nothing(state, observed, &name))?;
+    let mut effects = Vec::new();
     if is_for_good {
+        effects.extend(deleted::until_archived(&app, &name).await?);
+        // A restore may have begun meanwhile.
+        restore::check_not_replaced(&app.controller, &name)?;
         let command = Command::DeleteInstance { name: name.clone() };
         let proposed = app.controller.consensus.propose(command).await;
         proposed.map_err(|error| not_proposed(&app.controller, error))?;
@@ -379,7 +389,7 @@ pub(super) async fn delete(
     }
     // It may be forgotten by now, or another server may lead: it is deleted all the same.
     let left = find(&app, &name).unwrap_or(InstanceStatus { deleting: true, ..before });
-    Ok((StatusCode::ACCEPTED, Json(left)))
+    Ok((StatusCode::ACCEPTED, Json(InstanceStatus { effects, ..left })))
 }
 
 /// Has hosts remove what they have of an instance that the state does not know.

@@ -4,7 +4,7 @@ use api::{ApiError, Event, OperationKind, RestoreShard};
 use auth::Actor;
 use axum::Extension;
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use base::ShardId;
 use cluster::operations::model::{Operation, Phase};
 use cluster::restore::lost;
@@ -12,6 +12,7 @@ use cluster::restore::lost;
 use super::app::App;
 use super::failure::parse;
 use super::operations::{self, JobAnswer};
+use super::recovery::Forcing;
 use crate::changes::commit::commit;
 use crate::changes::facts::taken_ports;
 use crate::operations::lost_shard::lost_shard;
@@ -34,6 +35,7 @@ pub(super) async fn restore(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
     Path(name): Path<String>,
+    Query(Forcing { force }): Query<Forcing>,
     body: Bytes,
 ) -> JobAnswer {
     let request: RestoreShard = parse(&body)?;
@@ -45,6 +47,6 @@ pub(super) async fn restore(
     })??;
     let kind = if request.dry_run { OperationKind::Query } else { OperationKind::RestoreShard };
     let text = format!("restore {} of {name}", request.shard);
-    let phase = Phase::PlanShard { store, archived, request };
+    let phase = Phase::PlanShard { store, archived, request, force };
     operations::begin(&app, Operation::new(kind, Some(&name), text, &actor.who, phase)).await
 }

@@ -137,10 +137,10 @@ fn check_new(app: &App, name: &str, endpoint: Option<&str>) -> Result<(), ApiErr
 }
 
 #[derive(Deserialize)]
-pub(super) struct Undoing {
-    /// Also if keys were restored since.
+pub(super) struct Forcing {
+    /// Go ahead although a check fails.
     #[serde(default)]
-    force: bool,
+    pub(super) force: bool,
 }
 
 /// Refuses to undo a restore in place if the newest restore is one of keys: the user means that one.
@@ -153,7 +153,7 @@ fn check_newest(app: &App, name: &str) -> Result<(), ApiError> {
     let text =
         format!("the last restore of {name} was one of keys, which --undo does not take back");
     Err(ApiError::new(ErrorCode::Conflict, text).hint(format!(
-        "`pollux restore {name} --at {at} --keys '{pattern}'{db}` does that; --undo --force takes back the last restore in place"
+        "`pollux restore {name} --at {at} --keys '{pattern}'{db}` does that; --undo --force takes back the last restore in place, without a check of room"
     )))
 }
 
@@ -162,7 +162,7 @@ pub(super) async fn undo(
     State(app): State<App>,
     Extension(actor): Extension<Actor>,
     Path(name): Path<String>,
-    Query(Undoing { force }): Query<Undoing>,
+    Query(Forcing { force }): Query<Forcing>,
 ) -> JobAnswer {
     check_living(&app, &name)?;
     if !force {
@@ -185,7 +185,7 @@ pub(super) async fn undo(
     };
     let (instance, text) = (name.clone(), format!("undo the restore of {name}"));
     let result = Restored { instance, endpoint: None, at_ms, shards, bytes: 0, warnings: vec![] };
-    let phase = Phase::StopFormer { number, result };
+    let phase = Phase::StopFormer { number, result, force };
     let kind = OperationKind::UndoRestore;
     operations::begin(&app, Operation::new(kind, Some(&name), text, &actor.who, phase)).await
 }

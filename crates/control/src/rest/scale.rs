@@ -16,5 +16,5 @@ pub(super) async fn scale(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<ScalePlan>, Failure> {
-    Ok(Json(order(&app.controller, &name, &parse(&body)?, &actor.who).await?))
+    Ok(Json(order(&app.controller, &name, &parse(&body)?, &actor.who, Some(&app.browser)).await?))
 }

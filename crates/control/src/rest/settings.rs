@@ -102,7 +102,7 @@ pub(super) async fn check(
     if request.bind.is_none() && !has_port {
         commands.extend(conversion::plan(app, name, request).await?);
     }
-    let findings = fit::check(&app.controller, name, &commands).await?;
+    let findings = fit::check(&app.controller, name, &commands, Some(&app.browser)).await?;
     fit::judge(findings, request.force || request.spec.is_none())
 }
 

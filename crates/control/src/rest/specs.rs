@@ -147,29 +147,30 @@ pub(super) fn commands(
 }
 
 /// Gives the instance the specification that is asked for. Its size changes step by step after that; the status tells how far it is.
-/// Returns the warning of [`until_followed`].
+/// Returns the operation of that scaling, and the warning of [`until_followed`].
 pub(super) async fn assign(
     app: &App,
     name: &str,
     request: &ChangeInstance,
     who: &str,
-) -> Result<Option<String>, ApiError> {
+) -> Result<(Option<u64>, Option<String>), ApiError> {
+    let mut operation = None;
     let spec = match plan(app, name, request)? {
-        Wanted::Nothing => return Ok(None),
+        Wanted::Nothing => return Ok((None, None)),
         Wanted::NoLimits => None,
         Wanted::Limits(spec, _, plan) if plan.commands.is_empty() && !request.force => Some(spec),
         Wanted::Limits(spec, size, plan) => {
-            scale::begin(&app.controller, name, (&size, plan), who).await?;
+            operation = scale::begin(&app.controller, name, (&size, plan), who).await?;
             Some(spec)
         }
     };
     let now =
         app.controller.with(|state, _, _| state.limits.get(name).map(|it| it.spec.clone()))?;
     if now == spec {
-        return Ok(None);
+        return Ok((operation, None));
     }
     let by = if request.by.is_empty() { "REST" } else { &request.by };
     let change = SpecChange::Limit { instance: name.to_owned(), spec, by: by.to_owned() };
     let revision = commit(&app.controller, change).await?.revision;
-    until_followed(app, name, revision, FOLLOW_TIMEOUT).await
+    Ok((operation, until_followed(app, name, revision, FOLLOW_TIMEOUT).await?))
 }

@@ -126,7 +126,7 @@ async fn imports_at_the_same_moment_get_different_ports() {
         let (user, password) = (String::new(), String::new());
         let source = Source { host: "old".into(), port: 6379, user, password, ending: Ending::No };
         let request = ImportRequest { instance: instance(name, 0, 7000), source };
-        world.client.import_file("dump.rdb", false, any_port, &request).await
+        world.client.import_file("dump.rdb", false, any_port, 0, &request).await
     };
     let named = import("named", false).await.expect_err("its port is taken");
     assert_eq!(named.code(), Some(ErrorCode::Exists));
@@ -146,7 +146,7 @@ async fn following() -> (Single, Host) {
     let source = Source { host: "old".into(), port: 6379, user, password, ending: Ending::No };
     let told = SourceState { link: "connected".into(), ..SourceState::waiting(&source) };
     let request = ImportRequest { instance: instance(NAME, 0, 7000), source };
-    world.client.import(&request).await.expect("created");
+    world.client.import(false, 0, &request).await.expect("created");
     eventually("the master to follow", async || {
         let states = host.nodes.values_mut().filter_map(|node| node.state.as_mut());
         states.for_each(|state| state.source = Some(told.clone()));

@@ -84,7 +84,8 @@ impl Site {
     pub(crate) async fn turn(&mut self, client: &Client) {
         self.host.exchange(client).await.expect("sync");
         for order in self.host.orders.nodes.clone() {
-            let ends = matches!(order.role, Role::Stopped | Role::Killed | Role::Removed);
+            let ends = matches!(order.role, Role::Stopped | Role::Killed | Role::Removed)
+                || self.host.nodes[&order.node].lost_data;
             let process = self.host.nodes[&order.node].process.running();
             let state = self.host.nodes[&order.node].state.as_ref();
             let is_seeded = order.seed.is_some();
@@ -149,6 +150,7 @@ impl Site {
             TransferTask::Plan { source, target, .. } => {
                 let mut instance = self.described[&source.instance].clone();
                 instance.params = self.params_then.clone().unwrap_or(instance.params);
+                instance.timeline = source.timeline.unwrap_or(instance.timeline);
                 let shard = ShardPlan { shard: instance.timeline, end: END, slots: SlotSet::all() };
                 let at_ms = if let Target::At(at) = target { at } else { now() };
                 json!(RecoveryPlan {
@@ -160,7 +162,10 @@ impl Site {
                     notes: self.notes.clone()
                 })
             }
-            TransferTask::FindShard { .. } => unreachable!("no shard is lost here"),
+            TransferTask::FindShard { shard, .. } => {
+                let plan = ShardPlan { shard, end: END, slots: SlotSet::all() };
+                json!({"timeline": shard, "plan": plan, "at_ms": now(), "bytes": 10, "estimated_bytes": 50 << 20})
+            }
             TransferTask::Probe { store } => json!(store.contains("key-file").then_some("01")),
             TransferTask::ProbeShared { .. } => unreachable!("there is one host"),
             TransferTask::Measure { plan, .. } => {
@@ -300,7 +305,7 @@ async fn a_deleted_instance_comes_back_until_it_is_removed_for_good() {
         is_removed.then_some(())
     })
     .await;
-    client.remove_instance(NAME).await.expect("for good, at once");
+    site.during(client, client.remove_instance(NAME)).await.expect("for good, at once");
     assert!(client.deleted().await.expect("a list").is_empty());
     world.server.stop().await;
 }
@@ -594,5 +599,61 @@ async fn only_deleted_instances_are_erased() {
     let erased = site.result::<Erased>(client, client.erase(NAME, &request)).await;
     assert_eq!(erased.expect("erased").timelines, [0, 1].map(ShardId).into());
     assert!(client.deleted().await.expect("a list").is_empty());
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_undo_under_a_lower_maxmemory_needs_force() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let in_place = newest(Destination::InPlace);
+    site.result::<Restored>(client, client.restore(NAME, &in_place)).await.expect("restored");
+    let set = [("maxmemory".to_owned(), "20mb".to_owned())].into();
+    let lower = api::ChangeInstance { set, ..Default::default() };
+    site.during(client, client.change_instance(NAME, &lower)).await.expect("lowered");
+    let why =
+        site.result::<Restored>(client, client.undo_restore(NAME)).await.expect_err("refused");
+    assert!(why.contains("40 MiB and does not fit into maxmemory 20 MiB"), "{why}");
+    site.result::<Restored>(client, client.force_undo_restore(NAME)).await.expect("undone");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_and_a_lost_shard_need_room_on_the_disk() {
+    const LACK: &str = "host h needs about 208 MiB of disk space and has 150 MiB free";
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    let samples = json!([{"subject": "host/h", "values": {"disk_bytes": 1 << 30, "disk_free_bytes": 150 << 20}}]);
+    let report = json!({"cluster": site.host.report().cluster, "host": "h", "at_ms": now(), "samples": samples});
+    let server = client.cluster().await.expect("the servers").members.remove(0).address;
+    client
+        .tell_metrics(&server, &serde_json::from_value(report).expect("a report"))
+        .await
+        .expect("heard");
+
+    let lost = client.instance(NAME).await.expect("status").shards.remove(0);
+    site.host.kill(lost.nodes[0].id);
+    site.host.nodes.get_mut(&lost.nodes[0].id).expect("a node").lost_data = true;
+    eventually("the advice", async || {
+        site.turn(client).await;
+        let problem = client.instance(NAME).await.expect("status").shards.remove(0).problem?;
+        problem.contains("begins without its keys").then_some(())
+    })
+    .await;
+    for (force, dry_run) in [(false, true), (false, false), (true, true)] {
+        let request = api::RestoreShard { shard: lost.id, dry_run };
+        let result =
+            site.result::<Value>(client, client.restore_shard(NAME, force, &request)).await;
+        assert!(result.is_ok() == force && format!("{result:?}").contains(LACK), "{result:?}");
+    }
+
+    let (user, password) = (String::new(), String::new());
+    let source =
+        api::Source { host: "old".into(), port: 6379, user, password, ending: api::Ending::No };
+    let import = api::ImportRequest { instance: instance("new", 0, 7001), source };
+    let why =
+        site.during(client, client.import(false, 40 << 20, &import)).await.expect_err("refused");
+    assert!(why.to_string().contains(LACK), "{why}");
+    site.during(client, client.import(true, 40 << 20, &import)).await.expect("forced");
     world.server.stop().await;
 }

@@ -148,6 +148,8 @@ async fn nobody_is_promoted_who_was_never_in_sync() {
     };
     assert_eq!((outcome.master, outcome.epoch), (Some(NodeId(2)), 2));
     assert_eq!(outcome.event.record.map(|record| record.cause), Some(Cause::Forced));
+    let archive = host.order(NodeId(2)).archive.as_ref().expect("the master is archived");
+    assert_eq!(archive.instance.earlier, [shard.id], "the lost ops stay in their own timeline");
     world.server.stop().await;
 }
 

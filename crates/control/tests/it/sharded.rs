@@ -311,8 +311,9 @@ async fn data_is_taken_over_by_one_shard_only() {
         password: String::new(),
         ending: Ending::No,
     };
-    let (code, text) =
-        refusal(world.client.import(&ImportRequest { instance: request(), source }).await);
+    let (code, text) = refusal(
+        world.client.import(false, 0, &ImportRequest { instance: request(), source }).await,
+    );
     assert!(code == Some(ErrorCode::Invalid) && text.contains("cluster edition"), "{text}");
     world.server.stop().await;
 }
@@ -358,7 +359,10 @@ async fn a_shard_without_any_data_begins_empty_when_the_loss_is_accepted() {
     let client = &world.client;
     let before = client.instance(NAME).await.expect("status").shards;
     let kept = api::RestoreShard { shard: before[0].id, dry_run: false };
-    assert_eq!(refusal(client.restore_shard(NAME, &kept).await).0, Some(ErrorCode::Conflict));
+    assert_eq!(
+        refusal(client.restore_shard(NAME, false, &kept).await).0,
+        Some(ErrorCode::Conflict)
+    );
     for node in &before[1].nodes {
         host.kill(node.id);
         host.nodes.get_mut(&node.id).expect("a node").lost_data = true;

@@ -13,6 +13,7 @@ mod past;
 mod wanted;
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, ShardMemory, TargetNode};
 use base::{ClusterId, Slot, UnixMs};
@@ -42,6 +43,9 @@ pub(crate) struct Running<'r> {
     pub access: &'r NodeAccess,
 }
 
+/// The least time between two reports of the number of keys.
+const TELL_EVERY: Duration = Duration::from_millis(200);
+
 /// Does what `request` says. `now`: by the clock of this host.
 pub(crate) fn bring_back(
     store: &Store,
@@ -69,9 +73,18 @@ pub(crate) fn bring_back(
     let mut outcome = KeysOutcome::default();
     // Changes that the masters have confirmed.
     let mut done = 0;
+    let mut told_at: Option<Instant> = None;
     for master in running.masters {
+        let mut confirmed = |count: u64| {
+            done = count;
+            if !request.dry_run && count > 0 && told_at.is_none_or(|at| at.elapsed() >= TELL_EVERY)
+            {
+                told_at = Some(Instant::now());
+                progress.begin(format!("at least {count} keys are written or removed"));
+            }
+        };
         let worked = Link::open(master, running.cluster, running.access).and_then(|link| {
-            let (pasts, wanted, done) = (&pasts[..], &wanted, &mut done);
+            let (pasts, wanted, done) = (&pasts[..], &wanted, &mut confirmed);
             let (added_bytes, freed_bytes) = (0, 0);
             Work { link, master, pasts, wanted, request, now, done, added_bytes, freed_bytes }
                 .run(&mut outcome)
@@ -104,8 +117,8 @@ struct Work<'w> {
     wanted: &'w Wanted,
     request: &'w KeysRequest,
     now: UnixMs,
-    /// Keys that were written or removed, at all masters.
-    done: &'w mut u64,
+    /// Gets the number of keys that were written or removed, at all masters.
+    done: &'w mut dyn FnMut(u64),
     added_bytes: u64,
     freed_bytes: u64,
 }
@@ -194,7 +207,7 @@ impl Work<'_> {
             }
         }
         self.link.exchange()?;
-        *self.done = changes(outcome);
+        (self.done)(changes(outcome));
         Ok(())
     }
 
@@ -221,7 +234,7 @@ impl Work<'_> {
             if self.request.dry_run {
                 self.freed_bytes += replies.iter().map(now::bytes_of).sum::<u64>();
             }
-            *self.done = changes(outcome);
+            (self.done)(changes(outcome));
             cursor = next.as_bytes().unwrap_or(b"0").to_vec();
             if cursor == b"0" {
                 return Ok(());

@@ -6,9 +6,9 @@ use base::{ClusterId, ShardId, UnixMs};
 use super::shard::Shard;
 use crate::catalog::OutOfReach;
 use crate::error::TransferError;
-use crate::instances;
 use crate::listing::Listing;
 use crate::store::Store;
+use crate::{instances, measure, settings};
 
 /// Where the archive of the shard ends. Shard ids are unique in a cluster, but a shard may have lived through several timelines.
 pub(crate) fn newest_of_shard(
@@ -35,11 +35,14 @@ pub(crate) fn newest_of_shard(
         match end {
             Ok(end) => {
                 let slots = shard.slots_at(store, end.position.opid)?;
+                let route = shard.listing.route_to(end.position, &[])?;
                 found.push(ArchivedShard {
                     timeline: folder.timeline,
                     plan: ShardPlan { shard: id, end: end.position, slots },
                     at_ms: end.written_ms,
-                    bytes: shard.listing.route_to(end.position, &[])?.bytes(),
+                    bytes: route.bytes(),
+                    estimated_bytes: measure::estimate(&route),
+                    instance: settings::at(store, &[&shard.listing], end.written_ms).ok().flatten(),
                     hole,
                 });
             }

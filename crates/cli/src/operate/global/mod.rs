@@ -130,6 +130,7 @@ async fn join(args: Join) -> Result<()> {
         region: args.part.region,
         read_only: args.read_only,
         accept_data_loss: args.accept_data_loss,
+        force: args.force,
         advertise: args.part.advertise,
         bytes_per_second: args.bytes_per_second.unwrap_or(0),
     };

@@ -41,3 +41,27 @@ fn an_instance_stays_within_the_limits_of_its_specification() {
         clients.iter_mut().all(is_served).then_some(())
     });
 }
+
+#[test]
+fn a_specification_that_uneven_data_does_not_fit_fails() {
+    let site = Site::running(POLLUX, &["--edition", "cluster", "--shards", "1", "--proxies", "1"]);
+    site.run_line("spec set split --memory 48mb --shards 2 --proxies 1");
+    let fails = |line: &str, expect: &str| {
+        let output = site.pollux(&line.split(' ').collect::<Vec<_>>());
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expect),
+            "{output:?}"
+        );
+    };
+    let mut client = site.client();
+    for key in 0..25 {
+        client.say(&format!("SET {{b}}:{key} {}", "x".repeat(1 << 20)));
+    }
+    fails("instance set default --spec split --dry-run", "spread unevenly");
+    // Among many small keys the check overlooks the large values. The scaling notices them.
+    let small: Vec<String> = (0..2_000).map(|key| format!("{key} x")).collect();
+    client.say(&format!("MSET {}", small.join(" ")));
+    let said = site.run_line("instance set default --spec split");
+    let wait = said.split('`').find_map(|part| part.strip_prefix("pollux ")).expect("a command");
+    fails(wait, "is given up");
+}

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::TakeoverPlan;
+use api::{ApiError, ErrorCode, TakeoverPlan};
 use base::{ShardId, UnixMs};
 
 use crate::config_recovery::model::Takeover;
-use crate::operations::model::Phase;
+use crate::operations::model::{Outcome, Phase};
 use crate::state::{Instance, Shard, State};
 
 impl State {
@@ -21,6 +21,7 @@ impl State {
         at: UnixMs,
     ) -> State {
         let known_routes = if self.unsure.is_empty() { self.revision } else { self.known_routes() };
+        self.fail_operations(&plan.zone, at);
         // Without a failback since the last takeover, the present votes are not at home.
         let earlier = self.takeover.take().filter(|_| !self.failed_zones.is_empty());
         let voters = earlier.map(|it| it.voters).filter(|it| !it.is_empty()).unwrap_or(voters);
@@ -40,15 +41,23 @@ impl State {
         };
         // The lost zone may have ops that the survivors lack, and may go on sending them to stores and to other regions.
         for name in &takeover.instances {
-            let timeline = ShardId(state.shards_made);
-            state.shards_made += 1;
-            state.begin_timeline(name, timeline, at);
-            // The new timeline gets its first backup at once.
-            state.backups.entry(name.clone()).or_default().last_due = UnixMs(0);
+            state.branch_timeline(name, at);
             state.break_timeline(name, &[]);
         }
         state.takeover = Some(takeover);
         state
+    }
+
+    /// Ends the running operations, so that the commands which wait for them fail with the reason.
+    fn fail_operations(&mut self, zone: &str, at: UnixMs) {
+        let text = format!("zone {zone} took over while the operation ran");
+        let error = ApiError::new(ErrorCode::Conflict, text)
+            .hint("a part of it may be done: see `pollux status`, and order it again");
+        let running: Vec<_> = self.operations.running().map(|it| (it.id, it.version)).collect();
+        for operation in running {
+            let ended = Phase::Ended { at, outcome: Outcome::Failed(error.clone()) };
+            self.operations.advance(operation, ended, None).expect("it runs in this version");
+        }
     }
 
     /// See [`Takeover::known_routes`]. 0 without a takeover.
@@ -67,14 +76,17 @@ impl State {
             || self.has_lost_hosts() && self.is_forced_over(instance)
     }
 
-    /// The timeline that has the newest state of all shards. A shard that was not taken over has nothing in the timeline of the takeover.
+    /// The timeline that has the newest state of all shards. A shard has nothing in a timeline in which it never had a master.
     pub fn newest_whole_timeline(&self, instance: &Instance) -> Option<ShardId> {
-        let is_down = |shard: &Shard| shard.unsettled && !shard.slots.is_empty();
-        let mut shards = instance.shards.iter().filter_map(|id| self.shards.get(id));
-        match self.takeover.as_ref().filter(|it| it.instances.contains(&instance.name)) {
-            Some(_) if shards.any(is_down) => self.backups_of(&instance.name).earlier.pop(),
-            _ => self.timeline_of(instance),
-        }
+        let ended = self.backups_of(&instance.name).earlier.pop();
+        let is_taken_over =
+            self.takeover.as_ref().is_some_and(|it| it.instances.contains(&instance.name));
+        let left_in = |shard: &Shard| {
+            self.timeline_left_in(shard).or(ended.filter(|_| is_taken_over && shard.unsettled))
+        };
+        let shards = instance.shards.iter().filter_map(|id| self.shards.get(id));
+        let oldest = shards.filter(|shard| !shard.slots.is_empty()).filter_map(left_in).min();
+        oldest.or_else(|| self.timeline_of(instance))
     }
 
     /// The config servers that get their votes back from `voters`, because a failback has ended the takeover. `None`: the votes stay.

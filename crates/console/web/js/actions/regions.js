@@ -73,16 +73,17 @@ export const join = (instance) =>
         type: "check",
         when: (values) => values.read_only === true,
       },
+      { name: "force", label: "Join although the data does not fit; keys may be evicted", type: "check" },
     ],
     about: paragraph(
       "Both regions go on serving. Where both have a key, the value of this instance is set aside in a file.",
     ),
     submit: "Join",
-    run: ({ token, region, read_only, replace }) => {
+    run: ({ token, region, read_only, replace, force }) => {
       const mode = { read_only: read_only === true, accept_data_loss: read_only === true && replace === true };
       return follow(
         `${instance} joins`,
-        regions.join({ token: String(token), instance, region: String(region) || null, ...mode }),
+        regions.join({ token: String(token), instance, region: String(region) || null, force: force === true, ...mode }),
       );
     },
   });

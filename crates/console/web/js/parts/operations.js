@@ -15,6 +15,8 @@ export const REFRESH_MS = 2000;
 
 /** @type {Record<Api.OperationStatus["state"], string>} */
 const MARKS = { running: "busy", cancelling: "look", done: "well", failed: "down", cancelled: "idle" };
+/** Fields of results that are left to `pollux operation show`. */
+const INTERNAL_FIELDS = ["timeline", "position", "cut", "cluster", "newest_shard", "parts_count"];
 /** Only administrators may cancel these kinds. */
 const FOR_ADMINISTRATORS = [
   "drain",
@@ -122,6 +124,9 @@ function details(operation) {
 function resultText(result) {
   if (typeof result === "string") return result;
   const fields = Object.entries(result ?? {}).flatMap(([name, value]) => {
+    // A backup's keys are counted later, by its test.
+    if (INTERNAL_FIELDS.includes(name) || (name === "keys" && value === 0)) return [];
+    if (name === "warnings" && Array.isArray(value)) return value.map((text) => `warning: ${text}`);
     if (name === "at_ms") return [`as of ${format.time(Number(value))}`];
     if (name === "bytes") return [format.bytes(Number(value))];
     if (typeof value === "number") return [`${name.replaceAll("_", " ")}: ${format.count(value)}`];

@@ -32,8 +32,9 @@ pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     let mut back = connect(site, &address.to_string());
     assert_eq!(contents(&mut back).unwrap(), before);
 
-    // The archive knows its new name.
-    wait_archived(site, "old-jobs");
+    // The deletion waits until the archive has the last write, and with it the new name.
+    back.say("SET last 1");
+    let before = contents(&mut back).unwrap();
     site.run(&["instance", "delete", "old-jobs", "--now", "--yes"]);
     until("its data is removed", || !directory.exists());
     let mut restored = new_instance(site, &["restore", "old-jobs"]);
