@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::Once;
 
 use base::text_file;
 
@@ -87,7 +88,7 @@ impl Service {
         endpoint.is_some_and(|endpoint| endpoint.to_ascii_lowercase().starts_with("http://"))
     }
 
-    /// Refuses if all the credentials lack a part: `object_store` would ask the metadata service instead.
+    /// Fails if all the credentials lack a part: `object_store` then asks the metadata service instead.
     fn check_whole(self, settings: &Settings) -> Result<(), String> {
         let lack = |name: &&str| {
             let (_, needed) = AWS_PAIRS.iter().find(|(first, _)| first == name)?;
@@ -118,8 +119,10 @@ impl Service {
                 ));
             }
         }
-        if !uses_machine {
-            self.check_whole(settings)?;
+        if !uses_machine && let Err(why) = self.check_whole(settings) {
+            // A refusal would stop archives that have worked this way since 0.3.0.
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!(why, "stores use the machine's cloud identity"));
         }
         let allow_http = format!("{}ALLOW_HTTP", self.prefix());
         let is_allowed = settings.has_any(&[&allow_http, "AZURE_STORAGE_USE_EMULATOR"]);
@@ -257,11 +260,13 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_credentials_is_refused() {
+    fn half_of_the_credentials_is_noticed_and_accepted() {
+        let check = |variables: &[(&str, &str)]| Service::Aws.check_whole(&variables.into());
         for (first, second) in AWS_PAIRS {
-            assert!(completed(Service::Aws, &[(first, "x")]).unwrap_err().contains(second));
-            for other in [(second, "x"), ("AWS_ACCESS_KEY_ID", "x"), (IDENTITY, "machine")] {
-                assert!(completed(Service::Aws, &[(first, "x"), other]).is_ok(), "{other:?}");
+            assert!(check(&[(first, "x")]).unwrap_err().contains(second));
+            assert!(completed(Service::Aws, &[(first, "x")]).is_ok());
+            for other in [(second, "x"), ("AWS_ACCESS_KEY_ID", "x")] {
+                assert!(check(&[(first, "x"), other]).is_ok(), "{other:?}");
             }
         }
     }
