@@ -6,7 +6,7 @@
 //!   it has the last op on the slots?                     --> CommitMove     too late? --> FenceMove(false), again later
 //!   one of the two has another master?                   --> GiveUpMove --> what was copied is removed --> BeginMove
 //!   a shard that is to go has no slots any more?         --> ForgetShard
-//!   a move cannot end?                                   --> GiveUpScaling, see `stall.rs`
+//!   a move cannot end?                                   --> GiveUpScaling, see `stall.rs` and `lost_zone.rs`
 //! ```
 //!
 //! Why no write is lost. The giving master says at which op it has run the last command on the slots, after it was told to hold them, and it
@@ -18,6 +18,7 @@
 
 pub(crate) mod balance;
 mod copies;
+mod lost_zone;
 pub mod model;
 mod orders;
 mod progress;
@@ -54,6 +55,7 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
     for (name, scaling) in &desired.scalings {
         let Some(instance) = desired.instances.get(name) else { continue };
         given_up.extend(stall::give_up(desired, observed, (instance, scaling), now));
+        given_up.extend(lost_zone::give_up(desired, observed, (instance, scaling), now));
         let ahead = desired.slots_ahead(instance);
         let moves = moves_of(desired, instance);
         for one in &moves {

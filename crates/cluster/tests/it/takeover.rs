@@ -320,3 +320,13 @@ fn a_shard_without_slots_needs_no_copy_in_the_zone_that_goes_on() {
         assert_eq!(moves.len(), awaited);
     }
 }
+
+#[test]
+fn an_operation_that_ran_fails_with_the_takeover_as_its_reason() {
+    let mut world = world(&format!("{MASTER}\n{REPLICA}\nzones a b"));
+    let switch = zones::plan::failover(&world.desired, "b").expect("a standby zone");
+    crate::zones::begin(&mut world.desired, &switch);
+    let id = world.desired.operations.running().next().expect("it has begun").id;
+    let phase = format!("{:?}", taken_over(&world).operations.get(id).map(|it| &it.phase));
+    assert!(phase.contains("Failed") && phase.contains("zone b took over"), "{phase}");
+}

@@ -3,11 +3,16 @@
 use std::collections::BTreeSet;
 
 use api::progress::Progress;
-use api::{Cause, Event, EventKind, MoveRecord, OperationKind, Place, ZonePair, ZoneWay};
-use base::{Epoch, NodeId, ShardId, UnixMs};
+use api::{
+    Agent, Cause, Event, EventKind, HostReport, MoveRecord, OperationKind, Place, ZonePair, ZoneWay,
+};
+use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
 use cluster::config_recovery::model::Takeover;
+use cluster::observed::Observed;
 use cluster::operations::model::{Operation, OperationCommand, Phase};
 use cluster::reconcile::decide;
+use cluster::resharding::model::SlotChange;
+use cluster::restore::model::ShardChange;
 use cluster::state::{Command, State};
 use cluster::status::status;
 use cluster::zones::model::{ZoneChange, ZoneSwitch};
@@ -286,5 +291,24 @@ fn the_status_counts_what_a_replica_outside_of_the_in_sync_set_lacks() {
         let status = status(&world.desired, &world.observed, world.now);
         let shard = &status.instances[0].shards[0];
         assert_eq!((shard.at_risk_ops, shard.at_risk_ms), at_risk, "{in_sync}: {replica}");
+    }
+}
+
+#[test]
+fn a_scaling_is_given_up_when_a_zone_is_lost() {
+    for (is_failed_over, silent_ms, ends) in
+        [(true, 1_000, false), (true, 6_000, true), (false, 6_000, false), (false, 400_000, true)]
+    {
+        let mut state = hosts(&["a1", "b1"]);
+        apply(&mut state, in_zones(create_cluster(1, 2, &[]), pair("a", "b"))).expect("create");
+        let (name, hash_seeds, (silent, taken)) = ("shop".into(), vec![7], Default::default());
+        let scale = SlotChange::SetShards { name, shards: 2, hash_seeds, silent, taken };
+        apply(&mut state, Command::ChangeSlots(scale)).expect("a scaling");
+        state.failed_zones.extend(is_failed_over.then(|| "a".to_owned()));
+        let (mut observed, now) = (Observed::new(Tick(0)), Tick(0).plus_ms(silent_ms));
+        let report = HostReport::new(CLUSTER, "b1", Agent::default());
+        observed.accept(CLUSTER, &state, &report, now).expect("a good report");
+        let gives_up = |command: &Command| matches!(command, Command::ChangeShards(ShardChange::GiveUpScaling { reason, .. }) if reason.contains("zone a"));
+        assert_eq!(decide(&state, &observed, now).iter().any(gives_up), ends, "{silent_ms} ms");
     }
 }
