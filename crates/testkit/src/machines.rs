@@ -202,6 +202,19 @@ impl Machines {
         self.start(host);
     }
 
+    /// Ends the config server of host b or c and removes its directory. [`Machines::start`] then lets a new server join with `token`.
+    pub fn wipe_config_server(&mut self, host: usize, token: &str) {
+        let Machine { disk, programs, .. } = &mut self.machines[host];
+        let program = programs.iter_mut().find(|program| program.words[0] == "config");
+        let Program { words, child } = program.expect("a host that has joined");
+        if let Some(mut child) = child.take() {
+            child.kill().and_then(|()| child.wait()).expect("our child");
+        }
+        std::fs::remove_dir_all(disk.inside().join("config")).expect("a directory of our own");
+        let flag = words.iter().position(|word| word == "--token").expect("it has joined");
+        token.clone_into(&mut words[flag + 1]);
+    }
+
     /// Starts what does not run on a host, as its init system does. Returns what had ended by itself.
     pub fn start(&mut self, host: usize) -> Vec<String> {
         let mut ended = Vec::new();

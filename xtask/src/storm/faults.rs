@@ -1,5 +1,6 @@
 //! The faults of a storm, one after the other: those of `cargo xtask faults`, and some that need slow or wrong hardware.
 
+use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use testkit::machines::{Machines, Master, NAMES};
 use testkit::random::Random;
 use testkit::site::{kill, signal};
 
-use super::{INSTANCE, Storm, instance};
+use super::{INSTANCE, Storm, instance, locked};
 use crate::faults::kinds::{KINDS, Kind, Scene, Struck};
 
 /// Kinds of `cargo xtask faults` that know its instances.
@@ -43,7 +44,7 @@ pub(super) fn kinds() -> impl Iterator<Item = &'static Kind> {
 }
 
 /// Strikes until the storm is over, and returns the number of faults. Everything is whole again at the end.
-pub(super) fn run(storm: &Storm, machines: &mut Machines, kinds: &[&Kind], seed: u64) -> u64 {
+pub(super) fn run(storm: &Storm, machines: &Mutex<Machines>, kinds: &[&Kind], seed: u64) -> u64 {
     let weight = |kind: &Kind| match OWN_KINDS.iter().any(|own| own.name == kind.name) {
         true => OWN_WEIGHT,
         false => 1,
@@ -53,6 +54,7 @@ pub(super) fn run(storm: &Storm, machines: &mut Machines, kinds: &[&Kind], seed:
     let mut masters = Vec::new();
     while !storm.is_over() {
         thread::sleep(Duration::from_millis(random.between(500, PAUSE_MS_MAX) as u64));
+        let machines = &mut *locked(machines);
         let found = machines.status().map(|status| masters_of(&status)).unwrap_or_default();
         if !found.is_empty() {
             masters = found;

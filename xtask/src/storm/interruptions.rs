@@ -1,4 +1,4 @@
-//! An operation is interrupted in the middle: its leader is killed, or a user cancels it.
+//! An operation is interrupted in the middle: its leader is killed, a config server is replaced, or a user cancels it.
 //!
 //! Other faults go on meanwhile, so the operation may fail. But it must stay known, and it must end.
 
@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testkit::cluster::list;
 
+use super::config_servers;
 use super::operator::Operator;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -18,6 +19,7 @@ const DELAY_MS_MAX: usize = 1_500;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Interruption {
     KillLeader,
+    ReplaceServer,
     Cancel,
 }
 
@@ -44,12 +46,20 @@ pub(super) fn run(
         if let Some(id) = id {
             thread::sleep(Duration::from_millis(operator.random.between(0, DELAY_MS_MAX) as u64));
             // A cancellation may come too late, and another fault may have taken the leader already.
-            if let Err(error) = interrupt(operator, id, interruption) {
+            let interrupted = match interruption {
+                Interruption::Cancel => operator.run(&format!("operation cancel {id}")).map(drop),
+                Interruption::KillLeader => kill_leader(operator),
+                Interruption::ReplaceServer => {
+                    config_servers::replace(operator)?;
+                    Ok(())
+                }
+            };
+            if let Err(error) = interrupted {
                 operator.storm.log(format_args!("not interrupted: {error:#}"));
             }
         }
-        (id, command.join().expect("the thread of the command does not panic"))
-    });
+        anyhow::Ok((id, command.join().expect("the thread of the command does not panic")))
+    })?;
     let Some(id) = id else { return Ok(None) };
     let said = output.unwrap_or_else(|error| error.to_string());
     ensure!(!said.contains(&format!("operation {id} is not known")), "{said}");
@@ -67,10 +77,7 @@ pub(super) fn run(
     Ok(Some(ended))
 }
 
-fn interrupt(operator: &mut Operator<'_>, id: u64, interruption: Interruption) -> Result<()> {
-    if interruption == Interruption::Cancel {
-        return operator.run(&format!("operation cancel {id}")).map(drop);
-    }
+fn kill_leader(operator: &mut Operator<'_>) -> Result<()> {
     let servers = operator.json("config list")?;
     let leader = list(&servers["members"]).iter().find(|member| member["leader"] == true);
     let address = leader.and_then(|member| member["address"].as_str()).context("no leader")?;

@@ -83,6 +83,24 @@ impl Ledger {
         self.history(key).deleted.get_or_insert(now);
     }
 
+    /// Accepts the loss of the writes and removals that were acknowledged since then: they count as sent without a reply.
+    /// Returns how many of these writes `contents` lacks.
+    pub(super) fn accept_loss(&mut self, since: Time, contents: &Contents) -> usize {
+        let mut lost = 0;
+        for (key, history) in &mut self.keys {
+            history.deleted.take_if(|time| *time >= since);
+            for write in &mut history.writes {
+                let is_recent = write.acknowledged.take_if(|time| *time >= since).is_some();
+                let is_missing = match contents.get(key) {
+                    Some(serials) => !serials.contains(&write.serial),
+                    None => history.delete_sent.is_none(),
+                };
+                lost += usize::from(is_recent && is_missing);
+            }
+        }
+        lost
+    }
+
     fn history(&mut self, key: &str) -> &mut History {
         self.keys.entry(key.to_owned()).or_default()
     }
@@ -189,6 +207,16 @@ mod tests {
                 (Some(found), Some(wanted)) => assert!(found.contains(wanted), "{found}"),
                 _ => assert_eq!(found.as_deref(), wanted, "{held:?} from {from} until {until}"),
             }
+        }
+    }
+
+    #[test]
+    fn an_accepted_loss_excuses_no_earlier_write() {
+        let (left, window) = (contents(&[("a", &[1])]), Window { from: at(60), until: at(61) });
+        for (since, lost, wrong) in [(21, 1, 0), (22, 0, 1), (52, 0, 2)] {
+            let mut ledger = ledger();
+            assert_eq!(ledger.accept_loss(at(since), &left), lost);
+            assert_eq!(ledger.judge(&left, window).len(), wrong, "since {since}");
         }
     }
 

@@ -9,10 +9,12 @@
 //!
 //! The seed chooses operations and faults. How they interleave is up to the machine, so a seed does not repeat a run exactly.
 
+mod config_servers;
 mod faults;
 mod import;
 mod interruptions;
 mod ledger;
+mod lost_zone;
 mod operations;
 mod operator;
 mod regions;
@@ -209,35 +211,35 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
     ensure!(!operations.is_empty(), "a storm needs an operation");
     let bin = options.bin.path(root)?.to_string_lossy().into_owned();
-    let mut machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
+    let machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
     let hosts = (0..NAMES.len()).map(|host| machines.network.address(host)).collect();
     let storm = Storm::new("", hosts, machines.network.address(CLIENTS));
     // Threads inherit the network of the thread that starts them.
     let clients = machines.network.door(CLIENTS);
-    let (counts, faults) = clients.on(|| play(&storm, &mut machines, options, &operations, &kinds));
-    let Counts { operations, repeated, moves, restores, interrupted, comparisons } = counts;
+    let machines = Mutex::new(machines);
+    let (counts, faults) = clients.on(|| play(&storm, &machines, options, &operations, &kinds));
     storm.log(format_args!(
-        "seed {}: {} writes, {faults} faults, {operations} operations ({repeated} steps repeated), {moves} moves, \
-         {restores} restores, {interrupted} interrupted operations, {comparisons} comparisons of all keys",
+        "seed {}: {} writes, {faults} faults, {counts}",
         options.seed,
         locked(&storm.ledger).acknowledged,
     ));
     let Some(why) = locked(&storm.failure).take() else { return Ok(()) };
-    bail!("{why}\nlogs and data: {}", keep_hosts(&machines, &why)?.display())
+    bail!("{why}\nlogs and data: {}", keep_hosts(&locked(&machines), &why)?.display())
 }
 
 /// Runs the storm, and returns its counts and the number of faults. A failure is left in `storm`.
 fn play(
     storm: &Storm,
-    machines: &mut Machines,
+    machines: &Mutex<Machines>,
     options: &Options,
     chosen: &[&'static Operation],
     kinds: &[&'static Kind],
 ) -> (Counts, u64) {
     let mut seeds = Random::new(options.seed);
-    let store = store_flags(options.seed, machines.network.dir());
-    let terminals: Vec<_> = (0..NAMES.len()).map(|host| machines.terminal(host)).collect();
+    let store = store_flags(options.seed, locked(machines).network.dir());
+    let terminals: Vec<_> = (0..NAMES.len()).map(|host| locked(machines).terminal(host)).collect();
     let mut operator = Operator::new(storm, &terminals, store, seeds.next_u64());
+    operator.machines = Some(machines);
     if let Err(error) = create(&mut operator) {
         storm.fail(format!("{error:#}"));
         return (operator.counts, 0);

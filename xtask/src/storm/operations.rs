@@ -11,7 +11,7 @@ use testkit::machines::NAMES;
 use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, import, instance, locked};
+use super::{INSTANCE, PORT, import, instance, locked, lost_zone};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -47,6 +47,18 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "the leader is killed during an operation",
         weight: 2,
         run: |one| interrupted(one, Interruption::KillLeader),
+    },
+    Operation {
+        name: "new-server",
+        what: "a config server is replaced during an operation",
+        weight: 1,
+        run: |one| interrupted(one, Interruption::ReplaceServer),
+    },
+    Operation {
+        name: "lost-zone",
+        what: "the home zone is lost during an operation, and the standby zone goes on",
+        weight: 3,
+        run: lose_zone,
     },
     Operation {
         name: "cancel",
@@ -125,13 +137,40 @@ fn drain(operator: &mut Operator<'_>) -> Result<()> {
     operator.command(&format!("host undrain {host}"))
 }
 
-fn zones(operator: &mut Operator<'_>) -> Result<()> {
+/// Gives the instance two zones, and returns the hosts of the home zone and of the standby zone.
+fn set_zones(operator: &mut Operator<'_>) -> Result<[usize; 2]> {
     // Each host is a zone of the same name, so two zones hold one replica.
     operator.command(&format!("instance scale {INSTANCE} --replicas 1 --proxies 2"))?;
     let home = operator.random.between(0, NAMES.len() - 1);
-    let (home, standby) = (NAMES[home], NAMES[(home + 1) % NAMES.len()]);
+    let hosts = [home, (home + operator.random.between(1, 2)) % NAMES.len()];
+    let [home, standby] = hosts.map(|host| NAMES[host]);
     operator.command(&format!("instance set {INSTANCE} --zones {home},{standby}"))?;
-    operator.command(&format!("zone failover {standby}"))?;
+    Ok(hosts)
+}
+
+fn zones(operator: &mut Operator<'_>) -> Result<()> {
+    let [_, standby] = set_zones(operator)?;
+    operator.command(&format!("zone failover {}", NAMES[standby]))?;
+    fail_back(operator)
+}
+
+/// Loses the home zone during a scaling, a backup, a clone or a planned failover.
+fn lose_zone(operator: &mut Operator<'_>) -> Result<()> {
+    let [home, standby] = set_zones(operator)?;
+    // Without the command the masters would move only after a minute.
+    operator.command("zone failback")?;
+    let line = match operator.random.between(1, 8) {
+        1 => format!("backup create {INSTANCE}"),
+        2 => format!("instance clone {INSTANCE} {CLONE} --port {}", RESTORED_PORTS[0]),
+        3 => format!("zone failover {}", NAMES[standby]),
+        _ => other_shards(operator)?,
+    };
+    lost_zone::run(operator, [home, standby], &line)?;
+    operator.insist(Operator::delete_others)?;
+    fail_back(operator)
+}
+
+fn fail_back(operator: &mut Operator<'_>) -> Result<()> {
     operator.compare()?;
     operator.command("zone failback")?;
     operator.command(&format!("instance set {INSTANCE} --zones any"))

@@ -4,16 +4,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::thread;
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SlotSet;
 use serde_json::Value;
 use testkit::client::Client;
 use testkit::cluster::list;
-use testkit::machines::{NAMES, Terminal};
+use testkit::machines::{Machines, NAMES, Terminal};
 use testkit::random::Random;
+use testkit::wait::within;
 
 use super::ledger::{Contents, Window};
 use super::{INSTANCE, PORT, Storm, instance, locked, values};
@@ -23,6 +25,8 @@ const COMMAND_TIME: Duration = Duration::from_secs(90);
 /// Without faults a step that has failed must succeed within this time.
 const PATIENCE: Duration = Duration::from_secs(180);
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
+const USUAL_WAIT: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
 const REPLY_TIME: Duration = Duration::from_secs(15);
 /// Wrong keys, and lines of a failed command, that are printed.
 const SHOWN_MAX: usize = 10;
@@ -36,9 +40,28 @@ pub(super) struct Counts {
     /// Pairs of shards between which slots have moved. Moves that were begun again count once.
     pub(super) moves: u64,
     pub(super) restores: u64,
-    /// The number of running operations that were cancelled, or whose leader was killed.
+    /// The number of running operations that were cancelled, or that met a change of the config servers.
     pub(super) interrupted: u64,
     pub(super) comparisons: u64,
+    pub(super) replaced_servers: u64,
+    pub(super) lost_zones: u64,
+    /// Lost zones that had the majority of the config servers.
+    pub(super) takeovers: u64,
+    /// Acknowledged writes that were lost with a zone, within the time that `zone failover` had announced.
+    pub(super) announced_losses: usize,
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Counts { operations, repeated, moves, restores, interrupted, comparisons, .. } = self;
+        let Counts { replaced_servers, lost_zones, takeovers, announced_losses, .. } = self;
+        write!(
+            f,
+            "{operations} operations ({repeated} steps repeated), {moves} moves, {restores} restores, \
+             {interrupted} interrupted operations, {replaced_servers} replaced config servers, {lost_zones} lost zones \
+             ({takeovers} takeovers, {announced_losses} writes lost as announced), {comparisons} comparisons of all keys"
+        )
+    }
 }
 
 pub(super) struct Operator<'s> {
@@ -50,6 +73,10 @@ pub(super) struct Operator<'s> {
     /// When each backup was made that the operator has asked for.
     pub(super) backups: BTreeMap<String, Window>,
     pub(super) terminals: &'s [Terminal],
+    /// The hosts on which commands run and data is read: all except those of a lost zone.
+    pub(super) reachable: Vec<usize>,
+    /// `None` in a storm of regions.
+    pub(super) machines: Option<&'s Mutex<Machines>>,
     /// The slots of each shard at the last look.
     slots: BTreeMap<String, SlotSet>,
 }
@@ -62,12 +89,19 @@ impl<'s> Operator<'s> {
         seed: u64,
     ) -> Operator<'s> {
         let (counts, backups, slots) = Default::default();
-        Operator { storm, random: Random::new(seed), counts, store, backups, terminals, slots }
+        let (random, reachable, machines) =
+            (Random::new(seed), (0..terminals.len()).collect(), None);
+        Operator { storm, random, counts, store, backups, terminals, reachable, machines, slots }
+    }
+
+    /// Waits for the end of the present fault. No fault begins and no program is restarted while the guard lives.
+    pub(super) fn hold_machines(&self) -> MutexGuard<'s, Machines> {
+        locked(self.machines.expect("an operation of the storm on three hosts"))
     }
 
     /// Runs a command once, on any host, and returns its output.
     pub(super) fn run(&mut self, line: &str) -> Result<String> {
-        Operator::run_on(self.random.pick(self.terminals), line)
+        Operator::run_on(&self.terminals[*self.random.pick(&self.reachable)], line)
     }
 
     pub(super) fn run_on(terminal: &Terminal, line: &str) -> Result<String> {
@@ -100,6 +134,12 @@ impl<'s> Operator<'s> {
         }
         self.storm.is_calm.store(was_calm, Ordering::Relaxed);
         outcome.with_context(|| format!("no success after {PATIENCE:?} without new faults"))
+    }
+
+    /// Like [`Operator::insist`], for a step that is expected to fail for some time. Faults go on during that time.
+    pub(super) fn wait<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
+        let found = within(USUAL_WAIT, LOOK_EVERY, "a step", || step(self).ok());
+        found.or_else(|_| self.insist(step))
     }
 
     /// Runs a command that can be repeated until it succeeds.
@@ -143,7 +183,7 @@ impl<'s> Operator<'s> {
 
     pub(super) fn read_once(&self, port: u16) -> Result<(Contents, Window)> {
         let (storm, mut errors) = (self.storm, Vec::new());
-        for address in &storm.hosts {
+        for address in self.reachable.iter().map(|host| &storm.hosts[*host]) {
             let from = storm.now();
             let client = Client::connect_within(&format!("{address}:{port}"), REPLY_TIME);
             match client.and_then(|mut client| values::contents(&mut client)) {
