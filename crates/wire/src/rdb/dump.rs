@@ -8,8 +8,8 @@
 //!
 //! Write them with [`Writer::for_dump`](super::save::Writer::for_dump).
 
-use super::load::{Value, read_functions, read_value};
-use super::{RdbError, VERSION_READ_MAX, crc64};
+use super::load::{Dialect, Value, read_functions, read_value};
+use super::{RdbError, VERSION_OF_VALKEY, VERSION_READ_MAX, crc64};
 
 /// Version and checksum.
 const SEAL_BYTES: usize = 10;
@@ -32,16 +32,22 @@ pub fn version(payload: &[u8]) -> Option<u16> {
 /// The value in a payload. Nothing is decoded before the checksum is found right; hostile bytes can have a right
 /// one, so everything behind it is checked as well.
 pub fn open(payload: &[u8]) -> Result<Value, OpenError> {
-    Ok(read_value(unseal(payload)?)?)
+    Ok(read_value(unseal(payload)?, dialect(payload)?)?)
 }
 
 /// As [`open`], but the checksum may be wrong: for tests of what hostile bytes can do.
 pub fn open_unchecked(payload: &[u8]) -> Result<Value, OpenError> {
     let at = payload.len().checked_sub(SEAL_BYTES).ok_or(OpenError::Seal)?;
-    if version(payload).is_none_or(|version| version > VERSION_READ_MAX) {
-        return Err(OpenError::Seal);
+    Ok(read_value(&payload[..at], dialect(payload)?)?)
+}
+
+/// Fails if the version of the payload is unknown.
+fn dialect(payload: &[u8]) -> Result<Dialect, OpenError> {
+    match version(payload) {
+        Some(..=VERSION_READ_MAX) => Ok(Dialect::Redis),
+        Some(VERSION_OF_VALKEY) => Ok(Dialect::Valkey),
+        Some(_) | None => Err(OpenError::Seal),
     }
-    Ok(read_value(&payload[..at])?)
 }
 
 /// Why a payload of FUNCTION RESTORE is none.
@@ -65,15 +71,9 @@ pub fn open_functions(payload: &[u8]) -> Result<Vec<Vec<u8>>, FunctionsError> {
 /// What the seal is of, if it is right.
 fn unseal(payload: &[u8]) -> Result<&[u8], OpenError> {
     let at = payload.len().checked_sub(SEAL_BYTES).ok_or(OpenError::Seal)?;
-    let (value, seal) = payload.split_at(at);
-    let (version, checksum) = seal.split_at(2);
-    let version = u16::from_le_bytes(version.try_into().expect("split at two"));
-    let checksum = u64::from_le_bytes(checksum.try_into().expect("eight are left of ten"));
-    let is_right = crc64(&payload[..at + 2]) == checksum;
-    if !is_right || version > VERSION_READ_MAX {
-        return Err(OpenError::Seal);
-    }
-    Ok(value)
+    dialect(payload)?;
+    let (checked, checksum) = payload.split_at(at + 2);
+    (crc64(checked).to_le_bytes() == checksum).then_some(&payload[..at]).ok_or(OpenError::Seal)
 }
 
 #[cfg(test)]

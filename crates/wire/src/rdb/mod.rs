@@ -52,8 +52,8 @@ const VERSION_OF_DEADLINES: u16 = 12;
 const FIELD_DEADLINES: &str = "pollux-field-deadlines";
 /// One such fact tells more only when a single field is longer (bytes).
 const FIELD_DEADLINES_BYTES: usize = 64 << 10;
-/// Newest version of a payload that is read (Redis 7.4).
-pub const VERSION_READ_MAX: u16 = 12;
+/// Newest version of a payload of Redis that is read (8.8).
+const VERSION_READ_MAX: u16 = 14;
 /// From this version on a file is one of Valkey.
 const VERSION_OF_VALKEY: u16 = 80;
 /// Largest string, key or packed value, bytes, before and after decompression.
@@ -144,6 +144,8 @@ mod kind {
     pub(super) const HASH_LISTPACK_EX: u8 = 25;
     /// Since Redis 8.6: what producers sent follows the groups.
     pub(super) const STREAM_4: u8 = 26;
+    /// Since Redis 8.8: each group ends with the pending entries that XNACK has released.
+    pub(super) const STREAM_5: u8 = 27;
     /// Types of Valkey from 22 on mean something else than those of Redis. Here they have numbers of their own, which no file has.
     pub(super) const VALKEY: u8 = 200;
     /// Of Valkey 9: field, value, deadline (i64 ms, -1: none).

@@ -7,7 +7,8 @@ use base::{Slot, SlotSet, UnixMs};
 use proptest::prelude::*;
 
 use super::load::{
-    DEADLINE_MS_MAX, Entry, Event, ListNode, MODULE_AUX, Reader, Value, VolatileField, scored,
+    DEADLINE_MS_MAX, Dialect, Entry, Event, ListNode, MODULE_AUX, Reader, Value, VolatileField,
+    scored,
 };
 use super::save::{self, Head, Usage, Writer};
 use super::{RdbError, VERSION, crc64, crc64_append};
@@ -334,6 +335,20 @@ fn a_stream_counts_its_entries_itself() {
 }
 
 #[test]
+fn an_entry_that_redis_8_8_has_released_stays_pending() {
+    let id = [5_u64.to_be_bytes(), 1_u64.to_be_bytes()].concat();
+    let totals_and_group = b"\x05\x01\x05\x01\x00\x00\x01\x01\x01g\x05\x01\x01".as_slice();
+    let (pending, released) = ([&[1], &id[..], &[0; 8], &[1]].concat(), [&[1], &id[..]].concat());
+    let rest = [totals_and_group, &pending, &[0], &released, b"\x0a\x32\x00\x00\x00"].concat();
+    for chunk in [1, 1000] {
+        let events = read(&stream_file(27, 1, &rest), chunk).unwrap();
+        let Value::Stream(stream) = &entries(&events)[0].value else { panic!("{events:?}") };
+        let owner = &stream.groups[0].consumers[0];
+        assert_eq!((owner.name.len(), owner.pending.len(), stream.is_mended), (0, 1, false));
+    }
+}
+
+#[test]
 fn a_damaged_file_is_noticed() {
     let mut file = sample(false);
     let len = file.len();
@@ -467,10 +482,10 @@ fn hashes_with_deadlines() {
     // Without the earliest deadline it is the older form.
     let mut old = vec![23];
     old.extend_from_slice(&sealed[9..sealed.len() - 10]);
-    assert_eq!(super::load::read_value(&old), Ok(expect));
+    assert_eq!(super::load::read_value(&old, Dialect::Redis), Ok(expect));
     let old = [22, 1, 5, 1, b'f', 1, b'v'];
     let expect = Value::VolatileHash(vec![volatile("f", "v", Some(5))]);
-    assert_eq!(super::load::read_value(&old), Ok(expect));
+    assert_eq!(super::load::read_value(&old, Dialect::Redis), Ok(expect));
 }
 
 /// In a file the hash is one that every server reads, whatever its form; other facts are passed on as ever.
@@ -571,5 +586,5 @@ fn wrong_deadlines_are_refused() {
     let mut bytes = vec![24];
     bytes.extend_from_slice(&u64::MAX.to_le_bytes());
     bytes.extend_from_slice(&[1, 2, 1, b'f', 1, b'v']);
-    assert!(super::load::read_value(&bytes).is_err());
+    assert!(super::load::read_value(&bytes, Dialect::Redis).is_err());
 }

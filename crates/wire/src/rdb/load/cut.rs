@@ -54,6 +54,18 @@ const GROUPS_2: Part =
     Each(&[Text, Length, Length, Length, PENDING, Each(&[Text, Bytes(8), OWNED])]);
 const GROUPS_3: Part =
     Each(&[Text, Length, Length, Length, PENDING, Each(&[Text, Bytes(16), OWNED])]);
+const GROUPS_5: Part =
+    Each(&[Text, Length, Length, Length, PENDING, Each(&[Text, Bytes(16), OWNED]), OWNED]);
+
+/// A stream since Redis 8.6. After the groups: how long and how many IDs of producers are kept, the producers with their IDs, and two
+/// counters.
+const fn with_producers(groups: Part) -> [Part; 15] {
+    const PRODUCERS: Part = Each(&[Text, Each(&[Text, Length, Length])]);
+    [
+        NODES, Length, Length, Length, Length, Length, Length, Length, Length, groups, Length,
+        Length, PRODUCERS, Length, Length,
+    ]
+}
 
 /// What stands behind the key.
 fn parts_of(kind: u8) -> Result<&'static [Part], RdbError> {
@@ -76,24 +88,8 @@ fn parts_of(kind: u8) -> Result<&'static [Part], RdbError> {
         kind::STREAM_3 => {
             &[NODES, Length, Length, Length, Length, Length, Length, Length, Length, GROUPS_3]
         }
-        // Behind the groups: how long and how many IDs of producers are kept, the producers with theirs, and two counters.
-        kind::STREAM_4 => &[
-            NODES,
-            Length,
-            Length,
-            Length,
-            Length,
-            Length,
-            Length,
-            Length,
-            Length,
-            GROUPS_3,
-            Length,
-            Length,
-            Each(&[Text, Each(&[Text, Length, Length])]),
-            Length,
-            Length,
-        ],
+        kind::STREAM_4 => const { &with_producers(GROUPS_3) },
+        kind::STREAM_5 => const { &with_producers(GROUPS_5) },
         _ => &[Text],
     })
 }

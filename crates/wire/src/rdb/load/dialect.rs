@@ -62,7 +62,6 @@ impl Dialect {
         let what = match (self, raw) {
             (_, kind::MODULE_2) => format!("a value of the module {}", module(cursor.length()?)),
             (_, kind::MODULE) => "a value of a module".to_owned(),
-            (Dialect::Redis, 27) => format!("a stream with entries of nobody (type {raw})"),
             (Dialect::Redis, 28) => format!("an array of Redis 8 (type {raw})"),
             (Dialect::Valkey, 23) => format!("a path hash of Valkey 9.2 (type {raw})"),
             (Dialect::Valkey, 24) => {

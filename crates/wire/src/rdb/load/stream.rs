@@ -1,8 +1,8 @@
 //! Loading a stream, unit by unit.
 //!
 //! ```text
-//!   NodeCount -> Node* -> Totals -> GroupCount -> (Group -> Pending* -> ConsumerCount -> (Consumer -> Owned*)*)*
-//!     -> [Producer -> Sent*]*        only in the fourth form, and passed over
+//!   NodeCount -> Node* -> Totals -> GroupCount -> (Group -> Pending* -> ConsumerCount -> (Consumer -> Owned*)* -> [Released*])*
+//!     -> [Producer -> Sent*]*        since the fourth form, and passed over; Released: since the fifth form
 //! ```
 //!
 //! Invariants
@@ -44,15 +44,16 @@ pub struct Group {
 }
 
 impl Group {
-    /// Gives pending entries without an owner to the consumer with the empty name, so that others can claim them. Whether there were any.
-    fn adopt_ownerless(&mut self) -> bool {
+    /// Gives pending entries without an owner to the consumer with the empty name, so that others can claim them. Returns their number.
+    fn adopt_ownerless(&mut self) -> u64 {
         let owned = || self.consumers.iter().flat_map(|consumer| &consumer.pending);
         if owned().count() >= self.pending.len() {
-            return false;
+            return 0;
         }
         let owned: BTreeSet<&StreamId> = owned().collect();
         let pending = self.pending.iter().map(|pending| pending.id);
         let pending: Vec<StreamId> = pending.filter(|id| !owned.contains(id)).collect();
+        let count = pending.len() as u64;
         match self.consumers.iter_mut().find(|consumer| consumer.name.is_empty()) {
             Some(consumer) => consumer.pending.extend(pending),
             None => self.consumers.push(Consumer {
@@ -62,7 +63,7 @@ impl Group {
                 pending,
             }),
         }
-        true
+        count
     }
 }
 
@@ -106,6 +107,7 @@ enum Unit {
     ConsumerCount { groups: u64 },
     Consumer { left: u64, groups: u64 },
     Owned { left: u64, consumers: u64, groups: u64 },
+    Released { left: u64, groups: u64 },
     Producer { left: u64 },
     Sent { left: u64, producers: u64 },
 }
@@ -140,7 +142,7 @@ impl Parts {
                 Unit::GroupCount
             }
             Unit::GroupCount => Unit::Group { left: cursor.length()? },
-            Unit::Group { left: 0 } if self.kind == kind::STREAM_4 => {
+            Unit::Group { left: 0 } if self.kind >= kind::STREAM_4 => {
                 // For how long, and how many of what producers sent is remembered.
                 cursor.length()?;
                 cursor.length()?;
@@ -176,9 +178,15 @@ impl Parts {
             }
             Unit::ConsumerCount { groups } => Unit::Consumer { left: cursor.length()?, groups },
             Unit::Consumer { left: 0, groups } => {
-                let had_ownerless = self.last_group().adopt_ownerless();
-                self.stream.is_mended |= had_ownerless;
-                Unit::Group { left: groups }
+                // An entry that XNACK has released rightly has no owner.
+                let released = if self.kind == kind::STREAM_5 { cursor.length()? } else { 0 };
+                self.stream.is_mended |= self.last_group().adopt_ownerless() != released;
+                Unit::Released { left: released, groups }
+            }
+            Unit::Released { left: 0, groups } => Unit::Group { left: groups },
+            Unit::Released { left, groups } => {
+                raw_id(cursor)?;
+                Unit::Released { left: left - 1, groups }
             }
             Unit::Consumer { left, groups } => {
                 let owned = self.consumer(cursor)?;

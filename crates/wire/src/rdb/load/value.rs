@@ -73,7 +73,9 @@ fn form_of(kind: u8) -> Result<FormOf, RdbError> {
         | kind::HASH_METADATA
         | kind::HASH_METADATA_OLD
         | kind::VALKEY_HASH_2 => Ok(FormOf::Elements),
-        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 => Ok(FormOf::Stream),
+        kind::STREAM | kind::STREAM_2 | kind::STREAM_3 | kind::STREAM_4 | kind::STREAM_5 => {
+            Ok(FormOf::Stream)
+        }
         kind::MODULE | kind::MODULE_2 => Err(RdbError::Unsupported("value of a module")),
         unknown => Err(RdbError::UnknownType(unknown)),
     }
@@ -155,9 +157,9 @@ impl Shape {
 }
 
 /// The value that fills `bytes`: a type, and what belongs to it.
-pub(in super::super) fn read_value(bytes: &[u8]) -> Result<Value, RdbError> {
+pub(in super::super) fn read_value(bytes: &[u8], dialect: Dialect) -> Result<Value, RdbError> {
     let mut cursor = Cursor(bytes);
-    let kind = cursor.byte().map(|raw| Dialect::Redis.kind(raw));
+    let kind = cursor.byte().map(|raw| dialect.kind(raw));
     let value = kind.and_then(|kind| Shape::of(kind)?.read_all(&mut cursor));
     match value {
         // A file that is refused keeps a server from starting. A client can be told that its payload is wrong.
