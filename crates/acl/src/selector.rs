@@ -114,6 +114,8 @@ impl Selector {
             b"resetkeys" => self.open_keys(false),
             b"allchannels" | b"&*" => self.open_channels(true),
             b"resetchannels" => self.open_channels(false),
+            // Valkey 9.1 writes this rule for each user. Here every user has all databases.
+            b"alldbs" => {}
             b"allcommands" | b"+@all" => self.open_commands(true),
             b"nocommands" | b"-@all" => self.open_commands(false),
             [sign @ (b'+' | b'-'), b'@', category @ ..] => {

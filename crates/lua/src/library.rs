@@ -31,12 +31,19 @@ pub(crate) fn furnish(stack: &mut Stack<'_>, purpose: Purpose) -> Result<(), Rai
     stack.set_field(-2, "cjson")?;
     cmsgpack::describe(stack)?;
     api::push_redis(stack, purpose)?;
-    stack.set_field(-2, "redis")?;
+    put_api(stack)?;
     put_error_metatable(stack)?;
     protect_strings(stack)?;
     protect_table(stack)?;
     stack.pop(1);
     Ok(())
+}
+
+/// Moves the table on top into the table below, under the name that Redis gives it and under that of Valkey.
+fn put_api(stack: &mut Stack<'_>) -> Result<(), Raise> {
+    stack.push_copy(-1)?;
+    stack.set_field(-3, "server")?;
+    stack.set_field(-2, "redis")
 }
 
 /// Sets functions in the table on top.
@@ -105,7 +112,7 @@ pub(crate) fn split_globals(stack: &mut Stack<'_>) -> Result<(c_int, c_int), Rai
     stack.push_table(0, 1)?;
     api::push_library_redis(stack)?;
     put_error_metatable(stack)?;
-    stack.set_field(-2, "redis")?;
+    put_api(stack)?;
     put_error_metatable(stack)?;
     protect_table(stack)?;
     let library = stack.keep();

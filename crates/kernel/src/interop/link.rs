@@ -387,6 +387,8 @@ impl Talk {
             input.say(&["REPLCONF", "ip-address", announced_ip])?;
         }
         input.say(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        // Valkey sends hashes with deadlines of fields only to a replica that names a version which has them.
+        input.say(&["REPLCONF", "version", "9.0.0"])?;
         Ok(())
     }
 
