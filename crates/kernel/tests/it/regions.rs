@@ -333,6 +333,21 @@ fn a_blocked_consumer_gets_late_entries_and_learns_of_changes_to_its_group() {
 }
 
 #[test]
+fn a_client_that_blocked_before_its_region_became_read_only_takes_nothing() {
+    let (mut a, mut b) = pair();
+    let mut observer = a.node.agent().become_client();
+    a.client.ask("BLPOP jobs 0");
+    until("the client blocks", || {
+        observer.info_field::<u32>("clients", "blocked_clients").unwrap() == 1
+    });
+    a.reorder(|order| order.mode = WriteMode::ReadOnly);
+    b.say("RPUSH jobs mail");
+    exchange(&mut a, &mut b);
+    assert!(flat(&a.client.hear()).starts_with("READONLY"));
+    assert_eq!(a.say("LINDEX jobs 0"), "mail");
+}
+
+#[test]
 fn a_consumer_group_keeps_its_open_entries_through_a_join_and_a_return() {
     let (mut a, mut b) = (Region::start(A, Origin::Found, B), Region::start(B, Origin::Join, A));
     add_jobs(&mut a, &[1, 2]);

@@ -98,7 +98,7 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let (key, group) = (args.key(2), args.key(3));
     let options = Options::parse(args, false)?;
     let stream = find(cx, key)?;
-    find_group(stream, key, group)?;
+    let position = find_group(stream, key, group)?.last_id;
     if args.len() > 7 {
         return Err(wrong_form(args));
     }
@@ -108,7 +108,8 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     };
     let entries_read = options.entries_read;
     cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
-    if cx.keys.is_global() {
+    let only_counts = last_id == position && entries_read.is_some();
+    if cx.keys.is_global() && !only_counts {
         // To clients the waiting entries are undelivered, so the new position decides for them, too.
         cx.keys.apply(Effect::StreamRemoveConsumer { key, group, consumer: merge::WAITING });
     }

@@ -219,7 +219,7 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
         let reader = Reader { key, group, consumer, count: read.count, is_noack: read.is_noack };
         if after != NEW {
             reader.read_pending(cx, &mut served, after)?;
-        } else if cx.keys.is_global() {
+        } else if cx.keys.is_global() || reader.has_waiting(cx.keys)? {
             reader.read_new_in_region(cx, &mut served)?;
         } else {
             reader.read_new(cx, &mut served)?;
@@ -251,6 +251,11 @@ impl Reader<'_> {
     fn look<'k>(&self, keys: &'k Keyspace) -> Result<Option<(&'k Stream, &'k Group)>, Stop> {
         let stream = keys.view_stream(self.key)?;
         Ok(stream.and_then(|stream| Some((stream, stream.group(self.group)?))))
+    }
+
+    /// Whether entries wait below the position. They outlast a leave from the global instance, and a clone has them too.
+    fn has_waiting(&self, keys: &Keyspace) -> Result<bool, Stop> {
+        Ok(self.look(keys)?.is_some_and(|(_, group)| merge::waiting(group).next().is_some()))
     }
 
     /// Creates the consumer, or notes that it was here.
