@@ -171,7 +171,7 @@ mod tests {
              cluster|keyslot cluster|links cluster|myid cluster|myshardid cluster|nodes \
              cluster|replicas cluster|shards cluster|slaves cluster|slots command command|count \
              command|docs command|getkeys command|getkeysandflags command|help command|info \
-             command|list config config|help dbsize dump echo exists expiretime function \
+             command|list config config|help dbsize digest dump echo exists expiretime function \
              function|dump function|help function|list function|stats geodist geohash geopos \
              georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime \
              hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals \
@@ -192,12 +192,14 @@ mod tests {
         (
             "operator",
             "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin \
-             config|get copy decr decrby del eval eval_ro evalsha evalsha_ro expire expireat fcall \
+             config|get copy decr decrby del delex delifeq \
+             eval eval_ro evalsha evalsha_ro expire expireat fcall \
              fcall_ro function|delete function|kill function|load function|restore geoadd \
              georadius georadiusbymember geosearchstore getdel getex getset hdel hexpire hexpireat \
-             hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset hsetnx incr incrby \
+             hgetdel hgetex hincrby hincrbyfloat \
+             hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby \
              incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim memory|purge move \
-             mset msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx \
+             mset msetex msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx \
              restore rpop rpoplpush rpush rpushx sadd script|flush script|kill script|load \
              sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem \
              sunionstore unlink xack xadd xautoclaim xclaim xdel xgroup|create \

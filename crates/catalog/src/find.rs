@@ -13,7 +13,7 @@
 use crate::spec::CommandSpec;
 use crate::table::{COMMAND_COUNT, COMMANDS, is_subcommand};
 
-const SLOTS: usize = 1024;
+const SLOTS: usize = 2048;
 const EMPTY: u16 = u16::MAX;
 const NAME_BYTES_MAX: usize = 24;
 

@@ -301,7 +301,7 @@ impl ExecutionContext<'_> {
             return self.call_handler(token, handler, args);
         }
         let op_before = self.keys.begin_command();
-        let is_quoted = self.keys.begin_call(spec);
+        let is_quoted = self.keys.begin_call(spec, args);
         if self.keys.is_replica() {
             let is_master =
                 self.node.front.clients.get(token).is_some_and(|session| session.is_master);

@@ -100,7 +100,16 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             one_of(
                 "operation",
-                &[token("and", "AND"), token("or", "OR"), token("xor", "XOR"), token("not", "NOT")],
+                &[
+                    token("and", "AND"),
+                    token("or", "OR"),
+                    token("xor", "XOR"),
+                    token("not", "NOT"),
+                    token("diff", "DIFF").since("8.2.0"),
+                    token("diff1", "DIFF1").since("8.2.0"),
+                    token("andor", "ANDOR").since("8.2.0"),
+                    token("one", "ONE").since("8.2.0"),
+                ],
             ),
             key("destkey", 0),
             key("key", 1).multiple(),

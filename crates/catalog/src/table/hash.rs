@@ -1,6 +1,7 @@
 //! table: the commands of the group "hash".
 
 use super::generic::SCAN_COMPLEXITY;
+use super::string::{EXPIRE_OR_KEEP, EXPIRE_OR_PERSIST, PRESENCE};
 use crate::row::{ONE, at, block, double, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
@@ -18,6 +19,11 @@ pub(super) const SCAN_ARGUMENTS: &[Argument] = &[
     pattern("pattern").token("MATCH").optional(),
     integer("count").token("COUNT").optional(),
 ];
+
+/// The arguments of a scan with an option that leaves out values or scores.
+pub(super) const fn scan_arguments_with(option: Argument) -> [Argument; 5] {
+    [SCAN_ARGUMENTS[0], SCAN_ARGUMENTS[1], SCAN_ARGUMENTS[2], SCAN_ARGUMENTS[3], option.optional()]
+}
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("hdel", -3, &[F::Write, F::Fast], &[C::Hash])
@@ -62,6 +68,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Returns all fields and values in a hash.",
         )
         .arguments(&[key("key", 0)]),
+    row("hgetdel", -5, &[F::Write, F::Fast], &[C::Hash])
+        .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Delete])])
+        .docs("8.0.0", PER_FIELD, "Reads fields of a hash, and deletes them.")
+        .arguments(&[key("key", 0), FIELDS]),
+    row("hgetex", -5, &[F::Write, F::Fast], &[C::Hash])
+        .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
+        .docs("8.0.0", PER_FIELD, "Reads fields of a hash, and changes their deadlines.")
+        .arguments(&[key("key", 0), EXPIRE_OR_PERSIST, FIELDS]),
     row("hincrby", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
@@ -151,7 +165,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over fields and values of a hash.")
-        .arguments(SCAN_ARGUMENTS),
+        .arguments(&scan_arguments_with(token("novalues", "NOVALUES"))),
     row("hset", -4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -163,6 +177,23 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .history(&[("4.0.0", "Accepts multiple `field` and `value` arguments.")])
         .arguments(&[key("key", 0), block("data", &[string("field"), string("value")]).multiple()]),
+    row("hsetex", -6, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update])])
+        .docs("8.0.0", PER_FIELD, "Sets fields of a hash together with their deadline.")
+        .arguments(&[
+            key("key", 0),
+            PRESENCE,
+            one_of("field-condition", &[token("fnx", "FNX"), token("fxx", "FXX")]).optional(),
+            EXPIRE_OR_KEEP,
+            block(
+                "fields",
+                &[
+                    integer("numfields"),
+                    block("data", &[string("field"), string("value")]).multiple(),
+                ],
+            )
+            .token("FIELDS"),
+        ]),
     row("hsetnx", 4, &[F::Write, F::Denyoom, F::Fast], &[C::Hash])
         .elements(2, 2)
         .keys(&[at(1, ONE, &[K::Rw, K::Insert])])

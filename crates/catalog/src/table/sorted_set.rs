@@ -1,7 +1,7 @@
 //! table: the commands of the group "sorted-set".
 
 use super::generic::SCAN_COMPLEXITY;
-use super::hash::SCAN_ARGUMENTS;
+use super::hash::scan_arguments_with;
 use super::set::INTERCARD_ARGUMENTS;
 use crate::row::{
     ONE, at, block, counted, double, integer, key, one_of, row, string, token, up_to,
@@ -415,7 +415,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
         .docs("2.8.0", SCAN_COMPLEXITY, "Iterates over members and scores of a sorted set.")
-        .arguments(SCAN_ARGUMENTS),
+        .arguments(&scan_arguments_with(token("noscores", "NOSCORES"))),
     row("zscore", 3, &[F::Readonly, F::Fast], &[C::SortedSet])
         .elements(2, 1)
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])

@@ -1,14 +1,32 @@
 //! table: the commands of the group "string".
 
 use crate::row::{
-    ONE, at, block, double, integer, key, one_of, row, string, token, unix_time, up_to,
+    ONE, at, block, counted, double, integer, key, one_of, row, string, token, unix_time, up_to,
 };
-use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
+use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
+const PER_BYTE: &str = "O(N) where N is the length of the value.";
 const RANGE_COMPLEXITY: &str = "O(N) where N is the length of the returned string. The complexity is \
     ultimately determined by the returned length, but because creating a \
     substring from an existing string is very cheap, it can be considered O(1) \
     for small strings.";
+
+const SECONDS: Argument = integer("seconds").token("EX");
+const MS: Argument = integer("milliseconds").token("PX");
+const UNIX_SECONDS: Argument = unix_time("unix-time-seconds").token("EXAT");
+const UNIX_MS: Argument = unix_time("unix-time-milliseconds").token("PXAT");
+pub(super) const EXPIRE_OR_PERSIST: Argument =
+    one_of("expiration", &[SECONDS, MS, UNIX_SECONDS, UNIX_MS, token("persist", "PERSIST")])
+        .optional();
+pub(super) const EXPIRE_OR_KEEP: Argument =
+    one_of("expiration", &[SECONDS, MS, UNIX_SECONDS, UNIX_MS, token("keepttl", "KEEPTTL")])
+        .optional();
+pub(super) const PRESENCE: Argument =
+    one_of("condition", &[token("nx", "NX"), token("xx", "XX")]).optional();
+const IFEQ: Argument = string("ifeq-value").token("IFEQ").since("8.4.0");
+const IFNE: Argument = string("ifne-value").token("IFNE").since("8.4.0");
+const IFDEQ: Argument = string("ifdeq-digest").token("IFDEQ").since("8.4.0");
+const IFDNE: Argument = string("ifdne-digest").token("IFDNE").since("8.4.0");
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("append", 3, &[F::Write, F::Denyoom, F::Fast], &[C::String])
@@ -40,6 +58,19 @@ pub(super) const ROWS: &[CommandSpec] = &[
              if the key doesn't exist.",
         )
         .arguments(&[key("key", 0), integer("decrement")]),
+    row("delex", -2, &[F::Write, F::Fast], &[C::String])
+        .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
+        .docs("8.4.0", PER_BYTE, "Deletes a key if its value or digest meets a condition.")
+        .arguments(&[key("key", 0), one_of("condition", &[IFEQ, IFNE, IFDEQ, IFDNE]).optional()]),
+    // Only Valkey has this command, so the version is that of Valkey.
+    row("delifeq", 3, &[F::Write, F::Fast], &[C::String])
+        .keys(&[at(1, ONE, &[K::Rm, K::Delete])])
+        .docs("9.0.0", PER_BYTE, "Deletes a key if it has the given value.")
+        .arguments(&[key("key", 0), string("value")]),
+    row("digest", 2, &[F::Readonly, F::Fast], &[C::String])
+        .keys(&[at(1, ONE, &[K::Ro, K::Access])])
+        .docs("8.4.0", PER_BYTE, "Returns the XXH3 hash of a string, for IFDEQ and IFDNE.")
+        .arguments(&[key("key", 0)]),
     row("get", 2, &[F::Readonly, F::Fast], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("1.0.0", "O(1)", "Returns the string value of a key.")
@@ -56,20 +87,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "O(1)",
             "Returns the string value of a key after setting its expiration time.",
         )
-        .arguments(&[
-            key("key", 0),
-            one_of(
-                "expiration",
-                &[
-                    integer("seconds").token("EX"),
-                    integer("milliseconds").token("PX"),
-                    unix_time("unix-time-seconds").token("EXAT"),
-                    unix_time("unix-time-milliseconds").token("PXAT"),
-                    token("persist", "PERSIST"),
-                ],
-            )
-            .optional(),
-        ]),
+        .arguments(&[key("key", 0), EXPIRE_OR_PERSIST]),
     row("getrange", 4, &[F::Readonly], &[C::String])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .docs("2.4.0", RANGE_COMPLEXITY, "Returns a substring of the string stored at a key.")
@@ -143,6 +161,20 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Atomically creates or modifies the string values of one or more keys.",
         )
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
+    row("msetex", -4, &[F::Write, F::Denyoom], &[C::String])
+        .keys(&[at(1, counted(0, 1, 2), &[K::Ow, K::Update])])
+        .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
+        .docs(
+            "8.4.0",
+            "O(N) where N is the number of keys to set.",
+            "Sets several strings with one deadline.",
+        )
+        .arguments(&[
+            integer("numkeys"),
+            block("data", &[key("key", 0), string("value")]).multiple(),
+            PRESENCE,
+            EXPIRE_OR_KEEP,
+        ]),
     row("msetnx", -3, &[F::Write, F::Denyoom], &[C::String])
         .keys(&[at(1, up_to(-1, 2, 0), &[K::Ow, K::Insert])])
         .docs(
@@ -182,7 +214,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("key", 0),
             string("value"),
-            one_of("condition", &[token("nx", "NX"), token("xx", "XX")]).since("2.6.12").optional(),
+            one_of("condition", &[token("nx", "NX"), token("xx", "XX"), IFEQ, IFNE, IFDEQ, IFDNE])
+                .since("2.6.12")
+                .optional(),
             token("get", "GET").since("6.2.0").optional(),
             one_of(
                 "expiration",

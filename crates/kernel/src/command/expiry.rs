@@ -34,23 +34,29 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    /// The unit that option `at` names and whose number follows it. The same option may come again, another
-    /// one may not.
-    pub(super) fn option(args: &Args<'_>, at: usize, earlier: Option<Unit>) -> Option<Unit> {
+    /// The unit that option `at` names.
+    #[inline]
+    pub(super) fn named(args: &Args<'_>, at: usize) -> Option<Unit> {
         let units = [
             ("ex", Unit::Seconds),
             ("px", Unit::Milliseconds),
             ("exat", Unit::UnixSeconds),
             ("pxat", Unit::UnixMilliseconds),
         ];
-        let (_, unit) = units.into_iter().find(|(word, _)| args.is(at, word))?;
+        units.into_iter().find(|(word, _)| args.is(at, word)).map(|(_, unit)| unit)
+    }
+
+    /// The unit that option `at` names and whose number follows it. The same option may come again, another
+    /// one may not.
+    pub(super) fn option(args: &Args<'_>, at: usize, earlier: Option<Unit>) -> Option<Unit> {
+        let unit = Unit::named(args, at)?;
         let is_complete = at + 1 < args.len();
         let is_alone = earlier.is_none_or(|earlier| earlier == unit);
         (is_complete && is_alone).then_some(unit)
     }
 
     /// The time of the shard that is meant, ms; `None` when it does not fit in 63 bits.
-    fn shard_ms(self, number: i64, times: Times) -> Option<i64> {
+    pub(super) fn shard_ms(self, number: i64, times: Times) -> Option<i64> {
         let ms = match self {
             Unit::Seconds | Unit::UnixSeconds => number.checked_mul(1000)?,
             Unit::Milliseconds | Unit::UnixMilliseconds => number,
@@ -69,7 +75,7 @@ impl Unit {
     }
 }
 
-fn invalid_time(command: &str) -> Stop {
+pub(super) fn invalid_time(command: &str) -> Stop {
     Stop::Error(format!("ERR invalid expire time in '{command}' command").into())
 }
 

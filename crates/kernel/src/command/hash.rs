@@ -1,6 +1,8 @@
 //! Commands on hashes.
 
+mod combined;
 mod expiry;
+mod options;
 
 use base::extended::Extended;
 use base::number::parse_i64;
@@ -33,6 +35,9 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("hincrbyfloat", Handler::Data(hincrbyfloat)),
     ("hrandfield", Handler::Data(hrandfield)),
     ("hscan", Handler::Data(hscan)),
+    ("hsetex", Handler::Data(combined::hsetex)),
+    ("hgetex", Handler::Data(combined::hgetex)),
+    ("hgetdel", Handler::Data(combined::hgetdel)),
     ("hexpire", Handler::Data(expiry::hexpire)),
     ("hpexpire", Handler::Data(expiry::hpexpire)),
     ("hexpireat", Handler::Data(expiry::hexpireat)),
@@ -259,7 +264,7 @@ fn hscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         scan::reply_nothing(&mut cx.reply);
         return Ok(());
     };
-    let request = Scan::parse(args, 2)?;
+    let request = Scan::parse_with(args, 2, Some("NOVALUES"), |_| false)?;
     let mut body = scan::Body::new(cx.reply.protocol());
     let cursor = request.run(|cursor| {
         let mut visited = 0;
@@ -267,7 +272,9 @@ fn hscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
             visited += 1;
             if hash.shows(field) && request.takes(field) {
                 body.add(|reply| element(reply, field));
-                body.add(|reply| element(reply, value));
+                if !request.is_names_only {
+                    body.add(|reply| element(reply, value));
+                }
             }
         });
         (next, visited)

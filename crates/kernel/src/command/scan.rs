@@ -18,24 +18,31 @@ pub(crate) struct Scan<'a> {
     pub(crate) cursor: u64,
     pub(crate) pattern: Option<&'a [u8]>,
     pub(crate) count: usize,
+    /// The reply leaves out values or scores.
+    pub(crate) is_names_only: bool,
 }
 
 impl<'a> Scan<'a> {
     /// `cursor [MATCH pattern] [COUNT count]` from argument `at` to the end.
     pub(crate) fn parse(args: &Args<'a>, at: usize) -> Result<Scan<'a>, Stop> {
-        Scan::parse_with(args, at, |_| false)
+        Scan::parse_with(args, at, None, |_| false)
     }
 
-    /// The same; any other word is shown to `takes`, by its position. It takes the argument behind it too.
+    /// The same with the option `names_only`. `takes` gets the position of any other option, which has one argument.
     pub(crate) fn parse_with(
         args: &Args<'a>,
         at: usize,
+        names_only: Option<&str>,
         mut takes: impl FnMut(usize) -> bool,
     ) -> Result<Scan<'a>, Stop> {
         let cursor = cursor(args.key(at))?;
-        let mut scan = Scan { cursor, pattern: None, count: COUNT_DEFAULT };
+        let mut scan = Scan { cursor, pattern: None, count: COUNT_DEFAULT, is_names_only: false };
         let mut at = at + 1;
         while at < args.len() {
+            if names_only.is_some_and(|option| args.is(at, option)) {
+                (scan.is_names_only, at) = (true, at + 1);
+                continue;
+            }
             if at + 1 == args.len() {
                 return Err(ErrorReply::SYNTAX.into());
             }

@@ -1,13 +1,15 @@
 //! Strings: GET, SET and their relatives, ranges, counters.
 
+mod options;
+
 use base::extended::Extended;
+use options::{Comparison, SetOptions, When};
 use store::StringRef;
 use wire::effect::{Effect, Expiry};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::expiry::{self, Unit};
-use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
-use crate::clock::Times;
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, bounds};
 use crate::keyspace::{Class, Keyspace};
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -22,6 +24,10 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("mget", Handler::Data(mget)),
     ("mset", Handler::Data(mset)),
     ("msetnx", Handler::Data(msetnx)),
+    ("msetex", Handler::Data(msetex)),
+    ("delex", Handler::Data(delex)),
+    ("delifeq", Handler::Data(delifeq)),
+    ("digest", Handler::Data(digest)),
     ("append", Handler::Node(append)),
     ("strlen", Handler::Data(strlen)),
     ("setrange", Handler::Node(setrange)),
@@ -55,52 +61,6 @@ fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 
 // --- SET
 
-/// Whether a key must or must not be there.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum When {
-    Always,
-    Missing,
-    Present,
-}
-
-struct SetOptions {
-    when: When,
-    expiry: Expiry,
-    returns_old: bool,
-}
-
-impl SetOptions {
-    fn parse(args: &Args<'_>, times: Times) -> Result<SetOptions, Stop> {
-        let mut options =
-            SetOptions { when: When::Always, expiry: Expiry::Clear, returns_old: false };
-        let mut time = None;
-        let mut at = 3;
-        while at < args.len() {
-            if args.is(at, "nx") && options.when != When::Present {
-                options.when = When::Missing;
-            } else if args.is(at, "xx") && options.when != When::Missing {
-                options.when = When::Present;
-            } else if args.is(at, "get") {
-                options.returns_old = true;
-            } else if args.is(at, "keepttl") && time.is_none() {
-                options.expiry = Expiry::Keep;
-            } else if let Some(unit) = Unit::option(args, at, time.map(|(unit, _)| unit))
-                && options.expiry != Expiry::Keep
-            {
-                time = Some((unit, at + 1));
-                at += 1;
-            } else {
-                return Err(ErrorReply::SYNTAX.into());
-            }
-            at += 1;
-        }
-        if let Some((unit, at)) = time {
-            options.expiry = Expiry::At(unit.deadline(args.int(at)?, times, "set")?);
-        }
-        Ok(options)
-    }
-}
-
 /// What SET and its relatives do, and tell subscribers.
 #[inline]
 fn put(keys: &mut Keyspace, key: &[u8], value: &[u8], expiry: Expiry) {
@@ -122,19 +82,12 @@ fn set(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.reply.ok();
         return Ok(());
     }
-    let options = SetOptions::parse(args, cx.keys.times())?;
-    let is_there = if options.returns_old {
+    let options = SetOptions::parse(args, 3, cx.keys.times(), "set")?;
+    let is_allowed = options.when.holds(cx.keys, key)?;
+    if options.returns_old {
         let old = cx.keys.string(key)?;
         reply_string(&mut cx.reply, old);
-        old.is_some()
-    } else {
-        cx.keys.peek_entry(key).is_some()
-    };
-    let is_allowed = match options.when {
-        When::Always => true,
-        When::Missing => !is_there,
-        When::Present => is_there,
-    };
+    }
     if is_allowed {
         put(cx.keys, key, value, options.expiry);
     }
@@ -191,8 +144,50 @@ fn getdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let old = cx.keys.string(key)?;
     reply_string(&mut cx.reply, old);
     if old.is_some() {
-        cx.keys.apply(Effect::Delete { key });
-        cx.keys.notify(Class::Generic, "del", key);
+        delete(cx.keys, key);
+    }
+    Ok(())
+}
+
+fn delete(keys: &mut Keyspace, key: &[u8]) {
+    keys.apply(Effect::Delete { key });
+    keys.notify(Class::Generic, "del", key);
+}
+
+fn delex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    let key = args.key(1);
+    let when = match (args.len(), cx.keys.peek_string(key)) {
+        (2, _) | (4, Ok(None)) => When::Present,
+        (4, Ok(Some(_))) => {
+            let unknown = "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE";
+            When::Compared(Comparison::parse(args, 2).ok_or(ErrorReply::new(unknown))?, args.key(3))
+        }
+        (4, Err(_)) => {
+            let text = "ERR Key should be of string type if conditions are specified";
+            return Err(ErrorReply::new(text).into());
+        }
+        _ => return Err(ErrorReply::wrong_arity("delex").into()),
+    };
+    delete_when(cx, key, when)
+}
+
+fn delifeq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    delete_when(cx, args.key(1), When::Compared(Comparison::Equal, args.key(2)))
+}
+
+fn delete_when(cx: &mut CommandContext<'_>, key: &[u8], when: When<'_>) -> CmdResult {
+    let is_allowed = when.holds(cx.keys, key)?;
+    if is_allowed {
+        delete(cx.keys, key);
+    }
+    cx.reply.integer(i64::from(is_allowed));
+    Ok(())
+}
+
+fn digest(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    match cx.keys.string(args.key(1))? {
+        Some(string) => cx.reply.bulk(options::digest(string).as_bytes()),
+        None => cx.reply.null(),
     }
     Ok(())
 }
@@ -276,6 +271,24 @@ fn msetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         set_pairs(cx, args);
     }
     cx.reply.integer(i64::from(is_free));
+    Ok(())
+}
+
+fn msetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    let count = bounds::at_least(args, 1, 1, "ERR invalid numkeys value")?;
+    if count > (args.len() - 2) / 2 {
+        return Err(ErrorReply::new("ERR wrong number of key-value pairs").into());
+    }
+    let keys = (2..2 + 2 * count).step_by(2);
+    let options = SetOptions::parse(args, 2 + 2 * count, cx.keys.times(), "msetex")?;
+    let mut is_allowed = true;
+    for at in keys.clone() {
+        is_allowed &= options.when.holds(cx.keys, args.key(at))?;
+    }
+    if is_allowed {
+        keys.for_each(|at| put(cx.keys, args.key(at), args.key(at + 1), options.expiry));
+    }
+    cx.reply.integer(i64::from(is_allowed));
     Ok(())
 }
 

@@ -133,7 +133,7 @@ fn run_queued(cx: &mut NodeContext<'_>, command: &Queued) {
     let is_monitor = command.spec.name == "monitor";
     let refusal = refusal.or_else(|| is_monitor.then_some(monitor::NOT_IN_TRANSACTION));
     cx.show(Shown::Before, command.spec, &args);
-    let is_quoted = cx.command.keys.begin_call(command.spec);
+    let is_quoted = cx.command.keys.begin_call(command.spec, &args);
     let result = match (refusal, table::handler_of(command)) {
         (Some(error), _) => Err(Stop::Error(error)),
         (None, Handler::Data(run)) => run(&mut cx.command, &args),

@@ -31,7 +31,7 @@ fn is_alive(entry: &Entry, now: UnixMs) -> bool {
 fn scan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (mut kind, mut is_across) = (None, false);
     let may_cross = cx.session.scans_all_shards();
-    let mut scan = Scan::parse_with(args, 1, |at| {
+    let mut scan = Scan::parse_with(args, 1, None, |at| {
         if args.is(at, "type") {
             kind = Some(args.key(at + 1));
             return true;

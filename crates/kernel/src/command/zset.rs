@@ -197,7 +197,7 @@ fn zscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         scan::reply_nothing(&mut cx.reply);
         return Ok(());
     };
-    let request = Scan::parse(args, 2)?;
+    let request = Scan::parse_with(args, 2, Some("NOSCORES"), |_| false)?;
     let mut body = scan::Body::new(cx.reply.protocol());
     let is_listpack = zset.as_listpack().is_some();
     let cursor = request.run(|cursor| {
@@ -206,6 +206,9 @@ fn zscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
             visited += 1;
             if request.takes(member) {
                 body.add(|reply| element(reply, member));
+                if request.is_names_only {
+                    return;
+                }
                 // A bulk string in both protocols: what a listpack holds, and a skiplist's scores in 17 digits.
                 let text = if is_listpack { format_double(score) } else { format_double_17(score) };
                 body.add(|reply| reply.bulk(&text));

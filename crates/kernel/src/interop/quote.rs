@@ -4,12 +4,17 @@
 //! Redis sends them as they were said, and so do we, as they give the same everywhere: no chance, no clock, no arithmetic that differs
 //! between C libraries (why GEOSEARCHSTORE is not among them), no listing of what only this node can know.
 
+use catalog::Args;
+
 /// Whether the command of this name (lower case, `container|subcommand`) is sent as it was said.
-pub(crate) fn is_quoted(name: &str) -> bool {
+pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
+    if name == "bitop" {
+        // Valkey, and Redis before 8.2, know no other operation.
+        return ["and", "or", "xor", "not"].iter().any(|operation| args.is(1, operation));
+    }
     matches!(
         name,
         "bitfield"
-            | "bitop"
             | "copy"
             | "decrby"
             | "del"

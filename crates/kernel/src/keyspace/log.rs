@@ -67,8 +67,8 @@ impl Keyspace {
     /// A command begins, to be followed by [`Keyspace::end_call`] with what this returns: whether replicas of Redis hear it in
     /// its own words.
     #[inline]
-    pub(crate) fn begin_call(&mut self, spec: &CommandSpec) -> bool {
-        let is_quoted = self.stream.is_open() && is_quoted(spec.name);
+    pub(crate) fn begin_call(&mut self, spec: &CommandSpec, args: &Args<'_>) -> bool {
+        let is_quoted = self.stream.is_open() && is_quoted(spec.name, args);
         if is_quoted {
             self.stream.begin_quote();
         }

@@ -64,7 +64,8 @@ impl Keyspace {
     /// Looks at a hash, neither counted nor touched.
     #[inline]
     pub fn peek_hash(&mut self, key: &[u8]) -> Result<Option<Visible<'_>>, Stop> {
-        let now = self.now;
+        // As with keys, no field is due for a command of the master: see `is_past`.
+        let now = if self.sees_due { UnixMs(0) } else { self.now };
         match self.peek_value(key) {
             None => Ok(None),
             Some(Value::Hash(hash)) => Ok(Some(hash.at(now))),

@@ -262,7 +262,7 @@ impl Run<'_, '_> {
         let protocol = self.protocol();
         let cx = &mut *self.cx;
         cx.command.keys.select(cx.command.session.db);
-        let is_quoted = cx.command.keys.begin_call(spec);
+        let is_quoted = cx.command.keys.begin_call(spec, args);
         let result = {
             let command = CommandContext {
                 keys: &mut *cx.command.keys,

@@ -50,7 +50,7 @@ pub(crate) fn come_to_rest(master: &mut Client, replica: &mut Client) {
     until("the replica has everything", || ask(master, "WAIT 1 1000") == ":1\r\n");
 }
 
-fn assert_equal(redis: &str, pollux: &str) {
+pub(crate) fn assert_equal(redis: &str, pollux: &str) {
     let duel = Duel { redis: redis.to_owned(), pollux: pollux.to_owned() };
     let found = duel.compare_keyspace().unwrap();
     assert!(found.is_none(), "{}", found.unwrap());

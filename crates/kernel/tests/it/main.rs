@@ -33,6 +33,7 @@ mod monitor;
 mod moves;
 mod obey;
 mod pace;
+mod peers;
 mod pipeline;
 mod recovery;
 mod regions;

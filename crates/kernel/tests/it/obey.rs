@@ -107,6 +107,27 @@ fn read_command(input: &mut impl BufRead) -> Vec<String> {
     words
 }
 
+/// The commands arrive after the first deadlines have passed. At the master they ran before.
+#[test]
+fn a_field_whose_deadline_the_master_has_extended_stays() {
+    let dir = tempfile::tempdir().unwrap();
+    with_node_of(dir.path(), &[], |_, client| {
+        let mut master = Master::of(client);
+        for line in [
+            "HSET h a 1",
+            "HPEXPIREAT h 1000 FIELDS 1 a",
+            "HINCRBY h a 1",
+            "HPERSIST h FIELDS 1 a",
+            "HSETEX h PXAT 1000 FIELDS 1 b 1",
+            "HSETEX h FXX PXAT 4000000000000 FIELDS 1 b 3",
+        ] {
+            master.send(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        }
+        master.wait_for(client);
+        assert_eq!(ask(client, "HMGET h a b"), "*2\r\n$1\r\n2\r\n$1\r\n3\r\n");
+    });
+}
+
 #[test]
 fn no_limit_of_clients_holds_for_the_master() {
     let dir = tempfile::tempdir().unwrap();

@@ -90,7 +90,8 @@ fn is_question(spec: &CommandSpec) -> bool {
 
 /// Whether all parts of a split command are sent at once. Other split commands read first, and write in a second round.
 pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
-    let is_plain_write = matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "unlink");
+    let is_plain_write =
+        matches!(spec.name, "del" | "flushall" | "flushdb" | "mset" | "msetex" | "unlink");
     !spec.has(Flag::Write) || is_plain_write
 }
 

@@ -61,6 +61,32 @@ impl Places {
     }
 }
 
+/// MSETEX: each shard gets its pairs, and all options.
+fn set_with_options(
+    args: &Args<'_>,
+    places: &Places,
+    positions: &[usize],
+) -> Result<Round, ErrorReply> {
+    let options = 2 + 2 * positions.len();
+    if options > args.len() {
+        return Ok(pass(places.shards[0], args));
+    }
+    // As with MSETNX, a condition on the keys cannot hold across shards.
+    if (options..args.len()).any(|at| args.is(at, "nx") || args.is(at, "xx")) {
+        return Err(CROSS_SLOT);
+    }
+    let mut pairs = vec![Vec::new(); places.shards.len()];
+    for (place, at) in places.of_keys.iter().zip(positions) {
+        pairs[*place].extend([args.key(*at), args.key(at + 1)]);
+    }
+    let parts = places.shards.iter().zip(pairs).map(|(shard, pairs)| {
+        let count = (pairs.len() / 2).to_string();
+        let head = vec![b"MSETEX".as_slice(), count.as_bytes()];
+        Part::of(*shard, &[head, pairs, args.from(options)].concat())
+    });
+    Ok((Combiner::Merge(Merge::First), parts.collect()))
+}
+
 pub(super) fn begin(
     spec: &CommandSpec,
     args: &Args<'_>,
@@ -89,6 +115,7 @@ pub(super) fn begin(
         }
         // Another client could create a key between the check at one shard and the write at the other.
         "msetnx" => Err(CROSS_SLOT),
+        "msetex" => set_with_options(args, &places, &positions),
         "pfcount" | "pfmerge" => sketches::begin(spec.name, &keys, shards),
         name if name.starts_with('s') => sets::begin(name, args, &keys, shards),
         name if name.starts_with('z') => scored::begin(name, args, &keys, shards),

@@ -58,6 +58,15 @@ impl RedisServer {
 
     fn launch(dir: TempDir, words: &[String]) -> io::Result<RedisServer> {
         let program = std::env::var(PROGRAM_VARIABLE).unwrap_or_else(|_| "redis-server".to_owned());
+        RedisServer::launch_program(&program, dir, words)
+    }
+
+    /// As [`RedisServer::start`], with this program.
+    pub(super) fn start_program(program: &str) -> io::Result<RedisServer> {
+        RedisServer::launch_program(program, tempfile::tempdir()?, &OWN_WORDS.map(str::to_owned))
+    }
+
+    fn launch_program(program: &str, dir: TempDir, words: &[String]) -> io::Result<RedisServer> {
         let port = free_address().port();
         let child = Command::new(program)
             .args(words)

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::client::{Client, Response};
 use testkit::cluster::{self, list};
-use testkit::differential::Script;
+use testkit::differential::{Peer, Script};
 use testkit::ports::{free_address, free_row};
 use testkit::rest::request;
 use testkit::site::{Site, files_in, master, pid};
@@ -399,6 +399,10 @@ fn random_writes_of_all_commands_converge() {
                 scope.spawn(move || {
                     let written = Script::generate(seed, 3000).write_to(&mut site.client());
                     assert!(written.is_ok(), "seed {seed}: {}", site.everything_printed());
+                    let mut client = site.client();
+                    for words in Peer::Redis.newer_commands(seed, 300) {
+                        client.call(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()).unwrap();
+                    }
                 });
             }
         });

@@ -15,6 +15,14 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// Bits of the first source that no other source has.
+    Diff,
+    /// Bits of the other sources that the first source lacks.
+    Diff1,
+    /// Bits of the first source that another source has too.
+    AndOr,
+    /// Bits that exactly one source has.
+    One,
 }
 
 impl Operation {
@@ -24,38 +32,70 @@ impl Operation {
             ("or", Operation::Or),
             ("xor", Operation::Xor),
             ("not", Operation::Not),
+            ("diff", Operation::Diff),
+            ("diff1", Operation::Diff1),
+            ("andor", Operation::AndOr),
+            ("one", Operation::One),
         ];
         let found = named.into_iter().find(|(name, _)| args.is(1, name));
-        let (_, operation) = found.ok_or(Stop::Error(ErrorReply::SYNTAX))?;
+        let (name, operation) = found.ok_or(Stop::Error(ErrorReply::SYNTAX))?;
         if operation == Operation::Not && args.len() != 4 {
             let text = "ERR BITOP NOT must be called with a single source key.";
             return Err(ErrorReply::new(text).into());
         }
+        let needs_two = matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr);
+        if needs_two && args.len() == 4 {
+            let name = name.to_ascii_uppercase();
+            let text = format!("ERR BITOP {name} must be called with at least two source keys.");
+            return Err(Stop::Error(text.into()));
+        }
         Ok(operation)
     }
 
-    /// Takes one more source into the result. The shorter of the two goes on in zeros.
-    fn fold(self, result: &mut Vec<u8>, source: &[u8]) {
-        if result.len() < source.len() {
-            result.resize(source.len(), 0);
-        }
-        let (common, rest) = result.split_at_mut(source.len());
-        let pairs = common.iter_mut().zip(source);
+    /// Takes in a source after the first. `mask` collects the bits of these sources; for ONE, the bits that several sources have.
+    fn fold(self, result: &mut Vec<u8>, mask: &mut Vec<u8>, source: &[u8]) {
         match self {
-            Operation::And => {
-                pairs.for_each(|(to, from)| *to &= from);
-                rest.fill(0);
+            Operation::And => combine(result, source, |a, b| a & b),
+            Operation::Or => combine(result, source, |a, b| a | b),
+            Operation::Xor => combine(result, source, |a, b| a ^ b),
+            Operation::Diff | Operation::Diff1 | Operation::AndOr => {
+                combine(mask, source, |a, b| a | b);
             }
-            Operation::Or => pairs.for_each(|(to, from)| *to |= from),
-            Operation::Xor => pairs.for_each(|(to, from)| *to ^= from),
+            Operation::One => {
+                mask.resize(result.len(), 0);
+                mask.iter_mut().zip(&*result).zip(source).for_each(|((to, a), b)| *to |= a & b);
+                combine(result, source, |a, b| a | b);
+            }
             Operation::Not => unreachable!("it has one source"),
         }
+    }
+
+    fn finish(self, result: &mut Vec<u8>, mask: &[u8]) {
+        match self {
+            Operation::And | Operation::Or | Operation::Xor => {}
+            Operation::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
+            Operation::Diff | Operation::One => combine(result, mask, |a, b| a & !b),
+            Operation::Diff1 => combine(result, mask, |a, b| !a & b),
+            Operation::AndOr => combine(result, mask, |a, b| a & b),
+        }
+    }
+}
+
+/// Combines two strings byte by byte. The shorter string goes on in zeros, which either keep a byte of `result` or clear it.
+fn combine(result: &mut Vec<u8>, source: &[u8], of: impl Fn(u8, u8) -> u8) {
+    if result.len() < source.len() {
+        result.resize(source.len(), 0);
+    }
+    let (common, rest) = result.split_at_mut(source.len());
+    common.iter_mut().zip(source).for_each(|(to, from)| *to = of(*to, *from));
+    if of(u8::MAX, 0) == 0 {
+        rest.fill(0);
     }
 }
 
 pub(super) fn bitop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let operation = Operation::parse(args)?;
-    let mut result = Vec::new();
+    let (mut result, mut mask) = (Vec::new(), Vec::new());
     for (at, key) in args.iter_from(3).enumerate() {
         let mut room = itoa::Buffer::new();
         let string = cx.keys.string(key)?;
@@ -63,12 +103,10 @@ pub(super) fn bitop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         if at == 0 {
             result = bytes.to_vec();
         } else {
-            operation.fold(&mut result, bytes);
+            operation.fold(&mut result, &mut mask, bytes);
         }
     }
-    if operation == Operation::Not {
-        result.iter_mut().for_each(|byte| *byte = !*byte);
-    }
+    operation.finish(&mut result, &cx.keys.temporary(mask));
     let result = cx.keys.temporary(result);
     let key = args.key(2);
     cx.keys.check_room([result.len()].into_iter())?;
@@ -92,7 +130,7 @@ mod tests {
     fn sources_of_different_lengths() {
         let check = |operation: Operation, sources: &[&[u8]], expect: &[u8]| {
             let mut result = sources[0].to_vec();
-            sources[1..].iter().for_each(|source| operation.fold(&mut result, source));
+            sources[1..].iter().for_each(|source| operation.fold(&mut result, &mut vec![], source));
             assert_eq!(result, expect, "{operation:?}");
         };
         let (long, short) = ([0b1100, 0xff, 0x0f].as_slice(), [0b1010].as_slice());

@@ -10,14 +10,12 @@ use std::collections::BTreeSet;
 
 use base::UnixMs;
 use wire::effect::Effect;
-use wire::resp::reply::ErrorReply;
 
+use super::options;
 use crate::clock::Times;
-use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
-use crate::keyspace::Class;
-
-/// Latest deadline (unix ms), as in Redis.
-const DEADLINE_MS_MAX: i64 = (1 << 46) - 1;
+use crate::command::expiry::Unit;
+use crate::command::{Args, CmdResult, CommandContext};
+use crate::keyspace::{Class, Keyspace};
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
@@ -25,133 +23,31 @@ const CONDITION_NOT_MET: i64 = 0;
 const DONE: i64 = 1;
 const DELETED: i64 = 2;
 
-/// What a time argument or reply is counted in, and from when.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Clock {
-    name: &'static str,
-    is_seconds: bool,
-    /// From now, not from 1970.
-    is_relative: bool,
-}
-
-/// When a deadline may be set.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
-    Always,
-    /// NX
-    Without,
-    /// XX
-    With,
-    /// GT
-    Later,
-    /// LT: no deadline is the latest.
-    Earlier,
-}
-
-impl Condition {
-    fn parse(args: &Args<'_>, at: usize) -> Condition {
-        let named = [
-            ("nx", Condition::Without),
-            ("xx", Condition::With),
-            ("gt", Condition::Later),
-            ("lt", Condition::Earlier),
-        ];
-        let found = named.into_iter().find(|(name, _)| args.is(at, name));
-        found.map_or(Condition::Always, |(_, condition)| condition)
-    }
-
-    fn allows(self, old: Option<UnixMs>, new: UnixMs) -> bool {
-        match (self, old) {
-            (Condition::Always, _) => true,
-            (Condition::Without, old) => old.is_none(),
-            (Condition::With, old) => old.is_some(),
-            (Condition::Later, old) => old.is_some_and(|old| new > old),
-            (Condition::Earlier, old) => old.is_none_or(|old| new < old),
-        }
-    }
-}
-
-/// The fields behind `FIELDS n` at argument `at`.
-fn fields<'a>(
-    args: &Args<'a>,
-    at: usize,
-    not_positive: &'static str,
-) -> Result<Vec<&'a [u8]>, Stop> {
-    if at >= args.len() || !args.is(at, "fields") {
-        let text = "ERR Mandatory argument FIELDS is missing or not at the right position";
-        return Err(ErrorReply::new(text).into());
-    }
-    let count = match at + 1 < args.len() {
-        true => bounds::at_least(args, at + 1, 1, not_positive)?,
-        false => return Err(ErrorReply::new(not_positive).into()),
-    };
-    let fields = args.from(at + 2);
-    if fields.len() != count {
-        let text = "ERR The `numfields` parameter must match the number of arguments";
-        return Err(ErrorReply::new(text).into());
-    }
-    Ok(fields)
-}
-
-const FIELDS_NOT_POSITIVE: &str = "ERR Number of fields must be a positive integer";
-
 // --- setting
 
 pub(super) fn hexpire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    expire(cx, args, Clock { name: "hexpire", is_seconds: true, is_relative: true })
+    expire(cx, args, Unit::Seconds, "hexpire")
 }
 
 pub(super) fn hpexpire(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    expire(cx, args, Clock { name: "hpexpire", is_seconds: false, is_relative: true })
+    expire(cx, args, Unit::Milliseconds, "hpexpire")
 }
 
 pub(super) fn hexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    expire(cx, args, Clock { name: "hexpireat", is_seconds: true, is_relative: false })
+    expire(cx, args, Unit::UnixSeconds, "hexpireat")
 }
 
 pub(super) fn hpexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    expire(cx, args, Clock { name: "hpexpireat", is_seconds: false, is_relative: false })
+    expire(cx, args, Unit::UnixMilliseconds, "hpexpireat")
 }
 
-impl Clock {
-    /// The deadline that argument `at` says.
-    fn deadline(self, args: &Args<'_>, at: usize, times: Times) -> Result<UnixMs, Stop> {
-        let time = args.int(at)?;
-        if time < 0 {
-            return Err(ErrorReply::new("ERR invalid expire time, must be >= 0").into());
-        }
-        let invalid = || {
-            let text = format!("ERR invalid expire time in '{}' command", self.name);
-            Stop::Error(text.into())
-        };
-        let ms = if self.is_seconds { time.checked_mul(1000) } else { Some(time) };
-        let ms = ms.and_then(|ms| match self.is_relative {
-            true => ms.checked_add_unsigned(times.now.0),
-            false => times.to_shard(ms),
-        });
-        let ms = ms.filter(|ms| *ms <= DEADLINE_MS_MAX).ok_or_else(invalid)?;
-        Ok(UnixMs(u64::try_from(ms).unwrap_or(0)))
-    }
-
-    /// A deadline as a reply says it.
-    fn shown(self, deadline: UnixMs, times: Times) -> i64 {
-        let ms = match self.is_relative {
-            true => deadline.0.saturating_sub(times.now.0),
-            false => times.to_system(deadline).0,
-        };
-        (if self.is_seconds { ms.div_ceil(1000) } else { ms }).cast_signed()
-    }
-}
-
-fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
-    let (key, now) = (args.key(1), cx.keys.now());
+fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, unit: Unit, name: &str) -> CmdResult {
+    let key = args.key(1);
     cx.keys.peek_hash(key)?;
-    let deadline = clock.deadline(args, 2, cx.keys.times())?;
-    let condition = Condition::parse(args, 3);
-    let at = if condition == Condition::Always { 3 } else { 4 };
-    let fields = fields(args, at, "ERR Parameter `numFields` should be greater than 0")?;
+    let deadline = options::deadline(args.int(2)?, unit, cx.keys.times(), name)?;
+    let (condition, fields) = options::of_expire(args)?;
     cx.keys.settle_fields(key, fields.iter().copied());
-    let is_past = deadline <= now;
+    let is_past = cx.keys.is_past(deadline);
     // A field may stand there twice: the second time it meets what the first has made of it.
     let (mut planned, mut planned_once) = (Vec::new(), BTreeSet::new());
     let mut replies = Vec::with_capacity(fields.len());
@@ -172,15 +68,20 @@ fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, clock: Clock) -> CmdResu
             }
         });
     }
-    if !planned.is_empty() && is_past {
-        cx.keys.delete_fields(cx.keys.db(), key, planned, "hdel");
-    } else if !planned.is_empty() {
-        let fields = planned.into_iter().map(|field| (deadline, field)).collect();
-        cx.keys.apply(Effect::HashExpire { key, fields });
-        cx.keys.notify(Class::Hash, "hexpire", key);
-    }
+    expire_at(cx.keys, key, planned, deadline);
     reply_all(cx, &replies);
     Ok(())
+}
+
+/// Gives fields that exist a deadline, or deletes them if that has passed.
+pub(super) fn expire_at(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>, deadline: UnixMs) {
+    if !fields.is_empty() && keys.is_past(deadline) {
+        keys.delete_fields(keys.db(), key, fields, "hdel");
+    } else if !fields.is_empty() {
+        let fields = fields.into_iter().map(|field| (deadline, field)).collect();
+        keys.apply(Effect::HashExpire { key, fields });
+        keys.notify(Class::Hash, "hexpire", key);
+    }
 }
 
 fn reply_all(cx: &mut CommandContext<'_>, replies: &[i64]) {
@@ -191,34 +92,46 @@ fn reply_all(cx: &mut CommandContext<'_>, replies: &[i64]) {
 // --- asking
 
 pub(super) fn httl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    time(cx, args, Clock { name: "httl", is_seconds: true, is_relative: true })
+    time(cx, args, Unit::Seconds)
 }
 
 pub(super) fn hpttl(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    time(cx, args, Clock { name: "hpttl", is_seconds: false, is_relative: true })
+    time(cx, args, Unit::Milliseconds)
 }
 
 pub(super) fn hexpiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    time(cx, args, Clock { name: "hexpiretime", is_seconds: true, is_relative: false })
+    time(cx, args, Unit::UnixSeconds)
 }
 
 pub(super) fn hpexpiretime(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    time(cx, args, Clock { name: "hpexpiretime", is_seconds: false, is_relative: false })
+    time(cx, args, Unit::UnixMilliseconds)
 }
 
-fn time(cx: &mut CommandContext<'_>, args: &Args<'_>, clock: Clock) -> CmdResult {
+fn time(cx: &mut CommandContext<'_>, args: &Args<'_>, unit: Unit) -> CmdResult {
     let times = cx.keys.times();
     let hash = cx.keys.hash(args.key(1))?;
-    let replies = fields(args, 2, FIELDS_NOT_POSITIVE)?.into_iter().map(|field| {
+    let replies = options::only_fields(args)?.into_iter().map(|field| {
         match hash.and_then(|hash| hash.deadline(field)) {
             None => NO_FIELD,
             Some(None) => NO_EXPIRY,
-            Some(Some(deadline)) => clock.shown(deadline, times),
+            Some(Some(deadline)) => shown(deadline, unit, times),
         }
     });
     let replies: Vec<i64> = replies.collect();
     reply_all(cx, &replies);
     Ok(())
+}
+
+/// A deadline as a reply says it.
+fn shown(deadline: UnixMs, unit: Unit, times: Times) -> i64 {
+    let (left, unix) = (deadline.0.saturating_sub(times.now.0), times.to_system(deadline).0);
+    let shown = match unit {
+        Unit::Seconds => left.div_ceil(1000),
+        Unit::Milliseconds => left,
+        Unit::UnixSeconds => unix.div_ceil(1000),
+        Unit::UnixMilliseconds => unix,
+    };
+    shown.cast_signed()
 }
 
 // --- HPERSIST
@@ -227,7 +140,7 @@ pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResul
     let key = args.key(1);
     let hash = cx.keys.peek_hash(key)?;
     let mut planned = BTreeSet::new();
-    let replies = fields(args, 2, FIELDS_NOT_POSITIVE)?.into_iter().map(|field| {
+    let replies = options::only_fields(args)?.into_iter().map(|field| {
         match hash.and_then(|hash| hash.deadline(field)) {
             None => NO_FIELD,
             Some(Some(_)) if planned.insert(field) => DONE,
@@ -235,10 +148,15 @@ pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResul
         }
     });
     let replies: Vec<i64> = replies.collect();
-    if !planned.is_empty() {
-        cx.keys.apply(Effect::HashPersist { key, fields: planned.into_iter().collect() });
-        cx.keys.notify(Class::Hash, "hpersist", key);
-    }
+    persist(cx.keys, key, planned.into_iter().collect());
     reply_all(cx, &replies);
     Ok(())
+}
+
+/// Takes the deadline off fields that have a deadline.
+pub(super) fn persist(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>) {
+    if !fields.is_empty() {
+        keys.apply(Effect::HashPersist { key, fields });
+        keys.notify(Class::Hash, "hpersist", key);
+    }
 }

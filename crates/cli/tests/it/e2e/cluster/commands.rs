@@ -81,6 +81,9 @@ fn keys_of_several_shards_in_one_command(instance: &Instance<'_>) {
     let [a, b, c] = &keys[..] else { panic!("three shards") };
     let mut client = instance.client();
     for (command, reply) in [
+        (format!("MSETEX 4 {a} 0 {b} x {c} y {a} z EX 1000"), Integer(1)),
+        (format!("MGET {a} {b} {c}"), Array(vec![text("z"), text("x"), text("y")])),
+        (format!("PERSIST {c}"), Integer(1)),
         (format!("MSET {a} 1 {b} 2 {c} 3"), ok()),
         (
             format!("MGET {c} several {a} {b} {a}"),
@@ -105,6 +108,7 @@ fn what_cannot_be_split_is_refused(instance: &Instance<'_>) {
         format!("RENAME {here} {there}"),
         format!("LMOVE {here} {there} LEFT LEFT"),
         format!("MSETNX {here} 1 {there} 2"),
+        format!("MSETEX 2 {here} 1 {there} 2 NX"),
         format!("EVAL return(1) 2 {here} {there}"),
     ] {
         let reply = client.say(&command);

@@ -1,0 +1,72 @@
+//! The current releases of Redis and Valkey, and their commands that Redis 7.2 lacks. `./test --only peers` installs both.
+
+use std::io;
+
+use super::grammar::Grammar;
+use super::redis::RedisServer;
+use crate::random::Random;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Peer {
+    Redis,
+    Valkey,
+}
+
+/// Keys, fields and values are few, so that conditions often hold. Deadlines are absolute, so that servers agree on them.
+const OF_BOTH: &[&str] = &[
+    "SET (k|l|h) (1|ab) IFEQ (1|ab) [GET] [KEEPTTL|EXAT 4000000000]",
+    "MSETEX (1|2 l 1|0|3) (k|l) (1|ab) [NX|XX] [KEEPTTL|EXAT (4000000000|0)]",
+    "HSET (h|i) (a|b|c) 1",
+    "HSETEX (h|i|k) [FNX|FXX] [KEEPTTL|EXAT (4000000000|4100000000|-1)] FIELDS (1|2 c 2) (a|b) (1|ab)",
+    "HGETEX (h|i|k) [PERSIST|PXAT (4000000000123|1|x)] FIELDS (1|2 c|0) (a|b)",
+    "HGETDEL (h|i|k) FIELDS (1|2 c|2) (a|b|c)",
+    "HEXPIREAT (h|i) (4000000000|4100000000) [NX|XX|GT|LT] FIELDS 1 (a|b|c)",
+    "HINCRBY (h|i) (a|b) 2",
+    "HINCRBYFLOAT (h|i) (b|c) 0.5",
+    "HPEXPIRETIME (h|i) FIELDS 3 a b c",
+    "HSCAN (h|i) 0 MATCH a NOVALUES",
+    "MGET k l",
+    "PEXPIRETIME (k|l)",
+];
+
+/// The digest is that of `abc`.
+const OF_REDIS: &[&str] = &[
+    "SET (k|l) (1|abc) [NX] (IFNE abc|IFDEQ 78af5f94892f3950|IFDNE 78AF5F94892F3950) [GET]",
+    "SET k {value}",
+    "DELEX (k|l|h) [IFEQ 1|IFNE 1|IFDEQ 78af5f94892f3950|IFDNE (78af5f94892f3950|1)|x 1|x]",
+    "DIGEST (k|l|h)",
+    "BITOP (DIFF|DIFF1|ANDOR|ONE) (k|l|m) (k|l|m|none)+",
+    "HSETEX (h|i) FIELDS 2 a 1 (a|b) 2 [EXAT (4000000000|1)] [FNX|FXX|KEEPTTL|x]",
+    "HGETEX (h|i) FIELDS 2 a (a|b) [EXAT (4000000000|1)] [PERSIST|EX]",
+    "HEXPIREAT (h|i) (4000000000|1) [NX] FIELDS (1|2 a) (a|b) [NX|XX|GT|LT]",
+];
+
+const OF_VALKEY: &[&str] = &[
+    "DELIFEQ (k|l|h) (1|ab)",
+    "HSETEX (h|i) (NX|XX) [FNX|FXX] [EXAT 4000000000] FIELDS 1 (a|b) 1",
+    "ZADD z 1 (a|b)",
+    "ZSCAN z 0 NOSCORES [MATCH a]",
+];
+
+impl Peer {
+    pub const ALL: [Peer; 2] = [Peer::Redis, Peer::Valkey];
+
+    pub fn start(self) -> io::Result<RedisServer> {
+        let variable = match self {
+            Peer::Redis => "POLLUX_TEST_REDIS",
+            Peer::Valkey => "POLLUX_TEST_VALKEY",
+        };
+        let missing =
+            |_| io::Error::other(format!("{variable} is not set: run ./test --only peers"));
+        RedisServer::start_program(&std::env::var(variable).map_err(missing)?)
+    }
+
+    /// Random commands that this server has. They give deadlines to the fields `a`, `b` and `c` of the hashes `h` and `i`.
+    pub fn newer_commands(self, seed: u64, count: usize) -> Vec<Vec<Vec<u8>>> {
+        let own = if self == Peer::Redis { OF_REDIS } else { OF_VALKEY };
+        let grammars: Vec<Grammar> =
+            OF_BOTH.iter().chain(own).copied().map(Grammar::parse).collect();
+        let mut random = Random::new(seed);
+        (0..count).map(|_| random.pick(&grammars).generate(&mut random)).collect()
+    }
+}
