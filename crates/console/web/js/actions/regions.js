@@ -83,7 +83,13 @@ export const join = (instance) =>
       const mode = { read_only: read_only === true, accept_data_loss: read_only === true && replace === true };
       return follow(
         `${instance} joins`,
-        regions.join({ token: String(token), instance, region: String(region) || null, force: force === true, ...mode }),
+        regions.join({
+          token: String(token),
+          instance,
+          region: String(region) || null,
+          force: force === true,
+          ...mode,
+        }),
       );
     },
   });

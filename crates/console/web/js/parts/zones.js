@@ -89,7 +89,8 @@ const moveTable = (rows) =>
         title: "How",
         class: "wide",
         show: (move) =>
-          WAYS[move.way] + (move.way === "forced" ? `, lacks any write of the last ${format.count(move.lag_ms)} ms` : ""),
+          WAYS[move.way] +
+          (move.way === "forced" ? `, lacks any write of the last ${format.count(move.lag_ms)} ms` : ""),
       },
     ],
   });
