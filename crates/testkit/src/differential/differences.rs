@@ -446,17 +446,29 @@ pub(super) fn known(
 
 /// Options that the grammar does not say of the commands that it says, with the command in the catalog's form.
 pub(super) const UNSAID: &[(&str, &str, &str)] = &[
+    ("bitop", "ANDOR", NEWER),
+    ("bitop", "DIFF", NEWER),
+    ("bitop", "DIFF1", NEWER),
+    ("bitop", "ONE", NEWER),
     ("client|reply", "OFF", "no reply comes then"),
     ("client|reply", "SKIP", "no reply comes then"),
+    ("hscan", "NOVALUES", NEWER),
     ("script|debug", "SYNC", "Pollux has no debugger"),
     ("script|debug", "YES", "Pollux has no debugger"),
+    ("set", "IFDEQ", NEWER),
+    ("set", "IFDNE", NEWER),
+    ("set", "IFEQ", NEWER),
+    ("set", "IFNE", NEWER),
     ("shutdown", "FORCE", "ends the server"),
     ("shutdown", "NOSAVE", "ends the server"),
     ("shutdown", "NOW", "ends the server"),
     ("shutdown", "SAVE", "ends the server"),
     ("sort_ro", "ALPHA", "texts are compared by the collation of the machine"),
     ("xadd", "*", "the id is that of the server's clock"),
+    ("zscan", "NOSCORES", NEWER),
 ];
+
+const NEWER: &str = "Redis 7.0 lacks the option; `peers.rs` compares with Redis 8 and Valkey 9";
 
 /// Why redis-server answers to some of what the grammar says only with errors, or (7.0) is not asked: a command with all of
 /// its options, a command with one option, or all subcommands of a container.
