@@ -135,12 +135,30 @@ fn in_cluster<'s>(
     };
     // The one that had the name then; when nobody had it, the last one before.
     let at = named.partition_point(|found| found.from <= time).saturating_sub(1);
-    let found = named.swap_remove(at);
+    let found = named.remove(at);
     let time = found.until.map_or(time, |until| until.min(time));
-    match source.shard_ops.is_empty() {
-        true => open(found)?.up_to(time),
-        false => open(found)?.up_to_ops(time, &source.shard_ops),
+    let search = open(found)?;
+    if !source.shard_ops.is_empty() {
+        return search.up_to_ops(time, &source.shard_ops);
     }
+    // If the store was away when the timeline ended, the surviving nodes have archived the missing log in a later timeline.
+    // Plans from the stores of several hosts are joined, so those plans must stay in one timeline.
+    named.retain(|later| {
+        !search.is_partial
+            && later.instance.earlier.contains(&search.folder.timeline)
+            && !later.instance.shards.is_disjoint(&search.instance.shards)
+    });
+    let plan = search.up_to(time)?;
+    let later = named.into_iter().next().and_then(|later| open(later).ok()?.up_to(time).ok());
+    Ok(later.filter(|later| reaches_further(later, &plan)).unwrap_or(plan))
+}
+
+/// Whether both plans have the same shards, and `plan` has more ops than `other` and lacks none.
+fn reaches_further(plan: &RecoveryPlan, other: &RecoveryPlan) -> bool {
+    let pairs = || plan.shards.iter().zip(&other.shards);
+    plan.shards.len() == other.shards.len()
+        && pairs().all(|(part, other)| part.shard == other.shard && part.end.opid >= other.end.opid)
+        && pairs().any(|(part, other)| part.end.opid > other.end.opid)
 }
 
 /// A restore in place uses ops again. Timelines that have the op with the same time have it from their common past.

@@ -254,6 +254,33 @@ fn an_op_that_several_timelines_have_needs_its_timeline() {
 }
 
 #[test]
+fn a_time_before_a_forced_failover_comes_from_the_timeline_that_has_more() {
+    for store_was_away in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut node) = (dir.path().join("backups"), Node::begin(dir.path(), 0, 24));
+        let mut archiver = node.archiver(&store);
+        node.write(20);
+        node.settle(&mut archiver);
+        node.clock += 60_000;
+        node.write(40);
+        if !store_was_away {
+            node.settle(&mut archiver);
+        }
+        drop(archiver);
+        let (written, asked) = (node.position(), UnixMs(node.clock + 1_000));
+        node.fail_over(5);
+        let survived = node.moments.values().next_back().unwrap().position;
+        node.clock += 60_000;
+        (node.instance.timeline, node.instance.earlier) = (ShardId(1), vec![ShardId(0)]);
+        (node.instance.id, node.instance.since_ms) = (Some(ShardId(0)), UnixMs(node.clock));
+        node.write(20);
+        node.settle(&mut node.archiver(&store));
+        let found = ends(&plan(&store, shop(), Target::At(asked)).unwrap());
+        assert_eq!(found, [if store_was_away { survived } else { written }]);
+    }
+}
+
+#[test]
 fn an_erasure_leaves_the_instance_that_has_the_name_now() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = timelines(dir.path());
