@@ -2,15 +2,16 @@
 //!
 //! The worker that keeps an archive signs it each day. One goes when its signature is older than anything in there is worth, and is still the same
 //! at the next look, more than a day later: a clock that is set wrong costs no data.
+//! The backups of a shard in earlier timelines stay until the shard has a backup in the later timeline.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{ClusterId, UnixMs};
 
 use crate::error::TransferError;
 use crate::instances;
 use crate::manifest::Signature;
-use crate::names::{FileName, ShardFolder};
+use crate::names::{FileName, InstanceFolder, ShardFolder};
 use crate::store::{Found, Store};
 
 /// How much longer than it must an archive stays, ms.
@@ -27,9 +28,12 @@ pub(crate) fn sweep(
     now: UnixMs,
 ) -> Result<(), TransferError> {
     let before = std::mem::take(old);
-    for instance in instances::folders(store, Some(cluster))? {
-        let kept_seconds =
-            instances::describe(store, instance)?.map_or(0, |about| about.kept_seconds);
+    let mut needed = BTreeSet::new();
+    // Later timelines have higher numbers, and say which earlier timelines they need.
+    for instance in instances::folders(store, Some(cluster))?.into_iter().rev() {
+        let about = instances::describe(store, instance)?;
+        let (kept_seconds, earlier) =
+            about.map(|about| (about.kept_seconds, about.instance.earlier)).unwrap_or_default();
         let worth_ms = kept_seconds.saturating_mul(1000).saturating_add(SPARE_MS);
         let mut shards = Vec::new();
         for folder in instances::shard_folders(store, instance)? {
@@ -41,6 +45,13 @@ pub(crate) fn sweep(
         shards.retain(|(_, files)| !files.is_empty());
         let mut left = shards.len();
         for (folder, files) in shards {
+            let mut names = files.iter().filter_map(|file| folder.name_of(&file.name));
+            if !names.any(|name| matches!(name, FileName::Backup(_))) {
+                let of = |&timeline| InstanceFolder { cluster, timeline }.shard(folder.shard);
+                needed.extend(earlier.iter().map(of));
+            } else if needed.contains(&folder) {
+                continue;
+            }
             let signature = signature(store, folder)?;
             let seen = signature.unwrap_or_default().seen_ms;
             if seen.plus_ms(worth_ms) >= now {
@@ -91,7 +102,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::names::InstanceFolder;
 
     const CLUSTER: ClusterId = ClusterId(1);
     const DAY_MS: u64 = 24 * 3_600_000;
@@ -102,16 +112,39 @@ mod tests {
         store.put(&folder.file(&FileName::Shard), &text).unwrap();
     }
 
+    fn timeline(store: &Store, number: u32) -> InstanceFolder {
+        let instance = InstanceFolder { cluster: CLUSTER, timeline: ShardId(number) };
+        let earlier: Vec<ShardId> = (0..number).map(ShardId).collect();
+        let about = json!({
+            "name": "shop", "timeline": instance.timeline, "edition": "cluster", "durability": "async", "replicas": 1, "params": {}, "users": {},
+            "hash_seed": 1, "shards": ["shard-0", "shard-1"], "kept_seconds": 7 * DAY_MS / 1000, "earlier": earlier,
+        });
+        store.put(&instance.description(), about.to_string().as_bytes()).unwrap();
+        instance
+    }
+
+    #[test]
+    fn the_only_backup_outlives_its_timeline() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open("", dir.path()).unwrap();
+        let [ended, present] = [0, 1].map(|number| timeline(&store, number).shard(ShardId(0)));
+        sign(&store, ended, 100);
+        sign(&store, present, 200);
+        let (backup, mut old) = (FileName::Backup("b".into()), Old::new());
+        for (folder, stays) in [(ended, true), (present, false)] {
+            store.put(&folder.file(&backup), b"{}").unwrap();
+            for day in [200, 202] {
+                sweep(&store, CLUSTER, &mut old, UnixMs(day * DAY_MS)).unwrap();
+            }
+            assert_eq!(store.get(&ended.file(&backup)).is_ok(), stays);
+        }
+    }
+
     #[test]
     fn what_nobody_signs_any_more_goes() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open("", dir.path()).unwrap();
-        let instance = InstanceFolder { cluster: CLUSTER, timeline: ShardId(0) };
-        let about = json!({
-            "name": "shop", "timeline": "shard-0", "edition": "cluster", "durability": "async", "replicas": 1, "params": {}, "users": {},
-            "hash_seed": 1, "shards": ["shard-0", "shard-1"], "kept_seconds": 7 * DAY_MS / 1000,
-        });
-        store.put(&instance.description(), about.to_string().as_bytes()).unwrap();
+        let instance = timeline(&store, 0);
         let [kept, left] = [0, 1].map(|shard| instance.shard(ShardId(shard)));
         for folder in [kept, left] {
             store.put(&folder.file(&FileName::Backup("b".into())), b"{}").unwrap();
