@@ -164,8 +164,8 @@ fn has_archive(desired: &State, observed: &Observed, shard: &Shard) -> bool {
         let mut nodes = desired.nodes_of(host).filter(|node| node.shard == shard.id);
         nodes.any(|node| observed.nodes.get(&node.id).is_some_and(|seen| seen.lost_data))
     };
-    // Hosts report only the archives of the present timeline.
-    if desired.timeline_left_in(shard).is_some() {
+    // Hosts report only the archives of the present timeline, and the shard may have been lost before that timeline began.
+    if desired.timeline_of(instance) > Some(shard.id) {
         return policy.is_on() && desired.hosts.keys().any(|host| is_alive(host));
     }
     let mut archives = observed.backups.archives(instance);

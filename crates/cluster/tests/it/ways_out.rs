@@ -531,6 +531,22 @@ fn a_lost_shard_begins_empty_while_the_others_keep_their_data() {
 }
 
 #[test]
+fn the_second_lost_shard_is_restored_from_the_timeline_before() {
+    let mut shop = Shop::new(&[]);
+    shop.has_replicas = true;
+    shop.pass(60_000);
+    for shard in shop.state.shards.values_mut().skip(1) {
+        shard.mastership = cluster::state::Mastership::Vacant;
+    }
+    shop.replace(2, None);
+    for node in &shop.state.shards[&ShardId(1)].nodes {
+        let seen = shop.observed.nodes.get_mut(node).expect("a reported node");
+        (seen.lost_data, seen.state) = (true, None);
+    }
+    check(&shop.findings(), "`pollux restore shop --shard shard-1` restores it");
+}
+
+#[test]
 fn a_lost_shard_is_restored_alone() {
     let mut shop = Shop::new(&[]);
     let store = "shared:/backups".to_owned();
