@@ -377,10 +377,13 @@ pub(super) async fn delete(
         .controller
         .with(|state, observed, _| now || deleted::has_nothing(state, observed, &name))?;
     let mut effects = Vec::new();
-    if is_for_good {
+    // An empty instance must not wait: its first writes could arrive meanwhile, and would miss the recycle bin.
+    if now {
         effects.extend(deleted::until_archived(&app, &name).await?);
         // A restore may have begun meanwhile.
         restore::check_not_replaced(&app.controller, &name)?;
+    }
+    if is_for_good {
         let command = Command::DeleteInstance { name: name.clone() };
         let proposed = app.controller.consensus.propose(command).await;
         proposed.map_err(|error| not_proposed(&app.controller, error))?;
