@@ -287,7 +287,7 @@ impl Controller {
     }
 
     /// Whether every config server can read the command. For a silent server, the committed capabilities count.
-    fn is_readable_by_all(&self, command: &Command) -> bool {
+    pub(crate) fn is_readable_by_all(&self, command: &Command) -> bool {
         let common = self.consensus.state().capabilities.common;
         let mut servers = self.consensus.capabilities().into_values();
         servers.all(|known| known.unwrap_or(common).has(command.capabilities()))

@@ -235,7 +235,7 @@ pub(crate) struct Scale {
     /// Only show what would be done
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Go on although memory, disks or clocks speak against it. Keys may be evicted
+    /// Go on although memory, disks, clocks or a lost zone speak against it. Keys may be evicted
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -31,8 +31,13 @@ impl Spread {
 /// Why the commit of the move would leave its slots with less protection, as a text for users.
 pub(super) fn shortage(desired: &State, one: &Move) -> Option<String> {
     let (giver, taker) = (desired.shards.get(&one.from)?, desired.shards.get(&one.to)?);
-    // A copy that lags still has the old keys.
-    let given = Spread::of(desired, giver, |it| it.had_data || giver.in_sync.contains(&it.id));
+    // A copy that lags still has the old keys. A forced scaling gives up such a copy in a zone that was failed over.
+    let is_forced = desired.scalings.get(&giver.instance).is_some_and(|it| it.is_forced);
+    let is_given_up =
+        |node: &Node| is_forced && desired.failed_zones.contains(desired.zone_of(node));
+    let given = Spread::of(desired, giver, |it| {
+        it.had_data && !is_given_up(it) || giver.in_sync.contains(&it.id)
+    });
     let taken = Spread::of(desired, taker, |it| taker.in_sync.contains(&it.id));
     // Placement may find no better hosts for the taking shard. Only an instance with two zones is promised a copy in each.
     let placed = Spread::of(desired, taker, |_| true);

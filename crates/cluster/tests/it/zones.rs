@@ -310,5 +310,11 @@ fn a_scaling_is_given_up_when_a_zone_is_lost() {
         observed.accept(CLUSTER, &state, &report, now).expect("a good report");
         let gives_up = |command: &Command| matches!(command, Command::ChangeShards(ShardChange::GiveUpScaling { reason, .. }) if reason.contains("zone a"));
         assert_eq!(decide(&state, &observed, now).iter().any(gives_up), ends, "{silent_ms} ms");
+        apply(&mut state, ShardChange::ForceScaling { name: "shop".into() }.into())
+            .expect("forced");
+        assert_eq!(decide(&state, &observed, now).iter().any(gives_up), ends, "no copy is in b");
+        state.shards.values_mut().for_each(|shard| shard.in_sync.extend(&shard.nodes));
+        let ends = ends && !is_failed_over;
+        assert_eq!(decide(&state, &observed, now).iter().any(gives_up), ends, "forced");
     }
 }

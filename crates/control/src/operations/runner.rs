@@ -77,11 +77,12 @@ where
     Ok(id)
 }
 
-/// A silent config server may still run 0.2.0, and could never read the log again. So the first operation needs the word of all.
+/// A silent config server may still run 0.2.0, and could never read the log again.
+/// So the first operation needs the word of all, given now or committed earlier.
 async fn may_commit(controller: &Controller, command: &Command) -> bool {
     let consensus = &controller.consensus;
     consensus.is_understood(command).await
-        && (consensus.is_known_to_all(command)
+        && (controller.is_readable_by_all(command)
             || consensus.state().capabilities.used.has(command.capabilities()))
 }
 

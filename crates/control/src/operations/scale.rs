@@ -59,7 +59,7 @@ pub(crate) fn plan(
 pub(crate) async fn begin(
     controller: &Arc<Controller>,
     name: &str,
-    (request, Plan { commands, steps }): (&ScaleRequest, Plan),
+    (request, Plan { mut commands, steps }): (&ScaleRequest, Plan),
     by: &str,
 ) -> Result<Option<u64>, ApiError> {
     let state = controller.consensus.state();
@@ -69,6 +69,13 @@ pub(crate) async fn begin(
             && other.cancelled_by.is_none()
             && matches!(&other.phase, Phase::Scale { wanted: other, .. } if *other == wanted)
     });
+    let force: Command = ShardChange::ForceScaling { name: name.to_owned() }.into();
+    let sets_shards =
+        |it: &Command| matches!(it, Command::ChangeSlots(SlotChange::SetShards { .. }));
+    // In the same entry, or the leader could give the scaling up before the scaling is forced.
+    if request.force && commands.iter().any(sets_shards) && controller.is_readable_by_all(&force) {
+        commands.push(force.clone());
+    }
     let id = match same.filter(|_| commands.is_empty()) {
         Some(same) => Some(same.id),
         None => {
@@ -82,9 +89,10 @@ pub(crate) async fn begin(
             })?
         }
     };
-    if request.force && controller.consensus.state().scalings.contains_key(name) {
-        let command = ShardChange::ForceScaling { name: name.to_owned() }.into();
-        match controller.commit(&command).await {
+    if request.force
+        && controller.consensus.state().scalings.get(name).is_some_and(|it| !it.is_forced)
+    {
+        match controller.commit(&force).await {
             // A rejection is harmless: the scaling has ended, or an older config server keeps scalings from being given up.
             Ok(_) | Err(ProposeError::Rejected(_)) => {}
             Err(error) => return Err(not_proposed(controller, error)),
