@@ -69,6 +69,30 @@ fn their_image_and_their_writes_arrive() {
 }
 
 #[test]
+fn deadlines_that_only_valkey_accepts_arrive() {
+    let (server, dir) = (Peer::Valkey.start().unwrap(), tempfile::tempdir().unwrap());
+    let mut master = connect(&server.address());
+    let never = |field| format!("HSETEX h PXAT {} FIELDS 1 {field} 1", i64::MAX);
+    assert_eq!(ask(&mut master, &never("loaded")), ":1\r\n");
+    with_node(dir.path(), |address, replica| {
+        replicaof(replica, &server.address());
+        come_to_rest(&mut master, replica);
+        for write in [
+            &never("followed"),
+            "HSET h a 1",
+            "HSETEX h EXAT 4000000000 FIELDS 2 b 1 c 1",
+            "HEXPIREAT h 3900000000 XX LT FIELDS 2 a b",
+            "HEXPIREAT h 4100000000 GT XX FIELDS 2 a c",
+        ] {
+            assert!(ask(&mut master, write).ends_with(":1\r\n"), "{write}");
+        }
+        come_to_rest(&mut master, replica);
+        assert_equal(&server.address(), address);
+        assert_equal_details(&mut master, replica);
+    });
+}
+
+#[test]
 fn each_follows_the_newer_commands_of_the_other() {
     for (peer, other) in [(Peer::Redis, Peer::Valkey), (Peer::Valkey, Peer::Redis)] {
         let (server, dir) = (peer.start().unwrap(), tempfile::tempdir().unwrap());

@@ -32,6 +32,7 @@ const OF_BOTH: &[&str] = &[
 /// The digest is that of `abc`.
 const OF_REDIS: &[&str] = &[
     "SET (k|l) (1|abc) [NX] (IFNE abc|IFDEQ 78af5f94892f3950|IFDNE 78AF5F94892F3950) [GET]",
+    "SET (k|l) (1|abc) (IFEQ 1|IFDEQ 78af5f94892f3950) XX",
     "SET k {value}",
     "DELEX (k|l|h) [IFEQ 1|IFNE 1|IFDEQ 78af5f94892f3950|IFDNE (78af5f94892f3950|1)|x 1|x]",
     "DIGEST (k|l|h)",

@@ -14,8 +14,7 @@ use crate::keyspace::Class;
 
 pub(super) fn hsetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
-    let SetFields { key_exists, fields_exist, expiry, pairs } =
-        options::of_set(args, cx.keys.times())?;
+    let SetFields { key_exists, fields_exist, expiry, pairs } = options::of_set(args, cx.keys)?;
     let fields: BTreeSet<&[u8]> = pairs.iter().copied().step_by(2).collect();
     cx.keys.settle_fields(key, fields.iter().copied());
     let hash = cx.keys.peek_hash(key)?;
@@ -42,8 +41,9 @@ pub(super) fn hsetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
 
 pub(super) fn hgetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
-    cx.keys.peek_hash(key)?;
-    let (expiry, fields) = options::of_get(args, cx.keys.times())?;
+    // A read: the key counts as used, also if no deadline changes.
+    cx.keys.hash(key)?;
+    let (expiry, fields) = options::of_get(args, cx.keys)?;
     cx.keys.settle_fields(key, fields.iter().copied());
     let deletes = matches!(expiry, Expiry::At(deadline) if cx.keys.is_past(deadline));
     let hash = cx.keys.peek_hash(key)?;

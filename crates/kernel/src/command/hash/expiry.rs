@@ -44,8 +44,8 @@ pub(super) fn hpexpireat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
 fn expire(cx: &mut CommandContext<'_>, args: &Args<'_>, unit: Unit, name: &str) -> CmdResult {
     let key = args.key(1);
     cx.keys.peek_hash(key)?;
-    let deadline = options::deadline(args.int(2)?, unit, cx.keys.times(), name)?;
-    let (condition, fields) = options::of_expire(args)?;
+    let deadline = options::deadline(args.int(2)?, unit, cx.keys, name)?;
+    let (condition, fields) = options::of_expire(args, cx.keys)?;
     cx.keys.settle_fields(key, fields.iter().copied());
     let is_past = cx.keys.is_past(deadline);
     // A field may stand there twice: the second time it meets what the first has made of it.

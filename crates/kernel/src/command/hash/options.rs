@@ -4,9 +4,9 @@ use base::UnixMs;
 use wire::effect::Expiry;
 use wire::resp::reply::ErrorReply;
 
-use crate::clock::Times;
 use crate::command::expiry::{Unit, invalid_time};
 use crate::command::{Args, Stop, bounds};
+use crate::keyspace::Keyspace;
 
 /// Latest deadline (unix ms), as in Redis.
 const DEADLINE_MS_MAX: i64 = (1 << 46) - 1;
@@ -16,11 +16,13 @@ fn error(text: &'static str) -> Stop {
 }
 
 /// The deadline of a field. Unlike that of a key, its time may be 0.
-pub(super) fn deadline(time: i64, unit: Unit, times: Times, name: &str) -> Result<UnixMs, Stop> {
+pub(super) fn deadline(time: i64, unit: Unit, keys: &Keyspace, name: &str) -> Result<UnixMs, Stop> {
     if time < 0 {
         return Err(error("ERR invalid expire time, must be >= 0"));
     }
-    let ms = unit.shard_ms(time, times).filter(|ms| *ms <= DEADLINE_MS_MAX);
+    let ms = unit.shard_ms(time, keys.times()).filter(|ms| *ms <= DEADLINE_MS_MAX);
+    // Valkey accepts later deadlines, and a refusal would end the replication.
+    let ms = ms.or(keys.sees_due.then_some(DEADLINE_MS_MAX));
     Ok(UnixMs(u64::try_from(ms.ok_or_else(|| invalid_time(name))?).unwrap_or(0)))
 }
 
@@ -88,6 +90,8 @@ pub(super) enum Condition {
     Later,
     /// LT: no deadline is the latest.
     Earlier,
+    /// XX and LT
+    WithAndEarlier,
 }
 
 impl Condition {
@@ -98,28 +102,43 @@ impl Condition {
             Condition::With => old.is_some(),
             Condition::Later => old.is_some_and(|old| new > old),
             Condition::Earlier => old.is_none_or(|old| new < old),
+            Condition::WithAndEarlier => old.is_some_and(|old| new < old),
+        }
+    }
+
+    /// Both conditions in one. Only a master may combine XX with GT or LT: Valkey accepts that, and Redis does not.
+    fn and(self, other: Condition, is_of_master: bool) -> Option<Condition> {
+        use Condition::{Always, Earlier, Later, With, WithAndEarlier};
+        match (self, other) {
+            _ if self == Always || self == other => Some(other),
+            _ if !is_of_master => None,
+            (With, Later) | (Later, With) => Some(Later),
+            (With | Earlier | WithAndEarlier, With | Earlier) => Some(WithAndEarlier),
+            _ => None,
         }
     }
 }
 
 /// The condition and the fields of HEXPIRE and its relatives.
-pub(super) fn of_expire<'a>(args: &Args<'a>) -> Result<(Condition, Vec<&'a [u8]>), Stop> {
+pub(super) fn of_expire<'a>(
+    args: &Args<'a>,
+    keys: &Keyspace,
+) -> Result<(Condition, Vec<&'a [u8]>), Stop> {
     let named = [
         ("nx", Condition::Without),
         ("xx", Condition::With),
         ("gt", Condition::Later),
         ("lt", Condition::Earlier),
     ];
-    let mut condition = None;
+    let mut condition = Condition::Always;
     let wrong_count = "ERR Parameter `numFields` should be greater than 0";
     let fields = fields_among_options(args, (3, 1), wrong_count, |at| {
         let Some((_, new)) = named.iter().find(|(name, _)| args.is(at, name)) else { return Ok(0) };
-        match condition.replace(*new) {
-            Some(old) if old != *new => Err(error("ERR Multiple condition flags specified")),
-            Some(_) | None => Ok(1),
-        }
+        let both = condition.and(*new, keys.sees_due);
+        condition = both.ok_or_else(|| error("ERR Multiple condition flags specified"))?;
+        Ok(1)
     })?;
-    Ok((condition.unwrap_or(Condition::Always), fields))
+    Ok((condition, fields))
 }
 
 const WRONG_COUNT: &str = "ERR invalid number of fields";
@@ -149,7 +168,7 @@ impl ExpiryOptions {
         &self,
         args: &Args<'_>,
         at: usize,
-        times: Times,
+        keys: &Keyspace,
         expiry: &mut Option<Expiry>,
     ) -> Result<usize, Stop> {
         let (new, words) = match Unit::named(args, at) {
@@ -157,7 +176,7 @@ impl ExpiryOptions {
             _ if expiry.is_some() => return Err(error(self.twice)),
             None => (self.untimed.1, 1),
             Some(_) if at + 1 == args.len() => return Err(error("ERR missing expire time")),
-            Some(unit) => (Expiry::At(deadline(args.int(at + 1)?, unit, times, self.command)?), 2),
+            Some(unit) => (Expiry::At(deadline(args.int(at + 1)?, unit, keys, self.command)?), 2),
         };
         *expiry = Some(new);
         Ok(words)
@@ -165,10 +184,13 @@ impl ExpiryOptions {
 }
 
 /// The new deadline and the fields of HGETEX.
-pub(super) fn of_get<'a>(args: &Args<'a>, times: Times) -> Result<(Expiry, Vec<&'a [u8]>), Stop> {
+pub(super) fn of_get<'a>(
+    args: &Args<'a>,
+    keys: &Keyspace,
+) -> Result<(Expiry, Vec<&'a [u8]>), Stop> {
     let mut expiry = None;
     let fields = fields_among_options(args, (2, 1), WRONG_COUNT, |at| {
-        OF_GET.parse(args, at, times, &mut expiry)
+        OF_GET.parse(args, at, keys, &mut expiry)
     })?;
     Ok((expiry.unwrap_or(Expiry::Keep), fields))
 }
@@ -183,7 +205,7 @@ pub(super) struct SetFields<'a> {
     pub(super) pairs: Vec<&'a [u8]>,
 }
 
-pub(super) fn of_set<'a>(args: &Args<'a>, times: Times) -> Result<SetFields<'a>, Stop> {
+pub(super) fn of_set<'a>(args: &Args<'a>, keys: &Keyspace) -> Result<SetFields<'a>, Stop> {
     let (mut key_exists, mut fields_exist, mut expiry) = (None, None, None);
     let pairs = fields_among_options(args, (2, 2), WRONG_COUNT, |at| {
         if args.is(at, "fxx") || args.is(at, "fnx") {
@@ -192,7 +214,7 @@ pub(super) fn of_set<'a>(args: &Args<'a>, times: Times) -> Result<SetFields<'a>,
         } else if args.is(at, "xx") || args.is(at, "nx") {
             once(&mut key_exists, args.is(at, "xx"), "ERR syntax error").map(|()| 1)
         } else {
-            OF_SET.parse(args, at, times, &mut expiry)
+            OF_SET.parse(args, at, keys, &mut expiry)
         }
     })?;
     Ok(SetFields { key_exists, fields_exist, expiry: expiry.unwrap_or(Expiry::Clear), pairs })

@@ -103,6 +103,10 @@ impl<'a> SetOptions<'a> {
                 when = When::Missing;
             } else if args.is(at, "xx") && (is_first || matches!(when, When::Present)) {
                 when = When::Present;
+            } else if args.is(at, "xx")
+                && matches!(when, When::Compared(Comparison::Equal | Comparison::EqualDigest, _))
+            {
+                // Only a key that exists can be equal.
             } else if args.is(at, "get") && command == "set" {
                 returns_old = true;
             } else if args.is(at, "keepttl") && time.is_none() {

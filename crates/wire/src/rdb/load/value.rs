@@ -268,8 +268,9 @@ fn element(
         }
         Value::VolatileHash(fields) if kind == kind::VALKEY_HASH_2 => {
             let (field, value) = (cursor.string()?, cursor.string()?);
-            // A negative one is none.
-            let at = u64::try_from(i64::from_le_bytes(cursor.array()?)).unwrap_or(0);
+            // A negative deadline is none. Valkey has no upper bound.
+            let at = u64::try_from(i64::from_le_bytes(cursor.array()?))
+                .map_or(0, |at| at.min(DEADLINE_MS_MAX));
             let (field, value) = (field.decode()?, value.decode()?);
             fields.push(VolatileField { field, value, deadline: deadline(Some(at))? });
         }
