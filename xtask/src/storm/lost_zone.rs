@@ -120,7 +120,12 @@ fn fail_over(operator: &mut Operator<'_>, standby: usize, protected: Time) -> Re
             Ok((asked, plan))
         })?;
         let loss = announced_loss(&plan);
-        storm.log(format_args!("pollux {line} --yes; announced loss: {loss:?}"));
+        let text = match loss {
+            None => "none".to_owned(),
+            Some(Duration::MAX) => "unknown".to_owned(),
+            Some(loss) => format!("{loss:?}"),
+        };
+        storm.log(format_args!("pollux {line} --yes; announced loss: {text}"));
         since = loss.map_or(since, |loss| since.min(asked.saturating_sub(loss)));
         operator.run(&format!("{line} --yes"))
     })?;
