@@ -2,14 +2,55 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
+use std::time::Duration;
 
 use api::{ApiError, ErrorCode};
+use base::{ShardId, Tick};
+use cluster::observed::Observed;
 use cluster::placement::ports;
+use cluster::state::State;
 
 use crate::controller::Controller;
 
+/// How long a request waits for the reports of masters. A client turns to another config server after 4 s.
+const MASTERS_TIMEOUT: Duration = Duration::from_secs(3);
+
 pub(crate) fn no_instance(name: &str) -> ApiError {
     ApiError::new(ErrorCode::NotFound, format!("there is no instance {name:?}"))
+}
+
+/// Waits briefly until each master of the instance has a fresh report. Returns a shard that still has no such master.
+///
+/// A late report does not prove that a master is gone: its host may be busy, or this leader may be new.
+pub(crate) async fn wait_for_masters(
+    controller: &Controller,
+    name: &str,
+) -> Result<Option<ShardId>, ApiError> {
+    let masterless = |state: &State, observed: &Observed, now: Tick| {
+        let mut shards =
+            state.instances.get(name)?.shards.iter().filter_map(|id| state.shards.get(id));
+        shards.find(|shard| observed.live_master(state, shard, now).is_none()).map(|shard| shard.id)
+    };
+    let mut shard = None;
+    let reported = controller.wait(MASTERS_TIMEOUT, |state, observed, now| {
+        shard = masterless(state, observed, now);
+        shard.is_none()
+    });
+    reported.await?;
+    Ok(shard)
+}
+
+/// The shards of the instance. Fails unless each shard has a master after [`wait_for_masters`].
+pub(crate) async fn require_masters(
+    controller: &Controller,
+    name: &str,
+) -> Result<Vec<ShardId>, ApiError> {
+    if let Some(shard) = wait_for_masters(controller, name).await? {
+        let error = ApiError::new(ErrorCode::NotEligible, format!("{shard} has no master"));
+        return Err(error.hint("`pollux status` says why"));
+    }
+    let shards = controller.with(|state, _, _| Some(state.instances.get(name)?.shards.clone()))?;
+    shards.ok_or_else(|| no_instance(name))
 }
 
 /// Hosts that have not reported recently. They get no new nodes or proxies.

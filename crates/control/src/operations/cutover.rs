@@ -23,6 +23,7 @@ use cluster::status::instance_status;
 
 use super::runner::{self, Runner, conflict};
 use crate::changes::commit::commit;
+use crate::changes::facts::wait_for_masters;
 use crate::controller::Controller;
 
 const RESUMED: &str = "nothing was lost, and the source takes writes again";
@@ -66,6 +67,7 @@ pub(super) async fn check(runner: &Runner, request: &CutoverRequest) -> Result<(
     let refusal = |text: String, hint| Err(ApiError::new(ErrorCode::NotEligible, text).hint(hint));
     runner.check_recent("nothing was changed")?;
     runner.until_workers_report().await?;
+    wait_for_masters(&runner.controller, name).await?;
     let source = runner.controller.with(|state, seen, now| source(runner, state, seen, now))??;
     if let Some(why) = source.overflow().filter(|_| !request.force) {
         let hint = format!(

@@ -1,7 +1,9 @@
 //! A restore of keys into the running instance: first whether they fit, then the writes.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
+use api::progress::Progress;
 use api::{ApiError, Destination, ErrorCode, KeysOutcome, KeysRequest, TargetNode, TransferTask};
 use base::{ShardId, SlotSet, clock};
 use cluster::operations::model::{Phase, Restore};
@@ -16,6 +18,8 @@ use crate::controller::Controller;
 
 /// The percentage at which the memory is checked.
 const CHECKED: u8 = 50;
+/// How long the restore waits for a master whose report is late, or that is being replaced.
+const MASTERS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The keys that the request selects.
 fn keys(restore: &Restore) -> KeysRequest {
@@ -90,7 +94,7 @@ async fn run(
 ) -> Result<KeysOutcome, ApiError> {
     let (name, store) = (runner.name(), &restore.store);
     let joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
-    let nodes = masters(runner)?;
+    let nodes = masters(runner, percentages.0).await?;
     let mut outcomes = Vec::new();
     for (host, plan) in joined.by_host() {
         let (store, plan) = (store.to_owned(), Box::new(plan));
@@ -116,9 +120,9 @@ fn slots(controller: &Controller, name: &str) -> Result<BTreeMap<ShardId, SlotSe
     })
 }
 
-fn masters(runner: &Runner) -> Result<Vec<TargetNode>, ApiError> {
-    let name = runner.name();
-    runner.controller.with(|state, observed, now| {
+async fn masters(runner: &Runner, percent: u8) -> Result<Vec<TargetNode>, ApiError> {
+    let (name, begun) = (runner.name(), Instant::now());
+    let found = runner.until(|state, observed, now| {
         let instance = runner.instance(state)?;
         let shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
         let target = |shard: &Shard| {
@@ -132,11 +136,16 @@ fn masters(runner: &Runner) -> Result<Vec<TargetNode>, ApiError> {
                 slots: shard.slots.clone(),
             })
         };
-        let nodes: Option<Vec<TargetNode>> = shards.map(target).collect();
-        let no_master = || {
-            let text = format!("a shard of {name} has no master at present");
-            ApiError::new(ErrorCode::NotEligible, text).hint("`pollux status` says why")
-        };
-        nodes.ok_or_else(no_master)
-    })?
+        match shards.map(target).collect() {
+            Some(nodes) => Ok(Progress::Done(nodes)),
+            None if begun.elapsed() < MASTERS_TIMEOUT => {
+                Ok(Progress::Waiting(percent, "waits until each shard has a master".to_owned()))
+            }
+            None => {
+                let text = format!("a shard of {name} has no master at present");
+                Err(ApiError::new(ErrorCode::NotEligible, text).hint("`pollux status` says why"))
+            }
+        }
+    });
+    found.await
 }

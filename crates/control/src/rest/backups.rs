@@ -17,7 +17,7 @@ use super::failure::{Failure, parse};
 use super::operations::{self, JobAnswer};
 use super::stores;
 use crate::changes::commit::{check_understood, commit};
-use crate::changes::facts::no_instance;
+use crate::changes::facts::{no_instance, require_masters};
 use crate::operations::stores::{able_to_export, find, list_store, locate, places};
 use crate::operations::workers::workers;
 
@@ -99,17 +99,7 @@ pub(super) async fn create(
     Extension(actor): Extension<Actor>,
     Path(name): Path<String>,
 ) -> JobAnswer {
-    app.controller.with(|state, observed, now| {
-        let instance = state.instances.get(&name).ok_or_else(|| no_instance(&name))?;
-        let mut shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
-        match shards.find(|shard| observed.live_master(state, shard, now).is_none()) {
-            None => Ok(()),
-            Some(shard) => {
-                let text = format!("{} has no master", shard.id);
-                Err(ApiError::new(ErrorCode::NotEligible, text))
-            }
-        }
-    })??;
+    require_masters(&app.controller, &name).await?;
     let order = BackupChange::Order { instance: name.clone(), id: String::new(), due: None };
     check_understood(&app.controller, &order.into(), "upgrade it first").await?;
     let (kind, text) = (OperationKind::Backup, format!("back up {name}"));

@@ -13,6 +13,7 @@ use cluster::state::{Command, State as Desired};
 use super::app::App;
 use super::failure::{Failure, parse};
 use crate::changes::commit::{UPGRADE_HINT, check_understood, commit};
+use crate::changes::facts::wait_for_masters;
 
 pub(super) async fn drill(
     State(app): State<App>,
@@ -24,6 +25,7 @@ pub(super) async fn drill(
     let seconds = request.seconds.unwrap_or(SECONDS_DEFAULT);
     let wish =
         Wish { instance: &name, kind: request.kind, seconds, cut_network: request.cut_network };
+    wait_for_masters(&app.controller, &name).await?;
     let (drill, mut plan) = app.controller.with(|state, observed, now| {
         let drill = drills::plan(state, observed, wish, &voters, now)
             .map_err(|refused| refusal(&refused))?;

@@ -28,7 +28,7 @@ use super::failure::{Failure, parse};
 use super::import::only_one_shard;
 use super::{conversion, deleted, settings as changing, specs};
 use crate::changes::commit::{after_commit, commit, not_proposed};
-use crate::changes::facts::{hash_seed, no_instance, taken_ports};
+use crate::changes::facts::{hash_seed, no_instance, require_masters, taken_ports};
 use crate::changes::{fit, free};
 use crate::operations::{cutover, restore, runner};
 
@@ -327,16 +327,7 @@ pub(super) async fn verify(
     State(app): State<App>,
     Path(name): Path<String>,
 ) -> Result<(StatusCode, Json<VerifyOrdered>), Failure> {
-    let shards = app.controller.with(|state, observed, now| {
-        let instance = state.instances.get(&name).ok_or_else(|| no_instance(&name))?;
-        for shard in instance.shards.iter().filter_map(|id| state.shards.get(id)) {
-            if observed.live_master(state, shard, now).is_none() {
-                let text = format!("{} has no master", shard.id);
-                return Err(ApiError::new(ErrorCode::NotEligible, text));
-            }
-        }
-        Ok(instance.shards.clone())
-    })??;
+    let shards = require_masters(&app.controller, &name).await?;
     for shard in &shards {
         let proposed = app.controller.consensus.propose(Command::Verify { shard: *shard }).await;
         proposed.map_err(|error| not_proposed(&app.controller, error))?;

@@ -1,13 +1,19 @@
 //! One shard through its life, with a simulated host: failover, refusal, switchover, abort.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use api::client::Client;
 use api::{
     Cause, ChangeInstance, ErrorCode, EventKind, FailoverRequest, FullSync, Role, ShardStatus,
     StateWord,
 };
 use base::{Epoch, NodeId};
+use control::Server;
+use futures_util::future::{join, select};
+use tokio::time::timeout;
 
-use crate::world::{Host, Single, instance, single_with_host};
+use crate::world::{Host, Single, instance, leader, options, single_with_host};
 
 fn in_sync(shard: &ShardStatus) -> usize {
     shard.nodes.iter().filter(|node| node.in_sync && node.state == StateWord::InSync).count()
@@ -273,4 +279,23 @@ async fn a_second_request_joins_the_first() {
     assert!(epochs.iter().flatten().all(|epoch| *epoch == 2), "{epochs:?}");
     assert!(epochs.contains(&Some(2)), "{epochs:?}");
     world.server.stop().await;
+}
+
+/// A new leader has no report yet, as if the host were late.
+#[tokio::test]
+async fn requests_that_need_a_master_wait_for_a_late_report() {
+    let (Single { dir, ports, server, client }, mut host) = standard(1).await;
+    server.stop().await;
+    let server = Server::start(options(dir.path(), 1, &ports)).await.expect("restart");
+    leader(&client).await;
+
+    let mut backup = pin!(client.create_backup("cache"));
+    let mut verify = pin!(client.verify("cache"));
+    let early = timeout(Duration::from_millis(200), select(&mut backup, &mut verify)).await;
+    assert!(early.is_err(), "a request was answered before the host has reported");
+
+    let (backup, verify) = host.during(&client, join(backup, verify)).await;
+    backup.expect("the backup is ordered");
+    verify.expect("the comparison is ordered");
+    server.stop().await;
 }
