@@ -34,6 +34,9 @@ const TICK: Duration = Duration::from_millis(50);
 const PAUSE_MS: u64 = 500;
 /// Decisions that may follow from each other in one step.
 const ROUNDS_MAX: usize = 8;
+/// How long a request waits for the decisions that follow from it. An agent sends its next report after the answer, so a
+/// longer wait for slow commits would make a healthy host look silent.
+const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a new leader may take to confirm that its state is the newest, before it tries again.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -212,11 +215,13 @@ impl Controller {
         })
     }
 
-    /// Decides and commits until there is nothing left to decide. In a task of its own, because a request ends when its
-    /// client hangs up, and a step must not end between a commit and the note of it.
+    /// Decides and commits until there is nothing left to decide. Returns after [`STEP_TIMEOUT`] at the latest.
+    ///
+    /// The step goes on in its own task even if the request ends: a step must not end between a commit and its note.
     pub(crate) async fn step(self: &Arc<Controller>) {
         let controller = Arc::clone(self);
-        if let Err(error) = tokio::spawn(async move { controller.step_here().await }).await {
+        let step = tokio::spawn(async move { controller.step_here().await });
+        if let Ok(Err(error)) = tokio::time::timeout(STEP_TIMEOUT, step).await {
             tracing::error!(%error, "a step of the controller failed");
         }
         self.notify();

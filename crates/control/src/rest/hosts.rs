@@ -33,9 +33,6 @@ use crate::changes::commit::{commit, not_proposed};
 use crate::consensus::ProposeError;
 use crate::operations::runner;
 
-/// How long the answer to a report waits for the decisions that follow from the report. An agent sends its next report
-/// after the answer, so a longer wait for slow commits would make a healthy host look silent.
-const STEP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a report is parked while there is nothing new to answer.
 const PARK: Duration = Duration::from_millis(100);
 /// The same while a choice among replicas waits for their next answers: for so long at most is it hurried.
@@ -68,8 +65,7 @@ pub(super) async fn sync(
     if let Some(machine) = machine {
         note_machine(&app, &host, machine).await?;
     }
-    // The step goes on in its own task, and a later answer carries its orders.
-    _ = tokio::time::timeout(STEP_TIMEOUT, controller.step()).await;
+    controller.step().await;
     let is_hurried = controller.with(|_, observed, now| {
         let mut since = observed.shards.values().filter_map(|shard| shard.masterless_since);
         since.any(|since| now.ms_since(since) < HURRY_MS)
