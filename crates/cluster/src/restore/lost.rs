@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{EventKind, is_shared};
+use api::{EventKind, NodePhase, is_shared};
 use base::{NodeId, Tick};
 
 use crate::mastership::failover::{Rule, Verdict, choose};
@@ -32,6 +32,15 @@ pub fn is_lost(desired: &State, observed: &Observed, shard: &Shard) -> bool {
         && holders(desired, observed, shard).next().is_none()
 }
 
+/// Whether the node's files are gone or damaged, or its log is empty although the node held data.
+///
+/// A node starts empty if it loses its first writes before its agent has heard of them, or before they reach the disk.
+fn has_lost_data(observed: &Observed, node: &Node) -> bool {
+    let Some(seen) = observed.nodes.get(&node.id) else { return false };
+    let waiting = seen.state.as_ref().filter(|state| state.phase == NodePhase::Waiting);
+    seen.lost_data || (node.had_data && waiting.is_some_and(|state| state.opid == 0))
+}
+
 /// The nodes that have data of the shard, or may become its master without an operator.
 fn holders<'a>(
     desired: &'a State,
@@ -42,9 +51,8 @@ fn holders<'a>(
         desired.seeded_alone.contains(&shard.id) && desired.seeds.contains_key(&shard.id);
     let holds = move |node: &&Node| {
         let seen = observed.nodes.get(&node.id);
-        let is_gone = seen.is_some_and(|seen| {
-            seen.lost_data || (is_seeded_alone && (seen.damage.is_some() || seen.error.is_some()))
-        });
+        let has_failed = seen.is_some_and(|seen| seen.damage.is_some() || seen.error.is_some());
+        let is_gone = has_lost_data(observed, node) || (is_seeded_alone && has_failed);
         let has_ops = seen.and_then(|seen| seen.state.as_ref()).is_some_and(|it| it.opid > 0);
         let may_have = node.had_data || has_ops || shard.unsettled;
         !is_gone && (may_have || shard.in_sync.contains(&node.id))
@@ -162,7 +170,7 @@ fn has_archive(desired: &State, observed: &Observed, shard: &Shard) -> bool {
     }
     let is_alive = |host: &str| {
         let mut nodes = desired.nodes_of(host).filter(|node| node.shard == shard.id);
-        nodes.any(|node| observed.nodes.get(&node.id).is_some_and(|seen| seen.lost_data))
+        nodes.any(|node| has_lost_data(observed, node))
     };
     // Hosts report only the archives of the present timeline, and the shard may have been lost before that timeline began.
     if desired.timeline_of(instance) > Some(shard.id) {

@@ -547,6 +547,26 @@ fn the_second_lost_shard_is_restored_from_the_timeline_before() {
 }
 
 #[test]
+fn a_shard_is_lost_if_its_nodes_start_empty_although_they_held_data() {
+    let mut shop = Shop::new(&[]);
+    shop.has_replicas = true;
+    shop.pass(60_000);
+    let shard = shop.state.shards.get_mut(&ShardId(1)).expect("a shard");
+    shard.mastership = cluster::state::Mastership::Vacant;
+    let shard = shard.clone();
+    for (opid, is_lost) in [(1, false), (0, true)] {
+        for node in &shard.nodes {
+            shop.state.nodes.get_mut(node).expect("a node").had_data = true;
+            let state = shop.observed.nodes.get_mut(node).and_then(|seen| seen.state.as_mut());
+            let state = state.expect("a running node");
+            (state.phase, state.opid) = (api::NodePhase::Waiting, opid);
+        }
+        assert_eq!(lost::is_lost(&shop.state, &shop.observed, &shard), is_lost, "op {opid}");
+    }
+    check(&shop.findings(), "`pollux instance failover shop --accept-data-loss`");
+}
+
+#[test]
 fn a_lost_shard_is_restored_alone() {
     let mut shop = Shop::new(&[]);
     let store = "shared:/backups".to_owned();
