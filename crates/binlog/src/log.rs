@@ -376,6 +376,11 @@ impl Log {
         self.shared.space.free_bytes()
     }
 
+    /// Asks for the space of the reserve, without waiting. A nearly full disk gives the reserve up at the next look.
+    pub fn request_reserve(&self) {
+        self.shared.space.request_reserve();
+    }
+
     pub fn troubles(&self) -> Troubles {
         self.shared.progress.troubles()
     }

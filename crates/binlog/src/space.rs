@@ -8,6 +8,7 @@
 //! ```
 //!
 //! A thread looks every [`LOOK_EVERY`]. Who meets a full disk before it does gives the reserve up, and goes on at once.
+//! The reserve also pays for a checkpoint that gives space back, if that checkpoint would not fit otherwise.
 //!
 //! Invariants
 //! - Behind an error for want of space things are better only when the reserve stands again, with room beside it: that is
@@ -96,6 +97,8 @@ pub(crate) struct Space {
     free_bytes: AtomicU64,
     /// Something was not removed, or not written into the manifest, that is to be.
     is_untidy: AtomicBool,
+    /// A checkpoint waits for the space of the reserve.
+    is_reserve_requested: AtomicBool,
 }
 
 impl Space {
@@ -135,6 +138,17 @@ impl Space {
 
     pub(crate) fn set_margin(&self, margin: Margin) {
         *self.margin.lock().unwrap_or_else(PoisonError::into_inner) = margin;
+    }
+
+    pub(crate) fn request_reserve(&self) {
+        self.is_reserve_requested.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether to give up the reserve for a request. Above the low mark, the next look would only make the reserve again.
+    fn take_reserve_request(&self) -> bool {
+        self.is_reserve_requested.swap(false, Ordering::Relaxed)
+            && self.free_bytes() < self.margin().low_bytes
+            && self.lock().has_reserve
     }
 
     pub(crate) fn note_untidy(&self) {
@@ -247,7 +261,7 @@ fn take_space(disk: &dyn Disk, path: &Path, bytes: u64) -> io::Result<()> {
 }
 
 impl Shared {
-    /// After an error for want of space: whether more may fit now.
+    /// Gives up the reserve on a full disk. Returns whether more may fit now.
     pub(crate) fn make_room(&self) -> bool {
         let has_spent = self.space.spend(self.folder());
         if has_spent {
@@ -281,6 +295,9 @@ impl Shared {
     pub(crate) fn look_at_space(&self) {
         if self.options.is_volatile {
             return;
+        }
+        if self.space.take_reserve_request() {
+            self.make_room();
         }
         let before = match self.space.look(self.folder()) {
             Ok(before) => before,

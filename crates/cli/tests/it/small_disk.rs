@@ -169,3 +169,24 @@ fn a_node_outlives_a_full_disk_and_takes_writes_again_by_itself() {
         .collect();
     assert!(leftovers.is_empty(), "{leftovers:?}");
 }
+
+/// The records of the deletions still fit, so no write fails and gives up the reserve. The checkpoint does not fit.
+#[test]
+fn the_reserve_pays_for_the_checkpoint_that_frees_a_full_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), 64 * MB) else { return };
+    let server = start(&disk, dir.path());
+    let mut client = server.client();
+    let ok = Response::Simple("OK".into());
+    (0..300).for_each(|key| assert_eq!(set(&mut client, key), ok));
+    disk.fill(32 << 10);
+    eventually("the node sees the full disk", || {
+        (info(&mut client, "pollux_disk_room") == "scarce").then_some(())
+    });
+
+    (5..300).for_each(|key| _ = call(&mut client, &format!("DEL key:{key}")));
+    wait_for_return(&mut client, 5);
+    server.kill();
+    let server = start(&disk, dir.path());
+    assert!((0..=5).all(|key| holds(&mut server.client(), key)));
+}

@@ -343,7 +343,10 @@ impl Checkpointer {
             return None;
         }
         if log.room() > Room::Ample {
-            return pays_off(env, front, keys, &log).then_some(SaveKind::Rewrite);
+            let (bytes, reserve) =
+                (data_bytes(env, front, keys), settings.disk_margin.reserve_bytes);
+            return (pays_off(bytes, &log) && find_room(bytes, reserve, &log))
+                .then_some(SaveKind::Rewrite);
         }
         if self.rests_since.is_some_and(|at| silent_ms(at) < REST_MS) {
             return None;
@@ -567,22 +570,31 @@ fn held_bytes_max(maxmemory: u64) -> u64 {
 }
 
 /// Whether an image fits on a disk that gets full, and leaves as much as it takes.
-fn has_room(env: &Environment, front: &Frontend, keys: &Keyspace, log: &Log) -> bool {
-    data_bytes(env, front, keys) <= log.free_bytes() / 2
+fn fits(image_bytes: u64, free_bytes: u64) -> bool {
+    image_bytes <= free_bytes / 2
+}
+
+/// Whether an image fits now. Asks for the reserve if the image would fit with that space.
+fn find_room(image_bytes: u64, reserve_bytes: u64, log: &Log) -> bool {
+    let free_bytes = log.free_bytes();
+    let has_room = fits(image_bytes, free_bytes);
+    if !has_room && fits(image_bytes, free_bytes.saturating_add(reserve_bytes)) {
+        log.request_reserve();
+    }
+    has_room
 }
 
 /// Whether a checkpoint gives back more than it takes: the log in front of it goes, and so do older ones.
-fn pays_off(env: &Environment, front: &Frontend, keys: &Keyspace, log: &Log) -> bool {
+fn pays_off(image_bytes: u64, log: &Log) -> bool {
     let images: u64 = log.manifest().checkpoints.iter().map(|checkpoint| checkpoint.bytes).sum();
-    has_room(env, front, keys, log)
-        && data_bytes(env, front, keys) < (images + log.bytes_on_disk()) / 2
+    image_bytes < (images + log.bytes_on_disk()) / 2
 }
 
 fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Running, String> {
     let appender = keys.log().ok_or("the node keeps no log")?;
     let (position, log) = (appender.position(), appender.log());
     let is_thrifty = log.room() > Room::Ample;
-    if is_thrifty && !has_room(env, front, keys, &log) {
+    if is_thrifty && !fits(data_bytes(env, front, keys), log.free_bytes()) {
         return Err(NO_ROOM.to_owned());
     }
     // A name of its own: the thread of one that was given up may not have noticed yet.
