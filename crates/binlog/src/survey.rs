@@ -27,7 +27,7 @@ use crate::cursor::ReadError;
 use crate::directory::{LOCK, OpenError, is_discarded};
 use crate::index::{Audit, Point};
 use crate::manifest::{MANIFEST, Manifest};
-use crate::segment::{self, Header, Item, Scan, ScanError};
+use crate::segment::{self, HEADER_BYTES, Header, Item, Scan, ScanError};
 
 /// What a file of records is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -136,10 +136,12 @@ impl Survey {
             .map_err(at_path)?;
         names.sort();
         let (mut files, mut damaged) = (Vec::new(), Vec::new());
-        for name in names {
-            match RecordFile::look(&name) {
+        let unborn = unborn(&names, &manifest);
+        for name in &names {
+            match RecordFile::look(name) {
                 Ok(Some(file)) => files.push(file),
                 Ok(None) => {}
+                Err(ReadError::Corrupt { .. }) if unborn == Some(name) => {}
                 Err(error) => damaged.push(error),
             }
         }
@@ -195,6 +197,14 @@ impl Survey {
         let slowest = holders.find(|holder| !holder.has_lost_place || holder.name.is_none());
         slowest.expect("the oldest checkpoint is one of them")
     }
+}
+
+/// The newest segment, if its header may be incomplete: a node is creating the file, or crashed while it did.
+fn unborn<'a>(names: &'a [PathBuf], manifest: &Manifest) -> Option<&'a PathBuf> {
+    let first_of = |path: &Path| segment::parse_file_name(path.file_name()?.to_str()?);
+    let (path, first) = names.iter().rev().find_map(|path| Some((path, first_of(path)?)))?;
+    let has_no_record = path.metadata().ok()?.len() <= HEADER_BYTES as u64;
+    (has_no_record && first.get() > manifest.durable).then_some(path)
 }
 
 /// The process that holds the lock of a directory, if this system tells.

@@ -67,7 +67,8 @@ fn write(client: &mut Client) {
 #[test]
 fn a_log_is_read_while_a_node_writes_it() {
     let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path(), &[]);
+    // With `everysec`, a reply may leave while its op is only in the log buffer.
+    let server = Server::start(dir.path(), &["--appendfsync", "always"]);
     let mut client = server.client();
     write(&mut client);
 
@@ -151,6 +152,24 @@ fn damage_is_told_with_file_and_byte() {
         text.contains("holds no log") && text.contains("give the directory of a node"),
         "{text}"
     );
+}
+
+#[test]
+fn an_empty_segment_is_damage_only_if_it_had_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), &[]);
+    write(&mut server.client());
+    server.stop(rustix::process::Signal::TERM);
+    let written = segments(dir.path()).remove(0);
+
+    let being_created = written.with_file_name("00000000000000000007.binlog");
+    fs::write(&being_created, "").unwrap();
+    assert!(told(&["verify"], dir.path()).ends_with("sound\n"));
+    assert_eq!(told(&["dump"], dir.path()).lines().count(), 6);
+
+    fs::remove_file(being_created).unwrap();
+    fs::write(written, "").unwrap();
+    assert!(refused(&["dump"], dir.path(), 1).contains("shorter than a segment header"));
 }
 
 #[test]
