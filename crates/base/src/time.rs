@@ -7,6 +7,12 @@ use std::time::Duration;
 pub struct UnixMs(pub u64);
 
 impl UnixMs {
+    /// The same instant on a clock that is ahead by `ms`. The time 0 marks "before everything" on every clock, and stays.
+    #[must_use]
+    pub fn shifted(self, ms: i64) -> UnixMs {
+        if self.0 == 0 { self } else { UnixMs(self.0.saturating_add_signed(ms)) }
+    }
+
     #[must_use]
     pub fn plus_ms(self, ms: u64) -> UnixMs {
         UnixMs(self.0.saturating_add(ms))
@@ -76,7 +82,7 @@ impl Times {
 
     /// What the system's clock shows at a time of the shard.
     pub fn to_system(self, at: UnixMs) -> UnixMs {
-        UnixMs(at.0.saturating_add_signed(self.lead_ms.saturating_neg()))
+        at.shifted(self.lead_ms.saturating_neg())
     }
 
     /// What the system's clock shows now.

@@ -202,8 +202,8 @@ mod tests {
              mset msetex msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx \
              restore rpop rpoplpush rpush rpushx sadd script|flush script|kill script|load \
              sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem \
-             sunionstore unlink xack xadd xautoclaim xclaim xdel xgroup|create \
-             xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid xreadgroup \
+             sunionstore unlink xack xackdel xadd xautoclaim xclaim xdel xdelex xgroup|create \
+             xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid xnack xreadgroup \
              xsetid xtrim zadd zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore \
              zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore",
         ),

@@ -11,7 +11,7 @@ pub fn block_at(args: &Args<'_>) -> Option<usize> {
     while at + 1 < args.len() {
         at += match () {
             () if args.is(at, "BLOCK") => return Some(at + 1),
-            () if args.is(at, "COUNT") => 2,
+            () if args.is(at, "COUNT") || args.is(at, "CLAIM") => 2,
             () if args.is(at, "GROUP") => 3,
             () if args.is(at, "NOACK") => 1,
             () => return None,
@@ -61,6 +61,7 @@ mod tests {
         check("XREAD STREAMS block 5", None);
         check("XREADGROUP GROUP streams block BLOCK 5 STREAMS a >", Some(5));
         check("XREADGROUP GROUP block 5 NOACK STREAMS a >", None);
+        check("XREADGROUP GROUP g c CLAIM 9 BLOCK 5 STREAMS a >", Some(5));
         check("GET a", None);
     }
 }

@@ -45,7 +45,7 @@ pub fn to_shard(value: &mut Value, lead_ms: i64) {
     if lead_ms == 0 {
         return;
     }
-    let shift = |at: &mut UnixMs| at.0 = at.0.saturating_add_signed(lead_ms);
+    let shift = |at: &mut UnixMs| *at = at.shifted(lead_ms);
     match value {
         Value::VolatileHash(fields) => {
             fields.iter_mut().filter_map(|field| field.deadline.as_mut()).for_each(shift);

@@ -21,7 +21,7 @@ use wire::resp::reply::ErrorReply;
 use crate::client::{Blocked, Session};
 use crate::keyspace::Keyspace;
 use crate::queued::Queued;
-use crate::stop::{BlockOn, TimeoutReply};
+use crate::stop::{Awaited, BlockOn, TimeoutReply};
 
 /// The error for parked clients when the node changes its role.
 pub(crate) const ROLE_CHANGED: ErrorReply = ErrorReply::new(
@@ -37,6 +37,8 @@ pub struct Blocking {
     parked: BTreeSet<Token>,
     /// Those among them that wait for replicas or disks (WAIT, WAITAOF).
     quorums: BTreeSet<Token>,
+    /// Those among them that wait in XREADGROUP with CLAIM.
+    claimers: BTreeSet<Token>,
 }
 
 impl Blocking {
@@ -52,6 +54,10 @@ impl Blocking {
     /// Clients that wait until enough nodes have what they wrote.
     pub(crate) fn quorums(&self) -> &BTreeSet<Token> {
         &self.quorums
+    }
+
+    pub(crate) fn claimers(&self) -> impl Iterator<Item = Token> {
+        self.claimers.iter().copied()
     }
 
     pub(crate) fn earliest_deadline(&self) -> Option<UnixMs> {
@@ -83,6 +89,9 @@ impl Blocking {
         if matches!(on.on_timeout, TimeoutReply::Reached(_)) {
             self.quorums.insert(session.token);
         }
+        if matches!(on.awaited, Awaited::Group { claims: true }) {
+            self.claimers.insert(session.token);
+        }
         session.blocked = Some(Blocked { on, number, command });
     }
 
@@ -97,6 +106,7 @@ impl Blocking {
         }
         self.parked.remove(&session.token);
         self.quorums.remove(&session.token);
+        self.claimers.remove(&session.token);
         Some(blocked)
     }
 }

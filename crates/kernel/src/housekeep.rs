@@ -55,6 +55,16 @@ impl Housekeeper {
 }
 
 impl Executor {
+    /// Lets blocked XREADGROUP commands with CLAIM look again: pending entries become idle without any write.
+    pub(crate) fn wake_claimers(&mut self) {
+        let front = &self.node.front;
+        for session in front.blocking.claimers().filter_map(|token| front.clients.get(token)) {
+            for key in session.blocked.iter().flat_map(|blocked| &blocked.on.keys) {
+                self.keys.interest.arrived(session.db, key);
+            }
+        }
+    }
+
     /// The beat's share of the clients: closes idle ones, gives memory of silent ones back.
     pub(crate) fn look_after_clients(&mut self) {
         let places = self.node.front.clients.places();

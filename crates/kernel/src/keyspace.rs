@@ -575,7 +575,7 @@ impl Keyspace {
             Awaited::Zset => kind == Some(store::Kind::Zset),
             Awaited::Stream => kind == Some(store::Kind::Stream),
             // It hears of it when its group is gone, whatever is there instead.
-            Awaited::Group => true,
+            Awaited::Group { .. } => true,
         }
     }
 

@@ -49,7 +49,10 @@ pub enum Awaited {
     Zset,
     Stream,
     /// A stream with a certain group. Who waits for one is also woken when the key is gone or holds something else.
-    Group,
+    Group {
+        /// The client also waits for pending entries to become idle, so its command runs again on every beat.
+        claims: bool,
+    },
 }
 
 /// The reply when the deadline passes, and at once inside MULTI.

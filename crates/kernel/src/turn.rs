@@ -676,6 +676,7 @@ impl Executor {
                 self.node.front.net.set_memory_scarce(false);
             }
             self.look_after_clients();
+            self.wake_claimers();
             self.node.front.failed_handshakes.tell(monotonic_clock());
             self.node.front.web_requests.tell(monotonic_clock());
             self.node.front.note_refused(&mut self.node.env);

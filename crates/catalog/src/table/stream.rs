@@ -14,6 +14,13 @@ const TRIM: Argument = block(
         integer("count").token("LIMIT").since("6.2.0").optional(),
     ],
 );
+const REFERENCES: Argument = one_of(
+    "condition",
+    &[token("keepref", "KEEPREF"), token("delref", "DELREF"), token("acked", "ACKED")],
+)
+.optional();
+const IDS: Argument = block("ids", &[integer("numids"), string("id").multiple()]).token("IDS");
+const PER_ID_AND_GROUP: &str = "O(log N) for each ID; with DELREF or ACKED, for each group too.";
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("xack", -4, &[F::Write, F::Fast], &[C::Stream])
@@ -25,6 +32,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
              consumer group member of a stream.",
         )
         .arguments(&[key("key", 0), string("group"), string("id").multiple()]),
+    row("xackdel", -6, &[F::Write, F::Fast], &[C::Stream])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update, K::Delete])])
+        .docs("8.2.0", PER_ID_AND_GROUP, "Acknowledges pending entries, and deletes them.")
+        .arguments(&[key("key", 0), string("group"), REFERENCES, IDS]),
     row("xadd", -5, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])
             .notes("UPDATE instead of INSERT because of the optional trimming feature")])
@@ -45,6 +56,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .arguments(&[
             key("key", 0),
             token("nomkstream", "NOMKSTREAM").since("6.2.0").optional(),
+            REFERENCES.since("8.2.0"),
             TRIM.optional(),
             one_of("id-selector", &[token("auto-id", "*"), string("id")]),
             block("data", &[string("field"), string("value")]).multiple(),
@@ -103,6 +115,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Returns the number of messages after removing them from a stream.",
         )
         .arguments(&[key("key", 0), string("id").multiple()]),
+    row("xdelex", -5, &[F::Write, F::Fast], &[C::Stream])
+        .keys(&[at(1, ONE, &[K::Rw, K::Delete])])
+        .docs("8.2.0", PER_ID_AND_GROUP, "Deletes entries, with regard to the consumer groups.")
+        .arguments(&[key("key", 0), REFERENCES, IDS]),
     row("xgroup", -2, &[], &[]).docs(
         "5.0.0",
         "Depends on subcommand.",
@@ -195,6 +211,20 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .keys(&[at(1, ONE, &[K::Ro])])
         .docs("5.0.0", "O(1)", "Return the number of messages in a stream.")
         .arguments(&[key("key", 0)]),
+    row("xnack", -7, &[F::Write, F::Fast], &[C::Stream])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update])])
+        .docs("8.8.0", "O(log N) for each ID.", "Gives pending entries back to their group.")
+        .arguments(&[
+            key("key", 0),
+            string("group"),
+            one_of(
+                "mode",
+                &[token("silent", "SILENT"), token("fail", "FAIL"), token("fatal", "FATAL")],
+            ),
+            IDS,
+            integer("count").token("RETRYCOUNT").optional(),
+            token("force", "FORCE").optional(),
+        ]),
     row("xpending", -3, &[F::Readonly], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Ro, K::Access])])
         .tips(&["nondeterministic_output"])
@@ -269,6 +299,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             block("group-block", &[string("group"), string("consumer")]).token("GROUP"),
             integer("count").token("COUNT").optional(),
             integer("milliseconds").token("BLOCK").optional(),
+            integer("min-idle-time").token("CLAIM").since("8.4.0").optional(),
             token("noack", "NOACK").optional(),
             block("streams", &[key("key", 0).multiple(), string("id").multiple()]).token("STREAMS"),
         ]),
@@ -309,5 +340,5 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Deletes messages from the beginning of a stream.",
         )
         .history(&[("6.2.0", "Added the `MINID` trimming strategy and the `LIMIT` option.")])
-        .arguments(&[key("key", 0), TRIM]),
+        .arguments(&[key("key", 0), TRIM, REFERENCES.since("8.2.0")]),
 ];

@@ -2,11 +2,13 @@
 
 mod add;
 mod claim;
+mod delete;
 mod group;
 mod ids;
 mod info;
 mod pending;
 mod read;
+mod release;
 
 use store::Stream;
 use wire::effect::Effect;
@@ -20,10 +22,12 @@ use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("xack", Handler::Data(pending::xack)),
+    ("xackdel", Handler::Data(delete::xackdel)),
     ("xadd", Handler::Data(add::xadd)),
     ("xautoclaim", Handler::Data(claim::xautoclaim)),
     ("xclaim", Handler::Data(claim::xclaim)),
-    ("xdel", Handler::Data(xdel)),
+    ("xdel", Handler::Data(delete::xdel)),
+    ("xdelex", Handler::Data(delete::xdelex)),
     ("xgroup|create", Handler::Data(group::create)),
     ("xgroup|createconsumer", Handler::Data(group::create_consumer)),
     ("xgroup|delconsumer", Handler::Data(group::delete_consumer)),
@@ -33,6 +37,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("xinfo|groups", Handler::Data(info::groups)),
     ("xinfo|stream", Handler::Data(info::stream)),
     ("xlen", Handler::Data(xlen)),
+    ("xnack", Handler::Data(release::xnack)),
     ("xpending", Handler::Data(pending::xpending)),
     ("xrange", Handler::Data(xrange)),
     ("xread", Handler::Data(read::xread)),
@@ -50,6 +55,10 @@ fn put_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
 /// `[id, [field, value, ...]]`
 fn put_entry(reply: &mut ReplyWriter<'_>, entry: &Entry<'_>) {
     reply.array(2);
+    put_id_and_fields(reply, entry);
+}
+
+fn put_id_and_fields(reply: &mut ReplyWriter<'_>, entry: &Entry<'_>) {
     put_id(reply, entry.id);
     let pairs = entry.pairs();
     reply.array(2 * pairs.len());
@@ -133,25 +142,6 @@ fn range_count(args: &Args<'_>) -> Result<Option<usize>, Stop> {
         count = Some(usize::try_from(args.int(at + 1)?).unwrap_or(0));
     }
     Ok(count)
-}
-
-/// `XDEL key id ...`
-fn xdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let key = args.key(1);
-    let Some(stream) = cx.keys.peek_stream(key)? else {
-        cx.reply.integer(0);
-        return Ok(());
-    };
-    let mut ids = ids::list(args, 2)?;
-    ids.retain(|id| stream.entry(*id).is_some());
-    if ids.is_empty() {
-        cx.reply.integer(0);
-        return Ok(());
-    }
-    let deleted = cx.keys.apply(Effect::StreamDelete { key, ids });
-    cx.keys.notify(Class::Stream, "xdel", key);
-    cx.reply.integer(deleted.0);
-    Ok(())
 }
 
 /// `XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]`

@@ -235,7 +235,7 @@ fn clients(out: &mut Fields, cx: &NodeContext<'_>) {
     for session in cx.sessions() {
         let Some(parked) = &session.blocked else { continue };
         for key in &parked.on.keys {
-            let is_for_group = parked.on.awaited == Awaited::Group;
+            let is_for_group = matches!(parked.on.awaited, Awaited::Group { .. });
             *blocking_keys.entry((session.db, key)).or_default() |= is_for_group;
         }
     }

@@ -58,7 +58,11 @@ const CHANGES: &[Change] = &[
     Change { field: "display", commands: &["*"], reason: "7.2: arguments have a text to display" },
     Change { field: "arguments", commands: RENAMED, reason: "7.2: named, or nested, anew" },
     Change { field: "arguments", commands: &["zrank", "zrevrank"], reason: "7.2: WITHSCORE" },
-    Change { field: "arguments", commands: &["set", "hscan", "zscan"], reason: "later options" },
+    Change {
+        field: "arguments",
+        commands: &["set", "hscan", "xtrim", "zscan"],
+        reason: "later options",
+    },
     Change { field: "arity", commands: &["zrank", "zrevrank"], reason: "7.2: WITHSCORE" },
     Change {
         field: "arity",

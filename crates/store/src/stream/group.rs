@@ -9,11 +9,14 @@
 //! Invariants
 //! - An ID that is pending in the group is pending for exactly the consumer whose number it has there.
 //! - A number in `by_name` or in a pending entry is that of a consumer.
+//! - An entry that XNACK has released has the time 0, and belongs to a placeholder: the consumer with the empty name, seen
+//!   at time 0. So every format and every version can store such entries.
+//! - `by_time`, once it is built, has exactly the pending entries.
 //! - `seen` of a consumer is no part of the data, as little as the access clock of a key: it is not written down
 //!   each time that it changes, and replicas may have an older one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use base::UnixMs;
 use wire::stream::StreamId;
@@ -28,6 +31,8 @@ pub struct Group {
     /// How many entries that were; `None` when it is not known.
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
+    /// Built on first use, so that only groups that are read with CLAIM pay for the index.
+    by_time: OnceLock<BTreeSet<(UnixMs, StreamId)>>,
     consumers: Vec<Option<Consumer>>,
     /// Numbers of consumers that were removed; they are given again before new ones.
     gaps: Vec<usize>,
@@ -59,6 +64,11 @@ impl Consumer {
         &self.name
     }
 
+    /// Whether the consumer only stands in for the missing owner of released entries. Clients do not see it.
+    pub fn is_placeholder(&self) -> bool {
+        self.name.is_empty() && self.seen.0 == 0
+    }
+
     /// IDs that are pending for it, in order.
     pub fn pending(&self) -> impl ExactSizeIterator<Item = StreamId> {
         self.pending.iter().copied()
@@ -76,6 +86,7 @@ impl Group {
             last_id,
             entries_read,
             pending: BTreeMap::new(),
+            by_time: OnceLock::new(),
             consumers: Vec::new(),
             gaps: Vec::new(),
             by_name: BTreeMap::new(),
@@ -92,6 +103,17 @@ impl Group {
     /// Those from `start` on.
     pub fn pending_from(&self, start: StreamId) -> impl Iterator<Item = (StreamId, &Pending)> {
         self.pending.range(start..).map(|(id, pending)| (*id, pending))
+    }
+
+    /// The pending entries with the time of their last delivery, oldest first.
+    pub fn pending_by_time(&self) -> impl Iterator<Item = (UnixMs, StreamId)> {
+        let build = || self.pending().map(|(id, pending)| (pending.at, id)).collect();
+        self.by_time.get_or_init(build).iter().copied()
+    }
+
+    /// Whether XNACK has released the entry, and no consumer has claimed it since.
+    pub fn is_released(&self, pending: &Pending) -> bool {
+        pending.at.0 == 0 && self.owner(pending).name.is_empty()
     }
 
     pub fn find_pending(&self, id: StreamId) -> Option<&Pending> {
@@ -162,10 +184,10 @@ impl Group {
             // Most goes: to build what stays costs less, and frees nothing here.
             let stays = self.pending.iter().filter(|(_, pending)| pending.owner != number);
             let stays = stays.map(|(id, pending)| (*id, *pending)).collect();
-            before = Some(std::mem::replace(&mut self.pending, stays));
+            before = Some((std::mem::replace(&mut self.pending, stays), self.by_time.take()));
         } else {
             for id in &consumer.pending {
-                self.pending.remove(id);
+                self.remove_pending(*id);
             }
         }
         Some((consumer, before))
@@ -174,7 +196,14 @@ impl Group {
     /// Makes an entry pending for a consumer, whoever had it before; `false` when there is no such consumer.
     pub(crate) fn give(&mut self, name: &[u8], id: StreamId, at: UnixMs, count: u64) -> bool {
         let Some(&owner) = self.by_name.get(name) else { return false };
-        if let Some(before) = self.pending.insert(id, Pending { at, count, owner }) {
+        let before = self.pending.insert(id, Pending { at, count, owner });
+        if let Some(by_time) = self.by_time.get_mut() {
+            if let Some(before) = before {
+                by_time.remove(&(before.at, id));
+            }
+            by_time.insert((at, id));
+        }
+        if let Some(before) = before {
             if before.owner == owner {
                 return true;
             }
@@ -186,14 +215,23 @@ impl Group {
 
     /// The entry is pending no more; whether it was.
     pub(crate) fn acknowledge(&mut self, id: StreamId) -> bool {
-        let Some(pending) = self.pending.remove(&id) else { return false };
+        let Some(pending) = self.remove_pending(id) else { return false };
         self.at_mut(pending.owner).pending.remove(&id);
         true
     }
 
+    fn remove_pending(&mut self, id: StreamId) -> Option<Pending> {
+        let pending = self.pending.remove(&id)?;
+        if let Some(by_time) = self.by_time.get_mut() {
+            by_time.remove(&(pending.at, id));
+        }
+        Some(pending)
+    }
+
     /// Bytes allocated, about.
     pub(super) fn memory_bytes(&self) -> usize {
-        let pending = 2 * self.pending.len() * CELL_BYTES;
+        let trees = 2 + usize::from(self.by_time.get().is_some());
+        let pending = trees * self.pending.len() * CELL_BYTES;
         let names: usize = self.by_name.keys().map(|name| name.len() + 2 * CELL_BYTES).sum();
         size_of::<Group>() + pending + names + self.consumers.capacity() * size_of::<Consumer>()
     }
@@ -201,5 +239,28 @@ impl Group {
     /// Allocations, about: a node of a tree holds several pending entries.
     pub(crate) fn free_effort(&self) -> usize {
         self.pending.len() / 4 + 2 * self.consumers.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Rng;
+
+    #[test]
+    fn the_index_by_time_follows_every_change() {
+        let (mut group, mut rng) = (Group::new(StreamId::MIN, None), Rng::new(1));
+        for _ in 0..5000 {
+            let (name, id) = ([rng.below(3) as u8], StreamId::new(rng.below(20), 0));
+            group.set_consumer(&name, UnixMs(1), None);
+            match rng.below(12) {
+                0 => drop(group.remove_consumer(&name)),
+                1..4 => _ = group.acknowledge(id),
+                _ => _ = group.give(&name, id, UnixMs(rng.below(5)), 1),
+            }
+            let mut expected: Vec<_> = group.pending().map(|(id, it)| (it.at, id)).collect();
+            expected.sort_unstable();
+            assert_eq!(group.pending_by_time().collect::<Vec<_>>(), expected);
+        }
     }
 }

@@ -465,6 +465,13 @@ pub(super) const UNSAID: &[(&str, &str, &str)] = &[
     ("shutdown", "SAVE", "ends the server"),
     ("sort_ro", "ALPHA", "texts are compared by the collation of the machine"),
     ("xadd", "*", "the id is that of the server's clock"),
+    ("xadd", "ACKED", NEWER),
+    ("xadd", "DELREF", NEWER),
+    ("xadd", "KEEPREF", NEWER),
+    ("xreadgroup", "CLAIM", NEWER),
+    ("xtrim", "ACKED", NEWER),
+    ("xtrim", "DELREF", NEWER),
+    ("xtrim", "KEEPREF", NEWER),
     ("zscan", "NOSCORES", NEWER),
 ];
 
@@ -521,10 +528,13 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("httl", "since 7.4"),
     ("memory|malloc-stats", "text about the allocator"),
     ("migrate", "speaks with another server; see `interop`"),
+    ("monitor", "shows the time of day; `monitor.rs` of the kernel's tests"),
     ("msetex", "since 8.4"),
     ("psync", "the connection becomes a link of replication"),
     ("replconf", "the connection becomes a link of replication"),
-    ("monitor", "shows the time of day; `monitor.rs` of the kernel's tests"),
     ("save", "writes a file"),
     ("sync", "the connection becomes a link of replication"),
+    ("xackdel", "since 8.2"),
+    ("xdelex", "since 8.2"),
+    ("xnack", "since 8.8"),
 ];

@@ -42,6 +42,24 @@ const OF_REDIS: &[&str] = &[
     "HEXPIREAT (h|i) (4000000000|1) [NX] FIELDS (1|2 a) (a|b) [NX|XX|GT|LT]",
 ];
 
+/// Of Redis. The stream `x` is deleted now and then, so that its IDs stay among those that the commands name.
+const OF_STREAMS: &[&str] = &[
+    "DEL (x|y1|y2|y3|y4|y5|y6)",
+    "XADD x 1-* f v",
+    "XADD x [KEEPREF|DELREF|ACKED] [MAXLEN (2|5)] 1-* f v",
+    "XGROUP CREATE x (g|o) 0 MKSTREAM",
+    "XREADGROUP GROUP (g|o) (alice|bob) COUNT 2 STREAMS x >",
+    "XREADGROUP GROUP o alice CLAIM (100000000|100000000|-1|x) [NOACK] COUNT 1 STREAMS x (>|>|0)",
+    "XACK x (g|o) (1-0|1-1|1-2|1-3)+",
+    "XACKDEL (x|x|x|k) (g|o) [KEEPREF|DELREF|ACKED] IDS (1|2 1-1|2 1-2|0|2) (1-0|1-1|1-3|1-4|x)",
+    "XDELEX (x|k) [KEEPREF|ACKED] IDS (1|2 1-1|0|2) (1-0|1-1|1-2|1-5|x) [ACKED]",
+    "XTRIM x (MAXLEN [~] (3|6)|MINID 1-2) (DELREF|ACKED|ACKED ACKED)",
+    "XNACK x g (SILENT|FAIL|FATAL|x) IDS (1|2 1-2|2) (1-0|1-2|1-3) [FORCE] [RETRYCOUNT (3|-1)]",
+    "XAUTOCLAIM x g bob 100000000 0 COUNT 1",
+    "XPENDING x (g|o) [IDLE 100000000 - 9 9]",
+    "XRANGE x - 9",
+];
+
 const OF_VALKEY: &[&str] = &[
     "DELIFEQ (k|l|h) (1|ab)",
     "HSETEX (h|i) (NX|XX) [FNX|FXX] [EXAT 4000000000] FIELDS 1 (a|b) 1",
@@ -64,9 +82,10 @@ impl Peer {
 
     /// Random commands that this server has. They give deadlines to the fields `a`, `b` and `c` of the hashes `h` and `i`.
     pub fn newer_commands(self, seed: u64, count: usize) -> Vec<Vec<Vec<u8>>> {
-        let own = if self == Peer::Redis { OF_REDIS } else { OF_VALKEY };
+        let own =
+            if self == Peer::Redis { [OF_REDIS, OF_STREAMS].concat() } else { OF_VALKEY.to_vec() };
         let grammars: Vec<Grammar> =
-            OF_BOTH.iter().chain(own).copied().map(Grammar::parse).collect();
+            OF_BOTH.iter().chain(&own).copied().map(Grammar::parse).collect();
         let mut random = Random::new(seed);
         (0..count).map(|_| random.pick(&grammars).generate(&mut random)).collect()
     }

@@ -2,13 +2,7 @@
 //!
 //! The clock of a key ([`Effect::SetClock`]) counts by the time of its shard and stays as it is. Who shifts leaves it out.
 
-use base::UnixMs;
-
 use super::{Claim, Effect, Expiry};
-
-fn later(at: UnixMs, shift_ms: i64) -> UnixMs {
-    UnixMs(at.0.saturating_add_signed(shift_ms))
-}
 
 /// The effect with all of its times later by so much.
 pub fn shifted(effect: Effect<'_>, shift_ms: i64) -> Effect<'_> {
@@ -17,16 +11,16 @@ pub fn shifted(effect: Effect<'_>, shift_ms: i64) -> Effect<'_> {
     }
     match effect {
         Effect::StreamSetConsumer { key, group, consumer, seen, active } => {
-            let (seen, active) = (later(seen, shift_ms), active.map(|at| later(at, shift_ms)));
+            let (seen, active) = (seen.shifted(shift_ms), active.map(|at| at.shifted(shift_ms)));
             Effect::StreamSetConsumer { key, group, consumer, seen, active }
         }
         Effect::StreamDeliver { key, group, consumer, at, last_id, entries_read, ids } => {
-            let at = later(at, shift_ms);
+            let at = at.shifted(shift_ms);
             Effect::StreamDeliver { key, group, consumer, at, last_id, entries_read, ids }
         }
         Effect::StreamClaim { key, group, consumer, claims } => {
             let claims = claims.into_iter();
-            let claims = claims.map(|claim| Claim { at: later(claim.at, shift_ms), ..claim });
+            let claims = claims.map(|claim| Claim { at: claim.at.shifted(shift_ms), ..claim });
             Effect::StreamClaim { key, group, consumer, claims: claims.collect() }
         }
         effect => with_later_deadlines(&effect, shift_ms).unwrap_or(effect),
@@ -36,12 +30,12 @@ pub fn shifted(effect: Effect<'_>, shift_ms: i64) -> Effect<'_> {
 /// The effect with its deadlines later by so much; `None`: it sets none.
 pub fn with_later_deadlines<'a>(effect: &Effect<'a>, shift_ms: i64) -> Option<Effect<'a>> {
     Some(match effect {
-        Effect::ExpireAt { key, at } => Effect::ExpireAt { key, at: later(*at, shift_ms) },
+        Effect::ExpireAt { key, at } => Effect::ExpireAt { key, at: at.shifted(shift_ms) },
         Effect::SetString { key, value, expiry: Expiry::At(at) } => {
-            Effect::SetString { key, value, expiry: Expiry::At(later(*at, shift_ms)) }
+            Effect::SetString { key, value, expiry: Expiry::At(at.shifted(shift_ms)) }
         }
         Effect::HashExpire { key, fields } => {
-            let fields = fields.iter().map(|(at, field)| (later(*at, shift_ms), *field));
+            let fields = fields.iter().map(|(at, field)| (at.shifted(shift_ms), *field));
             Effect::HashExpire { key, fields: fields.collect() }
         }
         _ => return None,
@@ -50,6 +44,8 @@ pub fn with_later_deadlines<'a>(effect: &Effect<'a>, shift_ms: i64) -> Option<Ef
 
 #[cfg(test)]
 mod tests {
+    use base::UnixMs;
+
     use super::*;
     use crate::stream::StreamId;
 

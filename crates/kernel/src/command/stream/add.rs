@@ -6,6 +6,7 @@ use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 use wire::stream::{IdText, Sequence, StreamId, node};
 
+use super::delete::{self, References};
 use super::{ids, put_id};
 use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::interop::stream::Phrase;
@@ -55,6 +56,7 @@ impl Wanted {
 struct Options {
     must_exist: bool,
     trimming: Option<(Trim, Effort)>,
+    references: Option<References>,
     /// Of XADD, with its argument. Missing when nothing is left for it.
     id: Option<(usize, Wanted)>,
 }
@@ -68,6 +70,10 @@ fn tell_added(
     (at, id): (usize, StreamId),
 ) {
     let Some((trim, effort)) = options.trimming.filter(|_| keys.stream().is_open()) else { return };
+    if options.references.is_some() {
+        // Older replicas lack the option, and get the effects one by one.
+        return;
+    }
     let (key, id) = (args.key(1), IdText::of(id));
     let stream = keys.view_stream(key).ok().flatten();
     let left = match trim {
@@ -98,6 +104,7 @@ struct Parser {
     trim: Option<Trim>,
     is_approximate: bool,
     limit: Option<u64>,
+    references: Option<References>,
     id: Option<(usize, Wanted)>,
 }
 
@@ -138,12 +145,21 @@ impl Parser {
             self.limit = Some(limit);
             return Ok(Some(at + 2));
         }
+        if let Some(named) = References::parse(args, at).filter(|_| self.references.is_none()) {
+            self.references = Some(named);
+            return Ok(Some(at + 1));
+        }
         if !is_xadd {
             return Err(ErrorReply::SYNTAX.into());
         }
         if args.is(at, "NOMKSTREAM") {
             self.must_exist = true;
             return Ok(Some(at + 1));
+        }
+        if args.is(at, "IDMP") || args.is(at, "IDMPAUTO") {
+            return error(
+                "ERR IDMP and IDMPAUTO are not supported: repeated entries would not be recognized",
+            );
         }
         let id = Wanted::parse(args.key(at)).ok_or(ids::INVALID_ID)?;
         self.id = Some((at, id));
@@ -153,7 +169,7 @@ impl Parser {
     /// `node_entries_max`: the setting `stream-node-max-entries`.
     fn finish(self, is_xadd: bool, node_entries_max: usize) -> Result<Options, Stop> {
         let error = |text| Err(Stop::Error(ErrorReply::new(text)));
-        let Parser { must_exist, trim, is_approximate, limit, id } = self;
+        let Parser { must_exist, trim, is_approximate, limit, references, id } = self;
         if trim.is_none() && limit.is_some_and(|limit| limit > 0) {
             return error(
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -174,7 +190,7 @@ impl Parser {
         } else {
             Effort::Exact
         };
-        Ok(Options { must_exist, trimming: trim.map(|trim| (trim, effort)), id })
+        Ok(Options { must_exist, trimming: trim.map(|trim| (trim, effort)), references, id })
     }
 }
 
@@ -193,7 +209,7 @@ impl Options {
     }
 }
 
-/// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
+/// `XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
 pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let error = |text| Err(Stop::Error(ErrorReply::new(text)));
     let key = args.key(1);
@@ -234,35 +250,24 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.keys.apply(Effect::StreamAdd { key, id, pairs });
     cx.keys.notify(Class::Stream, "xadd", key);
     put_id(&mut cx.reply, id);
-    if let Some((trim, effort)) = options.trimming {
-        trim_stream(cx.keys, key, trim, effort)?;
+    if let Some(trimming) = options.trimming {
+        delete::trim(cx.keys, key, trimming, options.references.unwrap_or_default())?;
         tell_added(cx.keys, phrase, args, &options, (at, id));
     }
     Ok(())
 }
 
-/// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count]`
+/// `XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]`
 pub(super) fn xtrim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let options = Options::parse(cx, args, false)?;
     cx.keys.settle(key);
     let removed = match options.trimming {
-        Some((trim, effort)) => trim_stream(cx.keys, key, trim, effort)?,
+        Some(trimming) => {
+            delete::trim(cx.keys, key, trimming, options.references.unwrap_or_default())?
+        }
         None => 0,
     };
-    cx.reply.integer(removed);
+    cx.reply.integer(removed.cast_signed());
     Ok(())
-}
-
-/// Removes what is too much. What goes by whole nodes depends on how this node of the shard keeps the stream, so the
-/// effect says how many entries go.
-fn trim_stream(keys: &mut Keyspace, key: &[u8], trim: Trim, effort: Effort) -> Result<i64, Stop> {
-    let stream = keys.view_stream(key)?;
-    let count = stream.map_or(0, |stream| stream.trim_count(trim, effort));
-    if count == 0 {
-        return Ok(0);
-    }
-    let removed = keys.apply(Effect::StreamTrim { key, count });
-    keys.notify(Class::Stream, "xtrim", key);
-    Ok(removed.0)
 }

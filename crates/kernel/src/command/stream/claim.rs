@@ -22,6 +22,26 @@ const AUTO_COUNT_DEFAULT: usize = 100;
 const LOOKS_PER_CLAIM: usize = 10;
 /// Largest COUNT (as Redis).
 const AUTO_COUNT_MAX: usize = (i64::MAX / 16) as usize;
+/// The count of deliveries stops here, so that an entry keeps the mark of XNACK FATAL.
+pub(super) const DELIVERIES_MAX: u64 = i64::MAX as u64;
+
+/// The count of deliveries after another delivery.
+pub(super) fn once_more(count: u64) -> u64 {
+    count.saturating_add(1).min(DELIVERIES_MAX)
+}
+
+/// Makes entries pending for a consumer that exists.
+pub(super) fn give(
+    keys: &mut Keyspace,
+    [key, group, consumer]: [&[u8]; 3],
+    claims: impl Iterator<Item = Claim>,
+) {
+    in_parts(
+        claims,
+        |_| size_of::<Claim>(),
+        |part| _ = keys.apply(Effect::StreamClaim { key, group, consumer, claims: part.to_vec() }),
+    );
+}
 
 /// Arguments of both commands.
 struct Claimer<'a> {
@@ -81,7 +101,9 @@ impl<'a> Claimer<'a> {
         let before = match so_far.claims.get(&id) {
             Some(claim) => Some((now.0.cast_signed() - claim.at.0.cast_signed(), claim.count)),
             None if so_far.dropped.contains(&id) => None,
-            None => group.find_pending(id).map(|pending| (idle_ms(pending, now), pending.count)),
+            None => {
+                group.find_pending(id).map(|pending| (idle_ms(group, pending, now), pending.count))
+            }
         };
         let Some(entry) = stream.entry(id) else {
             if before.is_some() {
@@ -98,8 +120,7 @@ impl<'a> Claimer<'a> {
             None if self.is_forced => 1,
             None => return false,
         };
-        let once_more = count.saturating_add(u64::from(!self.just_id));
-        let count = self.count.unwrap_or(once_more);
+        let count = self.count.unwrap_or(if self.just_id { count } else { once_more(count) });
         so_far.claims.insert(id, Claim { id, at: self.at, count });
         match self.just_id {
             true => put_id(reply, id),
@@ -126,14 +147,7 @@ impl<'a> Claimer<'a> {
                 keys.notify(Class::Stream, "xgroup-createconsumer", key);
             }
         }
-        in_parts(
-            so_far.claims.values().cloned(),
-            |_| size_of::<Claim>(),
-            |part| {
-                let claims = part.to_vec();
-                keys.apply(Effect::StreamClaim { key, group, consumer, claims });
-            },
-        );
+        give(keys, [key, group, consumer], so_far.claims.values().copied());
         if !so_far.dropped.is_empty() {
             let ids = so_far.dropped.iter().copied().collect();
             keys.apply(Effect::StreamAck { key, group, ids });

@@ -1,7 +1,7 @@
 //! XGROUP.
 
 use store::Stream;
-use store::stream::Group;
+use store::stream::{Consumer, Group};
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 use wire::stream::StreamId;
@@ -61,6 +61,15 @@ pub(super) fn find_group<'s>(
         let text = format!("NOGROUP No such consumer group '{group}' for key name '{key}'");
         Stop::Error(ErrorReply::from(text))
     })
+}
+
+/// The consumers that clients see.
+pub(super) fn shown_consumers(group: &Group) -> impl Iterator<Item = &Consumer> {
+    group.consumers().filter(|consumer| !consumer.is_placeholder())
+}
+
+pub(super) fn shown_consumer_count(group: &Group) -> usize {
+    group.consumers().len() - usize::from(group.consumer(b"").is_some_and(Consumer::is_placeholder))
 }
 
 /// `XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]`
@@ -146,8 +155,8 @@ pub(super) fn create_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> C
 /// `XGROUP DELCONSUMER key group consumer`
 pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group, consumer) = (args.key(2), args.key(3), args.key(4));
-    let is_there = find_group(find(cx, key)?, key, group)?.consumer(consumer).is_some();
-    if !is_there {
+    let found = find_group(find(cx, key)?, key, group)?.consumer(consumer);
+    if found.is_none_or(Consumer::is_placeholder) {
         cx.reply.integer(0);
         return Ok(());
     }

@@ -1,5 +1,7 @@
 //! IDs of stream entries in arguments.
 
+use std::ops::Range;
+
 use wire::resp::reply::ErrorReply;
 use wire::stream::{Sequence, StreamId};
 
@@ -32,9 +34,9 @@ pub(super) fn loose(args: &Args<'_>, at: usize, missing: u64) -> Result<StreamId
     }
 }
 
-/// Arguments `at..`, all of which are IDs.
-pub(super) fn list(args: &Args<'_>, at: usize) -> Result<Vec<StreamId>, Stop> {
-    (at..args.len()).map(|at| strict(args, at, 0)).collect()
+/// The IDs at these positions.
+pub(super) fn list(args: &Args<'_>, positions: Range<usize>) -> Result<Vec<StreamId>, Stop> {
+    positions.map(|at| strict(args, at, 0)).collect()
 }
 
 /// The start of an interval: an ID, `-`, `+`, or `(` and an ID that is not part of it.

@@ -7,7 +7,7 @@ use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::stream::StreamId;
 use wire::stream::node::Entry;
 
-use super::group::find_group;
+use super::group::{find_group, shown_consumer_count, shown_consumers};
 use super::{put_entries, put_entry, put_id};
 use crate::clock::Times;
 use crate::command::{Args, CmdResult, CommandContext, Stop, wrong_form};
@@ -139,8 +139,8 @@ fn put_full_group(
         reply.integer(pending.count.cast_signed());
     }
     reply.bulk(b"consumers");
-    reply.array(group.consumers().len());
-    for consumer in group.consumers() {
+    reply.array(shown_consumer_count(group));
+    for consumer in shown_consumers(group) {
         put_full_consumer(reply, times, group, consumer, count);
     }
 }
@@ -179,7 +179,7 @@ pub(super) fn groups(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     for (name, group) in stream.groups() {
         reply.map(6);
         put_name(reply, name);
-        put_number(reply, "consumers", group.consumers().len() as u64);
+        put_number(reply, "consumers", shown_consumer_count(group) as u64);
         put_number(reply, "pending", group.pending().len() as u64);
         put_named_id(reply, "last-delivered-id", group.last_id);
         put_progress(reply, stream, group);
@@ -195,8 +195,8 @@ pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResu
     let group = find_group(stream, args.key(2), args.key(3))?;
     let reply = &mut cx.reply;
     let since = |at: UnixMs| now.saturating_sub(at.0.cast_signed());
-    reply.array(group.consumers().len());
-    for consumer in group.consumers() {
+    reply.array(shown_consumer_count(group));
+    for consumer in shown_consumers(group) {
         reply.map(4);
         put_name(reply, consumer.name());
         put_number(reply, "pending", consumer.pending().len() as u64);

@@ -6,6 +6,7 @@ use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 use wire::stream::StreamId;
 
+use super::group::shown_consumers;
 use super::{ids, put_counted, put_id};
 use crate::command::{Args, CmdResult, CommandContext, Stop};
 
@@ -17,7 +18,7 @@ pub(super) fn xack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.reply.integer(0);
         return Ok(());
     };
-    let mut ids = ids::list(args, 3)?;
+    let mut ids = ids::list(args, 3..args.len())?;
     ids.retain(|id| found.find_pending(*id).is_some());
     let acknowledged = match ids.is_empty() {
         true => 0,
@@ -66,7 +67,7 @@ impl<'a> Listed<'a> {
     }
 
     fn put(&self, reply: &mut ReplyWriter<'_>, group: &Group, now: UnixMs) {
-        match self.consumer.map(|name| group.consumer(name)) {
+        match self.consumer.map(|name| group.consumer(name).filter(|it| !it.is_placeholder())) {
             None => {
                 let ids = group.pending_from(self.start).map(|(id, _)| id);
                 self.put_ids(reply, group, ids, now);
@@ -89,14 +90,17 @@ impl<'a> Listed<'a> {
             .take_while(|id| *id <= self.end)
             .filter_map(|id| group.find_pending(id).map(|pending| (id, pending)))
             .filter(|(_, pending)| {
-                self.idle_min_ms == 0 || idle_ms(pending, now) >= self.idle_min_ms
+                self.idle_min_ms == 0 || idle_ms(group, pending, now) >= self.idle_min_ms
             });
         put_counted(reply, |reply| {
             let put = |(id, pending): (StreamId, &Pending)| {
                 reply.array(4);
                 put_id(reply, id);
                 reply.bulk(group.owner(pending).name());
-                reply.integer(idle_ms(pending, now).max(0));
+                reply.integer(match group.is_released(pending) {
+                    true => -1,
+                    false => idle_ms(group, pending, now).max(0),
+                });
                 reply.integer(pending.count.cast_signed());
             };
             listed.take(self.count).map(put).count()
@@ -104,8 +108,11 @@ impl<'a> Listed<'a> {
     }
 }
 
-/// Time since the last delivery, below 0 when the clock was set back.
-pub(super) fn idle_ms(pending: &Pending, now: UnixMs) -> i64 {
+/// Time since the last delivery, below 0 when the clock was set back. A released entry is idle enough for any claim.
+pub(super) fn idle_ms(group: &Group, pending: &Pending, now: UnixMs) -> i64 {
+    if group.is_released(pending) {
+        return i64::MAX;
+    }
     now.0.cast_signed().saturating_sub(pending.at.0.cast_signed())
 }
 
@@ -123,7 +130,7 @@ fn put_summary(reply: &mut ReplyWriter<'_>, group: &Group) {
     };
     put_id(reply, first);
     put_id(reply, pending.next_back().map_or(first, |(id, _)| id));
-    let owners = group.consumers().filter(|consumer| consumer.pending().len() > 0);
+    let owners = shown_consumers(group).filter(|consumer| consumer.pending().len() > 0);
     put_counted(reply, |reply| {
         let put = |owner: &Consumer| {
             reply.array(2);

@@ -3,6 +3,7 @@
 //! ```text
 //!   XREAD        entries behind an ID                                         nothing there: wait for the key
 //!   XREADGROUP   `>`  entries behind the group's last ID become pending       nothing there: wait for key or group
+//!                     with CLAIM, idle pending entries come first
 //!                id   what is pending for the consumer already                always answers
 //! ```
 
@@ -11,9 +12,12 @@ use store::Stream;
 use store::stream::Group;
 use wire::effect::{Claim, Effect};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::stream::node::Entry;
 use wire::stream::{IdText, StreamId};
 
-use super::{ids, put_counted, put_entries, put_entry, put_header, put_id};
+use super::claim::{give, once_more};
+use super::delete::acknowledge;
+use super::{ids, put_counted, put_entries, put_entry, put_header, put_id, put_id_and_fields};
 use crate::command::replication::timeout_ms;
 use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
 use crate::keyspace::{Class, Keyspace, in_parts};
@@ -30,6 +34,8 @@ struct Read<'a> {
     blocks: Option<Option<UnixMs>>,
     group: Option<(&'a [u8], &'a [u8])>,
     is_noack: bool,
+    /// `CLAIM`: pending entries that are idle this long are delivered too.
+    claim_idle_ms: Option<u64>,
     keys: Vec<&'a [u8]>,
     /// The argument of the first ID.
     ids_at: usize,
@@ -56,6 +62,10 @@ impl<'a> Read<'a> {
                 only_with_groups("GROUP", is_group)?;
                 read.group = Some((args.key(at + 1), args.key(at + 2)));
                 at += 2;
+            } else if args.is(at, "CLAIM") && more > 0 {
+                only_with_groups("CLAIM", is_group)?;
+                read.claim_idle_ms = Some(claim_idle_ms(args, at + 1)?);
+                at += 1;
             } else if args.is(at, "NOACK") {
                 only_with_groups("NOACK", is_group)?;
                 read.is_noack = true;
@@ -96,12 +106,21 @@ impl<'a> Read<'a> {
         };
         Err(Stop::Block(BlockOn {
             keys: self.keys.iter().map(|key| key.to_vec()).collect(),
-            awaited: if self.group.is_some() { Awaited::Group } else { Awaited::Stream },
+            awaited: match self.group {
+                Some(_) => Awaited::Group { claims: self.claim_idle_ms.is_some() },
+                None => Awaited::Stream,
+            },
             deadline,
             on_timeout: TimeoutReply::NullArray,
             again,
         }))
     }
+}
+
+fn claim_idle_ms(args: &Args<'_>, at: usize) -> Result<u64, ErrorReply> {
+    let no_number = |_| ErrorReply::new("ERR min-idle-time is not an integer or out of range");
+    let negative = |_| ErrorReply::new("ERR min-idle-time must be a positive integer");
+    u64::try_from(args.int(at).map_err(no_number)?).map_err(negative)
 }
 
 fn only_with_groups(option: &str, is_group: bool) -> Result<(), Stop> {
@@ -194,7 +213,7 @@ fn has_behind(stream: &Stream, id: StreamId) -> bool {
     stream.last_entry_id().is_some_and(|last| last > id)
 }
 
-/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key ... id ...`
+/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key ... id ...`
 pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let read = Read::parse(args, true, cx.keys.now())?;
     let (group, consumer) = read.group.expect("parsed for this command");
@@ -216,13 +235,12 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
     }
     let mut served = Served::begin(&mut cx.reply);
     for (key, after) in read.keys.iter().zip(from) {
-        let reader = Reader { key, group, consumer, count: read.count, is_noack: read.is_noack };
-        if after != NEW {
-            reader.read_pending(cx, &mut served, after)?;
-        } else if cx.keys.is_global() || reader.has_waiting(cx.keys)? {
-            reader.read_new_in_region(cx, &mut served)?;
-        } else {
-            reader.read_new(cx, &mut served)?;
+        let Read { is_noack, claim_idle_ms, .. } = read;
+        let count = read.count.unwrap_or(usize::MAX);
+        let reader = Reader { key, group, consumer, count, is_noack, claim_idle_ms };
+        match after {
+            NEW => reader.read_next(cx, &mut served)?,
+            _ => reader.read_pending(cx, &mut served, after)?,
         }
     }
     if served.finish(&mut cx.reply) { Ok(()) } else { read.wait(cx, None) }
@@ -243,8 +261,9 @@ struct Reader<'a> {
     key: &'a [u8],
     group: &'a [u8],
     consumer: &'a [u8],
-    count: Option<usize>,
+    count: usize,
     is_noack: bool,
+    claim_idle_ms: Option<u64>,
 }
 
 impl Reader<'_> {
@@ -273,32 +292,85 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Entries that nobody in the group has got.
-    fn read_new(&self, cx: &mut CommandContext<'_>, served: &mut Served) -> Result<(), Stop> {
+    /// Serves `>`: the entries that CLAIM takes over, and then new entries.
+    fn read_next(mut self, cx: &mut CommandContext<'_>, served: &mut Served) -> CmdResult {
+        let at = cx.reply.buffer().len();
+        let mut count = self.claim_idle_ms.map_or(Ok(0), |idle_ms| self.claim(cx, idle_ms))?;
+        self.count -= count;
+        if self.count > 0 {
+            count += match cx.keys.is_global() || self.has_waiting(cx.keys)? {
+                true => self.read_new_in_region(cx)?,
+                false => self.read_new(cx)?,
+            };
+        }
+        if count > 0 {
+            put_header(&mut cx.reply, at, |reply| {
+                served.stream(reply, self.key);
+                reply.array(count);
+            });
+        }
+        Ok(())
+    }
+
+    /// Takes over the entries that have been pending for at least `idle_ms`, oldest first. Returns their number.
+    fn claim(&self, cx: &mut CommandContext<'_>, idle_ms: u64) -> Result<usize, Stop> {
+        let Reader { key, group, consumer, .. } = *self;
+        let now = cx.keys.now();
+        self.meet(cx.keys)?;
+        let Some((stream, found)) = self.look(cx.keys)? else { return Ok(0) };
+        let idle =
+            found.pending_by_time().take_while(|(at, _)| at.0 <= now.0.saturating_sub(idle_ms));
+        // Trimmed entries may stay pending for ever, so they are skipped without a look-up.
+        let idle = idle.filter(|(_, id)| *id >= stream.first_id());
+        let idle = idle.filter_map(|(_, id)| Some((stream.entry(id)?, found.find_pending(id)?)));
+        let mut claims = Vec::new();
+        for (entry, pending) in idle.take(self.count) {
+            put_with_history(&mut cx.reply, &entry, now.0 - pending.at.0, pending.count);
+            claims.push(Claim { id: entry.id, at: now, count: once_more(pending.count) });
+        }
+        cx.keys.check_room(claims.iter().map(|_| size_of::<Claim>()))?;
+        if !claims.is_empty() {
+            cx.keys.apply(Effect::StreamSetConsumer {
+                key,
+                group,
+                consumer,
+                seen: now,
+                active: Some(now),
+            });
+        }
+        give(cx.keys, [key, group, consumer], claims.iter().copied());
+        Ok(claims.len())
+    }
+
+    fn put_new(&self, reply: &mut ReplyWriter<'_>, entry: &Entry<'_>) {
+        match self.claim_idle_ms {
+            Some(_) => put_with_history(reply, entry, 0, 0),
+            None => put_entry(reply, entry),
+        }
+    }
+
+    /// Writes the entries that nobody in the group has got, and returns their number.
+    fn read_new(&self, cx: &mut CommandContext<'_>) -> Result<usize, Stop> {
         let Reader { key, group, consumer, .. } = *self;
         let at = cx.keys.now();
         let found = self.look(cx.keys)?.filter(|(stream, found)| has_behind(stream, found.last_id));
-        let Some((stream, found)) = found else { return self.meet(cx.keys) };
+        let Some((stream, found)) = found else { return self.meet(cx.keys).map(|()| 0) };
         let is_new = found.consumer(consumer).is_none();
-        served.stream(&mut cx.reply, key);
         let start = found.last_id.next().expect("an entry is behind it");
         let mut read = found.entries_read;
         // Each with how many the group has read when it has got this one.
         let mut got = Vec::new();
-        put_counted(&mut cx.reply, |reply| {
-            let entries = stream.range(start, StreamId::MAX);
-            for entry in entries.take(self.count.unwrap_or(usize::MAX)) {
-                read = stream.read_with(read, entry.id);
-                got.push((entry.id, read));
-                put_entry(reply, &entry);
-            }
-            got.len()
-        });
+        for entry in stream.range(start, StreamId::MAX).take(self.count) {
+            read = stream.read_with(read, entry.id);
+            got.push((entry.id, read));
+            self.put_new(&mut cx.reply, &entry);
+        }
+        let count = got.len();
         if self.is_noack {
             self.meet(cx.keys)?;
             let (last_id, entries_read) = *got.last().expect("an entry is behind the last ID");
             cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
-            return Ok(());
+            return Ok(count);
         }
         in_parts(
             got.into_iter(),
@@ -320,21 +392,17 @@ impl Reader<'_> {
         if is_new {
             cx.keys.notify(Class::Stream, "xgroup-createconsumer", key);
         }
-        Ok(())
+        Ok(count)
     }
 
     /// As `read_new`, in a global instance. The entries that wait below the position come first, and NOACK is an
     /// acknowledgement: to other regions a new position would be a SETID.
     #[inline(never)]
-    fn read_new_in_region(
-        &self,
-        cx: &mut CommandContext<'_>,
-        served: &mut Served,
-    ) -> Result<(), Stop> {
+    fn read_new_in_region(&self, cx: &mut CommandContext<'_>) -> Result<usize, Stop> {
         let Reader { key, group, consumer, .. } = *self;
         let at = cx.keys.now();
         self.meet(cx.keys)?;
-        let Some((stream, found)) = self.look(cx.keys)? else { return Ok(()) };
+        let Some((stream, found)) = self.look(cx.keys)? else { return Ok(0) };
         let (mut got, mut done) = (Vec::new(), Vec::new());
         let waiting = merge::waiting(found).filter_map(|id| {
             let entry = stream.entry(id);
@@ -342,22 +410,15 @@ impl Reader<'_> {
             entry
         });
         let new = found.last_id.next().into_iter().flat_map(|id| stream.range(id, StreamId::MAX));
-        let mut entries = waiting.chain(new).take(self.count.unwrap_or(usize::MAX)).peekable();
-        if entries.peek().is_some() {
-            served.stream(&mut cx.reply, key);
-            put_counted(&mut cx.reply, |reply| {
-                let (mut last_id, mut read) = (found.last_id, found.entries_read);
-                for entry in &mut entries {
-                    if entry.id > last_id {
-                        (last_id, read) = (entry.id, stream.read_with(read, entry.id));
-                    }
-                    got.push((entry.id, last_id, read));
-                    put_entry(reply, &entry);
-                }
-                got.len()
-            });
+        let (mut last_id, mut read) = (found.last_id, found.entries_read);
+        for entry in waiting.chain(new).take(self.count) {
+            if entry.id > last_id {
+                (last_id, read) = (entry.id, stream.read_with(read, entry.id));
+            }
+            got.push((entry.id, last_id, read));
+            self.put_new(&mut cx.reply, &entry);
         }
-        drop(entries);
+        let count = got.len();
         if self.is_noack {
             done.extend(got.iter().map(|(id, ..)| *id));
         }
@@ -378,12 +439,8 @@ impl Reader<'_> {
                 });
             },
         );
-        in_parts(
-            done.into_iter(),
-            |_| size_of::<StreamId>(),
-            |ids| _ = cx.keys.apply(Effect::StreamAck { key, group, ids: ids.to_vec() }),
-        );
-        Ok(())
+        acknowledge(cx.keys, key, group, done);
+        Ok(count)
     }
 
     /// What is pending for the consumer behind an ID: it is delivered once more. Of entries that were deleted
@@ -403,21 +460,22 @@ impl Reader<'_> {
         let start = after.next().expect("the largest ID means new entries");
         let mut claims = Vec::new();
         put_counted(&mut cx.reply, |reply| {
-            let pending = owner.pending_from(start).take(self.count.unwrap_or(usize::MAX));
+            let pending = owner.pending_from(start).take(self.count);
             pending.map(|id| claims.extend(put_again(reply, stream, found, id, at))).count()
         });
         // The same stream may be named many times.
         cx.keys.check_room(claims.iter().map(|_| size_of::<Claim>()))?;
-        in_parts(
-            claims.into_iter(),
-            |_| size_of::<Claim>(),
-            |part| {
-                let claims = part.to_vec();
-                cx.keys.apply(Effect::StreamClaim { key, group, consumer, claims });
-            },
-        );
+        give(cx.keys, [key, group, consumer], claims.into_iter());
         Ok(())
     }
+}
+
+/// An entry as CLAIM returns it: with its idle time and the number of earlier deliveries.
+fn put_with_history(reply: &mut ReplyWriter<'_>, entry: &Entry<'_>, idle_ms: u64, deliveries: u64) {
+    reply.array(4);
+    put_id_and_fields(reply, entry);
+    reply.integer(idle_ms.cast_signed());
+    reply.integer(deliveries.cast_signed());
 }
 
 /// Writes a pending entry; how it counts from now on, if it is still there.
@@ -436,5 +494,5 @@ fn put_again(
     };
     put_entry(reply, &entry);
     let count = group.find_pending(id).map_or(0, |pending| pending.count);
-    Some(Claim { id, at, count: count.saturating_add(1) })
+    Some(Claim { id, at, count: once_more(count) })
 }

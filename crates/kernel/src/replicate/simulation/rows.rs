@@ -145,6 +145,11 @@ const ROWS: &[(&str, &str, &str)] = &[
     ("xgroup|setid", "{pending}", "XGROUP SETID x g 1-1"),
     ("xreadgroup", "{pending}; XADD x 1-3 f v", "XREADGROUP GROUP g d STREAMS x >"),
     ("xack", "{pending}", "XACK x g 1-1"),
+    ("xackdel", "{pending}", "XACKDEL x g ACKED IDS 1 1-1"),
+    ("xdelex", "{pending}", "XDELEX x DELREF IDS 1 1-1"),
+    ("xtrim", "{pending}", "XTRIM x MAXLEN 0 DELREF"),
+    ("xnack", "{pending}", "XNACK x g SILENT IDS 1 1-1"),
+    ("xreadgroup", "{pending}", "XREADGROUP GROUP g d CLAIM 0 STREAMS x >"),
     ("xclaim", "{pending}", "XCLAIM x g d 0 1-1 RETRYCOUNT 5"),
     ("xautoclaim", "{pending}; XDEL x 1-1", "XAUTOCLAIM x g d 0 0"),
     // scripts and transactions: not marked as writes, for that is up to what they say
