@@ -41,6 +41,13 @@ struct Magnitude {
 const ZERO: Magnitude = Magnitude { mantissa: 0, exponent: 0 };
 
 impl Extended {
+    pub const ZERO: Extended = Extended { is_negative: false, magnitude: Some(ZERO) };
+    /// The largest finite number.
+    pub const MAX: Extended = Extended {
+        is_negative: false,
+        magnitude: Some(Magnitude { mantissa: u64::MAX, exponent: TOP_BIT_EXPONENT_MAX - 63 }),
+    };
+
     /// Reads what C's `strtold` takes whole: decimal, hexadecimal, `inf`; `None` also for NaN, and for finite
     /// texts that overflow to infinity or underflow to zero.
     pub fn parse(text: &[u8]) -> Option<Extended> {
@@ -64,6 +71,28 @@ impl Extended {
 
     pub fn is_infinite(self) -> bool {
         self.magnitude.is_none()
+    }
+
+    #[must_use]
+    pub const fn negated(self) -> Extended {
+        Extended { is_negative: !self.is_negative, ..self }
+    }
+
+    /// Whether this number is less than `other`. -0 and 0 are equal.
+    pub fn is_below(self, other: Extended) -> bool {
+        self.rank() < other.rank()
+    }
+
+    /// An integer that sorts as the number does.
+    fn rank(self) -> i128 {
+        let rank = match self.magnitude {
+            None => i128::MAX,
+            Some(Magnitude { mantissa: 0, .. }) => 0,
+            Some(it) => {
+                i128::from(it.top_bit() - TOP_BIT_EXPONENT_MIN) << 64 | i128::from(it.mantissa)
+            }
+        };
+        if self.is_negative { -rank } else { rank }
     }
 
     /// The sum; `None` when it is infinite or no number.
@@ -341,6 +370,16 @@ mod tests {
         let parse =
             |text: &str| Extended::parse(text.as_bytes()).unwrap_or_else(|| panic!("{text}"));
         parse(a).plus(parse(b)).map(Extended::to_text)
+    }
+
+    #[test]
+    fn numbers_are_ordered() {
+        let texts =
+            ["-inf", "-3", "-2", "-1e-4000", "0", "1e-4000", "0.5", "0.75", "1e4932", "inf"];
+        let numbers = texts.map(|text| Extended::parse(text.as_bytes()).unwrap());
+        assert!(numbers.is_sorted_by(|a, b| a.is_below(*b) && !b.is_below(*a)));
+        assert!(numbers[8].is_below(Extended::MAX) && Extended::MAX.is_below(numbers[9]));
+        assert!(!Extended::ZERO.negated().is_below(Extended::ZERO));
     }
 
     /// Expectations were taken from redis-server on x86-64.

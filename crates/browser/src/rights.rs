@@ -198,7 +198,7 @@ mod tests {
              georadius georadiusbymember geosearchstore getdel getex getset hdel hexpire hexpireat \
              hgetdel hgetex hincrby hincrbyfloat \
              hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby \
-             incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim memory|purge move \
+             incrbyfloat increx linsert lmove lmpop lpop lpush lpushx lrem lset ltrim memory|purge move \
              mset msetex msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx \
              restore rpop rpoplpush rpush rpushx sadd script|flush script|kill script|load \
              sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem \

@@ -128,6 +128,22 @@ pub(super) const ROWS: &[CommandSpec] = &[
              value if the key doesn't exist.",
         )
         .arguments(&[key("key", 0), double("increment")]),
+    row("increx", -2, &[F::Write, F::Denyoom, F::Fast], &[C::String])
+        .keys(&[at(1, ONE, &[K::Rw, K::Access, K::Update])])
+        .docs("8.8.0", "O(1)", "Adds to a number within bounds, and changes its deadline.")
+        .arguments(&[
+            key("key", 0),
+            one_of(
+                "increment",
+                &[double("float").token("BYFLOAT"), integer("integer").token("BYINT")],
+            )
+            .optional(),
+            token("saturate", "SATURATE").optional(),
+            string("lowerbound").token("LBOUND").optional(),
+            string("upperbound").token("UBOUND").optional(),
+            EXPIRE_OR_PERSIST,
+            token("enx", "ENX").optional(),
+        ]),
     row("lcs", -3, &[F::Readonly], &[C::String])
         .keys(&[at(1, up_to(1, 1, 0), &[K::Ro, K::Access])])
         .docs(

@@ -1,5 +1,6 @@
 //! Strings: GET, SET and their relatives, ranges, counters.
 
+mod increx;
 mod options;
 
 use base::extended::Extended;
@@ -38,6 +39,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("incrby", Handler::Data(incrby)),
     ("decrby", Handler::Data(decrby)),
     ("incrbyfloat", Handler::Data(incrbyfloat)),
+    ("increx", Handler::Data(increx::increx)),
 ];
 
 const TOO_LONG: ErrorReply =
@@ -409,7 +411,6 @@ fn add(cx: &mut CommandContext<'_>, key: &[u8], delta: i64) -> CmdResult {
     Ok(())
 }
 
-/// The sum is stored as text: what the addition of floats yields is then decided once, here.
 fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let parse = |text: &[u8]| Extended::parse(text).ok_or(ErrorReply::NOT_A_FLOAT);
@@ -420,13 +421,24 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     let sum = old.plus(parse(args.key(2))?);
     let sum = sum.ok_or(ErrorReply::new("ERR increment would produce NaN or Infinity"))?;
-    let counted = cx.keys.count_between_regions(key, merge::Counted::String, args.key(2))?;
-    let is_counted = counted.is_some();
-    let value = &counted.unwrap_or_else(|| sum.to_text().into_bytes());
-    if !is_counted {
-        cx.keys.apply(Effect::SetString { key, value, expiry: Expiry::Keep });
-    }
-    cx.keys.notify(Class::String, "incrbyfloat", key);
-    cx.reply.bulk(value);
+    let value = add_float(cx.keys, key, args.key(2), sum)?;
+    cx.reply.bulk(&value);
     Ok(())
+}
+
+/// Stores the sum as text, so that only the master rounds. Regions share the amount instead. Returns the new value.
+fn add_float(
+    keys: &mut Keyspace,
+    key: &[u8],
+    amount: &[u8],
+    sum: Extended,
+) -> Result<Vec<u8>, Stop> {
+    let counted = keys.count_between_regions(key, merge::Counted::String, amount)?;
+    let value = counted.unwrap_or_else(|| {
+        let value = sum.to_text().into_bytes();
+        keys.apply(Effect::SetString { key, value: &value, expiry: Expiry::Keep });
+        value
+    });
+    keys.notify(Class::String, "incrbyfloat", key);
+    Ok(value)
 }

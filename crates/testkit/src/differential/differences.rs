@@ -526,6 +526,7 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("hpttl", "since 7.4"),
     ("hsetex", "since 8.0"),
     ("httl", "since 7.4"),
+    ("increx", "since 8.8"),
     ("memory|malloc-stats", "text about the allocator"),
     ("migrate", "speaks with another server; see `interop`"),
     ("monitor", "shows the time of day; `monitor.rs` of the kernel's tests"),

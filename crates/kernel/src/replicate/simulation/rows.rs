@@ -24,6 +24,7 @@ const ROWS: &[(&str, &str, &str)] = &[
     ("incr", "", "INCR s"),
     ("incrby", "SET s 5", "INCRBY s 3"),
     ("incrbyfloat", "SET s 0.1", "INCRBYFLOAT s 0.2"),
+    ("increx", "SET s 1", "INCREX s BYINT 5 UBOUND 3 SATURATE EX 100"),
     ("mset", "SET s a EX 100", "MSET s b t c"),
     ("msetex", "", "MSETEX 2 s b t c EX 100"),
     ("delex", "SET s a", "DELEX s IFNE b"),
