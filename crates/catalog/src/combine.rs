@@ -11,13 +11,20 @@ pub enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have the member.
+    Count,
 }
 
 impl Aggregate {
+    /// The contribution of one set to the score of a member.
+    pub fn weigh(self, score: f64, weight: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { score * weight }
+    }
+
     pub fn of(self, a: f64, b: f64) -> f64 {
         match self {
             // inf - inf counts 0.
-            Aggregate::Sum => zero_if_nan(a + b),
+            Aggregate::Sum | Aggregate::Count => zero_if_nan(a + b),
             Aggregate::Min => a.min(b),
             Aggregate::Max => a.max(b),
         }
@@ -52,7 +59,7 @@ impl Weighting {
         Weighting { weights: vec![1.0; keys], aggregate: Aggregate::Sum, with_scores: false }
     }
 
-    /// `[WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]` from argument `at` to the end, behind so many keys.
+    /// `[WEIGHTS weight ...] [AGGREGATE SUM|MIN|MAX|COUNT] [WITHSCORES]` from argument `at` to the end, behind so many keys.
     pub fn parse(
         args: &Args<'_>,
         mut at: usize,
@@ -74,6 +81,7 @@ impl Weighting {
                     () if args.is(at + 1, "SUM") => Aggregate::Sum,
                     () if args.is(at + 1, "MIN") => Aggregate::Min,
                     () if args.is(at + 1, "MAX") => Aggregate::Max,
+                    () if args.is(at + 1, "COUNT") => Aggregate::Count,
                     () => return Err(ErrorReply::SYNTAX),
                 };
                 at += 1;

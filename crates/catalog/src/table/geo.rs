@@ -11,12 +11,21 @@ const CENTER: Argument = one_of(
         string("member").token("FROMMEMBER"),
         block("fromlonlat", &[double("longitude"), double("latitude")]).token("FROMLONLAT"),
     ],
-);
+)
+.optional();
 const SHAPE: Argument = one_of(
     "by",
     &[
         block("circle", &[double("radius").token("BYRADIUS"), UNIT]),
         block("box", &[double("width").token("BYBOX"), double("height"), UNIT]),
+        block(
+            "polygon",
+            &[
+                integer("num-vertices").token("BYPOLYGON"),
+                block("vertices", &[double("longitude"), double("latitude")]).multiple(),
+            ],
+        )
+        .since("9.0.0"),
     ],
 );
 const STORE: Argument = one_of(

@@ -8,13 +8,22 @@ use crate::row::{
 };
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
+const AGGREGATE: Argument = one_of(
+    "aggregate",
+    &[
+        token("sum", "SUM"),
+        token("min", "MIN"),
+        token("max", "MAX"),
+        token("count", "COUNT").since("8.8.0"),
+    ],
+)
+.token("AGGREGATE")
+.optional();
 const COMBINE_ARGUMENTS: &[Argument] = &[
     integer("numkeys"),
     key("key", 0).multiple(),
     integer("weight").token("WEIGHTS").optional().multiple(),
-    one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-        .token("AGGREGATE")
-        .optional(),
+    AGGREGATE,
     token("withscores", "WITHSCORES").optional(),
 ];
 const COMBINE_STORE_ARGUMENTS: &[Argument] = &[
@@ -22,9 +31,7 @@ const COMBINE_STORE_ARGUMENTS: &[Argument] = &[
     integer("numkeys"),
     key("key", 1).multiple(),
     integer("weight").token("WEIGHTS").optional().multiple(),
-    one_of("aggregate", &[token("sum", "SUM"), token("min", "MIN"), token("max", "MAX")])
-        .token("AGGREGATE")
-        .optional(),
+    AGGREGATE,
 ];
 const LIMITED_RANGE_COMPLEXITY: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M the \
     number of elements being returned. If M is constant (e.g. always asking for \

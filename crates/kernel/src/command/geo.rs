@@ -1,6 +1,7 @@
 //! Geo sets: sorted sets whose scores are geohashes.
 
 mod hash;
+mod polygon;
 mod search;
 mod shape;
 

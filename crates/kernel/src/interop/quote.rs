@@ -12,6 +12,10 @@ pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
         // Valkey, and Redis before 8.2, know no other operation.
         return ["and", "or", "xor", "not"].iter().any(|operation| args.is(1, operation));
     }
+    if matches!(name, "zinterstore" | "zunionstore") {
+        // Valkey, and Redis before 8.8, lack AGGREGATE COUNT.
+        return !(4..args.len()).any(|at| args.is(at - 1, "aggregate") && args.is(at, "count"));
+    }
     matches!(
         name,
         "bitfield"
@@ -51,7 +55,6 @@ pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
             | "zadd"
             | "zdiffstore"
             | "zincrby"
-            | "zinterstore"
             | "zpopmax"
             | "zpopmin"
             | "zrangestore"
@@ -59,6 +62,5 @@ pub(crate) fn is_quoted(name: &str, args: &Args<'_>) -> bool {
             | "zremrangebylex"
             | "zremrangebyrank"
             | "zremrangebyscore"
-            | "zunionstore"
     )
 }

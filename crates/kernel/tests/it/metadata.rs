@@ -60,7 +60,16 @@ const CHANGES: &[Change] = &[
     Change { field: "arguments", commands: &["zrank", "zrevrank"], reason: "7.2: WITHSCORE" },
     Change {
         field: "arguments",
-        commands: &["set", "hscan", "xtrim", "zscan"],
+        commands: &[
+            "set",
+            "hscan",
+            "xtrim",
+            "zinter",
+            "zinterstore",
+            "zscan",
+            "zunion",
+            "zunionstore",
+        ],
         reason: "later options",
     },
     Change { field: "arity", commands: &["zrank", "zrevrank"], reason: "7.2: WITHSCORE" },

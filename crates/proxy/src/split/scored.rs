@@ -131,15 +131,16 @@ fn combine<'a>(combine: Combine, sources: Vec<Members<'a>>, weighting: &Weightin
     let mut found: HashMap<&[u8], (f64, usize)> = HashMap::new();
     for (index, (members, weight)) in weighted.into_iter().enumerate() {
         for (score, member) in members {
+            let score = weighting.aggregate.weigh(score, weight);
             match combine {
-                Combine::Union => add(&mut found, member, score * weight, weighting.aggregate),
+                Combine::Union => add(&mut found, member, score, weighting.aggregate),
                 Combine::Intersection if index == 0 => {
-                    found.insert(member, (zero_if_nan(score * weight), 1));
+                    found.insert(member, (zero_if_nan(score), 1));
                 }
                 Combine::Intersection => {
                     if let Some((total, sets)) = found.get_mut(member) {
                         // 0 * inf is no number here, and makes the sum 0, as in Redis.
-                        *total = weighting.aggregate.of(*total, score * weight);
+                        *total = weighting.aggregate.of(*total, score);
                         *sets += 1;
                     }
                 }

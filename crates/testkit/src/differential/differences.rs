@@ -452,6 +452,8 @@ pub(super) const UNSAID: &[(&str, &str, &str)] = &[
     ("bitop", "ONE", NEWER),
     ("client|reply", "OFF", "no reply comes then"),
     ("client|reply", "SKIP", "no reply comes then"),
+    ("geosearch", "BYPOLYGON", NEWER),
+    ("geosearchstore", "BYPOLYGON", NEWER),
     ("hscan", "NOVALUES", NEWER),
     ("script|debug", "SYNC", "Pollux has no debugger"),
     ("script|debug", "YES", "Pollux has no debugger"),
@@ -472,7 +474,11 @@ pub(super) const UNSAID: &[(&str, &str, &str)] = &[
     ("xtrim", "ACKED", NEWER),
     ("xtrim", "DELREF", NEWER),
     ("xtrim", "KEEPREF", NEWER),
+    ("zinter", "COUNT", NEWER),
+    ("zinterstore", "COUNT", NEWER),
     ("zscan", "NOSCORES", NEWER),
+    ("zunion", "COUNT", NEWER),
+    ("zunionstore", "COUNT", NEWER),
 ];
 
 const NEWER: &str = "Redis 7.0 lacks the option; `peers.rs` compares with Redis 8 and Valkey 9";

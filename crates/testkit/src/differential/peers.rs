@@ -39,6 +39,10 @@ const OF_REDIS: &[&str] = &[
     "INCREX (n|n|h) [BYINT (2|-3|x)] [LBOUND (-4|1)] [UBOUND (-2|4|0.5)] [SATURATE] [EXAT (4000000000|4100000000|1|0) [ENX]]",
     "INCREX n BYFLOAT (0.1|-2.5|1e20|inf) [LBOUND (-1.5|x)] [UBOUND (3.25|inf)] [SATURATE] [PERSIST|ENX]",
     "PEXPIRETIME n",
+    "ZADD (z|w) (2|5) (a|b|c)",
+    "ZUNIONSTORE (z|w) 2 z w [WEIGHTS 2 (0.5|-1)] AGGREGATE COUNT",
+    "ZINTERSTORE (z|w) 2 z (w|none) [WEIGHTS 2 3] AGGREGATE COUNT",
+    "ZUNION 2 z w AGGREGATE (SUM|COUNT) WITHSCORES",
     "DIGEST (k|l|h)",
     "BITOP (DIFF|DIFF1|ANDOR|ONE) (k|l|m) (k|l|m|none)+",
     "HSETEX (h|i) FIELDS 2 a 1 (a|b) 2 [EXAT (4000000000|1)] [FNX|FXX|KEEPTTL|x]",
@@ -68,6 +72,9 @@ const OF_VALKEY: &[&str] = &[
     "DELIFEQ (k|l|h) (1|ab)",
     "HSETEX (h|i) (NX|XX) [FNX|FXX] [EXAT 4000000000] FIELDS 1 (a|b) 1",
     "ZADD z 1 (a|b)",
+    "GEOADD g ((1.1|-3.3) (2.2|7.7) a|(4.4|0.2) (0.7|-1.9) b|(2.6|11.3) (3.1|40.1) c)",
+    "GEOSEARCH g BYPOLYGON (3|4 2 1|4|2) (0|-9) (0|-4) (5|30) (0|8) (2|-7) (6|55) (ASC|DESC) [COUNT 2] [WITHDIST]",
+    "GEOSEARCHSTORE found g BYPOLYGON (3|4 2 1) (0|-9) (0|-4) (5|30) (0|8) (2|-7) (6|55) [STOREDIST]",
     "ZSCAN z 0 NOSCORES [MATCH a]",
 ];
 

@@ -28,7 +28,7 @@ impl Extent {
         (self.min..=self.max).contains(&value)
     }
 
-    fn size(self) -> f64 {
+    pub(super) fn size(self) -> f64 {
         self.max - self.min
     }
 
@@ -68,7 +68,7 @@ pub(super) struct Area {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cell {
     pub(super) bits: u64,
-    /// 1 to 26.
+    /// Up to 26. The cell of 0 steps is the whole map, and has no neighbours.
     pub(super) steps: u32,
 }
 

@@ -9,6 +9,7 @@ use wire::listpack::TextBuffer;
 use wire::resp::reply::ErrorReply;
 
 use super::hash::{Cell, Point};
+use super::polygon::{Polygon, VERTICES_COUNT_MAX};
 use super::shape::{Form, Shape};
 use super::{distance_text, parse_unit, point_at, reply_point};
 use crate::command::zset::{Members, ranks_of_scores, replace};
@@ -30,9 +31,31 @@ enum Order {
     Descending,
 }
 
+/// The part of the map that a search covers.
+enum Outline {
+    Centred(Shape),
+    Polygon(Polygon),
+}
+
+impl Outline {
+    fn cover(&self) -> Vec<Cell> {
+        match self {
+            Outline::Centred(shape) => shape.cover(),
+            Outline::Polygon(polygon) => polygon.cover(),
+        }
+    }
+
+    fn distance_inside(&self, point: Point) -> Option<f64> {
+        match self {
+            Outline::Centred(shape) => shape.distance_inside(point),
+            Outline::Polygon(polygon) => polygon.distance_inside(point),
+        }
+    }
+}
+
 /// The arguments. `shape` is `None` when it could not be known because the source is missing.
 struct Search<'a> {
-    shape: Option<Shape>,
+    shape: Option<Outline>,
     /// Metres in the unit of the reply.
     unit: f64,
     with_distance: bool,
@@ -109,7 +132,7 @@ fn run(
 
 impl Search<'_> {
     /// The members inside the shape, in the order that was asked for; maybe more than were asked for.
-    fn find(&self, zset: &Zset, shape: &Shape) -> Vec<Found> {
+    fn find(&self, zset: &Zset, shape: &Outline) -> Vec<Found> {
         let limit = if self.is_any { self.count } else { usize::MAX };
         let mut found = Vec::new();
         // The cell visited last, but for the first: with cells of a quarter of the map, neighbours are the same ones.
@@ -181,7 +204,7 @@ impl Search<'_> {
 }
 
 /// Appends the members of one cell that lie inside the shape, until there are `limit` of all.
-fn find_in_cell(zset: &Zset, cell: Cell, shape: &Shape, limit: usize, found: &mut Vec<Found>) {
+fn find_in_cell(zset: &Zset, cell: Cell, shape: &Outline, limit: usize, found: &mut Vec<Found>) {
     let (first, behind) = cell.scores();
     let ranks = ranks_of_scores(zset, first, behind);
     for (score, member) in zset.range(ranks.start, ranks.len()) {
@@ -247,6 +270,14 @@ impl<'p, 'a> Parser<'p, 'a> {
         matches!(self.variant, Variant::Search | Variant::SearchStore)
     }
 
+    fn has_centre(&self) -> bool {
+        self.from_member || self.from_point
+    }
+
+    fn has_polygon(&self) -> bool {
+        matches!(self.search.shape, Some(Outline::Polygon(_)))
+    }
+
     fn parse(mut self) -> Result<Search<'a>, Stop> {
         let mut at = self.parse_fixed()?;
         while at < self.args.len() {
@@ -257,7 +288,7 @@ impl<'p, 'a> Parser<'p, 'a> {
         }
         self.check()?;
         if let (Some(centre), Some(form)) = (self.centre, self.form) {
-            self.search.shape = Some(Shape { centre, form });
+            self.search.shape = Some(Outline::Centred(Shape { centre, form }));
         }
         Ok(self.search)
     }
@@ -325,6 +356,10 @@ impl<'p, 'a> Parser<'p, 'a> {
                 self.search.stores_distance = true;
                 Ok(1)
             }
+            b"bypolygon" if behind >= 2 && !self.has_centre() && self.form.is_none() => {
+                self.parse_polygon(at + 1)
+            }
+            _ if self.has_polygon() => Err(ErrorReply::SYNTAX.into()),
             b"frommember" if behind >= 1 && !self.from_point => {
                 self.from_member = true;
                 if let Some(zset) = self.zset {
@@ -374,6 +409,24 @@ impl<'p, 'a> Parser<'p, 'a> {
         Ok(())
     }
 
+    /// `count longitude latitude ...`. Returns the number of words of the whole option.
+    fn parse_polygon(&mut self, at: usize) -> Result<usize, Stop> {
+        let count =
+            self.args.int(at).map_err(|_| ErrorReply::new("ERR invalid number of vertices"))?;
+        let given = (self.args.len() - at - 1) / 2;
+        let count = usize::try_from(count).ok().filter(|count| (3..=given).contains(count));
+        let count = count
+            .ok_or(ErrorReply::new("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"))?;
+        if count > VERTICES_COUNT_MAX {
+            let text = format!("ERR a polygon may have at most {VERTICES_COUNT_MAX} vertices");
+            return Err(Stop::Error(text.into()));
+        }
+        let vertices = (0..count).map(|index| point_at(self.args, at + 1 + 2 * index));
+        self.search.shape =
+            Some(Outline::Polygon(Polygon::new(vertices.collect::<Result<_, _>>()?)));
+        Ok(2 + 2 * count)
+    }
+
     /// Whether the options fit together.
     fn check(&self) -> Result<(), Stop> {
         let error = |text: String| Err(Stop::Error(text.into()));
@@ -391,11 +444,11 @@ impl<'p, 'a> Parser<'p, 'a> {
             let text = "is not compatible with WITHDIST, WITHHASH and WITHCOORD options";
             return error(format!("ERR {who} {text}"));
         }
-        if self.is_search() && !self.from_member && !self.from_point {
+        if self.is_search() && !self.has_polygon() && !self.has_centre() {
             let text = "exactly one of FROMMEMBER or FROMLONLAT can be specified for";
             return error(format!("ERR {text} {name}"));
         }
-        if self.is_search() && self.form.is_none() {
+        if self.is_search() && !self.has_polygon() && self.form.is_none() {
             let text = "exactly one of BYRADIUS and BYBOX can be specified for";
             return error(format!("ERR {text} {name}"));
         }

@@ -149,7 +149,7 @@ fn union(weighted: &[(Source<'_>, f64)], aggregate: Aggregate) -> Members {
     let mut scores: HashMap<Vec<u8>, f64, RandomState> = HashMap::default();
     for (source, weight) in weighted {
         source.for_each(|score, member| {
-            let score = zero_if_nan(score * weight);
+            let score = zero_if_nan(aggregate.weigh(score, *weight));
             match scores.get_mut(member) {
                 Some(old) => *old = aggregate.of(*old, score),
                 None => drop(scores.insert(member.to_vec(), score)),
@@ -167,10 +167,10 @@ fn intersection(weighted: &[(Source<'_>, f64)], aggregate: Aggregate, limit: usi
         if members.len() == limit {
             return;
         }
-        let first = Some(zero_if_nan(score * weight));
+        let first = Some(zero_if_nan(aggregate.weigh(score, *weight)));
         let total = others.iter().fold(first, |total, (source, weight)| {
             // 0 * inf is no number, and makes the sum 0, as in Redis; only the first source's counts as 0 itself.
-            Some(aggregate.of(total?, source.score(member)? * weight))
+            Some(aggregate.of(total?, aggregate.weigh(source.score(member)?, *weight)))
         });
         members.extend(total.map(|total| (total, member.to_vec())));
     });
