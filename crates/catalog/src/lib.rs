@@ -14,6 +14,7 @@
 
 mod args;
 mod channels;
+pub mod client_filter;
 pub mod combine;
 mod find;
 mod hello;

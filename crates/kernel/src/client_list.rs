@@ -1,6 +1,7 @@
 //! A client as one line of text: CLIENT LIST, CLIENT INFO.
 
 use base::UnixMs;
+use catalog::client_filter::{ClientFacts, ClientFilter, ClientType};
 use catalog::tracking::Mode;
 use net::Driver;
 use wire::resp::reply::Protocol;
@@ -8,38 +9,34 @@ use wire::resp::reply::Protocol;
 use crate::client::{Session, Subscriptions, Watched};
 use crate::frontend::Frontend;
 
-/// What TYPE filters by. Links between the nodes of an instance are neither listed nor killed; those of replicas and
-/// masters of Redis are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ClientType {
-    Normal,
-    Pubsub,
-    Replica,
-    Master,
-}
-
-impl ClientType {
-    pub(crate) fn of(session: &Session) -> ClientType {
-        if session.is_master {
-            ClientType::Master
-        } else if session.is_replica() {
-            ClientType::Replica
-        } else if session.is_subscribed() {
-            ClientType::Pubsub
-        } else {
-            ClientType::Normal
-        }
-    }
-
-    pub(crate) fn parse(text: &[u8]) -> Option<ClientType> {
-        match text.to_ascii_lowercase().as_slice() {
-            b"normal" => Some(ClientType::Normal),
-            b"pubsub" => Some(ClientType::Pubsub),
-            b"slave" | b"replica" => Some(ClientType::Replica),
-            b"master" => Some(ClientType::Master),
-            _ => None,
-        }
-    }
+/// Whether the filter selects the client. Links of the cluster carry leases and orders, so they are never listed or killed.
+/// `is_broken`: a key that the client watches has changed.
+pub(crate) fn is_selected(
+    filter: &ClientFilter,
+    session: &Session,
+    now: UnixMs,
+    is_broken: bool,
+) -> bool {
+    let facts = ClientFacts {
+        id: session.id.0,
+        kind: match () {
+            () if session.is_master => ClientType::Master,
+            () if session.is_replica() => ClientType::Replica,
+            () if session.is_subscribed() => ClientType::Pubsub,
+            () => ClientType::Normal,
+        },
+        address: &session.peer,
+        local_address: &session.local,
+        user: session.user.name(),
+        name: &session.name,
+        library_name: &session.library_name,
+        library_version: &session.library_version,
+        flags: &flags(session, is_broken),
+        db: session.db,
+        age_seconds: now.0.saturating_sub(session.connected_at.0) / 1000,
+        idle_seconds: now.0.saturating_sub(session.active_at.0) / 1000,
+    };
+    !session.is_internal && filter.selects(&facts)
 }
 
 /// Redis keeps so much of the output in a first buffer (`obl`), and what is more in a list of buffers (`oll`, `omem`).

@@ -20,11 +20,11 @@ use std::time::Instant;
 use base::metric::Figures;
 use base::routes::Routes;
 use base::{NodeId, ProxyId};
+use catalog::client_filter::ClientFilter;
 use catalog::{CommandSpec, Flag};
 use net::{Admission, Token, Wake};
 
 use crate::metrics::Counts;
-use crate::request::client_filter::ClientFilter;
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
 

@@ -97,6 +97,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
                         one_of("skipme", &[token("yes", "YES"), token("no", "NO")])
                             .token("SKIPME")
                             .optional(),
+                        integer("maxage").token("MAXAGE").since("7.4.0").optional(),
                     ],
                 )
                 .multiple(),

@@ -1,15 +1,13 @@
 //! CLIENT: who is connected, and what is done to connections.
 
-use std::sync::Arc;
-
-use acl::{Acl, User};
 use catalog::check_name;
-use net::{Address, Token};
+use catalog::client_filter::ClientFilter;
+use net::Token;
 use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, wrong_form};
 use crate::client::{ReplyMode, Session};
-use crate::client_list::{ClientType, line};
+use crate::client_list::{is_selected, line};
 use crate::holds::Pause;
 
 pub(crate) const COMMANDS: &[Binding] = &[
@@ -173,31 +171,20 @@ fn info(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-/// `CLIENT LIST [TYPE type | ID id ...]`
+/// The clients that the filters of CLIENT LIST or CLIENT KILL select.
+fn selected<'c>(cx: &'c NodeContext<'_>, args: &Args<'_>) -> Result<Vec<&'c Session>, Stop> {
+    let is_user = |name: &[u8]| cx.node.front.acl.user(name).is_some();
+    let filter = ClientFilter::parse(args, cx.command.session.id.0, is_user)?;
+    let sessions = cx.sessions().filter(|session| {
+        let is_broken = cx.command.keys.interest.is_broken(session.token);
+        is_selected(&filter, session, cx.node.env.now, is_broken)
+    });
+    Ok(sessions.collect())
+}
+
+/// `CLIENT LIST [filter value ...]`
 fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
-    let (mut kind, mut ids) = (None, None);
-    match args.len() {
-        2 => {}
-        4 if args.is(2, "TYPE") => kind = Some(client_type(args.key(3))?),
-        4.. if args.is(2, "ID") => {
-            let read = |text: &[u8]| {
-                base::number::parse_i64(text).ok_or_else(|| error("ERR Invalid client ID"))
-            };
-            let named = args.iter_from(3).map(read).collect::<Result<Vec<i64>, Stop>>()?;
-            // No client has a negative one.
-            let mut named: Vec<u64> =
-                named.into_iter().filter_map(|id| u64::try_from(id).ok()).collect();
-            named.sort_unstable();
-            ids = Some(named);
-        }
-        _ => return Err(ErrorReply::SYNTAX.into()),
-    }
-    let mut sessions: Vec<&Session> = cx
-        .sessions()
-        .filter(|session| !session.is_internal)
-        .filter(|session| kind.is_none_or(|kind| ClientType::of(session) == kind))
-        .filter(|session| ids.as_ref().is_none_or(|ids| ids.binary_search(&session.id.0).is_ok()))
-        .collect();
+    let mut sessions = selected(cx, args)?;
     sessions.sort_unstable_by_key(|session| session.id);
     let mut text = Vec::new();
     for session in sessions {
@@ -210,99 +197,20 @@ fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn client_type(text: &[u8]) -> Result<ClientType, Stop> {
-    ClientType::parse(text).ok_or_else(|| {
-        let text = String::from_utf8_lossy(text);
-        Stop::Error(format!("ERR Unknown client type '{text}'").into())
-    })
-}
-
-/// Whom CLIENT KILL means: a client that fits all filters.
-#[derive(Default)]
-struct Victims<'a> {
-    id: Option<u64>,
-    kind: Option<ClientType>,
-    address: Option<&'a [u8]>,
-    local_address: Option<&'a [u8]>,
-    user: Option<&'a Arc<User>>,
-    spares_me: bool,
-}
-
-impl<'a> Victims<'a> {
-    /// `option value ...` from argument 2 on.
-    fn parse(args: &Args<'a>, acl: &'a Acl) -> Result<Victims<'a>, Stop> {
-        let mut victims = Victims { spares_me: true, ..Victims::default() };
-        for at in (2..args.len()).step_by(2) {
-            let value = args.get(at + 1).ok_or(ErrorReply::SYNTAX)?;
-            if args.is(at, "ID") {
-                let id = base::number::parse_i64(value).and_then(|id| u64::try_from(id).ok());
-                let id = id.filter(|id| *id > 0);
-                let id = id.ok_or_else(|| error("ERR client-id should be greater than 0"))?;
-                victims.id = Some(id);
-            } else if args.is(at, "TYPE") {
-                victims.kind = Some(client_type(value)?);
-            } else if args.is(at, "ADDR") {
-                victims.address = Some(value);
-            } else if args.is(at, "LADDR") {
-                victims.local_address = Some(value);
-            } else if args.is(at, "USER") {
-                let user = acl.user(value).ok_or_else(|| {
-                    let user = String::from_utf8_lossy(value);
-                    Stop::Error(format!("ERR No such user '{user}'").into())
-                })?;
-                victims.user = Some(user);
-            } else if args.is(at, "SKIPME") && args.is(at + 1, "YES") {
-                victims.spares_me = true;
-            } else if args.is(at, "SKIPME") && args.is(at + 1, "NO") {
-                victims.spares_me = false;
-            } else {
-                return Err(ErrorReply::SYNTAX.into());
-            }
-        }
-        Ok(victims)
-    }
-
-    /// Never a link of the cluster: by these come leases and orders.
-    fn include(&self, session: &Session) -> bool {
-        !session.is_internal
-            && self.id.is_none_or(|id| session.id.0 == id)
-            && self.kind.is_none_or(|kind| ClientType::of(session) == kind)
-            && self.user.is_none_or(|user| Arc::ptr_eq(user, &session.user))
-            && self.address.is_none_or(|text| is_address(&session.peer, text))
-            && self.local_address.is_none_or(|text| is_address(&session.local, text))
-    }
-}
-
-fn is_address(address: &Address, text: &[u8]) -> bool {
-    address.to_string().as_bytes() == text
-}
-
 /// `CLIENT KILL ip:port` or `CLIENT KILL option value ...`
 fn kill(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_old_form = args.len() == 3;
-    let victims = if is_old_form {
-        Victims { address: Some(args.key(2)), ..Victims::default() }
-    } else {
-        Victims::parse(args, &cx.node.front.acl)?
-    };
-    let others: Vec<Token> = cx
-        .node
-        .front
-        .clients
-        .iter()
-        .filter(|session| victims.include(session))
-        .map(|session| session.token)
-        .collect();
-    let includes_me = !victims.spares_me && victims.include(cx.command.session);
-    let count = others.len() + usize::from(includes_me);
+    let victims: Vec<Token> = selected(cx, args)?.iter().map(|session| session.token).collect();
+    let count = victims.len();
     if is_old_form && count == 0 {
         return Err(error("ERR No such client"));
     }
-    for token in others {
-        cx.node.front.close(token);
-    }
-    if includes_me {
-        cx.command.session.close_after_reply = true;
+    for token in victims {
+        if token == cx.command.session.token {
+            cx.command.session.close_after_reply = true;
+        } else {
+            cx.node.front.close(token);
+        }
     }
     if is_old_form {
         cx.command.reply.ok();

@@ -6,32 +6,24 @@
 
 use std::sync::Arc;
 
-use catalog::CommandSpec;
+use catalog::client_filter::{ClientFacts, ClientFilter, ClientType};
 use catalog::tracking::Tracked;
-use net::{Address, Token};
-use wire::resp::reply::{ErrorReply, Protocol};
+use net::Token;
+use wire::resp::reply::Protocol;
 
 use crate::client::{Client, FIRST_BYTES};
 use crate::hub::Message;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::Request;
-use crate::request::client_filter::{ClientFilter, ClientsReply, Kind};
+use crate::request::clients_reply::ClientsReply;
 
 /// CLIENT LIST, CLIENT KILL.
-pub(super) fn list_or_kill(
-    relay: &mut Relay,
-    token: Token,
-    spec: &'static CommandSpec,
-    request: &Request<'_>,
-) {
+pub(super) fn list_or_kill(relay: &mut Relay, token: Token, request: &Request<'_>) {
     let Some(client) = relay.clients.get(token) else { return };
     let args = &request.args;
-    let filter = match spec.name {
-        "client|list" => ClientFilter::of_list(args, client.id),
-        _ => ClientFilter::of_kill(args, client.id).and_then(|filter| check_user(relay, filter)),
-    };
-    let filter = match filter {
+    let is_user = |name: &[u8]| relay.env.view.settings.acl.user(name).is_some();
+    let filter = match ClientFilter::parse(args, client.id, is_user) {
         Ok(filter) => Arc::new(filter),
         Err(error) => return relay.answer(token, |reply| reply.error(&error)),
     };
@@ -57,20 +49,9 @@ pub(super) fn list_or_kill(
     relay.env.hub.post(part, Message::Filter { from, gather, part, filter });
 }
 
-fn check_user(relay: &Relay, filter: ClientFilter) -> Result<ClientFilter, ErrorReply> {
-    let user = filter.user.as_deref();
-    match user.filter(|name| relay.env.view.settings.acl.user(name).is_none()) {
-        None => Ok(filter),
-        Some(name) => {
-            let name = String::from_utf8_lossy(name);
-            Err(format!("ERR No such user '{name}'").into())
-        }
-    }
-}
-
 /// Returns the lines of the selected clients. For CLIENT KILL, closes the clients and returns their number.
 pub(crate) fn apply_filter(relay: &mut Relay, filter: &ClientFilter) -> Vec<u8> {
-    let clients = relay.clients.iter().filter(|client| is_selected(filter, client));
+    let clients = relay.clients.iter().filter(|client| is_selected(relay, filter, client));
     if !filter.kills {
         return clients.flat_map(|client| client_line(relay, client)).collect();
     }
@@ -100,8 +81,7 @@ pub(super) fn client_line(relay: &Relay, client: &Client) -> Vec<u8> {
     let multi = client.transaction.as_ref();
     let queued = multi.map_or_else(|| "-1".to_owned(), |multi| multi.queue.len().to_string());
     let queued_bytes = multi.map_or(0, |multi| multi.bytes);
-    let age = relay.env.wall_clock().seconds().saturating_sub(session.connected_at.seconds());
-    let idle = relay.env.now_ms.saturating_sub(session.active_ms) / 1000;
+    let (age, idle) = age_and_idle(relay, client);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let protocol = if session.protocol == Protocol::Resp3 { 3 } else { 2 };
     let command = session.last_command.map_or("NULL", |spec| spec.name);
@@ -130,14 +110,27 @@ pub(super) fn client_line(relay: &Relay, client: &Client) -> Vec<u8> {
     line.into_bytes()
 }
 
-fn is_selected(filter: &ClientFilter, client: &Client) -> bool {
-    let kind = if client.is_subscribed() { Kind::Pubsub } else { Kind::Normal };
-    let is_address = |address: &Address, text: &Vec<u8>| address.to_string().as_bytes() == text;
-    let is_id = |id: &i64| u64::try_from(*id) == Ok(client.id);
-    filter.ids.as_ref().is_none_or(|ids| ids.iter().any(is_id))
-        && filter.kind.is_none_or(|wanted| wanted == kind)
-        && filter.address.as_ref().is_none_or(|text| is_address(&client.peer, text))
-        && filter.local_address.as_ref().is_none_or(|text| is_address(&client.local, text))
-        && filter.user.as_ref().is_none_or(|name| client.session.user.name() == name)
-        && filter.spared != Some(client.id)
+/// The seconds since the client connected, and since its last command.
+fn age_and_idle(relay: &Relay, Client { session, .. }: &Client) -> (u64, u64) {
+    let age_ms = relay.env.wall_clock().0.saturating_sub(session.connected_at.0);
+    (age_ms / 1000, relay.env.now_ms.saturating_sub(session.active_ms) / 1000)
+}
+
+fn is_selected(relay: &Relay, filter: &ClientFilter, client: &Client) -> bool {
+    let Client { session, .. } = client;
+    let (age_seconds, idle_seconds) = age_and_idle(relay, client);
+    filter.selects(&ClientFacts {
+        id: client.id,
+        kind: if client.is_subscribed() { ClientType::Pubsub } else { ClientType::Normal },
+        address: &client.peer,
+        local_address: &client.local,
+        user: session.user.name(),
+        name: &session.name,
+        library_name: &session.library_name,
+        library_version: &session.library_version,
+        flags: client.flags(relay.links.has_monitor(&client.links)).as_bytes(),
+        db: session.db,
+        age_seconds,
+        idle_seconds,
+    })
 }

@@ -41,7 +41,7 @@ pub(super) fn perform_here(
     let is_tracking = relay.clients.get(token).is_some_and(|client| client.tracking.is_some());
     let is_subscribed = relay.clients.get(token).is_some_and(Client::is_subscribed);
     match spec.name {
-        "client|list" | "client|kill" => client_list::list_or_kill(relay, token, spec, request),
+        "client|list" | "client|kill" => client_list::list_or_kill(relay, token, request),
         "client|pause" | "client|unpause" => pause::client_pause(relay, token, spec, &request.args),
         "client|reply" => set_reply_mode(relay, token, &request.args),
         "client|unblock" => blocking::client_unblock(relay, token, &request.args),

@@ -19,7 +19,7 @@ use super::pieces::Pieces;
 use super::rounds::Rounds;
 use crate::link::profile::ProfileId;
 use crate::link::queue::Recipient;
-use crate::request::client_filter::ClientsReply;
+use crate::request::clients_reply::ClientsReply;
 use crate::request::{last_reply, split_replies};
 use crate::split::{FromEnd, Next, SplitCommand, is_nothing};
 

@@ -2,7 +2,7 @@
 //!
 //! A request is parsed a second time, command by command, only in rare cases: after slots have moved or a master has changed.
 
-pub(crate) mod client_filter;
+pub(crate) mod clients_reply;
 pub(crate) mod refusal;
 
 use catalog::{Args, Category, CommandSpec, block_at};

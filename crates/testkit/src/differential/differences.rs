@@ -450,6 +450,7 @@ pub(super) const UNSAID: &[(&str, &str, &str)] = &[
     ("bitop", "DIFF", NEWER),
     ("bitop", "DIFF1", NEWER),
     ("bitop", "ONE", NEWER),
+    ("client|kill", "MAXAGE", NEWER),
     ("client|reply", "OFF", "no reply comes then"),
     ("client|reply", "SKIP", "no reply comes then"),
     ("geosearch", "BYPOLYGON", NEWER),

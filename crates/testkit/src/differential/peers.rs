@@ -26,6 +26,7 @@ const OF_BOTH: &[&str] = &[
     "HPEXPIRETIME (h|i) FIELDS 3 a b c",
     "HSCAN (h|i) 0 MATCH a NOVALUES",
     "MGET k l",
+    "CLIENT.KILL MAXAGE (100000|0|x) [SKIPME no]",
     "PEXPIRETIME (k|l)",
 ];
 
