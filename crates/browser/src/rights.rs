@@ -169,7 +169,7 @@ mod tests {
              client|help client|list cluster cluster|count-failure-reports \
              cluster|countkeysinslot cluster|getkeysinslot cluster|help cluster|info \
              cluster|keyslot cluster|links cluster|myid cluster|myshardid cluster|nodes \
-             cluster|replicas cluster|shards cluster|slaves cluster|slots command command|count \
+             cluster|replicas cluster|shards cluster|slaves cluster|slot-stats cluster|slots command command|count \
              command|docs command|getkeys command|getkeysandflags command|help command|info \
              command|list config config|help dbsize digest dump echo exists expiretime function \
              function|dump function|help function|list function|stats geodist geohash geopos \

@@ -177,6 +177,29 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .deprecated("5.0.0", "`CLUSTER REPLICAS`")
         .arguments(&[string("node-id")]),
+    row("cluster|slot-stats", -4, &[F::Loading, F::Stale], &[])
+        .tips(&["nondeterministic_output", "request_policy:all_shards"])
+        .docs(
+            "8.2.0",
+            "O(N log N) for N slots of the shard.",
+            "Counts the keys in each slot of this shard.",
+        )
+        .arguments(&[one_of(
+            "filter",
+            &[
+                block("slotsrange", &[integer("start-slot"), integer("end-slot")])
+                    .token("SLOTSRANGE"),
+                block(
+                    "orderby",
+                    &[
+                        string("metric"),
+                        integer("limit").token("LIMIT").optional(),
+                        one_of("order", &[token("asc", "ASC"), token("desc", "DESC")]).optional(),
+                    ],
+                )
+                .token("ORDERBY"),
+            ],
+        )]),
     row("cluster|slots", 2, &[F::Loading, F::Stale], &[])
         .tips(&["nondeterministic_output"])
         .docs(

@@ -3,15 +3,17 @@
 //! Ids have 40 digits, as theirs: a node's begins with its number, as redis-cli shows the first eight, a shard's ends with it.
 //! The rest is the id of the cluster.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
 
+use base::number::parse_i64;
 use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{ClusterId, NodeId, ShardId, Slot, Tick};
 use binlog::Owner;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::help::help;
-use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop};
+use super::{Args, Binding, CmdResult, Handler, NodeContext, Stop, wrong_form};
 use crate::clock::monotonic_clock;
 use crate::node::Node;
 use crate::sharding::Sharding;
@@ -47,6 +49,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("cluster|setslot", Handler::Node(refuse)),
     ("cluster|shards", Handler::Node(shards)),
     ("cluster|slaves", Handler::Node(replicas)),
+    ("cluster|slot-stats", Handler::Node(slot_stats)),
     ("cluster|slots", Handler::Node(slots)),
 ];
 
@@ -386,5 +389,68 @@ fn get_keys(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     for entry in db.slot_iter(slot).take(found) {
         cx.command.reply.bulk(entry.key());
     }
+    Ok(())
+}
+
+/// `CLUSTER SLOT-STATS SLOTSRANGE first last` or `... ORDERBY KEY-COUNT [LIMIT count] [ASC|DESC]`, in the selected database.
+/// The number of keys is the only metric, as in Redis without `cluster-slot-stats-enabled`.
+fn slot_stats(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let keys = &*cx.command.keys;
+    let db = keys.store().db(keys.db());
+    let slots = sharding(cx.node)?.slots().iter();
+    let mut counts: Vec<(u16, usize)> = slots.map(|slot| (slot.get(), db.slot_len(slot))).collect();
+    if args.is(2, "SLOTSRANGE") && args.len() == 5 {
+        let slot = |at| {
+            let slot = parse_i64(args.key(at)).and_then(|it| Slot::new(it.try_into().ok()?));
+            slot.map(Slot::get).ok_or(ErrorReply::new("ERR Invalid or out of range slot"))
+        };
+        let (first, last) = (slot(3)?, slot(4)?);
+        if first > last {
+            let text =
+                format!("ERR Start slot number {first} is greater than end slot number {last}");
+            return Err(Stop::Error(text.into()));
+        }
+        counts.retain(|(slot, _)| (first..=last).contains(slot));
+    } else if args.is(2, "ORDERBY") {
+        order_slots(args, &mut counts)?;
+    } else {
+        return Err(wrong_form(args));
+    }
+    let reply = &mut cx.command.reply;
+    reply.array(counts.len());
+    for (slot, count) in counts {
+        reply.array(2);
+        reply.integer(slot.into());
+        reply.map(1);
+        reply.bulk(b"key-count");
+        reply.count(count);
+    }
+    Ok(())
+}
+
+fn order_slots(args: &Args<'_>, counts: &mut Vec<(u16, usize)>) -> Result<(), ErrorReply> {
+    if !args.is(3, "KEY-COUNT") {
+        return Err(ErrorReply::new("ERR Unrecognized sort metric for ORDERBY."));
+    }
+    let (mut at, mut limit, mut is_ascending) = (4, Slot::COUNT, false);
+    while at < args.len() {
+        if args.is(at, "LIMIT") && at + 1 < args.len() {
+            let given = parse_i64(args.key(at + 1)).and_then(|it| usize::try_from(it).ok());
+            limit = given.filter(|it| (1..=Slot::COUNT).contains(it)).ok_or(ErrorReply::new(
+                "ERR Limit has to lie in between 1 and 16384 (maximum number of slots).",
+            ))?;
+            at += 1;
+        } else if args.is(at, "ASC") || args.is(at, "DESC") {
+            is_ascending = args.is(at, "ASC");
+        } else {
+            return Err(ErrorReply::SYNTAX);
+        }
+        at += 1;
+    }
+    match is_ascending {
+        true => counts.sort_by_key(|(_, count)| *count),
+        false => counts.sort_by_key(|(_, count)| Reverse(*count)),
+    }
+    counts.truncate(limit);
     Ok(())
 }

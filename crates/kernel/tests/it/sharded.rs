@@ -477,6 +477,21 @@ fn the_map_has_the_forms_of_redis_cluster() {
     );
     let keys = call(client, "CLUSTER GETKEYSINSLOT 5061 10");
     assert_eq!(keys, Response::Array(vec![Response::Bulk(b"bar".into())]));
+    for (filter, expected) in [
+        ("SLOTSRANGE 5060 5061", [(5060, 0), (5061, 1)]),
+        ("SLOTSRANGE 8190 9000", [(8190, 0), (8191, 0)]),
+        ("ORDERBY key-count LIMIT 2", [(5061, 1), (0, 0)]),
+        ("ORDERBY key-count ASC LIMIT 2", [(0, 0), (1, 0)]),
+    ] {
+        let rows = expected.map(|(slot, keys)| {
+            let metrics = vec![Response::Bulk(b"key-count".into()), Response::Integer(keys)];
+            Response::Array(vec![Response::Integer(slot), Response::Array(metrics)])
+        });
+        assert_eq!(
+            call(client, &format!("CLUSTER SLOT-STATS {filter}")),
+            Response::Array(rows.into())
+        );
+    }
     let mode = call(client, "HELLO");
     assert_eq!(mode.get("mode").and_then(Response::as_bytes), Some(&b"cluster"[..]));
 }

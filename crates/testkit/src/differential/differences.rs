@@ -515,6 +515,7 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
 pub const EXEMPT: &[(&str, &str)] = &[
     ("bgrewriteaof", "starts work on files"),
     ("bgsave", "starts work on files"),
+    ("cluster|slot-stats", "since 8.2"),
     ("config|rewrite", "writes a file"),
     ("debug", "looks inside, and inside is another program; but PROTOCOL is compared"),
     ("delex", "since 8.4"),
