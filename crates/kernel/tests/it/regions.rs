@@ -309,6 +309,34 @@ fn a_consumer_group_goes_on_in_a_promoted_region() {
 }
 
 #[test]
+fn deleted_entries_reach_other_regions_and_released_entries_stay_open() {
+    let (mut a, mut b) = pair();
+    a.say("XGROUP CREATE jobs g $ MKSTREAM");
+    add_jobs(&mut a, &[1, 2, 3, 4]);
+    assert_eq!(read_jobs(&mut a, "COUNT 3"), "1-0 2-0 3-0");
+    assert_eq!(a.say("XNACK jobs g FAIL IDS 1 1; XACKDEL jobs g IDS 1 2; XACK jobs g 3"), "1 1 1");
+    exchange(&mut a, &mut b);
+    assert_eq!(b.say("XTRIM jobs MAXLEN 0 ACKED"), "1");
+    exchange(&mut a, &mut b);
+    for region in [&mut a, &mut b] {
+        assert_eq!(region.say("XLEN jobs"), "2");
+        assert_eq!(read_jobs(region, "CLAIM 1000000"), "1-0 4-0");
+    }
+}
+
+#[test]
+fn bounded_increments_add_up_and_each_region_checks_its_own_bound() {
+    let (mut a, mut b) = pair();
+    for region in [&mut a, &mut b] {
+        let replies =
+            region.say("INCREX n BYINT 5 UBOUND 3 SATURATE EX 999 ENX; INCREX f BYFLOAT 0.1");
+        assert_eq!(replies, "3 3 0.1 0.1");
+    }
+    exchange(&mut a, &mut b);
+    assert_eq!([a.say("MGET n f"), b.say("MGET n f")], ["6 0.2", "6 0.2"]);
+}
+
+#[test]
 fn a_blocked_consumer_gets_late_entries_and_learns_of_changes_to_its_group() {
     let (mut a, mut b) = pair();
     a.say("XGROUP CREATE jobs g $ MKSTREAM");
