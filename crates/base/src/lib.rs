@@ -25,6 +25,7 @@ pub mod opid;
 pub mod percent;
 pub mod prometheus;
 pub mod random;
+mod redis_version;
 pub mod routes;
 mod schema;
 mod serial;
@@ -36,9 +37,6 @@ pub mod text;
 pub mod text_file;
 pub mod time;
 
-/// The version of Redis whose commands and replies are spoken here.
-pub const REDIS_VERSION: &str = "7.2.0";
-
 /// What a new file system has in its root (ext4): a directory that is a mount point is empty in spite of it.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
@@ -47,6 +45,7 @@ pub use endpoint::Endpoint;
 pub use id::{ClusterId, Identity, Incarnation, NodeId, ProxyId, ShardId};
 pub use network::Network;
 pub use opid::{Epoch, OpId, Position};
+pub use redis_version::RedisVersion;
 pub use slot::Slot;
 pub use slot_set::SlotSet;
 pub use time::{Awake, Tick, Times, UnixMs};

@@ -132,7 +132,7 @@ fn run(command: Command) -> Result<()> {
             out::say(format_args!(
                 "pollux {} (behaves as Redis {})",
                 env!("CARGO_PKG_VERSION"),
-                kernel::REDIS_VERSION
+                base::RedisVersion::DEFAULT
             ));
             Ok(())
         }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use base::{REDIS_VERSION, Slot, Times, UnixMs};
+use base::{RedisVersion, Slot, Times, UnixMs};
 use store::{Access, Entry, Graveyard, Held, Part, SnapshotMemory, Store, StrandId, Value};
 use wire::listpack::TextBuffer;
 use wire::rdb::save::{FieldDeadlines, Head, Usage, Writer};
@@ -125,7 +125,7 @@ impl Encoder {
         if let Some(slots) = info.slots.filter(|slots| slots.len() < Slot::COUNT) {
             trunk.aux(aux::SLOTS, slots.to_string().as_bytes());
         }
-        trunk.aux("redis-ver", REDIS_VERSION.as_bytes());
+        trunk.aux("redis-ver", RedisVersion::BASELINE.to_string().as_bytes());
         for (_, code) in store.libraries().iter() {
             trunk.function(code);
         }

@@ -79,6 +79,3 @@ pub mod tracking;
 pub mod turn;
 mod unserved;
 pub mod users;
-
-/// The version of Redis whose behaviour clients may rely on.
-pub const REDIS_VERSION: &str = "7.2.0";

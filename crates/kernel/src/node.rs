@@ -17,6 +17,7 @@ mod routes;
 
 use std::time::Duration;
 
+use base::RedisVersion;
 use base::Tick;
 use net::{Address, Detached, Driver, ListenerId, Pace, TcpOptions, Token};
 use tracing::warn;
@@ -41,7 +42,7 @@ use crate::persist::checkpoint::Checkpointer;
 use crate::regions::Regions;
 use crate::removals::Removals;
 use crate::replicate::Replication;
-use crate::script::Scripts;
+use crate::script::{SandboxOptions, Scripts};
 use crate::sharding::Sharding;
 use crate::surroundings::Surroundings;
 use crate::top_keys::TopKeys;
@@ -162,6 +163,13 @@ impl Node {
         }
     }
 
+    /// The version that clients see. An instance that is older than the parameter keeps its version.
+    pub(crate) fn redis_version(&self) -> RedisVersion {
+        let auto =
+            if self.replication.is_some() { RedisVersion::BASELINE } else { RedisVersion::DEFAULT };
+        self.env.config.settings().redis_version.unwrap_or(auto)
+    }
+
     /// Makes what the executor, its sockets, the data and the log read at every step equal to the
     /// configuration.
     pub fn configure(&mut self, keys: &mut Keyspace) {
@@ -178,8 +186,11 @@ impl Node {
             log.set_margin(settings.disk_margin);
         }
         self.env.limits = Limits::of(settings);
-        self.scripts
-            .set_memory_max(usize::try_from(settings.lua_memory_limit).unwrap_or(usize::MAX));
+        self.scripts.configure(SandboxOptions {
+            memory_bytes_max: usize::try_from(settings.lua_memory_limit).unwrap_or(usize::MAX),
+            offers_deprecated: settings.process.lua_offers_deprecated,
+            version: self.redis_version(),
+        });
         self.front.clients.measure_anew();
         let gives_back = self.env.config.get("jemalloc-bg-thread") == Some("yes");
         if !store::memory::give_back_in_background(gives_back) {
@@ -187,8 +198,6 @@ impl Node {
         }
         self.front.acl.configure(settings.acl_pubsub_opens, settings.acllog_max_len);
         journal::set_level(settings.loglevel);
-        self.scripts.offers_deprecated = settings.process.lua_offers_deprecated;
-        self.scripts.functions.offers_deprecated = settings.process.lua_offers_deprecated;
         let stream = keys.stream_mut();
         stream.unlinks_expired = settings.lazyfree_lazy_expire;
         stream.unlinks_evicted = settings.lazyfree_lazy_eviction;

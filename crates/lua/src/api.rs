@@ -2,6 +2,7 @@
 //!
 //! Texts are those of redis-server 7.2.
 
+use base::RedisVersion;
 use sha1::{Digest, Sha1};
 
 use crate::convert;
@@ -9,7 +10,6 @@ use crate::host::{LogLevel, Refused, Registration, Words};
 use crate::library::put_functions;
 use crate::sandbox::{FunctionRef, Purpose};
 use crate::stack::{Function, Kind, Raise, Stack};
-use crate::{REDIS_VERSION, REDIS_VERSION_NUM};
 
 /// Largest integer that a script's number is sure to hold, and then some: beyond it numbers are written as floats.
 const INTEGER_MAX: f64 = 4_611_686_018_427_387_904.0;
@@ -65,8 +65,13 @@ pub(crate) fn push_library_redis(stack: &mut Stack<'_>) -> Result<(), Raise> {
 
 fn put_facts(stack: &mut Stack<'_>) -> Result<(), Raise> {
     put_numbers(stack, LEVELS)?;
-    put_numbers(stack, &[("REDIS_VERSION_NUM", REDIS_VERSION_NUM)])?;
-    stack.push_bytes(REDIS_VERSION.as_bytes())?;
+    put_version(stack, RedisVersion::DEFAULT)
+}
+
+/// Sets the version in the table on top.
+pub(crate) fn put_version(stack: &mut Stack<'_>, version: RedisVersion) -> Result<(), Raise> {
+    put_numbers(stack, &[("REDIS_VERSION_NUM", version.number())])?;
+    stack.push_bytes(version.to_string().as_bytes())?;
     stack.set_field(-2, "REDIS_VERSION")
 }
 

@@ -64,6 +64,10 @@ impl Heap {
         self.used.get()
     }
 
+    pub(crate) fn bound(&self) -> usize {
+        self.bound.get()
+    }
+
     pub(crate) fn set_bound(&self, bytes: usize) {
         self.bound.set(bytes);
     }

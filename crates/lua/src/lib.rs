@@ -37,8 +37,3 @@ mod structs;
 pub use api::sha1_hex;
 pub use host::{Host, LogLevel, Refused, Registration, Words};
 pub use sandbox::{Answer, Failure, FunctionRef, Purpose, Sandbox};
-
-/// What `redis.REDIS_VERSION` tells.
-pub const REDIS_VERSION: &str = base::REDIS_VERSION;
-/// `redis.REDIS_VERSION_NUM`: the same as a number.
-pub const REDIS_VERSION_NUM: u32 = 0x0007_0200;

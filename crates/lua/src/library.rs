@@ -3,6 +3,8 @@
 use std::ffi::c_int;
 use std::time::Instant;
 
+use base::RedisVersion;
+
 use crate::sandbox::{Failure, Purpose};
 use crate::stack::{Function, Kind, Raise, Stack};
 use crate::{api, bit, cjson, cmsgpack, protect, random, structs};
@@ -128,16 +130,28 @@ pub(crate) fn split_globals(stack: &mut Stack<'_>) -> Result<(c_int, c_int), Rai
     Ok((library, own))
 }
 
-/// Takes names out of the globals: of those that are kept under `reference`, if there is one.
+/// Changes the version in the table `redis` of the globals that are kept under `reference`.
+pub(crate) fn set_version(
+    stack: &mut Stack<'_>,
+    reference: c_int,
+    version: RedisVersion,
+) -> Result<(), Raise> {
+    stack.push_kept(reference)?;
+    stack.get_field(-1, "redis")?;
+    stack.set_readonly(-1, false);
+    api::put_version(stack, version)?;
+    stack.set_readonly(-1, true);
+    stack.pop(2);
+    Ok(())
+}
+
+/// Takes names out of the globals: of those that are kept under `reference`.
 pub(crate) fn withdraw(
     stack: &mut Stack<'_>,
-    reference: Option<c_int>,
+    reference: c_int,
     names: &[&str],
 ) -> Result<(), Raise> {
-    match reference {
-        Some(reference) => stack.push_kept(reference)?,
-        None => stack.push_globals()?,
-    }
+    stack.push_kept(reference)?;
     stack.set_readonly(-1, false);
     for name in names {
         stack.push_nil()?;

@@ -15,6 +15,8 @@
 use std::ffi::{CString, c_int};
 use std::ptr::NonNull;
 
+use base::RedisVersion;
+
 use crate::ffi::{self, State};
 use crate::heap::{self, Heap};
 use crate::host::Host;
@@ -63,6 +65,7 @@ pub struct Sandbox {
     state: NonNull<State>,
     heap: NonNull<Heap>,
     purpose: Purpose,
+    version: RedisVersion,
     /// What globals mean while a library loads, and else. Registry references.
     library_globals: c_int,
     own_globals: c_int,
@@ -85,6 +88,7 @@ impl Sandbox {
             state,
             heap,
             purpose,
+            version: RedisVersion::DEFAULT,
             library_globals: 0,
             own_globals: 0,
             calls: 0,
@@ -99,7 +103,7 @@ impl Sandbox {
     /// Takes away what scripts can change the meaning of names with, for themselves and for those behind them.
     #[must_use]
     pub fn without_deprecated(mut self) -> Sandbox {
-        let own_globals = (self.purpose == Purpose::Functions).then_some(self.own_globals);
+        let own_globals = self.own_globals;
         let withdrawn = library::withdraw(&mut self.stack(), own_globals, &DEPRECATED);
         withdrawn.expect("what is taken away needs no room");
         self
@@ -133,6 +137,10 @@ impl Sandbox {
             // SAFETY: a table is on top, and becomes the globals.
             unsafe { ffi::lua_replace(self.state.as_ptr(), ffi::GLOBALS) };
             (self.library_globals, self.own_globals) = (library, own);
+        } else {
+            stack.push_globals()?;
+            let globals = stack.keep();
+            (self.library_globals, self.own_globals) = (globals, globals);
         }
         Ok(())
     }
@@ -145,6 +153,21 @@ impl Sandbox {
     /// Takes effect with the next call.
     pub fn set_memory_max(&mut self, bytes: usize) {
         self.heap().set_bound(bytes);
+    }
+
+    /// Sets `redis.REDIS_VERSION`, also for the scripts that are compiled already.
+    pub fn set_version(&mut self, version: RedisVersion) {
+        if std::mem::replace(&mut self.version, version) == version {
+            return;
+        }
+        // Scripts may have filled the heap.
+        let bound = self.heap().bound();
+        self.heap().set_bound(usize::MAX);
+        for globals in [self.library_globals, self.own_globals] {
+            let changed = library::set_version(&mut self.stack(), globals, version);
+            changed.expect("a heap without a bound has room");
+        }
+        self.heap().set_bound(bound);
     }
 
     /// Compiles a script; `name` is what errors call it, such as `@user_script`. `Err` is the compiler's complaint.

@@ -68,6 +68,8 @@ capabilities! {
     StoreChecks = "store-checks", [Agent];
     /// The Raft command with which a forced promotion begins a timeline.
     ForcedTimeline = "forced-timeline", [];
+    /// The parameter `redis-version`, and the commands that its values promise.
+    RedisVersion = "redis-version", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

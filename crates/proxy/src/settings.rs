@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acl::Acl;
-use base::ProxyId;
+use base::{ProxyId, RedisVersion};
 use net::{Backend, Pace};
 use protocol::message::ProxyOrder;
 use protocol::parameters::{self, Values};
@@ -41,6 +41,7 @@ pub(crate) struct Settings {
     /// Without a password only clients of this machine are let in.
     pub(crate) is_protected: bool,
     pub(crate) databases: u16,
+    pub(crate) redis_version: RedisVersion,
     /// `proto-max-bulk-len`
     pub(crate) bulk_bytes_max: usize,
     /// `client-query-buffer-limit`
@@ -133,6 +134,7 @@ impl Settings {
             timeout: Duration::from_secs(values.number("timeout")),
             is_protected: values.is_on("protected-mode"),
             databases: values.number("databases"),
+            redis_version: values.redis_version().unwrap_or(RedisVersion::BASELINE),
             bulk_bytes_max: values.number("proto-max-bulk-len"),
             request_bytes_max: values.number("client-query-buffer-limit"),
             replies,

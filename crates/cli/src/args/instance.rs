@@ -174,6 +174,9 @@ pub(crate) struct Set {
     /// `on`: proxies of the cluster edition let replicas answer reads. Each client reads its own writes
     #[arg(long, value_name = "on|off", value_parser = on_or_off, group = "change")]
     pub(crate) read_replicas: Option<bool>,
+    /// The version of Redis that clients see: 7.2, 7.4, 8.0, 8.2 or 8.4. Data and connections stay
+    #[arg(long, value_name = "VERSION", group = "change")]
+    pub(crate) redis_version: Option<String>,
     /// Another specification of the same edition: see `pollux spec list`. The size changes while clients work; `none`: no limits
     #[arg(long, value_name = "SPEC", conflicts_with = "edition", group = "change")]
     pub(crate) spec: Option<String>,
@@ -191,7 +194,7 @@ pub(crate) struct Set {
 impl Set {
     /// Parameters to be set, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
-        with_read_replicas(&self.params, self.read_replicas)
+        with_options(&self.params, self.read_replicas, self.redis_version.as_deref())
     }
 }
 
@@ -210,10 +213,15 @@ fn zones(text: &str) -> Result<Zones, String> {
     }
 }
 
-fn with_read_replicas(params: &[(String, String)], on: Option<bool>) -> Vec<(String, String)> {
-    let value = on.map(|is_on| if is_on { "yes" } else { "no" });
-    let said = value.map(|value| ("read-replicas".to_owned(), value.to_owned()));
-    params.iter().cloned().chain(said).collect()
+fn with_options(
+    params: &[(String, String)],
+    read_replicas: Option<bool>,
+    redis_version: Option<&str>,
+) -> Vec<(String, String)> {
+    let read_replicas = read_replicas.map(|is_on| if is_on { "yes" } else { "no" });
+    let options = [("read-replicas", read_replicas), ("redis-version", redis_version)];
+    let given = options.into_iter().filter_map(|(name, value)| Some((name.into(), value?.into())));
+    params.iter().cloned().chain(given).collect()
 }
 
 #[derive(Debug, Args)]
@@ -355,12 +363,15 @@ pub(crate) struct Create {
     /// `on`: proxies of the cluster edition let replicas answer reads. Each client reads its own writes
     #[arg(long, value_name = "on|off", value_parser = on_or_off)]
     pub(crate) read_replicas: Option<bool>,
+    /// The version of Redis that clients see: 7.2, 7.4, 8.0, 8.2 or 8.4 [default: 7.4]
+    #[arg(long, value_name = "VERSION")]
+    pub(crate) redis_version: Option<String>,
 }
 
 impl Create {
     /// The first parameters, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
-        with_read_replicas(&self.params, self.read_replicas)
+        with_options(&self.params, self.read_replicas, self.redis_version.as_deref())
     }
 }
 

@@ -73,7 +73,7 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
             out::say(format_args!(
                 "Pollux server v={} (behaves as Redis {}) bits={}",
                 env!("CARGO_PKG_VERSION"),
-                kernel::REDIS_VERSION,
+                base::RedisVersion::DEFAULT,
                 usize::BITS
             ));
             return Ok(());
@@ -153,7 +153,7 @@ fn greet(config: &Config) {
     info!("Pollux is starting");
     info!(
         "Pollux version={version}, behaves as Redis {}, bits={}, pid={}, just started",
-        kernel::REDIS_VERSION,
+        config.settings().redis_version.unwrap_or(base::RedisVersion::DEFAULT),
         usize::BITS,
         process::id()
     );

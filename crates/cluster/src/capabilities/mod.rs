@@ -16,4 +16,5 @@ pub mod model;
 mod plan;
 mod seen;
 
+pub use plan::first_lacking;
 pub(crate) use plan::{status, step};

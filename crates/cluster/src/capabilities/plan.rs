@@ -18,6 +18,16 @@ pub(crate) fn step(desired: &State, observed: &Observed) -> Option<Command> {
     is_due.then_some(Command::SetCapabilities { common })
 }
 
+/// The name of a process that has reported, and lacks the capability.
+pub fn first_lacking(
+    desired: &State,
+    observed: &Observed,
+    capability: Capability,
+) -> Option<String> {
+    let mut missing = status(desired, observed).missing.into_iter();
+    missing.find(|it| it.has_reported && it.lacks.has(capability)).map(|it| it.process)
+}
+
 pub(crate) fn status(desired: &State, observed: &Observed) -> CapabilityStatus {
     let (mut common, mut missing) = (Capabilities::ALL, Vec::new());
     let mut count = |process: Arguments<'_>, needed: Capabilities, has: Option<Capabilities>| {

@@ -12,7 +12,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use base::endpoint::VIP;
-use base::{Durability, ShardId};
+use base::{Durability, RedisVersion, ShardId};
 use cluster::config_recovery::unknown;
 use cluster::instances::model::{Limits, SpecChange};
 use cluster::instances::settings;
@@ -21,6 +21,7 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
+use protocol::parameters::REDIS_VERSION;
 use serde::Deserialize;
 
 use super::app::App;
@@ -68,8 +69,18 @@ pub(super) async fn create_from(
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
-    let params = settings::first_params(&request.params)
+    let mut params = settings::first_params(&request.params)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+    match changing::check_redis_version(app) {
+        Ok(()) => {
+            _ = params
+                .entry(REDIS_VERSION.into())
+                .or_insert_with(|| RedisVersion::DEFAULT.release())
+        }
+        // During an upgrade, a new instance is like the existing instances.
+        Err(error) if error.code == ErrorCode::Conflict && !params.contains_key(REDIS_VERSION) => {}
+        Err(error) => return Err(error),
+    }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;
     free::check_name(&app.controller, &request.name)?;

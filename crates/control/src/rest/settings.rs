@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::{ApiError, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
+use api::{ApiError, Capability, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
 use axum::extract::{Path, State};
+use cluster::capabilities::first_lacking;
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::known_name;
+use protocol::parameters::{REDIS_VERSION, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -78,7 +79,22 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
         let port = BTreeMap::from([("tls-port".to_owned(), port.clone())]);
         free::check_endpoint(&app.controller, name, &endpoint, &port)?;
     }
+    if let Some(Command::ChangeSettings { params, .. }) = &command
+        && let Some(Some(_)) = params.get(REDIS_VERSION)
+    {
+        check_redis_version(app)?;
+    }
     Ok(command)
+}
+
+/// Refuses while a process lacks the parameter `redis-version`: an older node would not start with it.
+pub(super) fn check_redis_version(app: &App) -> Result<(), ApiError> {
+    let old = app
+        .controller
+        .with(|state, observed, _| first_lacking(state, observed, Capability::RedisVersion))?;
+    let Some(process) = old else { return Ok(()) };
+    let text = format!("{process} runs an older version of Pollux, which lacks {REDIS_VERSION}");
+    Err(ApiError::new(ErrorCode::Conflict, text).hint("upgrade all hosts first"))
 }
 
 /// Refuses parameters, users, a specification or an edition that could not be committed. Returns what the change does to the data.

@@ -160,6 +160,8 @@ pub(crate) struct Host {
     pub(crate) writes: u64,
     /// Replicas receive nothing.
     pub(crate) cut: bool,
+    /// Of the agent.
+    pub(crate) capabilities: api::Capabilities,
 }
 
 impl Host {
@@ -176,6 +178,7 @@ impl Host {
             leases: Vec::new(),
             writes: 0,
             cut: false,
+            capabilities: api::Capabilities::ALL,
         }
     }
 
@@ -186,7 +189,7 @@ impl Host {
             pid: 1,
             seq: self.seq,
             version: env!("CARGO_PKG_VERSION").into(),
-            capabilities: api::Capabilities::ALL,
+            capabilities: self.capabilities,
         };
         HostReport {
             revision: self.orders.revision,

@@ -269,7 +269,9 @@ fn hello(
     session.protocol = protocol;
     reply.set_protocol(protocol);
     reply.map(6);
-    for (key, value) in [("server", "redis"), ("version", base::REDIS_VERSION)] {
+    for (key, value) in
+        [("server", "redis"), ("version", &base::RedisVersion::BASELINE.to_string())]
+    {
         reply.bulk(key.as_bytes());
         reply.bulk(value.as_bytes());
     }

@@ -424,7 +424,7 @@ fn server_info(sentinel: &Sentinel, _: &str) -> String {
     format!(
         "redis_version:{}\r\npollux_version:{}\r\nredis_mode:sentinel\r\narch_bits:{}\r\nprocess_id:{}\r\n\
          run_id:{}\r\ntcp_port:{port}\r\nuptime_in_seconds:{uptime}\r\nuptime_in_days:{}\r\n",
-        base::REDIS_VERSION,
+        base::RedisVersion::BASELINE,
         env!("CARGO_PKG_VERSION"),
         usize::BITS,
         std::process::id(),

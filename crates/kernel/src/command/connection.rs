@@ -93,11 +93,11 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.command.reply.set_protocol(protocol);
     }
     let is_replica = cx.command.keys.is_replica();
-    let mode = cx.node.mode();
+    let (mode, version) = (cx.node.mode(), cx.node.redis_version().to_string());
     let id = i64::try_from(cx.command.session.id.0).unwrap_or(i64::MAX);
     let reply = &mut cx.command.reply;
     reply.map(7);
-    for (key, value) in [("server", "redis"), ("version", crate::REDIS_VERSION)] {
+    for (key, value) in [("server", "redis"), ("version", &version)] {
         reply.bulk(key.as_bytes());
         reply.bulk(value.as_bytes());
     }

@@ -17,7 +17,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("bgsave", Handler::Node(bgsave)),
     ("info", Handler::Node(info)),
     ("lastsave", Handler::Node(lastsave)),
-    ("lolwut", Handler::Data(lolwut)),
+    ("lolwut", Handler::Node(lolwut)),
     ("monitor", Handler::Node(monitor)),
     ("save", Handler::Node(save)),
     ("shutdown", Handler::Node(shutdown)),
@@ -213,13 +213,13 @@ const GEMINI: &str = "
 ";
 
 /// `LOLWUT [VERSION version [argument ...]]`: there is one picture for all versions.
-fn lolwut(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+fn lolwut(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() >= 3 && args.is(1, "VERSION") {
         (2..args.len()).try_for_each(|at| args.int(at).map(|_| ()))?;
     }
-    let (redis, own) = (crate::REDIS_VERSION, env!("CARGO_PKG_VERSION"));
+    let (redis, own) = (cx.node.redis_version(), env!("CARGO_PKG_VERSION"));
     let text = format!("{GEMINI}Redis ver. {redis} (Pollux {own})\n");
-    cx.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())
 }
 

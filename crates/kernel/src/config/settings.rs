@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use base::UnixMs;
+use base::{RedisVersion, UnixMs};
 use binlog::{Margin, Retention, SyncPolicy};
 use net::{Backend, TlsOptions};
 use protocol::parameters::{OutputLimit, Values};
@@ -93,6 +93,8 @@ pub struct Settings {
     pub busy_reply_threshold_ms: i64,
     /// Bytes that the interpreter of scripts, and that of functions, may take.
     pub lua_memory_limit: u64,
+    /// `None`: `auto`.
+    pub redis_version: Option<RedisVersion>,
     /// A command that removes so many of all keys is noted, per cent; 0: none.
     pub mass_removal_percent: u64,
     pub latency_percentiles: Vec<f64>,
@@ -413,6 +415,7 @@ impl Settings {
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
             lua_memory_limit: values.number("lua-memory-limit"),
+            redis_version: values.redis_version(),
             mass_removal_percent: values.number("mass-removal-percent"),
             latency_percentiles: read_numbers(values.text("latency-tracking-info-percentiles")),
             latency_monitor_threshold_ms: values.number("latency-monitor-threshold"),

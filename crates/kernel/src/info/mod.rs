@@ -191,7 +191,7 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     let system_now = node.env.clock.times().system_now().0;
     let uptime_seconds = system_now.saturating_sub(node.env.facts.started_at.0) / 1000;
     let executable = std::env::current_exe().unwrap_or_default();
-    out.field("redis_version", crate::REDIS_VERSION);
+    out.field("redis_version", node.redis_version());
     out.field("redis_git_sha1", "00000000");
     out.field("redis_git_dirty", 0);
     out.field("redis_build_id", "0000000000000000");
@@ -249,6 +249,11 @@ fn clients(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("client_recent_max_output_buffer", output_max);
     out.field("blocked_clients", blocked + cx.node.front.clients.held());
     out.field("tracking_clients", cx.node.front.tracking.clients());
+    out.field("pubsub_clients", cx.sessions().filter(|session| session.is_subscribed()).count());
+    out.field(
+        "watching_clients",
+        cx.sessions().filter(|session| !session.watched.is_empty()).count(),
+    );
     out.field("clients_in_timeout_table", 0);
     out.field("total_blocking_keys", blocking_keys.len());
     let on_nokey = blocking_keys.values().filter(|is_for_group| **is_for_group).count();
@@ -464,6 +469,7 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("sync_partial_err", stats.sync_partial_refused);
     out.field("expired_keys", tally.expired);
     out.field("expired_subkeys", tally.expired_fields);
+    out.field("evicted_scripts", cx.node.scripts.cache.evicted);
     out.field("expired_stale_perc", format_args!("{:.2}", stats.expired_stale_percent));
     out.field("expired_time_cap_reached_count", stats.expired_time_cap_reached);
     out.field("expire_cycle_cpu_milliseconds", 0);

@@ -19,7 +19,7 @@ use store::libraries::Libraries;
 use wire::shebang::LibraryHeader;
 
 use super::flags::ScriptFlags;
-use super::{MemoryMax, log, take_or_make};
+use super::{SandboxOptions, log, take_or_make};
 use crate::clock::awake_clock;
 
 /// What the code of a library may take.
@@ -49,27 +49,24 @@ pub(crate) type Registered = BTreeMap<Vec<u8>, Function>;
 pub struct Functions {
     /// `None` before the first library, and while a function runs.
     pub(crate) sandbox: Option<Box<Sandbox>>,
-    pub(super) memory_max: MemoryMax,
+    pub(super) options: SandboxOptions,
     /// By name of the library.
     libraries: BTreeMap<Vec<u8>, Registered>,
     /// Library and name, by the name in lower case.
     by_name: BTreeMap<Vec<u8>, (Vec<u8>, Vec<u8>)>,
     /// The version of the data that this is made of.
     version: u64,
-    /// `lua-enable-deprecated-api`.
-    pub(crate) offers_deprecated: bool,
 }
 
 impl Functions {
     /// The interpreter for functions; put it back into `sandbox`.
     pub(crate) fn take_sandbox(&mut self) -> Box<Sandbox> {
-        take_or_make(&mut self.sandbox, Purpose::Functions, self.memory_max, self.offers_deprecated)
+        take_or_make(&mut self.sandbox, Purpose::Functions, self.options)
     }
 
     /// No functions yet, under the same settings.
     pub(crate) fn anew(&self) -> Functions {
-        let Functions { memory_max, offers_deprecated, .. } = *self;
-        Functions { memory_max, offers_deprecated, ..Functions::default() }
+        Functions { options: self.options, ..Functions::default() }
     }
 
     pub fn vm_bytes(&self) -> usize {

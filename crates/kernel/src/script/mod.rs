@@ -18,7 +18,7 @@ pub(crate) mod run;
 
 use std::ops::Deref as _;
 
-use base::Awake;
+use base::{Awake, RedisVersion};
 use catalog::Args;
 use lua::{LogLevel, Purpose, Sandbox};
 use net::Token;
@@ -29,13 +29,23 @@ pub use cache::Cache;
 use flags::{ScriptFlag, ScriptFlags, Shebang};
 pub use library::Functions;
 
-/// Bytes that an interpreter may take: `lua-memory-limit`.
+/// The settings of both interpreters.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MemoryMax(pub(crate) usize);
+pub(crate) struct SandboxOptions {
+    /// `lua-memory-limit`
+    pub(crate) memory_bytes_max: usize,
+    /// `lua-enable-deprecated-api`
+    pub(crate) offers_deprecated: bool,
+    pub(crate) version: RedisVersion,
+}
 
-impl Default for MemoryMax {
-    fn default() -> MemoryMax {
-        MemoryMax(1 << 30)
+impl Default for SandboxOptions {
+    fn default() -> SandboxOptions {
+        SandboxOptions {
+            memory_bytes_max: 1 << 30,
+            offers_deprecated: false,
+            version: RedisVersion::DEFAULT,
+        }
     }
 }
 
@@ -49,10 +59,8 @@ pub struct Scripts {
     pub functions: Functions,
     /// `None` before the first script, and while one runs.
     pub(crate) sandbox: Option<Box<Sandbox>>,
-    memory_max: MemoryMax,
+    options: SandboxOptions,
     pub(crate) running: Option<Running>,
-    /// `lua-enable-deprecated-api`.
-    pub(crate) offers_deprecated: bool,
     /// DEBUG SET-DISABLE-DENY-SCRIPTS: commands run in scripts that are not meant to.
     pub(crate) allows_all: bool,
     /// Clients that have sent something while a script ran; what was not answered waits in their buffers.
@@ -108,13 +116,13 @@ impl Running {
 impl Scripts {
     /// The interpreter for scripts; put it back into `sandbox`.
     pub(crate) fn take_sandbox(&mut self) -> Box<Sandbox> {
-        take_or_make(&mut self.sandbox, Purpose::Scripts, self.memory_max, self.offers_deprecated)
+        take_or_make(&mut self.sandbox, Purpose::Scripts, self.options)
     }
 
-    /// Bounds both interpreters, from the next script on.
-    pub(crate) fn set_memory_max(&mut self, bytes: usize) {
-        self.memory_max = MemoryMax(bytes);
-        self.functions.memory_max = MemoryMax(bytes);
+    /// Takes effect with the next script.
+    pub(crate) fn configure(&mut self, options: SandboxOptions) {
+        self.options = options;
+        self.functions.options = options;
     }
 
     /// Bytes of the interpreter for scripts.
@@ -171,21 +179,19 @@ impl Scripts {
     }
 }
 
-/// The interpreter of its place, bounded as is wanted now.
+/// Takes the interpreter out of `place`, or makes the first interpreter, with the current settings.
 fn take_or_make(
     place: &mut Option<Box<Sandbox>>,
     purpose: Purpose,
-    MemoryMax(bytes): MemoryMax,
-    offers_deprecated: bool,
+    options: SandboxOptions,
 ) -> Box<Sandbox> {
-    match place.take() {
-        Some(mut sandbox) => {
-            sandbox.set_memory_max(bytes);
-            sandbox
-        }
-        None if offers_deprecated => Box::new(Sandbox::new(purpose, bytes)),
-        None => Box::new(Sandbox::new(purpose, bytes).without_deprecated()),
-    }
+    let mut sandbox = place.take().unwrap_or_else(|| {
+        let sandbox = Sandbox::new(purpose, options.memory_bytes_max);
+        Box::new(if options.offers_deprecated { sandbox } else { sandbox.without_deprecated() })
+    });
+    sandbox.set_memory_max(options.memory_bytes_max);
+    sandbox.set_version(options.version);
+    sandbox
 }
 
 /// What others hear while a script runs for too long.

@@ -17,6 +17,9 @@ pub use other_versions::{is_of_another_version, table_name};
 pub use table::{Change, PARAMETERS, Parameter};
 pub use values::Values;
 
+/// The parameter that sets the version in INFO and HELLO.
+pub const REDIS_VERSION: &str = "redis-version";
+
 /// The row of a parameter in [`PARAMETERS`], by name or alias, in any case.
 pub fn index_of(name: &[u8]) -> Option<usize> {
     PARAMETERS.iter().position(|row| {

@@ -288,6 +288,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("read-replicas", BOOL, "no").about("Pollux only, cluster edition: proxies spread reads over the master and the replicas of each shard ([reads from replicas](cluster.md#reads-from-replicas))"),
     row("read-replicas-max-lag", Kind::Time { min_ms: 200, max_ms: 600_000 }, "1000").about("Pollux only: with `read-replicas`, a replica that lags more answers no reads; ms, or with a unit: `500ms`, `2s`"),
     row("read-replicas-weight-master", int(0, 100), "1").about("Pollux only: with `read-replicas`, the share of reads for the master, where each replica has 1; 0: none, as long as a replica answers"),
+    row("redis-version", Kind::Choice(&["auto", "7.2", "7.4", "8.0", "8.2", "8.4"]), "auto").about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
     row("repl-backlog-size", memory(1, SIGNED_MAX), "1048576").about("bytes of the stream kept for replicas of Redis that come back; replicas within an instance are served from the log"),
     row("repl-backlog-ttl", LONG, "3600").about("seconds without a replica of Redis after which the stream ends; 0: never"),
     row("repl-disable-tcp-nodelay", BOOL, "no").about("no effect: small packets are never held back"),

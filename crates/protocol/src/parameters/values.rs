@@ -3,8 +3,10 @@
 use std::ops::{Deref, DerefMut};
 use std::str::FromStr;
 
+use base::RedisVersion;
+
 use super::kind::{OutputLimit, read_output_limits};
-use super::{PARAMETERS, index_of};
+use super::{PARAMETERS, REDIS_VERSION, index_of};
 
 /// One text for each row of [`PARAMETERS`], in the form that CONFIG GET shows.
 ///
@@ -52,6 +54,11 @@ impl Values {
 
     pub fn is_on(&self, name: &str) -> bool {
         self.text(name) == "yes"
+    }
+
+    /// `None`: `auto`.
+    pub fn redis_version(&self) -> Option<RedisVersion> {
+        RedisVersion::parse(self.text(REDIS_VERSION))
     }
 
     /// `client-output-buffer-limit` of normal clients, replicas and subscribers.

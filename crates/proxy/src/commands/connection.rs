@@ -4,7 +4,6 @@ use std::mem;
 use std::sync::Arc;
 
 use acl::DEFAULT_USER;
-use base::REDIS_VERSION;
 use base::access::Refusal;
 use catalog::tracking::Tracked;
 use catalog::{Args, CommandSpec, Flag, Hello, check_name};
@@ -222,8 +221,9 @@ fn hello(
     }
     let id = i64::try_from(client.id).unwrap_or(i64::MAX);
     session::update_profile(relay, token);
+    let version = relay.env.view.settings.redis_version.to_string();
     reply.map(7);
-    for (key, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+    for (key, value) in [("server", "redis"), ("version", &version)] {
         reply.bulk(key.as_bytes());
         reply.bulk(value.as_bytes());
     }

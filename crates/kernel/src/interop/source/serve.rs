@@ -219,7 +219,7 @@ fn send_filtered(
     filter: Filter,
 ) {
     let mut writer = Writer::new(true);
-    writer.aux("redis-ver", crate::REDIS_VERSION.as_bytes());
+    writer.aux("redis-ver", base::RedisVersion::BASELINE.to_string().as_bytes());
     if let Some(db) = around.keys.stream().relayed_db() {
         writer.aux("repl-stream-db", db.to_string().as_bytes());
     }
