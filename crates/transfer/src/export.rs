@@ -1,19 +1,24 @@
 //! Writes the data of a backup to a dump.rdb, which Redis 7.0 loads.
 //!
-//! Slots that were on their way between shards are in the file of the one that had them.
+//! One shard at a time is in memory. Slots that were on their way between shards come from the shard that owned them.
 
+mod joined;
+
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use api::Exported;
-use base::SlotSet;
+use base::{Slot, SlotSet};
 use binlog::RealDisk;
 use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
+use joined::JoinedFile;
 use store::{Graveyard, Store as Data};
 use wire::effect::Effect;
 
+use crate::catalog::Route;
 use crate::error::TransferError;
 use crate::listing::Listing;
 use crate::manifest::Manifest;
@@ -27,35 +32,101 @@ const KEYS_PER_STEP: usize = 4096;
 /// How long the writer is left to work before somebody looks again.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Writes what a shard has in a backup to `file`, which must not be there yet.
+/// The share of one shard in a backup.
+struct Part<'l> {
+    listing: &'l Listing,
+    backup: &'l Manifest,
+    route: Route,
+    slots: SlotSet,
+}
+
+/// Writes these shards of a backup to `file`, which must not exist. `is_whole`: they must be the whole instance.
 pub(crate) fn export(
     store: &Store,
-    listing: &Listing,
-    backup: &Manifest,
+    shards: &[(&Listing, &Manifest)],
+    is_whole: bool,
     file: &Path,
     progress: &mut Progress<'_>,
 ) -> Result<Exported, TransferError> {
-    let refused = |why: String| Err(TransferError::Refused(why));
     if file.exists() {
-        return refused(format!("{} is there already", file.display()));
+        return Err(TransferError::Refused(format!("{} is there already", file.display())));
     }
+    let parts = shards.iter().map(|(listing, backup)| plan(store, listing, backup));
+    let parts: Vec<Part<'_>> = parts.collect::<Result<_, _>>()?;
+    if is_whole {
+        check_slots(&parts)?;
+    }
+    progress.expect(parts.iter().map(|part| part.route.bytes()).sum());
+    if let [part] = &parts[..] {
+        return write(part, restore(store, part, progress)?, file, progress);
+    }
+    let local = TransferError::local(file);
+    let (mut joined, mut keys) = (JoinedFile::create(file).map_err(&local)?, 0);
+    let mut libraries = BTreeSet::new();
+    for part in &parts {
+        let mut data = restore(store, part, progress)?;
+        // Every shard has the libraries of functions, and Redis refuses a file that repeats a library.
+        let names: Vec<Vec<u8>> = data.libraries().iter().map(|(name, _)| name.to_vec()).collect();
+        for name in names.iter().filter(|name| !libraries.insert((*name).clone())) {
+            data.apply(0, &Effect::FunctionDelete { name }).expect("the library exists");
+        }
+        keys += write(part, data, joined.part_path(), progress)?.keys;
+        joined.append_part().map_err(&local)?;
+    }
+    let bytes = joined.finish().map_err(local)?;
+    Ok(Exported { file: file.display().to_string(), bytes, keys })
+}
+
+fn plan<'l>(
+    store: &Store,
+    listing: &'l Listing,
+    backup: &'l Manifest,
+) -> Result<Part<'l>, TransferError> {
+    let refused = |why: String| Err(TransferError::Refused(why));
     let Some(route) = listing.route_of(backup) else {
         return refused(format!("the image of backup {} is missing", backup.id));
     };
-    let note = route.image.as_ref().map(|image| &image.note);
-    if !memory::has_room(note.map_or(0, |note| note.memory_bytes)) {
+    if !memory::has_room(route.image.as_ref().map_or(0, |image| image.note.memory_bytes)) {
         return refused("there is not enough memory on this host to restore the data".to_owned());
     }
-    let lead_ms = listing.catalog.line().lead_ms();
-    progress.expect(route.bytes());
-    progress.begin("restoring the data");
-    let mut data = restore::whole(store, listing.folder, &route, progress)?;
-    remove_others(&mut data, &slots_of_backup(store, listing, backup)?);
+    Ok(Part { listing, backup, route, slots: slots_of_backup(store, listing, backup)? })
+}
+
+/// Refuses unless each slot is in exactly one part.
+fn check_slots(parts: &[Part<'_>]) -> Result<(), TransferError> {
+    let covered: SlotSet = parts.iter().flat_map(|part| part.slots.iter()).collect();
+    let count: usize = parts.iter().map(|part| part.slots.len()).sum();
+    let problem = match Slot::COUNT - covered.len() {
+        0 if count == Slot::COUNT => return Ok(()),
+        0 => "several shards of the backup have the same slots".to_owned(),
+        missing => format!("the backup lacks {missing} of {} slots", Slot::COUNT),
+    };
+    let names: Vec<String> = parts.iter().map(|part| part.backup.shard.to_string()).collect();
+    Err(TransferError::Refused(format!("{problem}; --shard exports one of {}", names.join(", "))))
+}
+
+fn restore(
+    store: &Store,
+    part: &Part<'_>,
+    progress: &mut Progress<'_>,
+) -> Result<Data, TransferError> {
+    progress.begin(format!("restoring the data of {}", part.backup.shard));
+    let mut data = restore::whole(store, part.listing.folder, &part.route, progress)?;
+    remove_others(&mut data, &part.slots);
+    Ok(data)
+}
+
+fn write(
+    part: &Part<'_>,
+    mut data: Data,
+    file: &Path,
+    progress: &mut Progress<'_>,
+) -> Result<Exported, TransferError> {
     progress.begin("writing the file");
     let info = SnapshotInfo {
-        position: route.end,
-        now: backup.at_ms,
-        lead_ms,
+        position: part.route.end,
+        now: part.backup.at_ms,
+        lead_ms: part.listing.catalog.line().lead_ms(),
         memory_bytes: 0,
         stream_db: None,
         slots: None,

@@ -141,7 +141,7 @@ fn do_task(
             Ok(answer(worst))
         }
         TransferTask::Export { store, id, shard, file } => {
-            export_part(&open(store)?, id, *shard, Path::new(file), progress).map(answer)
+            export_backup(&open(store)?, id, *shard, Path::new(file), progress).map(answer)
         }
         TransferTask::Erase { store, erasure } => {
             progress.begin("removing the archive");
@@ -183,7 +183,7 @@ fn check_part(
     check(store, listing, part(listing, id)?, clock::unix_ms(), progress)
 }
 
-fn export_part(
+fn export_backup(
     store: &Store,
     id: &str,
     shard: Option<ShardId>,
@@ -192,16 +192,11 @@ fn export_part(
 ) -> Result<Exported, TransferError> {
     let mut parts = instances::parts(store, id)?;
     parts.retain(|folder| shard.is_none_or(|shard| shard == folder.shard));
-    match parts[..] {
-        [] => Err(TransferError::Refused("that shard has no part of this backup".to_owned())),
-        [folder] => {
-            let listing = Listing::read(store, folder)?;
-            export(store, &listing, part(&listing, id)?, file, progress)
-        }
-        _ => {
-            let names: Vec<String> = parts.iter().map(|folder| folder.shard.to_string()).collect();
-            let text = format!("the backup has several shards, name one: {}", names.join(", "));
-            Err(TransferError::Refused(text))
-        }
+    if parts.is_empty() {
+        return Err(TransferError::Refused("that shard has no part of this backup".to_owned()));
     }
+    let listings = parts.into_iter().map(|folder| Listing::read(store, folder));
+    let listings: Vec<Listing> = listings.collect::<Result<_, _>>()?;
+    let shards = listings.iter().map(|listing| part(listing, id).map(|backup| (listing, backup)));
+    export(store, &shards.collect::<Result<Vec<_>, _>>()?, shard.is_none(), file, progress)
 }

@@ -58,7 +58,7 @@ pub(crate) enum Backup {
     #[command(after_help = "Example:\n  pollux backup verify shop-20261221-0300\n\n\
                             Exit code: 1 if it is damaged. Each new backup is tested automatically.")]
     Verify(One),
-    /// Write a backup to a file that any Redis loads
+    /// Write a backup, with all its shards, to one file that any Redis loads
     #[command(after_help = "Examples:\n  pollux backup export shop-20261221-0300 shop.rdb\n  \
                       pollux backup export big-20261221-0300 /mnt/big-1.rdb --shard shard-1")]
     Export {

@@ -241,7 +241,11 @@ fn an_export_has_the_slots_of_its_shard_alone() {
     order(&node, &mut archiver);
     node.digest();
     wait_for_backup(&node, &mut archiver);
-    let exported: Exported = task(&store, export_to(&file)).unwrap();
+    let refusal = task::<Exported>(&store, export_to(&file)).unwrap_err();
+    assert!(refusal.contains("lacks 8192 of 16384 slots") && !file.exists(), "{refusal}");
+    let (id, shard, path) = (ID.to_owned(), Some(ShardId(0)), file.display().to_string());
+    let of_shard = TransferTask::Export { store: String::new(), id, shard, file: path };
+    let exported: Exported = task(&store, of_shard).unwrap();
     let (own, data): (SlotSet, Data) = ("0-8191".parse().unwrap(), load(&file));
     let is_own = |db: u16| data.db(db).len() == data.db(db).len_in(&own);
     assert!(exported.keys > 0 && (0..16).all(is_own));
