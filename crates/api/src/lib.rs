@@ -12,6 +12,7 @@
 //! - What crosses a host carries cluster id and epoch, and a mismatch is refused.
 
 mod access;
+mod advice;
 mod alarm;
 mod audit;
 mod backoff;
@@ -53,6 +54,7 @@ pub use access::{
     Access, AccessGroup, AccessGroups, AccessLimits, AccessRules, CHANGED_NETWORKS_COUNT_MAX,
     ChangeAccess, ChangeGroup, NETWORKS_COUNT_MAX,
 };
+pub use advice::{Advice, Suggestion};
 pub use alarm::{
     AddContact, Alarm, AlarmRule, Alarms, ChangeAlarm, Contact, MailServer, NewSilence, Severity,
     Silence, WebhookFormat,

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::routes::*;
 use crate::{
-    Access, AccessGroup, AccessGroups, AddContact, AddServer, AlarmRule, Alarms, ApiToken, Backup,
-    BackupPolicy, BigKeys, COMPARING_MS_MAX, CertificateRequest, ChangeAccess, ChangeAlarm,
+    Access, AccessGroup, AccessGroups, AddContact, AddServer, Advice, AlarmRule, Alarms, ApiToken,
+    Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX, CertificateRequest, ChangeAccess, ChangeAlarm,
     ChangeBackupPolicy, ChangeGlobal, ChangeGroup, ChangeHost, ChangeInstance, ChangePerson,
     ChangeSpec, ClusterStatus, Contact, CreateGlobal, CreateInstance, CreateInvite, CreateLink,
     CreateToken, CutoverOutcome, CutoverRequest, DeletedInstance, DrillPlan, DrillRequest,
@@ -97,6 +97,7 @@ methods! {
     cutover(name: &str; request: CutoverRequest) -> CutoverOutcome = CUTOVER,
         longer_by(request.timeout_ms.unwrap_or(0).saturating_add(COMPARING_MS_MAX));
     hot_keys(name: &str, limit: u16) -> HotKeys = HOT_KEYS, ASKS_NODES;
+    advice(name: &str) -> Advice = ADVICE, AWAITS_HOSTS;
     big_keys(name: &str, limit: u16) -> BigKeys = BIG_KEYS, ASKS_NODES;
     specs() -> Vec<Spec> = SPECS;
     spec(name: &str) -> Spec = SPEC;

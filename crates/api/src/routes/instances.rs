@@ -6,10 +6,10 @@ use super::declaration::{
 };
 use super::query;
 use crate::{
-    Access, AccessGroup, AccessGroups, ChangeAccess, ChangeGroup, ChangeInstance, ChangeSpec,
-    CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan, DrillRequest, FailoverOutcome,
-    FailoverRequest, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary,
-    ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
+    Access, AccessGroup, AccessGroups, Advice, ChangeAccess, ChangeGroup, ChangeInstance,
+    ChangeSpec, CreateInstance, CutoverOutcome, CutoverRequest, DrillPlan, DrillRequest,
+    FailoverOutcome, FailoverRequest, ImportRequest, InstanceSettings, InstanceStatus,
+    InstanceSummary, ParameterInfo, ScalePlan, ScaleRequest, Spec, VerifyOrdered,
 };
 
 pub const INSTANCES: Call<(), Vec<InstanceStatus>> =
@@ -26,6 +26,11 @@ pub const DELETE_INSTANCE: Call<(), InstanceStatus> = delete(
     "Delete an instance: its name and port are free, and for 7 days it can come back with its data",
 )
 .query(&[query::NOW]);
+pub const ADVICE: Call<(), Advice> = get(
+    "/v1/instances/{name}/advice",
+    VIEWER,
+    "Suggest settings from the measurements of the last day",
+);
 pub const INSTANCE_SETTINGS: Call<(), InstanceSettings> = get(
     "/v1/instances/{name}/settings",
     Anyone,

@@ -108,6 +108,18 @@ pub(crate) enum Instance {
         #[arg(long)]
         json: bool,
     },
+    /// Suggest settings from the measurements of the last day, each with its reason and its command
+    #[command(after_help = "Example:\n  pollux instance advise default\n\n\
+                            Nothing is changed. Measurements from before the last change of parameters do not count.")]
+    Advise {
+        /// Name of the instance
+        name: String,
+        #[command(flatten)]
+        at: At,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Add, change and remove users of an instance
     #[command(subcommand)]
     User(User),

@@ -8,7 +8,7 @@ use api::{CreateInstance, Edition, FailoverRequest, HOST_BIND};
 use super::audit::event_text;
 use super::connection::{connect, unreachable};
 use super::settings::warn_if_closed;
-use super::{import, recover, recycle_bin, scale, set, settings, top_keys, verify};
+use super::{advice, import, recover, recycle_bin, scale, set, settings, top_keys, verify};
 use crate::args;
 use crate::out::{Trouble, say, say_json, table, trimmed};
 use crate::shape::{Shape, without_effect};
@@ -54,6 +54,7 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
         args::Instance::Scale(args) => scale::scale(&args).await,
         args::Instance::Set(args) => set::set(&args).await,
         args::Instance::Show { name, at, json } => settings::show(&name, &at, json).await,
+        args::Instance::Advise { name, at, json } => advice::advise(&name, &at, json).await,
         args::Instance::User(command) => settings::user(command).await,
         args::Instance::Verify(args) => verify::verify(&args).await,
     }

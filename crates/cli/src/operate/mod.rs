@@ -1,6 +1,7 @@
 //! The operator's commands. Each sends requests to the config servers, and prints the responses.
 
 mod access;
+mod advice;
 mod alarm;
 mod ask;
 mod audit;

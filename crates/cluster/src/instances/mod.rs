@@ -1,5 +1,6 @@
 //! Instances: their creation, settings and specifications.
 
+pub mod advice;
 pub mod fit;
 pub mod model;
 pub mod settings;

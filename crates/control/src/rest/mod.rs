@@ -10,6 +10,7 @@
 //! [`api::routes`] declares all routes, and `routes.rs` binds their handlers.
 
 mod access;
+mod advice;
 mod alarms;
 mod app;
 mod audit;

@@ -4,9 +4,10 @@ use api::routes;
 
 use super::table::Table;
 use super::{
-    access, alarms, audit, backup, backups, browse, console, deleted, drills, failover, global,
-    health, hosts, import, instances, join, lost, metrics, openapi, operations, pages, raft,
-    recovery, scale, servers, settings, sign_in, specs, takeover, top_keys, trust, users, zones,
+    access, advice, alarms, audit, backup, backups, browse, console, deleted, drills, failover,
+    global, health, hosts, import, instances, join, lost, metrics, openapi, operations, pages,
+    raft, recovery, scale, servers, settings, sign_in, specs, takeover, top_keys, trust, users,
+    zones,
 };
 
 pub(super) fn all() -> Table {
@@ -25,6 +26,7 @@ fn of_instances(table: Table) -> Table {
         .add(routes::DELETE_INSTANCE, instances::delete)
         .add(routes::INSTANCE_SETTINGS, settings::show)
         .add(routes::PARAMETERS, settings::parameters)
+        .add(routes::ADVICE, advice::advise)
         .add(routes::HOT_KEYS, top_keys::hot)
         .add(routes::BIG_KEYS, top_keys::big)
         .add(routes::SCALE, scale::scale)

@@ -2,6 +2,7 @@
 
 use testkit::client::Client;
 use testkit::site::{Site, replica};
+use testkit::wait::eventually;
 use wire::resp::response::Response;
 
 use super::POLLUX;
@@ -62,4 +63,25 @@ fn the_version_of_redis_changes_while_clients_stay() {
         site.run(&["instance", "set", "default", "--unset", "redis-version"]);
         check("7.2.0");
     }
+}
+
+#[test]
+fn advice_names_commands_that_work_and_ends_when_they_are_followed() {
+    let site = Site::running(POLLUX, &[]);
+    let mut client = site.client();
+    let members: String = (0..200).flat_map(|n| [" m".to_owned(), n.to_string()]).collect();
+    (0..20).for_each(|n| _ = say(&mut client, &format!("SADD set:{n}{members}")));
+    site.run(&["instance", "set", "default", "timeout=600"]);
+    let mut suggestions = || {
+        say(&mut client, "INCR writes");
+        let output = site.pollux(&["instance", "advise", "default", "--json"]);
+        let advice: api::Advice = serde_json::from_slice(&output.stdout).unwrap();
+        advice.unmeasured.is_empty().then_some(advice.suggestions)
+    };
+    let found = eventually("both suggestions", || suggestions().filter(|all| all.len() >= 2));
+    assert_eq!(found.iter().map(|it| &*it.topic).collect::<Vec<_>>(), ["durability", "encoding"]);
+    for suggestion in found {
+        site.run(&suggestion.command.split(' ').skip(1).collect::<Vec<_>>());
+    }
+    assert_eq!(eventually("new measurements", suggestions), []);
 }
