@@ -6,6 +6,7 @@ use base::UnixMs;
 use net::Token;
 use tracing::warn;
 
+use crate::admit::refuse_write;
 use crate::client::Session;
 use crate::client_list;
 use crate::clock::monotonic_clock;
@@ -57,9 +58,17 @@ impl Housekeeper {
 impl Executor {
     /// Lets blocked XREADGROUP commands with CLAIM look again: pending entries become idle without any write.
     pub(crate) fn wake_claimers(&mut self) {
+        if !self.keys.may_clean_up()
+            || self.keys.waits_for_log
+            || refuse_write(&self.node).is_some()
+        {
+            return;
+        }
         let front = &self.node.front;
         for session in front.blocking.claimers().filter_map(|token| front.clients.get(token)) {
-            for key in session.blocked.iter().flat_map(|blocked| &blocked.on.keys) {
+            // The command looks at all its keys, whichever key wakes it.
+            if let Some(key) = session.blocked.as_ref().and_then(|blocked| blocked.on.keys.first())
+            {
                 self.keys.interest.arrived(session.db, key);
             }
         }

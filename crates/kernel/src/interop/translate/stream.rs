@@ -140,10 +140,11 @@ fn of_group(out: &mut Vec<u8>, effect: &Effect<'_>, outcome: Outcome, db: &Db) -
         }
         Effect::StreamClaim { key, group, consumer, claims } => {
             let last = of(db, key).group(group).map_or(StreamId::MIN, |group| group.last_id);
-            claims.iter().for_each(|claim| {
-                xclaim(out, [key, group, consumer], claim, &id(last));
-            });
-            return claims.len();
+            // XNACK may name a deleted entry, which XCLAIM would acknowledge.
+            let claims = claims.iter().filter(|claim| of(db, key).entry(claim.id).is_some());
+            return claims
+                .map(|claim| xclaim(out, [key, group, consumer], claim, &id(last)))
+                .count();
         }
         Effect::StreamAck { key, group, ids } => with_ids(out, &[b"XACK", key, group], ids),
         _ => unreachable!("only effects on streams are sent here"),
