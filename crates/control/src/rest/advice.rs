@@ -25,7 +25,7 @@ pub(super) async fn advise(
     let instance = state.instances.get(&name).ok_or_else(|| no_instance(&name))?;
     let (mut masters, mut unmeasured) = (Vec::new(), Vec::new());
     for shard in instance.shards.iter().filter_map(|id| state.shards.get(id)) {
-        match shard.mastership.master() {
+        match shard.master() {
             Some(master) => masters.push(master),
             None => unmeasured.push(format!("{}: it has no master", shard.id)),
         }
@@ -48,6 +48,8 @@ pub(super) async fn advise(
         shards: instance.shards.len(),
         has_replicas: nodes.count() > instance.shards.len(),
         has_spec: state.limits.contains_key(&name),
+        is_global: state.globals.contains_key(&name),
+        own_params: instance.params.keys().cloned().collect(),
         params: Values::with(&instance.params).0,
         name,
         usage,

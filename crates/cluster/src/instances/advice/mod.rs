@@ -4,6 +4,7 @@
 mod tests;
 mod usage;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use api::{Edition, Suggestion};
@@ -45,7 +46,11 @@ pub struct Profile {
     pub has_replicas: bool,
     /// A specification bounds memory, clients and shards.
     pub has_spec: bool,
+    /// An eviction then removes the key in all regions.
+    pub is_global: bool,
     pub params: Values,
+    /// The names of the parameters that the instance has set.
+    pub own_params: BTreeSet<String>,
     pub usage: Usage,
     /// Some collections of each type.
     pub samples: Vec<(&'static str, Vec<CollectionSize>)>,
@@ -87,32 +92,48 @@ impl Profile {
         (reason, "pollux spec list".to_owned())
     }
 
+    /// Raises a limit. Under a specification, the instance's own lower limit goes first.
+    fn raise(&self, reason: String, parameter: &str, value: impl Display) -> (String, String) {
+        if self.has_spec && self.own_params.contains(parameter) {
+            let reason =
+                format!("{reason} Without `{parameter}`, only the specification sets the limit.");
+            return (reason, self.set(format!("--unset {parameter}")));
+        }
+        self.enlarge(reason, self.set(format!("{parameter}={value}")))
+    }
+
     fn expiring_share(&self) -> f64 {
         self.usage.latest("keys_with_expiry") / self.usage.latest("keys").max(1.0)
     }
 
     fn memory(&self) -> Finding {
-        let used = self.usage.peak("memory_used_bytes");
-        let twice = (2.0 * used / NOTABLE_BYTES).ceil() * NOTABLE_BYTES;
-        let command = self.set(format!("maxmemory={}", for_redis(twice as u64)));
-        let (limit, shown) = (self.usage.peak("memory_limit_bytes"), size(used));
-        if limit > 0.0 && self.usage.mean("memory_refusals") > 0.0 {
-            let command =
-                self.set(format!("maxmemory={}", for_redis((limit as u64).saturating_mul(2))));
-            let reason =
-                format!("Writes were refused because a shard reached its {}.", size(limit));
-            return Some(self.enlarge(reason, command));
+        const CAUTION: &str = "Check first that the hosts have the memory.";
+        let (used, limit) =
+            (self.usage.peak("memory_used_bytes"), self.usage.peak("memory_limit_bytes"));
+        if limit > 0.0 {
+            let reason = format!(
+                "Writes were refused because a shard reached its {}. {CAUTION}",
+                size(limit)
+            );
+            let is_full = self.usage.mean("memory_refusals") > 0.0;
+            return is_full
+                .then(|| self.raise(reason, "maxmemory", for_redis((2.0 * limit) as u64)));
         }
-        let reason = format!(
-            "A shard has used {shown}, and has no limit. A limit keeps the system from killing a node \
-             that outgrows its host; at the limit, `maxmemory-policy` applies."
-        );
-        (limit <= 0.0 && used >= NOTABLE_BYTES).then_some((reason, command))
+        (used >= NOTABLE_BYTES).then(|| {
+            let reason = format!(
+                "A shard has used {}, and has no limit. A limit keeps the system from killing a node \
+                 that outgrows its host. {CAUTION}",
+                size(used)
+            );
+            let twice = (2.0 * used / NOTABLE_BYTES).ceil() * NOTABLE_BYTES;
+            (reason, self.set(format!("maxmemory={}", for_redis(twice as u64))))
+        })
     }
 
     fn eviction(&self) -> Finding {
         let (policy, usage) = (self.params.text("maxmemory-policy"), &self.usage);
         if policy == "noeviction"
+            && !self.is_global
             && usage.mean("memory_refusals") > 0.0
             && self.expiring_share() >= 0.5
         {
@@ -152,7 +173,7 @@ impl Profile {
             return Some((reason, self.set(format!("timeout={IDLE_SECONDS}"))));
         }
         let twice = 2 * self.params.number::<u64>("maxclients");
-        Some(self.enlarge(reason, self.set(format!("maxclients={twice}"))))
+        Some(self.raise(reason, "maxclients", twice))
     }
 
     fn load(&self) -> Finding {

@@ -23,8 +23,7 @@ fn profile(words: &str) -> Profile {
     let params = words.split(' ').filter_map(|word| word.split_once('='));
     let params: BTreeMap<String, String> =
         params.map(|(name, value)| (name.into(), value.into())).collect();
-    let metrics =
-        words.split(' ').chain(["memory_used_bytes:0"]).filter_map(|word| word.split_once(':'));
+    let metrics = words.split(' ').chain(["is_master:1"]).filter_map(|word| word.split_once(':'));
     let lines: Vec<_> = metrics.map(|(name, value)| (name, vec![value.parse().ok(); 2])).collect();
     let shards = words.matches("executor_busy_us").count().max(1);
     Profile {
@@ -33,8 +32,10 @@ fn profile(words: &str) -> Profile {
         durability: Durability::Async,
         shards,
         has_replicas: !words.contains("alone"),
+        is_global: words.contains("global"),
         has_spec: words.contains("spec"),
         params: Values::with(&params).0,
+        own_params: params.into_keys().collect(),
         usage: usage(&lines, 0),
         samples: Vec::new(),
     }
@@ -53,6 +54,8 @@ fn measurements_lead_to_commands() {
         ("memory_used_bytes:1e9 memory_limit_bytes:2e9", ""),
         ("memory_refusals:1 memory_limit_bytes:1024", "maxmemory=2kb"),
         ("memory_refusals:1 memory_limit_bytes:1024 spec", "pollux spec list"),
+        ("memory_refusals:1 memory_limit_bytes:1024 spec maxmemory=1kb", "--unset maxmemory"),
+        ("memory_refusals:1 keys:9 keys_with_expiry:5 global", ""),
         ("memory_refusals:1 keys:9 keys_with_expiry:5", "maxmemory-policy=volatile-lru"),
         (
             "maxmemory-policy=allkeys-lru keys_evicted:1 hits:7 misses:3",
@@ -98,7 +101,7 @@ fn a_limit_of_listpacks_rises_only_for_many_collections_that_would_fit() {
 #[test]
 fn the_time_before_a_change_or_before_a_new_master_does_not_count() {
     let old = ("memory_used_bytes", vec![Some(9.0), Some(5.0), Some(3.0)]);
-    let lines = [old, ("memory_used_bytes", vec![None, Some(1.0), Some(1.0)])];
+    let lines = [old, ("is_master", vec![Some(0.0), Some(1.0), Some(1.0)])];
     for (since_ms, expected) in [(0, (600, 5.0)), (300_001, (300, 3.0)), (600_001, (0, 0.0))] {
         let usage = usage(&lines, since_ms);
         assert_eq!((usage.seconds(), usage.peak("memory_used_bytes")), expected);

@@ -7,7 +7,7 @@ use base::UnixMs;
 
 /// The metrics that the rules read of each master.
 pub const OF_MASTERS: &str = "keys,keys_with_expiry,keys_evicted,hits,misses,memory_used_bytes,\
-    memory_limit_bytes,memory_resident_bytes,memory_refusals,executor_busy_us";
+    memory_limit_bytes,memory_resident_bytes,memory_refusals,is_master,executor_busy_us";
 /// The metrics that the rules read of the instance as a whole.
 pub const OF_INSTANCE: &str = "clients,clients_limit,commands_read,commands_write,commands_other";
 
@@ -20,13 +20,15 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Keeps the steps from `since` on in which all of today's masters existed, so the time before a scaling does not count.
+    /// Keeps the steps from `since` on in which all of today's masters were masters: none before a scaling or a failover.
     pub fn new(metrics: &MetricsAnswer, since: UnixMs) -> Usage {
-        let signs = || metrics.series.iter().filter(|series| series.name == "memory_used_bytes");
+        let signs = || metrics.series.iter().filter(|series| series.name == "is_master");
         let count = signs().map(|series| series.values.len()).min().unwrap_or(0);
         let steps: Vec<usize> = (0..count)
             .filter(|step| metrics.from_ms + *step as u64 * metrics.step_ms >= since.0)
-            .filter(|step| signs().all(|series| series.values[*step].is_some()))
+            .filter(|step| {
+                signs().all(|series| series.values[*step].is_some_and(|share| share > 0.0))
+            })
             .collect();
         let mut series = BTreeMap::<String, Vec<Vec<f64>>>::new();
         for found in &metrics.series {
