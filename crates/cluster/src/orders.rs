@@ -69,6 +69,14 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
     desired.nodes_of(host).filter_map(order).chain(at_rest(desired, host)).collect()
 }
 
+/// Leaves out the parameter with which the nodes of an older agent would not start. Proxies skip unknown parameters.
+pub fn for_agent(mut order: NodeOrder, agent: &api::Agent) -> NodeOrder {
+    if !agent.capabilities.has(api::Capability::RedisVersion) {
+        order.params.remove(protocol::parameters::REDIS_VERSION);
+    }
+    order
+}
+
 /// The nodes of the shard that are known to be in another zone than `node`.
 fn remote_nodes(desired: &State, shard: &Shard, node: &Node) -> Vec<NodeId> {
     let own = desired.zone_of(node);

@@ -184,6 +184,8 @@ impl Member {
         replication.link_socket = link_socket.ok();
         replication.keep_client_address(client);
         node.replication = Some(Box::new(replication));
+        // `redis-version auto` has another meaning in a cluster.
+        node.configure(&mut executor.keys);
         Ok(Member { executor, address, stopper: Stopper::new(wake) })
     }
 

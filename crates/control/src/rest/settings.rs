@@ -87,7 +87,8 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
     Ok(command)
 }
 
-/// Refuses while a process lacks the parameter `redis-version`: an older node would not start with it.
+/// Refuses while a process lacks the parameter `redis-version`: that process lacks the promised commands, and the
+/// parameter would be in the way of a roll-back.
 pub(super) fn check_redis_version(app: &App) -> Result<(), ApiError> {
     let old = app
         .controller

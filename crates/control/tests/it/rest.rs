@@ -304,15 +304,19 @@ async fn settings_of_an_instance_reach_all_its_nodes_and_are_shown_without_secre
 async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
     let (world, mut host) = single_with_host().await;
     let client = &world.client;
+    client.create_instance(&instance("first", 0, 7001)).await.expect("create");
+    host.exchange(client).await.expect("orders");
+    assert_eq!(host.orders.nodes[0].params["redis-version"], "7.4");
+
     host.capabilities = host.capabilities - api::Capability::RedisVersion;
     host.exchange(client).await.expect("orders");
+    assert!(host.orders.nodes[0].params.is_empty());
     let mut versioned = instance("cache", 1, 7000);
     versioned.params.insert("REDIS-VERSION".into(), "8.0".into());
     assert_eq!(code(client.create_instance(&versioned).await), ErrorCode::Conflict);
 
     client.create_instance(&instance("cache", 1, 7000)).await.expect("create");
-    host.until(client, "the shard has a master", |shard| shard.master.is_some()).await;
-    assert!(host.orders.nodes[0].params.is_empty());
+    assert!(client.instance_settings("cache").await.expect("settings").params.is_empty());
     let request = ChangeInstance { set: versioned.params, ..ChangeInstance::default() };
     assert_eq!(code(client.change_instance("cache", &request).await), ErrorCode::Conflict);
     world.server.stop().await;

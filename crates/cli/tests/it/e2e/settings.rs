@@ -42,8 +42,11 @@ fn settings_made_at_the_endpoint_hold_on_replicas_and_after_a_failover() {
 
 #[test]
 fn the_version_of_redis_changes_while_clients_stay() {
-    for edition in ["standard", "cluster"] {
-        let site = Site::running(POLLUX, &["--edition", edition]);
+    // `auto` is the value of the instances that earlier releases have created.
+    for (edition, parameter, first) in
+        [("standard", "redis-version=auto", "7.2.0"), ("cluster", "hz=10", "7.4.0")]
+    {
+        let site = Site::running(POLLUX, &["--edition", edition, "--set", parameter]);
         let mut client = site.client();
         let mut check = |expected: &str| {
             let text = |reply: &Response| reply.as_bytes().unwrap().escape_ascii().to_string();
@@ -54,12 +57,11 @@ fn the_version_of_redis_changes_while_clients_stay() {
             let info = text(&client.call(&[b"INFO", b"server"]).unwrap());
             assert!(info.contains(&format!("redis_version:{expected}")), "{info}");
         };
-        check("7.4.0");
+        check(first);
         site.run(&["instance", "set", "default", "--redis-version", "8.4"]);
         let refused = site.pollux(&["instance", "set", "default", "--redis-version", "6.2"]);
         assert!(String::from_utf8_lossy(&refused.stderr).contains("7.2, 7.4"), "{refused:?}");
         check("8.4.0");
-        // As an instance that an earlier release has created.
         site.run(&["instance", "set", "default", "--unset", "redis-version"]);
         check("7.2.0");
     }
