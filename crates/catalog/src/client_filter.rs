@@ -170,11 +170,16 @@ fn ids(args: &Args<'_>, at: usize, kills: bool) -> Result<Vec<i64>, ErrorReply> 
     if kills && ids.first().is_none_or(|lowest| *lowest <= 0) {
         return Err(ErrorReply::new("ERR client-id should be greater than 0"));
     }
-    // A single word at the end cannot be another filter.
-    if !kills && (ids.is_empty() || at + ids.len() + 1 == args.len()) {
+    if !kills && (ids.is_empty() || !args.get(at + ids.len()).is_none_or(is_filter)) {
         return Err(ErrorReply::new("ERR Invalid client ID"));
     }
     Ok(ids)
+}
+
+fn is_filter(word: &[u8]) -> bool {
+    let word = word.to_ascii_lowercase();
+    let name = word.strip_prefix(b"not-").unwrap_or(&word);
+    matches!(name, b"id" | b"skipme") || Condition::parse(name, b"") != Err(ErrorReply::SYNTAX)
 }
 
 fn integer(name: &str, text: &[u8]) -> Result<i64, ErrorReply> {
