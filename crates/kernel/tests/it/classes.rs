@@ -624,7 +624,10 @@ mod links {
                     hear(client, "INFO replication");
                     served.load(Ordering::Acquire) >= round
                 });
-                assert_eq!(hear(client, "REPLICAOF NO ONE"), "+OK\r\n");
+                // As in Redis, the command is refused while an image that has arrived is being loaded.
+                until("the node is a master again", || {
+                    hear(client, "REPLICAOF NO ONE") == "+OK\r\n"
+                });
                 assert_eq!(hear(client, "PING"), "+PONG\r\n");
             }
         });
