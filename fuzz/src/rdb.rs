@@ -148,11 +148,14 @@ pub(crate) fn restore(data: &[u8]) {
             return;
         }
         let digest = [b"DEBUG".as_slice(), b"DIGEST-VALUE", b"k"];
+        // A field whose deadline has passed must not go between the two digests.
+        rig.call(&[b"DEBUG", b"SET-ACTIVE-EXPIRE", b"0"]);
         let before = rig.call(&digest);
         if let Response::Bulk(dumped) = rig.call(&[b"DUMP", b"k"]) {
             rig.call(&[b"RESTORE", b"k", b"0", &dumped, b"REPLACE"]);
             assert_eq!(rig.call(&digest), before, "what is dumped is restored");
         }
+        rig.call(&[b"DEBUG", b"SET-ACTIVE-EXPIRE", b"1"]);
         uses(rig);
     });
 }
