@@ -21,6 +21,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::NetworkDrill,
     Capability::Regions,
     Capability::StoreChecks,
+    Capability::RedisVersion,
 ];
 
 type Change = fn(&mut World);
@@ -94,16 +95,16 @@ fn old_proxy(world: &mut World) {
 
 #[test]
 fn a_process_holds_back_only_the_capabilities_that_concern_it() {
-    use Capability::{Release02, RouteQueries, SlotComparison};
+    use Capability::{RedisVersion, Release02, RouteQueries, SlotComparison};
     let of_agents = set(OF_AGENTS);
-    let of_nodes = set(&[SlotComparison, RouteQueries, Capability::Regions]);
+    let of_nodes = set(&[SlotComparison, RouteQueries, Capability::Regions, RedisVersion]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
     let cases: [(Change, _, _, _); 8] = [
         (old_server, NONE, "config server 2", ALL - Release02),
         (old_agent, NONE, "agent of host b", of_agents),
         (old_agent, ALL, "agent of host b", of_agents),
         (old_node, ALL, "node-2 on host b", of_nodes),
-        (old_proxy, ALL, "proxy-1 on host a", set(&[RouteQueries])),
+        (old_proxy, ALL, "proxy-1 on host a", set(&[RouteQueries, RedisVersion])),
         (silent_agent, NONE, "agent of host b", of_agents | Release02),
         (silent_agent, ALL, "", NONE),
         (silent_server, ALL, "", NONE),
