@@ -426,7 +426,8 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-/// Stores the sum as text, so that only the master rounds. Regions share the amount instead. Returns the new value.
+/// Adds `amount` to a key, and returns the new value. The log gets `sum` as text, so replicas cannot round differently.
+/// A global instance logs `amount` instead, so that the increments of all regions add up.
 fn add_float(
     keys: &mut Keyspace,
     key: &[u8],

@@ -626,7 +626,9 @@ mod links {
                 });
                 // As in Redis, the command is refused while an image that has arrived is being loaded.
                 until("the node is a master again", || {
-                    hear(client, "REPLICAOF NO ONE") == "+OK\r\n"
+                    let reply = hear(client, "REPLICAOF NO ONE");
+                    assert!(reply == "+OK\r\n" || reply.starts_with("-LOADING "), "{reply}");
+                    reply == "+OK\r\n"
                 });
                 assert_eq!(hear(client, "PING"), "+PONG\r\n");
             }

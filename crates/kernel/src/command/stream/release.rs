@@ -72,7 +72,7 @@ impl Release {
 /// `XNACK key group SILENT|FAIL|FATAL IDS count id ... [RETRYCOUNT count] [FORCE]`
 pub(super) fn xnack(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let (key, group) = (args.key(1), args.key(2));
-    // The placeholder of `store::stream::Group`.
+    // A released entry has no owner. The store records that as the consumer with the empty name, and the time 0.
     let (consumer, at) = (b"".as_slice(), UnixMs(0));
     let found = cx.keys.peek_stream(key)?.and_then(|stream| Some((stream, stream.group(group)?)));
     let (stream, found) = found.ok_or_else(|| no_group(key, group))?;
