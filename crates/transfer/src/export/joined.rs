@@ -9,13 +9,8 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Wri
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use wire::rdb::crc64_append;
+use wire::rdb::save::Seal;
 
-/// `REDIS0010`
-const HEADER_BYTES: u64 = 9;
-const END_MARK: u8 = 0xFF;
-/// The mark and the checksum.
-const END_BYTES: u64 = 9;
 const COPY_BYTES: usize = 1 << 20;
 
 /// The file gets its name only in [`finish`](Self::finish). The temporary files go with this value.
@@ -24,8 +19,7 @@ pub(super) struct JoinedFile {
     temporary: PathBuf,
     part: PathBuf,
     out: File,
-    bytes: u64,
-    checksum: u64,
+    seal: Seal,
 }
 
 impl JoinedFile {
@@ -33,7 +27,10 @@ impl JoinedFile {
         let [temporary, part] = ["joined", "part"]
             .map(|name| path.with_added_extension(format!("{}-{name}.tmp", std::process::id())));
         let out = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        Ok(JoinedFile { path: path.to_owned(), temporary, part, out, bytes: 0, checksum: 0 })
+        let mut file =
+            JoinedFile { path: path.to_owned(), temporary, part, out, seal: Seal::new() };
+        file.out.write_all(&file.seal.header())?;
+        Ok(file)
     }
 
     /// Where the caller writes the next RDB file.
@@ -44,11 +41,12 @@ impl JoinedFile {
     /// Appends the records of that file, and removes it.
     pub(super) fn append_part(&mut self) -> io::Result<()> {
         let mut part = File::open(&self.part)?;
-        let start = part.seek(SeekFrom::Start(self.bytes.min(HEADER_BYTES)))?;
-        let length = part.metadata()?.len().saturating_sub(start + END_BYTES);
+        let start = part.seek(SeekFrom::Start(Seal::new().header().len() as u64))?;
+        let length = part.metadata()?.len().saturating_sub(start + Seal::new().end().len() as u64);
         let mut records = BufReader::with_capacity(COPY_BYTES, part.take(length));
         while let chunk @ [_, ..] = records.fill_buf()? {
-            self.write(chunk)?;
+            self.seal.put(chunk);
+            self.out.write_all(chunk)?;
             let count = chunk.len();
             records.consume(count);
         }
@@ -57,18 +55,11 @@ impl JoinedFile {
 
     /// Returns the size of the durable file.
     pub(super) fn finish(mut self) -> io::Result<u64> {
-        self.write(&[END_MARK])?;
-        self.write(&self.checksum.to_le_bytes())?;
+        self.out.write_all(&std::mem::take(&mut self.seal).end())?;
         self.out.sync_all()?;
         fs::rename(&self.temporary, &self.path)?;
         File::open(self.path.with_file_name("."))?.sync_all()?;
-        Ok(self.bytes)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.checksum = crc64_append(self.checksum, bytes);
-        self.bytes += bytes.len() as u64;
-        self.out.write_all(bytes)
+        self.out.stream_position()
     }
 }
 
