@@ -27,6 +27,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("mastership", &["base"]),
     ("trust", &["base"]),
     ("protocol", &["base", "wire"]),
+    ("remote", &["base", "protocol", "net", "wire"]),
     ("replication", &["base", "protocol", "net", "wire", "binlog", "mastership", "trust"]),
     (
         "kernel",
@@ -44,6 +45,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "lua",
             "mastership",
             "trust",
+            "remote",
             "replication",
         ],
     ),
@@ -80,7 +82,13 @@ const IMPORTS: &[(&str, &[&str])] = &[
         ],
     ),
     ("agent", &["base", "protocol", "api", "wire", "trust"]),
-    ("transfer", &["base", "protocol", "wire", "store", "image", "binlog", "api", "trust"]),
+    (
+        "transfer",
+        &[
+            "base", "protocol", "wire", "store", "image", "binlog", "api", "trust", "catalog",
+            "net", "remote",
+        ],
+    ),
     ("channel", &["base", "protocol", "wire", "merge", "api", "trust", "gateway", "transfer"]),
     // The binary starts every role, so it alone sees both planes.
     (
@@ -109,6 +117,7 @@ const NO_TOKIO: &[&str] = &[
     "mastership",
     "trust",
     "protocol",
+    "remote",
     "replication",
     "kernel",
     "proxy",

@@ -11,6 +11,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use base::UnixMs;
 use foldhash::quality::FixedState;
+use wire::hyperloglog;
 use wire::listpack::{Element, TextBuffer};
 use wire::stream::StreamId;
 use wire::stream::node::Entry as StreamEntry;
@@ -111,9 +112,21 @@ pub fn of_foreign(value: Value<'_>) -> u64 {
             let entries = stream.range(StreamId::MIN, StreamId::MAX).fold(0, of_next_entry);
             stream.groups().fold(entries, |digest, (name, _)| mix(&[&digest.to_le_bytes(), name]))
         }
+        Value::String(string) => of_foreign_string(string.text(&mut itoa::Buffer::new())),
         value => of_value_with(value, Times::Ignored),
     };
     mix(&[value.kind().name().as_bytes(), &digest.to_le_bytes()])
+}
+
+/// Equal HyperLogLogs may have different bytes: they cache their count, and have two encodings.
+fn of_foreign_string(bytes: &[u8]) -> u64 {
+    if hyperloglog::encoding(bytes).is_some() {
+        let mut registers = [0; size_of::<hyperloglog::Registers>()];
+        if hyperloglog::merge(&mut registers, bytes).is_ok() {
+            return of_string(&registers);
+        }
+    }
+    of_string(bytes)
 }
 
 /// Elements are added up where their order means nothing, so that a table can be walked in any.

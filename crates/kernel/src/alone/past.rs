@@ -13,8 +13,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use crate::interop::link::is_id;
-
 const FILE: &str = "replication.state";
 const VERSION: &str = "1";
 
@@ -59,7 +57,7 @@ fn parse(text: &[u8]) -> Option<Past> {
         offset: offset.parse().ok()?,
         db: db.parse().ok()?,
     };
-    is_id(id).then_some(past)
+    remote::psync::is_id(id).then_some(past)
 }
 
 #[cfg(test)]

@@ -152,7 +152,7 @@ impl Follower {
             let Source { host, port, .. } = adoption.order.clone();
             let request = self.request(around, (host, port), Some(adoption.login()));
             let probe = request.and_then(|request| {
-                Probe::start(request, around.front.net.wake_handle())
+                Probe::start(request.login, around.front.net.wake_handle())
                     .map_err(|error| error.to_string())
             });
             match probe {

@@ -8,66 +8,41 @@
 //! ```
 //!
 //! Invariants
-//! - The thread waits no longer than `timeout` for a byte; dropping the [`Link`] ends it within [`POLL`].
+//! - The thread waits no longer than `timeout` for a byte; dropping the [`Link`] ends it at its next read.
 //! - What is not handed over is removed: the file of an image that did not come to its end.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
-use net::{Stream, TlsConnector, Wake};
-use protocol::client::Client;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
-use wire::resp::response::{Response, ResponseLimits};
+use net::{Stream, Wake};
+use remote::psync::{self, Answer};
+use remote::{Connection, Login, Signals};
 
 /// Said when an image begins to be the data.
 pub(super) const LOADING: &str = "MASTER <-> REPLICA sync: Loading DB in memory";
-/// Between two looks whether the link is still wanted.
-const POLL: Duration = Duration::from_millis(500);
-const READ_BYTES: usize = 256 << 10;
-/// A stream cannot be so long; what a master counts from must leave room for what comes.
-const OFFSET_MAX: u64 = u64::MAX / 2;
-/// A line of the handshake is not longer (bytes).
-const LINE_BYTES_MAX: usize = 64 << 10;
-const ID_DIGITS: usize = 40;
-/// Bounds on the reply to INFO, CONFIG or CLUSTER NODES.
-const REPLY: ResponseLimits = ResponseLimits { bytes_max: 1 << 20, depth_max: 1 };
-/// Of an answer in a pipeline: the DUMP of the longest string fits.
-const PIPELINED: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 2 };
 /// Length of the mark behind an image of unknown length (bytes).
 const MARK_BYTES: usize = 40;
 
 /// Whom to ask for what.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    pub(super) host: String,
-    pub(super) port: u16,
-    /// The link is encrypted.
-    pub(super) tls: Option<TlsConnector>,
-    /// `masteruser` and `masterauth`; empty: none.
-    pub(super) user: String,
-    pub(super) password: String,
+    pub(super) login: Login,
     /// Where our own clients are served, for the master's INFO. `None`: nobody shall look for us there.
     pub(super) listening_port: Option<u16>,
     pub(super) announced_ip: String,
     /// History and the number of its bytes that we have.
     pub(super) id: String,
     pub(super) offset: u64,
-    /// Silence after which the master counts as gone.
-    pub(super) timeout: Duration,
     /// Where the image goes.
     pub(super) image: PathBuf,
     /// We step down for this very node: it is to become the master (FAILOVER).
     pub(super) is_failover: bool,
-    /// Where the connection comes from; empty: the system chooses.
-    pub(super) source: String,
     /// The image counts as being loaded while it comes.
     pub(super) is_diskless: bool,
 }
@@ -111,21 +86,12 @@ pub(super) enum Stage {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+struct Progress {
     stage: AtomicU8,
     received: AtomicU64,
     /// 0 while unknown.
     total: AtomicU64,
-    is_unwanted: AtomicBool,
-    /// The other side said something since [`Progress::was_heard`].
-    is_heard: AtomicBool,
-}
-
-impl Progress {
-    /// Whether the other side said anything since this was last asked, a refusal as well.
-    pub(super) fn was_heard(&self) -> bool {
-        self.is_heard.swap(false, Ordering::Relaxed)
-    }
+    signals: Arc<Signals>,
 }
 
 /// The executor's end.
@@ -137,7 +103,7 @@ pub(super) struct Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.progress.is_unwanted.store(true, Ordering::Relaxed);
+        self.progress.signals.cancel();
     }
 }
 
@@ -169,161 +135,12 @@ impl Link {
     }
 }
 
-/// What PSYNC is answered when there is something to be had.
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Answer {
-    Continue { id: Option<String> },
-    Full { id: String, offset: u64 },
-}
-
-impl Answer {
-    /// `None`: it is none of these. The ID becomes that of our own history, so it must be one.
-    fn of(line: &str) -> Option<Answer> {
-        let mut words = line.split_ascii_whitespace();
-        match words.next()? {
-            "+CONTINUE" => {
-                let id = words.next();
-                id.is_none_or(is_id).then(|| Answer::Continue { id: id.map(str::to_owned) })
-            }
-            "+FULLRESYNC" => {
-                let id = words.next().filter(|id| is_id(id))?.to_owned();
-                let offset = words.next()?.parse().ok().filter(|offset| *offset <= OFFSET_MAX)?;
-                Some(Answer::Full { id, offset })
-            }
-            _ => None,
-        }
-    }
-}
-
-/// Whether a word is the ID of a history: 40 hexadecimal digits.
-pub(crate) fn is_id(word: &str) -> bool {
-    word.len() == ID_DIGITS && word.bytes().all(|digit| digit.is_ascii_hexdigit())
-}
-
 /// The thread's side.
 struct Talk {
     request: Request,
     progress: Arc<Progress>,
     events: Sender<Event>,
     wake: Wake,
-}
-
-/// A connection to the master, and what was read ahead from it.
-pub(super) struct Input {
-    socket: Stream,
-    client: Client,
-    timeout: Duration,
-    progress: Arc<Progress>,
-}
-
-impl Input {
-    /// Waits for more bytes.
-    fn fill(&mut self) -> Result<(), String> {
-        let begun = Instant::now();
-        let mut buffer = vec![0; READ_BYTES];
-        loop {
-            if self.progress.is_unwanted.load(Ordering::Relaxed) {
-                return Err("it is not wanted any more".to_owned());
-            }
-            match self.socket.read(&mut buffer) {
-                Ok(0) => return Err("the master closed the connection".to_owned()),
-                Ok(count) => {
-                    self.client.input().extend_from_slice(&buffer[..count]);
-                    return Ok(());
-                }
-                Err(error) if is_to_be_repeated(&error) => {
-                    if begun.elapsed() >= self.timeout {
-                        return Err(self.timed_out().to_owned());
-                    }
-                }
-                Err(error) => return Err(format!("the connection failed: {error}")),
-            }
-        }
-    }
-
-    fn timed_out(&self) -> &'static str {
-        match self.progress.stage.load(Ordering::Relaxed) {
-            2 => "Timeout receiving bulk data from MASTER...",
-            _ => "Timeout connecting to the MASTER...",
-        }
-    }
-
-    /// A line without its end. Empty ones are signs of life, and are passed over.
-    fn line(&mut self) -> Result<String, String> {
-        loop {
-            if let Some(end) = self.client.input().iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.client.input().drain(..=end).collect();
-                let line = String::from_utf8_lossy(&line).trim_end().to_owned();
-                if !line.is_empty() {
-                    self.progress.is_heard.store(true, Ordering::Relaxed);
-                    return Ok(line);
-                }
-            } else if self.client.input().len() > LINE_BYTES_MAX {
-                return Err("the master's answer has no end".to_owned());
-            } else {
-                self.fill()?;
-            }
-        }
-    }
-
-    /// Sends a command and returns the strings of its reply. An error reply is an error.
-    pub(super) fn ask(&mut self, words: &[&str]) -> Result<Vec<String>, String> {
-        self.send(words)?;
-        let items = match self.reply(REPLY)? {
-            Response::Array(items) => items,
-            reply => vec![reply],
-        };
-        let text = |item: Response| match item {
-            Response::Error(text) => Err(text),
-            Response::Integer(number) => Ok(number.to_string()),
-            Response::Simple(text) => Ok(text),
-            Response::Bulk(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-            _ => Err("the master's answer has an unexpected type".to_owned()),
-        };
-        items.into_iter().filter(|item| *item != Response::Null).map(text).collect()
-    }
-
-    /// Sends `count` encoded commands at once, and returns their answers. An error reply is an answer.
-    pub(super) fn pipeline(
-        &mut self,
-        commands: &[u8],
-        count: usize,
-    ) -> Result<Vec<Response>, String> {
-        self.write(commands)?;
-        (0..count).map(|_| self.reply(PIPELINED)).collect()
-    }
-
-    fn reply(&mut self, limits: ResponseLimits) -> Result<Response, String> {
-        self.client.limits = limits;
-        loop {
-            if let Some(reply) = self.client.next_reply().map_err(|error| error.to_string())? {
-                self.progress.is_heard.store(true, Ordering::Relaxed);
-                return Ok(reply);
-            }
-            self.fill()?;
-        }
-    }
-
-    /// Sends a command of the handshake, whose reply is one line.
-    fn say(&mut self, words: &[&str]) -> Result<String, String> {
-        self.send(words)?;
-        self.line()
-    }
-
-    fn send(&mut self, words: &[&str]) -> Result<(), String> {
-        self.client.queue(words);
-        let request = self.client.take_requests();
-        self.write(&request)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.socket.write_all(bytes).map_err(|error| format!("the connection failed: {error}"))
-    }
-}
-
-fn is_to_be_repeated(error: &io::Error) -> bool {
-    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
-    matches!(error.kind(), Interrupted | TimedOut | WouldBlock)
 }
 
 impl Talk {
@@ -345,7 +162,10 @@ impl Talk {
     }
 
     fn talk(&self) -> Result<Event, String> {
-        let mut input = self.request.open(&self.progress)?;
+        let mut input = self.request.login.connect(&self.progress.signals)?;
+        input.timeout_text = "Timeout connecting to the MASTER...";
+        self.enter(1);
+        self.request.login.log_in(&mut input, "Unable to AUTH to MASTER")?;
         self.introduce(&mut input)?;
         let next = (self.request.offset + 1).to_string();
         let mut words = vec!["PSYNC", &self.request.id, &next];
@@ -364,20 +184,19 @@ impl Talk {
             return Ok(Event::Refused { why });
         }
         match Answer::of(&answer) {
-            Some(Answer::Continue { id }) => {
-                Ok(Event::Continue { attached: input.into_attached(), id })
-            }
+            Some(Answer::Continue { id }) => Ok(Event::Continue { attached: input.into(), id }),
             Some(Answer::Full { id, offset }) => {
                 tracing::info!("Full resync from master: {id}:{offset}");
                 self.enter(2);
+                input.timeout_text = "Timeout receiving bulk data from MASTER...";
                 self.receive(&mut input)?;
-                Ok(Event::Image { attached: input.into_attached(), id, offset })
+                Ok(Event::Image { attached: input.into(), id, offset })
             }
             None => Err(format!("the master answered PSYNC by '{answer:.100}'")),
         }
     }
 
-    fn introduce(&self, input: &mut Input) -> Result<(), String> {
+    fn introduce(&self, input: &mut Connection) -> Result<(), String> {
         let Request { listening_port, announced_ip, .. } = &self.request;
         // Masters that do not know a word go on without it.
         if let Some(port) = listening_port {
@@ -386,14 +205,11 @@ impl Talk {
         if !announced_ip.is_empty() {
             input.say(&["REPLCONF", "ip-address", announced_ip])?;
         }
-        input.say(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
-        // Valkey sends hashes with deadlines of fields only to a replica that names a version which has them.
-        input.say(&["REPLCONF", "version", "9.0.0"])?;
-        Ok(())
+        psync::announce(input)
     }
 
     /// The image, into its file.
-    fn receive(&self, input: &mut Input) -> Result<(), String> {
+    fn receive(&self, input: &mut Connection) -> Result<(), String> {
         let header = input.line()?;
         let Some(length) = header.strip_prefix('$') else {
             return Err(format!("the master sends '{header}' instead of an image"));
@@ -416,33 +232,37 @@ impl Talk {
         file.sync_all().map_err(failed)
     }
 
-    fn bytes(&self, input: &mut Input, length: u64, file: &mut File) -> Result<(), String> {
+    fn bytes(&self, input: &mut Connection, length: u64, file: &mut File) -> Result<(), String> {
         let mut missing = length;
         while missing > 0 {
-            if input.client.input().is_empty() {
+            if input.unread().is_empty() {
                 input.fill()?;
             }
-            let count =
-                usize::try_from(missing).unwrap_or(usize::MAX).min(input.client.input().len());
-            self.write(file, &input.client.input()[..count])?;
-            input.client.input().drain(..count);
+            let count = usize::try_from(missing).unwrap_or(usize::MAX).min(input.unread().len());
+            self.write(file, &input.unread()[..count])?;
+            input.unread().drain(..count);
             missing -= count as u64;
         }
         Ok(())
     }
 
     /// Up to the mark, behind which the master says nothing until it hears of us.
-    fn until_mark(&self, input: &mut Input, mark: &[u8], file: &mut File) -> Result<(), String> {
-        while !input.client.input().ends_with(mark) {
+    fn until_mark(
+        &self,
+        input: &mut Connection,
+        mark: &[u8],
+        file: &mut File,
+    ) -> Result<(), String> {
+        while !input.unread().ends_with(mark) {
             // What may be the beginning of the mark stays.
-            let count = input.client.input().len().saturating_sub(MARK_BYTES);
-            self.write(file, &input.client.input()[..count])?;
-            input.client.input().drain(..count);
+            let count = input.unread().len().saturating_sub(MARK_BYTES);
+            self.write(file, &input.unread()[..count])?;
+            input.unread().drain(..count);
             input.fill()?;
         }
-        let count = input.client.input().len() - MARK_BYTES;
-        self.write(file, &input.client.input()[..count])?;
-        input.client.input().clear();
+        let count = input.unread().len() - MARK_BYTES;
+        self.write(file, &input.unread()[..count])?;
+        input.unread().clear();
         Ok(())
     }
 
@@ -452,112 +272,13 @@ impl Talk {
     }
 }
 
-impl Request {
-    /// Connects, and logs in.
-    pub(super) fn open(&self, progress: &Arc<Progress>) -> Result<Input, String> {
-        let mut input = self.connect(progress)?;
-        progress.stage.store(1, Ordering::Relaxed);
-        self.log_in(&mut input)?;
-        Ok(input)
+impl From<Connection> for Attached {
+    fn from(connection: Connection) -> Attached {
+        let (socket, rest) = connection.into_parts();
+        Attached { socket, rest }
     }
-
-    fn connect(&self, progress: &Arc<Progress>) -> Result<Input, String> {
-        let Request { host, port, timeout, .. } = self;
-        let addresses = (host.as_str(), *port)
-            .to_socket_addrs()
-            .map_err(|error| format!("{host} is no address: {error}"))?;
-        let mut failure = format!("{host} has no address");
-        for address in addresses {
-            match dial(&address, *timeout, &self.source) {
-                Ok(socket) => {
-                    let failed = |error| format!("cannot begin with {address}: {error}");
-                    return self.prepare(socket, progress).map_err(failed);
-                }
-                Err(error) => failure = format!("cannot connect to {address}: {error}"),
-            }
-        }
-        Err(failure)
-    }
-
-    fn prepare(&self, socket: TcpStream, progress: &Arc<Progress>) -> io::Result<Input> {
-        let Request { tls, timeout, .. } = self;
-        socket.set_nodelay(true)?;
-        socket.set_write_timeout(Some(*timeout))?;
-        let socket = Stream::begin(socket, tls.as_ref(), *timeout)?;
-        socket.socket().set_read_timeout(Some(POLL))?;
-        let progress = Arc::clone(progress);
-        Ok(Input { socket, client: Client::default(), timeout: *timeout, progress })
-    }
-
-    fn log_in(&self, input: &mut Input) -> Result<(), String> {
-        let pong = input.say(&["PING"])?;
-        // A master that wants a password first is alive as well.
-        let may_go_on = ["+PONG", "-NOAUTH", "-NOPERM", "-ERR operation not permitted"];
-        if !may_go_on.iter().any(|start| pong.starts_with(start)) {
-            return Err(format!("the master answered PING by '{pong}'"));
-        }
-        let Request { user, password, .. } = self;
-        if !password.is_empty() {
-            let answer = match user.as_str() {
-                "" => input.say(&["AUTH", password])?,
-                user => input.say(&["AUTH", user, password])?,
-            };
-            if !answer.starts_with('+') {
-                return Err(format!("Unable to AUTH to MASTER: {answer}"));
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Input {
-    fn into_attached(mut self) -> Attached {
-        Attached { rest: std::mem::take(self.client.input()), socket: self.socket }
-    }
-}
-
-/// Connects, from the address `source` if it is not empty.
-fn dial(address: &SocketAddr, timeout: Duration, source: &str) -> io::Result<TcpStream> {
-    if source.is_empty() {
-        return TcpStream::connect_timeout(address, timeout);
-    }
-    let invalid =
-        |_| io::Error::new(io::ErrorKind::InvalidInput, format!("bind-source-addr: {source}"));
-    let source: IpAddr = source.parse().map_err(invalid)?;
-    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // How long a connection may take, too.
-    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(timeout))?;
-    rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
-    rustix::net::connect(&socket, address)?;
-    Ok(TcpStream::from(socket))
 }
 
 fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_history_that_has_a_proper_name_is_followed() {
-        let id = "0123456789abcdefABCD0123456789abcdefABCD";
-        let full = |offset: u64| Some(Answer::Full { id: id.to_owned(), offset });
-        assert_eq!(Answer::of(&format!("+FULLRESYNC {id} 17")), full(17));
-        assert_eq!(Answer::of(&format!("+FULLRESYNC {id} {OFFSET_MAX}")), full(OFFSET_MAX));
-        assert_eq!(Answer::of("+CONTINUE"), Some(Answer::Continue { id: None }));
-        let named = Answer::Continue { id: Some(id.to_owned()) };
-        assert_eq!(Answer::of(&format!("+CONTINUE {id}")), Some(named));
-        for wrong in ["x", &id[1..], &format!("{id}0"), &id.replace('0', "g"), &"0".repeat(60_000)]
-        {
-            assert_eq!(Answer::of(&format!("+FULLRESYNC {wrong} 17")), None);
-            assert_eq!(Answer::of(&format!("+CONTINUE {wrong}")), None);
-        }
-        for wrong in ["", "+OK", "+FULLRESYNC", &format!("+FULLRESYNC {id}")] {
-            assert_eq!(Answer::of(wrong), None);
-        }
-        assert_eq!(Answer::of(&format!("+FULLRESYNC {id} {}", OFFSET_MAX + 1)), None);
-    }
 }

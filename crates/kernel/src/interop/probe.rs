@@ -10,15 +10,10 @@
 //! The source may be a replica, and Sentinel may make it one at any time: the way is looked at each time. Replicas pass the bytes of
 //! their master on as they came, so its offset is good for all of them.
 //!
-//! No server has [`FENCE`] replicas, so that every write is refused with NOREPLICAS. Unlike CLIENT PAUSE this does not end by
-//! itself, and no client waits whose write would be executed later, when nobody follows any more.
-//!
 //! Invariants
 //! - An offset that is told while the server is silent is behind the last write that it acknowledged.
 //! - Only a server with the history of the source is fenced. An address that the source names may be another's from here.
-//! - The fence itself tells what was set before ([`fence`]), so that the next master of the instance can take it back as well.
 
-use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
@@ -28,19 +23,12 @@ use base::Tick;
 use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 use net::Wake;
 use protocol::message::{Ending, ValueCheck};
+use remote::{ClusterNode, Connection, Info, Login, Signals, fence, host_seen_from};
 
-use super::link::{Input, Progress, Request};
 use super::values::{Sample, Values};
 use crate::clock::monotonic_clock;
 use crate::keyspace::Keyspace;
 
-/// Replicas that a fenced server asks for at least before it takes a write.
-const FENCE: u64 = 1_000_000;
-/// The setting, and its name before Redis 5.
-const WANTED: [&str; 2] = ["min-replicas-to-write", "min-slaves-to-write"];
-/// Without a largest lag the setting means nothing.
-const LAG: [&str; 2] = ["min-replicas-max-lag", "min-slaves-max-lag"];
-const LAG_SECONDS: &str = "10";
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// ... while somebody waits for the last write.
 const ASK_HURRIED: Duration = Duration::from_millis(20);
@@ -124,11 +112,11 @@ impl Drop for Probe {
 }
 
 impl Probe {
-    pub(super) fn start(request: Request, wake: Wake) -> std::io::Result<Probe> {
+    pub(super) fn start(login: Login, wake: Wake) -> std::io::Result<Probe> {
         let shared = Arc::new(Shared::default());
-        let progress = Arc::new(Progress::default());
         let (ask, questions) = unbounded();
-        let worker = Worker { request, wake, shared: Arc::clone(&shared), progress, ask };
+        let worker =
+            Worker { login, wake, shared: Arc::clone(&shared), signals: Arc::default(), ask };
         let thread = thread::Builder::new().name("redis-probe".to_owned());
         let thread = thread.spawn(move || worker.run())?.thread().clone();
         Ok(Probe { shared, thread, questions })
@@ -159,10 +147,10 @@ impl Probe {
 }
 
 struct Worker {
-    request: Request,
+    login: Login,
     wake: Wake,
     shared: Arc<Shared>,
-    progress: Arc<Progress>,
+    signals: Arc<Signals>,
     ask: Sender<Question>,
 }
 
@@ -183,14 +171,14 @@ impl Worker {
     }
 
     fn note_heard(&self) {
-        if self.progress.was_heard() {
+        if self.signals.was_heard() {
             self.shared.findings().heard_at = Some(monotonic_clock());
         }
     }
 
     /// Asks until something fails, or nobody wants to know any more.
     fn converse(&self, values: &mut Option<Values>) -> Result<(), String> {
-        let Request { host, port, .. } = &self.request;
+        let Login { host, port, .. } = &self.login;
         let source = self.open(host, *port).map_err(|why| self.ask_master(why))?;
         let mut way = vec![source];
         while !self.shared.is_unwanted() {
@@ -269,9 +257,9 @@ impl Worker {
     }
 
     fn open(&self, host: &str, port: u16) -> Result<Server, String> {
-        let request = Request { host: host.to_owned(), port, ..self.request.clone() };
-        let input = request.open(&self.progress)?;
-        Ok(Server { host: request.host, port, input, is_fenced: None })
+        let login = Login { host: host.to_owned(), port, ..self.login.clone() };
+        let input = login.open(&self.signals)?;
+        Ok(Server { host: login.host, port, input, is_fenced: None })
     }
 
     /// The source does not answer: `why`. A master that it had may have newer writes than anybody who followed the source.
@@ -302,8 +290,7 @@ impl Worker {
                 way.truncate(at + 1);
                 return Ok(about);
             };
-            // A replica beside its master: from here that is the host of the replica.
-            let host = if is_loopback(&host) { way[at].host.clone() } else { host };
+            let host = host_seen_from(&way[at].host, &host).to_owned();
             if way.get(at + 1).is_none_or(|next| (&next.host, next.port) != (&host, port)) {
                 way.truncate(at + 1);
                 self.shared.findings().master = Some((host.clone(), port));
@@ -334,13 +321,13 @@ fn set_fences(way: &mut [Server], ending: Ending) -> Result<bool, String> {
         if server.is_fenced == Some(is_wanted) {
             continue;
         }
-        match server.set_fence(is_wanted) {
+        match fence::set(&mut server.input, is_wanted) {
             Ok(()) => has_changed = true,
             // Where CONFIG is not allowed there is no fence.
             Err(_) if !is_wanted && server.is_fenced.is_none() => {}
             Err(why) => {
                 let Server { host, port, .. } = server;
-                let name = WANTED[0];
+                let name = fence::SETTING;
                 return Err(format!(
                     "redis://{host}:{port} refuses CONFIG SET {name}, which stops its writers: {why}"
                 ));
@@ -355,7 +342,7 @@ fn set_fences(way: &mut [Server], ending: Ending) -> Result<bool, String> {
 struct Server {
     host: String,
     port: u16,
-    input: Input,
+    input: Connection,
     /// `None`: that is not known of this connection yet.
     is_fenced: Option<bool>,
 }
@@ -378,70 +365,17 @@ impl Server {
         let why = "it is a node of a Redis Cluster, and has only a part of the keys";
         Ok((!has_all).then(|| why.to_owned()))
     }
-
-    /// `None`: the server does not know this setting.
-    fn setting(&mut self, name: &str) -> Result<Option<String>, String> {
-        Ok(self.input.ask(&["CONFIG", "GET", name])?.into_iter().nth(1))
-    }
-
-    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        self.input.ask(&["CONFIG", "SET", name, value]).map(drop)
-    }
-
-    /// Can be said again when an answer was lost.
-    fn set_fence(&mut self, is_wanted: bool) -> Result<(), String> {
-        for (wanted, lag) in WANTED.into_iter().zip(LAG) {
-            let Some(now) = self.setting(wanted)? else { continue };
-            let known = before_fence(&now);
-            if is_wanted {
-                let (replicas, has_lag) = match known {
-                    Some(known) => known,
-                    None => (now.parse().unwrap_or(0), self.setting(lag)?.as_deref() != Some("0")),
-                };
-                // First, as it tells that there was no largest lag.
-                self.set(wanted, &fence(replicas, has_lag).to_string())?;
-                return if has_lag { Ok(()) } else { self.set(lag, LAG_SECONDS) };
-            }
-            let Some((replicas, has_lag)) = known else { return Ok(()) };
-            if !has_lag {
-                self.set(lag, "0")?;
-            }
-            return self.set(wanted, &replicas.to_string());
-        }
-        Err("it does not know this setting".to_owned())
-    }
-}
-
-/// `min-replicas-to-write` of a fenced server that asked for `replicas` before, and had a largest lag or none.
-fn fence(replicas: u64, has_lag: bool) -> u64 {
-    let replicas = replicas.min(FENCE - 1);
-    if has_lag { FENCE + replicas } else { 2 * FENCE + replicas }
-}
-
-/// What [`fence`] was told; `None`: this is no fence.
-fn before_fence(wanted: &str) -> Option<(u64, bool)> {
-    let wanted = wanted.parse::<u64>().ok().filter(|wanted| *wanted / FENCE > 0)?;
-    (wanted < 3 * FENCE).then_some((wanted % FENCE, wanted < 2 * FENCE))
 }
 
 /// Whether, by CLUSTER NODES, the node or its master is the only one with slots. `cluster_size` of CLUSTER INFO cannot tell that: it is 1
 /// in the first seconds of every node.
 fn has_all_slots(nodes: &str) -> bool {
-    // id, address, flags, master, two times, epoch, link, slots
-    let nodes: Vec<Vec<&str>> =
-        nodes.lines().map(|line| line.split_ascii_whitespace().collect()).collect();
+    let nodes = ClusterNode::parse_all(nodes);
     let owners: Vec<&str> =
-        nodes.iter().filter(|words| words.len() > 8).map(|words| words[0]).collect();
-    nodes.iter().any(|words| match words[..] {
-        [id, _, flags, master, ..] if flags.contains("myself") => {
-            owners == [id] || owners == [master]
-        }
-        _ => false,
-    })
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+        nodes.iter().filter(|node| !node.slots.is_empty()).map(|node| node.id).collect();
+    nodes
+        .iter()
+        .any(|node| node.has_flag("myself") && (owners == [node.id] || owners == [node.master]))
 }
 
 /// What INFO tells.
@@ -462,23 +396,14 @@ struct About {
 impl About {
     /// `None` where the offset is missing, or is no number.
     fn of(info: &str) -> Option<About> {
-        let value =
-            |name: &str| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        let offset = value("master_repl_offset:")?.parse().ok()?;
-        let dbs = info.lines().filter_map(|line| {
-            let (db, counts) = line.split_once(":keys=")?;
-            let db = db.strip_prefix("db")?.parse::<u32>().ok()?;
-            Some((db, counts.split(',').next()?.trim().parse::<u64>().ok()?))
-        });
-        let port = value("master_port:").and_then(|port| port.parse().ok());
-        let master = value("master_host:").map(str::to_owned).zip(port);
+        let info = Info::from(info.to_owned());
         Some(About {
-            offset,
-            keys: dbs.clone().map(|(_, keys)| keys).fold(0, u64::saturating_add),
-            dbs: dbs.filter_map(|(db, _)| u16::try_from(db).ok()).collect(),
-            is_cluster: value("cluster_enabled:") == Some("1"),
-            id: value("master_replid:").map(str::to_owned),
-            master: master.filter(|_| value("role:") == Some("slave")),
+            offset: info.number("master_repl_offset")?,
+            keys: info.keys(),
+            dbs: info.databases().map(|it| it.db).collect(),
+            is_cluster: info.is_cluster(),
+            id: info.field("master_replid").map(str::to_owned),
+            master: info.master(),
         })
     }
 }
@@ -523,17 +448,6 @@ mod tests {
             (String::new(), false),
         ] {
             assert_eq!(has_all_slots(&nodes), expect, "{nodes}");
-        }
-    }
-
-    #[test]
-    fn a_fence_tells_what_was_set_before() {
-        for before in [(0, true), (0, false), (2, true), (3, false)] {
-            assert_eq!(before_fence(&fence(before.0, before.1).to_string()), Some(before));
-        }
-        assert_eq!(fence(0, true), 1_000_000, "as docs/migrate.md says");
-        for other in ["0", "3", "999999", "3000000", "x"] {
-            assert_eq!(before_fence(other), None, "{other}");
         }
     }
 }

@@ -24,6 +24,7 @@ use base::{Tick, UnixMs};
 use image::FileLoader;
 use net::Token;
 use protocol::message::SourceStop;
+use remote::Login;
 use store::Store;
 
 use super::link::{Attached, Link, Request, Stage};
@@ -271,20 +272,16 @@ impl Follower {
         let announced_ip = settings.replica_announce_ip.clone();
         let (user, password) =
             login.unwrap_or_else(|| (settings.masteruser.clone(), settings.masterauth.clone()));
+        let timeout = Duration::from_secs(u64::from(settings.repl_timeout_seconds));
+        let source = settings.sync.bind_source_addr.clone();
         Ok(Request {
-            host,
-            port,
-            tls,
-            user,
-            password,
+            login: Login { host, port, tls, tls_name: None, user, password, timeout, source },
             listening_port: (!is_instance).then_some(listening_port),
             announced_ip: if is_instance { String::new() } else { announced_ip },
             id: stream.id().to_owned(),
             offset: stream.offset(),
-            timeout: Duration::from_secs(u64::from(settings.repl_timeout_seconds)),
             image: PathBuf::new(),
             is_failover: self.is_handing_over(),
-            source: settings.sync.bind_source_addr.clone(),
             is_diskless: settings.sync.loads_diskless,
         })
     }

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use image::decode;
 use protocol::message::{COMPARING_MS_MAX, ValueCheck};
-use store::{Thresholds, Value};
-use wire::hyperloglog;
+use remote::Connection;
+use store::Thresholds;
+use store::digest::of_foreign;
 use wire::rdb::dump;
 use wire::resp::response::{Response, encode_command};
 
-use super::link::Input;
 use crate::keyspace::Keyspace;
 
 /// Keys that are fetched at once, at most.
@@ -43,23 +43,10 @@ impl Sample {
     /// Whether the instance has the key, and the same value.
     pub(super) fn is_in(&self, keys: &Keyspace) -> bool {
         let entry = (self.db < keys.databases()).then(|| keys.store().db(self.db).get(&self.key));
-        entry.flatten().is_some_and(|it| (digest(it.value()), it.expiry().is_some()) == self.digest)
+        entry
+            .flatten()
+            .is_some_and(|it| (of_foreign(it.value()), it.expiry().is_some()) == self.digest)
     }
-}
-
-/// Equal HyperLogLogs may have other bytes: they cache their count, and have two encodings.
-fn digest(value: Value<'_>) -> u64 {
-    if let Value::String(string) = value {
-        let mut digits = itoa::Buffer::new();
-        let bytes = string.text(&mut digits);
-        if hyperloglog::encoding(bytes).is_some() {
-            let mut registers = [0; size_of::<hyperloglog::Registers>()];
-            if hyperloglog::merge(&mut registers, bytes).is_ok() {
-                return store::digest::of_string(&registers);
-            }
-        }
-    }
-    store::digest::of_foreign(value)
 }
 
 /// Returns those of the samples that the instance does not have.
@@ -116,7 +103,7 @@ impl Values {
     /// Scans for `slice`; after the end of the scan it looks at all suspects again. An error is that of the connection.
     pub(super) fn step(
         &mut self,
-        input: &mut Input,
+        input: &mut Connection,
         judge: &Judge<'_>,
         slice: Duration,
     ) -> Result<(), String> {
@@ -151,7 +138,7 @@ impl Values {
     }
 
     /// Asks for more names of keys, or goes on to the next database.
-    fn scan(&mut self, input: &mut Input, db: u16) -> Result<(), String> {
+    fn scan(&mut self, input: &mut Connection, db: u16) -> Result<(), String> {
         let Some(cursor) = &self.cursor else {
             self.dbs.pop();
             self.cursor = Some(b"0".to_vec());
@@ -175,7 +162,7 @@ impl Values {
     /// The digests of those of the keys that the source has, and lets see.
     fn fetch(
         &mut self,
-        input: &mut Input,
+        input: &mut Connection,
         db: u16,
         keys: Vec<Vec<u8>>,
     ) -> Result<Vec<Sample>, String> {
@@ -210,7 +197,7 @@ impl Values {
     }
 
     /// Clears the suspects that are equal now. After an error all of them stay.
-    fn look_again(&mut self, input: &mut Input, judge: &Judge<'_>) -> Result<(), String> {
+    fn look_again(&mut self, input: &mut Connection, judge: &Judge<'_>) -> Result<(), String> {
         let (mut left, mut at) = (Vec::new(), 0);
         while let Some((db, _)) = self.suspects.get(at) {
             let (db, batch) = (*db, self.suspects[at..].iter().take(self.batch_keys));
@@ -227,7 +214,7 @@ impl Values {
 
 /// The answers to `count` commands in a database. If the source refuses SELECT, its refusal is each answer.
 fn ask_in(
-    input: &mut Input,
+    input: &mut Connection,
     db: u16,
     commands: &[u8],
     count: usize,
@@ -252,5 +239,5 @@ fn refusal(command: &str, answers: &[Response]) -> String {
 
 fn digest_of_dump(payload: &[u8]) -> Option<u64> {
     let mut value = dump::open(payload).ok()?;
-    Some(digest(decode::body(&mut value, &Thresholds::default())?.value()))
+    Some(of_foreign(decode::body(&mut value, &Thresholds::default())?.value()))
 }
