@@ -63,6 +63,7 @@ impl Settings {
                 users: order.users.clone(),
                 endpoint: order.endpoint,
                 remote_nodes: order.remote_nodes.clone(),
+                reservation: None,
             };
             let told = serde_json::to_string(&told).expect("plain data always has a JSON form");
             self.problem = match link.order(Verb::Settings, &[&told]).await {

@@ -201,15 +201,10 @@ impl AdmissionContext<'_> {
         if keys.is_replica() && self.is_read_only {
             return Some(READ_ONLY);
         }
-        if keys.is_global() {
-            let mut queue =
-                session.transaction.iter().flat_map(|it| &it.queue).filter(|_| spec.name == "exec");
-            let refusal = keys.refuse_in_region(spec, args);
-            let refusal =
-                refusal.or_else(|| queue.find_map(|it| keys.refuse_in_region(it.spec, &it.args())));
-            if refusal.is_some() {
-                return refusal;
-            }
+        if keys.has_reserved_keys()
+            && let Some(refusal) = refuse_reserved(spec, args, session, keys)
+        {
+            return Some(refusal);
         }
         match self.replication {
             Some(replication) => replication.refuse_write(self.tick),
@@ -283,6 +278,23 @@ impl AdmissionContext<'_> {
             && !matches!(spec.name, "exec" | "discard" | "quit" | "reset");
         is_queued || self.is_any(spec, args, session, Flag::Denyoom)
     }
+}
+
+/// Why the command, or for EXEC a queued command, may not write its keys.
+fn refuse_reserved(
+    spec: &CommandSpec,
+    args: &Args<'_>,
+    session: &Session,
+    keys: &Keyspace,
+) -> Option<ErrorReply> {
+    if session.is_migrator {
+        return None;
+    }
+    let Some(transaction) = session.transaction.as_ref().filter(|_| spec.name == "exec") else {
+        return keys.refuse_reserved(Some(session.db), spec, args);
+    };
+    let db = transaction.queue.iter().all(|it| it.spec.name != "select").then_some(session.db);
+    transaction.queue.iter().find_map(|it| keys.refuse_reserved(db, it.spec, &it.args()))
 }
 
 /// What a client may still do at a master that was replaced, until it is closed. `None`: what it may do at any replica.

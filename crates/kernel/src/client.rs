@@ -99,6 +99,8 @@ pub struct Session {
     pub(crate) has_ended: bool,
     /// The commands are those of this node's master, in its stream.
     pub(crate) is_master: bool,
+    /// The client has shown the ticket of a migration, and may write the reserved keys.
+    pub(crate) is_migrator: bool,
     /// Its commands are those of a file that is imported: they never wait, and their errors are no reason to stop.
     pub(crate) plays_file: bool,
     /// What a replica of Redis has said of itself.
@@ -479,6 +481,7 @@ impl Clients {
             close_after_reply: false,
             has_ended: false,
             is_master: false,
+            is_migrator: false,
             plays_file: false,
             downstream: None,
         };

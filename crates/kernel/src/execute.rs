@@ -591,7 +591,9 @@ impl ExecutionContext<'_> {
             let error = deny(self.node, token, command.spec, &command.args(), denial);
             return self.deny_parked(token, blocked, &error);
         }
-        if let Some(error) = self.keys.refuse_in_region(command.spec, &command.args()) {
+        if let Some(error) =
+            self.keys.refuse_reserved(Some(session.db), command.spec, &command.args())
+        {
             return self.deny_parked(token, blocked, &error);
         }
         let result = self.call(token, command.spec, table::handler_of(command), &command.args());

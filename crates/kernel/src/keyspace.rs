@@ -28,6 +28,7 @@ mod marks;
 mod notify;
 mod parts;
 mod removed;
+mod reserved;
 mod slots;
 
 use std::collections::HashSet;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 
 use base::{SlotSet, UnixMs};
 use binlog::{Appender, Room};
+use protocol::message::Reservation;
 use store::evict::Evictor;
 use store::expire::{Expirer, FieldExpirer};
 use store::{Access, Outcome, Place, Rng, Store, StringRef, Temporary};
@@ -128,6 +130,8 @@ pub struct Keyspace {
     marks: marks::Marks,
     /// The stamps, if the instance is global.
     global: Option<Box<Global>>,
+    /// The keys that a migration copies.
+    pub(crate) reservation: Option<Box<Reservation>>,
     /// Of the running command.
     removed: removed::Removed,
 }
@@ -172,6 +176,7 @@ impl Keyspace {
             scrub: Scrub::default(),
             marks: marks::Marks::default(),
             global: None,
+            reservation: None,
             removed: removed::Removed::default(),
         }
     }

@@ -132,8 +132,11 @@ fn channel_of_proxy(spec: &CommandSpec, session: &Session) -> Option<usize> {
 /// What a command hears that no node of several shards carries out.
 fn never(spec: &CommandSpec, session: &Session) -> Option<ErrorReply> {
     match routing(spec) {
-        // A replica of Redis that has followed since there was one shard goes on telling how far it is.
-        Routing::Refused(text) if !session.is_replica() => Some(ErrorReply::new(text)),
+        // A replica of Redis that has followed since there was one shard goes on telling how far it is. A migration
+        // reads the stream of each shard.
+        Routing::Refused(text) if !session.is_replica() && !session.is_migrator => {
+            Some(ErrorReply::new(text))
+        }
         _ => None,
     }
 }

@@ -70,6 +70,10 @@ capabilities! {
     ForcedTimeline = "forced-timeline", [];
     /// The parameter `redis-version`, and the commands that its values promise.
     RedisVersion = "redis-version", [Agent, Node, Proxy];
+    /// Managed upgrades: their Raft commands, and agents that replace the program.
+    Upgrades = "upgrades", [Agent];
+    /// Migrations: their Raft commands, the process that copies keys, and nodes that reserve those keys.
+    Migrations = "migrations", [Agent, Node];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -33,6 +33,11 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
         adopt_users(cx, told, &mut problems);
     }
     cx.node.env.remote_nodes.clone_from(&told.remote_nodes);
+    let reservation = &mut cx.command.keys.reservation;
+    if reservation.as_ref().map(|it| &it.ticket) != told.reservation.as_ref().map(|it| &it.ticket) {
+        cx.node.front.close_where(|session| session.is_migrator);
+    }
+    *reservation = told.reservation.clone().map(Box::new);
     let instance = cx.node.instance.get_or_insert_default();
     instance.instance.clone_from(&told.instance);
     instance.endpoint = told.endpoint;

@@ -7,6 +7,7 @@
 //!   METRICS                                          bulk: JSON object with figures by name: see base::metric
 //!   CLIENT                                           by an agent or a config server: the connection becomes that of a client who may do
 //!                                                    everything
+//!   CLIENT <ticket>                                  the same for the process of a migration; integer: the number of its newest order
 //!   LEASE <nonce> <epoch> <ttl ms>                   may act as master until ttl after that nonce
 //!   ROLE MASTER <epoch> <endpoint | -> [<in-sync set: version, durability, members, joining>]
 //!   ROLE REPLICA <epoch> <node> <node address>
@@ -96,6 +97,8 @@ const ONLY_NODES: ErrorReply = ErrorReply::new("ERR only a node has messages of 
 const NO_ROLE: ErrorReply = ErrorReply::new(
     "CLUSTERDOWN this node answers for nobody at present: it has no role, or no data yet",
 );
+const NO_TICKET: ErrorReply =
+    ErrorReply::new("TRYAGAIN this node is not the master, or has other orders for the migration");
 const NO_HELLO: ErrorReply = ErrorReply::new("NOAUTH POLLUX HELLO comes first");
 /// The longest fence and lease that an order may ask for, ms.
 const MS_MAX: u64 = 600_000;
@@ -153,6 +156,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::State => return state(cx),
         Verb::TopKeys => return top_keys(cx),
         Verb::Metrics => return metrics(cx),
+        Verb::Client if words.len() == 1 => return migrator(cx, peer, words[0]),
         Verb::Client => client(cx, peer, &words)?,
         Verb::Sync => return sync(cx, peer, epoch, &words),
         Verb::Slots => return slots(cx, peer, &words),
@@ -317,6 +321,21 @@ fn client(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Result<(), E
     session.log_in(&Arc::new(User::default_user(b"")));
     session.is_internal = false;
     cx.node.front.clients.count_as(session.token, Counted::Client);
+    Ok(())
+}
+
+/// Only a master with a lease accepts a ticket: a node that was cut off may have an outdated ticket itself.
+fn migrator(cx: &mut NodeContext<'_>, peer: Peer, ticket: &[u8]) -> CmdResult {
+    let is_leased = replication(cx).has_lease(monotonic_clock());
+    let reservation = cx.command.keys.reservation.as_ref();
+    let reservation = reservation.filter(|it| is_leased && it.ticket.as_bytes() == ticket);
+    let (order, is_source) = reservation.map(|it| (it.order, it.is_source)).ok_or(NO_TICKET)?;
+    client(cx, peer, &[])?;
+    cx.command.session.is_migrator = true;
+    if is_source {
+        cx.command.keys.stream_mut().open();
+    }
+    cx.command.reply.integer(order.cast_signed());
     Ok(())
 }
 

@@ -52,9 +52,9 @@ pub(super) fn timeout_ms(args: &Args<'_>, at: usize, now: UnixMs) -> Result<u64,
     Ok(ms)
 }
 
-/// The newest op that the client may have written. Those of a proxy write by other connections than the one that waits.
+/// The newest op that the client may have written. Proxies and migrations also write by other connections.
 fn written_op(cx: &NodeContext<'_>) -> u64 {
-    match cx.command.session.is_proxied {
+    match cx.command.session.is_proxied || cx.command.session.is_migrator {
         true => cx.command.keys.newest_op(),
         false => cx.command.session.waits_for_op,
     }

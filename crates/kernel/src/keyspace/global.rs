@@ -363,7 +363,7 @@ impl Keyspace {
 
     /// Why this region does not begin the write now.
     #[inline]
-    pub(crate) fn refuse_in_region(
+    pub(super) fn refuse_in_region(
         &self,
         spec: &CommandSpec,
         args: &Args<'_>,

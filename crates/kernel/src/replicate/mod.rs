@@ -246,6 +246,11 @@ impl Replication {
             && self.may_act_as_master(now)
     }
 
+    /// Whether this node is the master, and no other node can be.
+    pub(crate) fn has_lease(&self, now: Tick) -> bool {
+        self.is_master() && self.may_act_as_master(now)
+    }
+
     /// Whether clients are connected that must hear nothing any more: the lease has run out.
     pub(crate) fn is_run_out(&self, now: Tick) -> bool {
         matches!(&self.role, Role::Master(mastership) if mastership.is_serving())

@@ -207,7 +207,8 @@ impl Run<'_, '_> {
         if !spec.has(Flag::Write) {
             return None;
         }
-        if let Some(refusal) = self.cx.command.keys.refuse_in_region(spec, args) {
+        let db = Some(self.cx.command.session.db);
+        if let Some(refusal) = self.cx.command.keys.refuse_reserved(db, spec, args) {
             return Some(refusal);
         }
         let migrations = &self.cx.node.front.migrations;

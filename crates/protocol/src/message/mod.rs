@@ -6,6 +6,7 @@
 mod moves;
 mod node;
 mod proxy;
+mod reservation;
 mod settings;
 mod source;
 mod top_keys;
@@ -16,6 +17,7 @@ pub use node::{
     Removal, ReplicaState, ScrubState, SyncState, Usage,
 };
 pub use proxy::{ProxyOrder, ProxyState};
+pub use reservation::{KeyFilter, Reservation};
 pub use settings::{ChangeRequest, ChangeUser, NodeSettings};
 pub use source::{COMPARING_MS_MAX, Ending, Source, SourceState, SourceStop, ValueCheck};
 pub use top_keys::{BigKey, BigKeys, HotKey, HotKeys, TopKeys};

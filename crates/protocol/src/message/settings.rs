@@ -7,6 +7,8 @@ use base::NodeId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Reservation;
+
 /// The argument of `POLLUX SETTINGS` for a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeSettings {
@@ -20,6 +22,8 @@ pub struct NodeSettings {
     /// The nodes of the shard that are in another zone than this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remote_nodes: Vec<NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reservation: Option<Reservation>,
 }
 
 /// A change of settings that a client has requested. The node reports the request in `POLLUX STATE`. The agent forwards it to

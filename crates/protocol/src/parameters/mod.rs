@@ -37,6 +37,11 @@ pub fn known_name(name: &str) -> Option<&'static str> {
     find(name.as_bytes()).map(|row| row.name)
 }
 
+/// The capability that a process needs to know the parameter.
+pub fn capability_of(name: &str) -> Option<crate::Capability> {
+    find(name.as_bytes())?.needs
+}
+
 /// Whether this is a parameter whose value is a secret.
 pub fn is_secret(name: &[u8]) -> bool {
     find(name).is_some_and(|row| row.is_secret)

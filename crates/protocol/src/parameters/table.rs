@@ -13,6 +13,7 @@
 //! `fixed` is for what this edition does not have; `pinned` for what it always does.
 
 use super::kind::Kind;
+use crate::Capability;
 
 /// One parameter of redis.conf.
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +30,8 @@ pub struct Parameter {
     pub is_secret: bool,
     /// CONFIG GET shows the parameter only when asked by its full name: it exists for the tests of Redis.
     pub is_hidden: bool,
+    /// Processes without this capability do not know the parameter.
+    pub(super) needs: Option<Capability>,
 }
 
 /// When a parameter may get another value.
@@ -51,6 +54,7 @@ const fn row(name: &'static str, kind: Kind, default: &'static str) -> Parameter
         change: Change::Always,
         is_secret: false,
         is_hidden: false,
+        needs: None,
     }
 }
 
@@ -82,6 +86,11 @@ impl Parameter {
 
     const fn alias(mut self, alias: &'static str) -> Parameter {
         self.alias = Some(alias);
+        self
+    }
+
+    const fn needs(mut self, capability: Capability) -> Parameter {
+        self.needs = Some(capability);
         self
     }
 
@@ -288,7 +297,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("read-replicas", BOOL, "no").about("Pollux only, cluster edition: proxies spread reads over the master and the replicas of each shard ([reads from replicas](cluster.md#reads-from-replicas))"),
     row("read-replicas-max-lag", Kind::Time { min_ms: 200, max_ms: 600_000 }, "1000").about("Pollux only: with `read-replicas`, a replica that lags more answers no reads; ms, or with a unit: `500ms`, `2s`"),
     row("read-replicas-weight-master", int(0, 100), "1").about("Pollux only: with `read-replicas`, the share of reads for the master, where each replica has 1; 0: none, as long as a replica answers"),
-    row("redis-version", Kind::Choice(&["auto", "7.2", "7.4", "8.0", "8.2", "8.4"]), "auto").about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
+    row("redis-version", Kind::Choice(&["auto", "7.2", "7.4", "8.0", "8.2", "8.4"]), "auto").needs(Capability::RedisVersion).about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
     row("repl-backlog-size", memory(1, SIGNED_MAX), "1048576").about("bytes of the stream kept for replicas of Redis that come back; replicas within an instance are served from the log"),
     row("repl-backlog-ttl", LONG, "3600").about("seconds without a replica of Redis after which the stream ends; 0: never"),
     row("repl-disable-tcp-nodelay", BOOL, "no").about("no effect: small packets are never held back"),
