@@ -54,6 +54,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("cluster", &["base", "protocol", "acl", "api", "trust"]),
     ("metrics", &["base", "wire"]),
     ("console", &[]),
+    ("programs", &["base", "api"]),
     ("perimeter", &["trust"]),
     ("gateway", &["base", "protocol", "wire", "trust", "perimeter"]),
     ("alarms", &["base", "api", "cluster", "trust", "perimeter"]),
@@ -78,10 +79,11 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "auth",
             "browser",
             "discovery",
+            "programs",
             "gateway",
         ],
     ),
-    ("agent", &["base", "protocol", "api", "wire", "trust"]),
+    ("agent", &["base", "protocol", "api", "programs", "wire", "trust"]),
     (
         "transfer",
         &[
@@ -95,7 +97,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "cli",
         &[
             "base", "protocol", "wire", "acl", "store", "binlog", "api", "cluster", "kernel",
-            "proxy", "control", "agent", "trust", "transfer", "channel",
+            "proxy", "control", "agent", "programs", "trust", "transfer", "channel",
         ],
     ),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),

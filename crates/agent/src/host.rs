@@ -25,6 +25,7 @@ use api::{
 use base::clock::{tick, unix_ms};
 use base::routes::Routes;
 use base::{ClusterId, NodeId, ProxyId, Tick};
+use programs::Programs;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use trust::{IdentityError, Name};
@@ -48,6 +49,7 @@ use crate::questions::Questions;
 use crate::running::{Observers, Running};
 use crate::task::{OwnTask, tell};
 use crate::transfers::Transfers;
+use crate::upgrade::Upgrader;
 use crate::vip::{self, Addresses, Brief};
 use crate::{backup, summons};
 
@@ -96,6 +98,8 @@ pub struct Options {
     /// The control group of this process, with all that is in it, belongs to this cluster: instances are kept apart by groups
     /// below it.
     pub owns_cgroup: bool,
+    /// `None`: the agent is not a process of its own, and cannot be upgraded.
+    pub programs: Option<Arc<Programs>>,
 }
 
 /// What the owner of the agent wants of it.
@@ -237,6 +241,7 @@ struct Keepers {
     kept_writes: KeptWrites,
     channels: Channels,
     observers: Observers,
+    upgrader: Option<Upgrader>,
     questions: Questions<Answer>,
     /// When the config servers last gave orders.
     heard: Tick,
@@ -312,6 +317,7 @@ impl Keepers {
                 start,
                 Groups::open(options.owns_cgroup),
             ),
+            upgrader: options.programs.clone().map(|it| Upgrader::begin(it, Arc::clone(&host))),
             host,
             questions: Questions::new(),
             heard: Tick(0),
@@ -405,6 +411,7 @@ impl Keepers {
                     Draining::All => true,
                 },
                 loss,
+                restart: self.orders.as_ref().and_then(|it| it.program.as_ref()?.restart),
             };
             tell(&handle.instruction, instruction);
         }
@@ -477,8 +484,10 @@ impl Keepers {
         let nodes = self.keepers.values().filter_map(|handle| handle.report.borrow().clone());
         let own = nodes.flat_map(|node| listeners::sockets(&node));
         self.listeners.look(own.chain(self.proxies.sockets()), tick());
-        let report = self.report();
-        self.observers.tell(Some(self.running(&report)));
+        let mut report = self.report();
+        let running = self.running(&report);
+        report.program = self.upgrader.as_ref().map(|it| it.report(&running.processes));
+        self.observers.tell(Some(running));
         let host = Arc::clone(&self.host);
         let is_stranger = host.certificates.as_ref().is_some_and(Certificates::is_stranger);
         let asking = Arc::clone(client);
@@ -568,6 +577,7 @@ impl Keepers {
             routes: self.orders.as_ref().map(orders::kept_routes).unwrap_or_default(),
             held_routes: self.orders.as_ref().map(orders::route_versions).unwrap_or_default(),
             held_access: self.access.versions(),
+            program: None,
         }
     }
 
@@ -618,6 +628,9 @@ impl Keepers {
             tracing::error!(%error, "a drill is left out: it could not be written down");
         }
         self.cuts.order(orders.drill.as_ref());
+        if let Some(upgrader) = &mut self.upgrader {
+            upgrader.receive(orders.program.clone());
+        }
         self.kept_writes.tidy(&orders, unix_ms());
         let is_new = orders.revision > held;
         let held_servers = self.orders.as_ref().map(|orders| &orders.config_servers);
@@ -704,88 +717,4 @@ fn is_gone(report: &Option<NodeReport>) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use base::{Incarnation, ShardId};
-    use serde_json::json;
-
-    use super::*;
-
-    const CLUSTER: ClusterId = ClusterId(1);
-
-    fn options(dir: &Path) -> Options {
-        Options {
-            dir: dir.join("agent"),
-            nodes_dir: dir.join("nodes"),
-            proxies_dir: dir.join("proxies"),
-            host_dir: dir.to_owned(),
-            host: "a".to_owned(),
-            cluster: CLUSTER,
-            secret: String::new(),
-            config_servers: Vec::new(),
-            binary: "pollux".into(),
-            listen: [127, 0, 0, 1].into(),
-            zone: String::new(),
-            region: String::new(),
-            patience: Patience::default(),
-            authorities: None,
-            owns_cgroup: false,
-        }
-    }
-
-    fn orders(revision: u64, nodes: &[serde_json::Value]) -> HostOrders {
-        let orders =
-            json!({"revision": revision, "cluster": CLUSTER, "secret": "", "nodes": nodes});
-        serde_json::from_value(orders).unwrap()
-    }
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn a_proxy_that_no_order_names_leaves_nothing() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = options(dir.path());
-        create_private(&options.dir).unwrap();
-        let [left, half] =
-            ["proxy-1", "proxy-2.removed"].map(|name| options.proxies_dir.join(name));
-        create_private(&left).unwrap();
-        create_private(&half).unwrap();
-        let client = Arc::new(Client::new(Vec::new(), CLUSTER, ""));
-        let mut agent = Keepers::new(&options, 1, None, None, client);
-        agent.proxies.find().unwrap();
-        assert!(!half.exists(), "an agent has died while it removed it");
-        agent.instruct();
-        let is_removed = |agent: &Keepers| {
-            agent.proxies.reports().iter().any(|told| told.process == ProcessState::Removed)
-        };
-        testkit::wait::until("it is known", || !agent.proxies.reports().is_empty());
-        assert!(left.exists() && !is_removed(&agent), "there are no orders yet");
-        assert!(agent.take(orders(1, &[])));
-        testkit::wait::until("it is removed", || is_removed(&agent));
-        assert!(!left.exists());
-        agent.instruct();
-        assert!(agent.proxies.reports().is_empty());
-    }
-
-    #[tokio::test]
-    async fn a_removed_node_is_forgotten_when_the_config_servers_know() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = options(dir.path());
-        create_private(&options.dir).unwrap();
-        create_private(&options.nodes_dir.join("node-1")).unwrap();
-        let client = Arc::new(Client::new(Vec::new(), CLUSTER, ""));
-        let mut agent = Keepers::new(&options, 1, None, None, client);
-        let removed = json!({
-            "node": NodeId(1), "shard": ShardId(0), "instance": "test", "incarnation": Incarnation(1),
-            "epoch": 1, "role": Role::Removed, "hash_seed": 0,
-        });
-        assert!(agent.take(orders(1, std::slice::from_ref(&removed))));
-        let keeper = agent.keepers.get_mut(&NodeId(1)).unwrap();
-        let is_removed = |report: &Option<NodeReport>| {
-            report.as_ref().is_some_and(|report| report.process == ProcessState::Removed)
-        };
-        keeper.report.wait_for(is_removed).await.unwrap();
-        assert!(!options.nodes_dir.join("node-1").exists());
-        assert!(agent.take(orders(2, &[removed])));
-        assert_eq!(agent.keepers.len(), 1, "they may not have heard of it");
-        assert!(agent.take(orders(3, &[])));
-        assert!(agent.keepers.is_empty());
-    }
-}
+mod tests;

@@ -125,6 +125,8 @@ pub(crate) struct Instruction {
     /// The host is to be emptied: as if everything were ordered to stop.
     pub draining: bool,
     pub loss: Loss,
+    /// An upgrade ends this process, so that the next process gets the program of this agent.
+    pub restart: Option<ProcessId>,
 }
 
 /// A keeper and its two ends. `I`: what it is told; `R`: what it reports.
@@ -245,11 +247,12 @@ impl Keeper {
         }
         match &instruction.assignment.order {
             Some(order) => match &order.role {
+                Role::Killed => Wanted::Killed,
+                _ if process.is_some() && process == instruction.restart => Wanted::Stopped,
                 Role::Wait | Role::Master { .. } | Role::Fenced { .. } | Role::Replica { .. } => {
                     Wanted::Running
                 }
                 Role::Stopped | Role::Removed => Wanted::Stopped,
-                Role::Killed => Wanted::Killed,
             },
             // Without any orders yet, what runs goes on; with orders that do not name it, it ends.
             None if instruction.assignment.revision == 0 && process.is_some() => Wanted::Running,

@@ -50,6 +50,7 @@ mod summons;
 mod task;
 mod top_keys;
 mod transfers;
+mod upgrade;
 mod vip;
 
 pub use backup::BACKUP_FILE;

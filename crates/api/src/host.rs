@@ -21,6 +21,7 @@ use super::backup::{ArchiveOrder, LogNeed, Seed, TransferJob};
 use super::drill::{CutReport, DrillOrder};
 use super::join::Place;
 use super::proxy::ProxyReport;
+use super::upgrade::{ProgramOrder, ProgramReport};
 use super::vip::Vips;
 use super::worker::{ArchivePlace, SeedProgress};
 
@@ -103,6 +104,9 @@ pub struct HostReport {
     /// The same of access rules.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held_access: BTreeMap<String, u64>,
+    /// `None`: the agent is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<ProgramReport>,
 }
 
 impl HostReport {
@@ -125,6 +129,7 @@ impl HostReport {
             routes: BTreeMap::new(),
             held_routes: BTreeMap::new(),
             held_access: BTreeMap::new(),
+            program: None,
         }
     }
 }
@@ -356,6 +361,9 @@ pub struct HostOrders {
     /// `None`: the config server is older than 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instances: Option<BTreeSet<String>>,
+    /// `None`: no upgrade is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<ProgramOrder>,
 }
 
 impl HostOrders {
@@ -382,6 +390,7 @@ impl HostOrders {
             archived: BTreeMap::new(),
             unsure: BTreeSet::new(),
             instances: None,
+            program: None,
             capabilities: Capabilities::NONE,
         }
     }

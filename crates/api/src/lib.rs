@@ -46,6 +46,7 @@ mod store_name;
 mod summons;
 mod takeover;
 mod trust;
+mod upgrade;
 mod vip;
 mod worker;
 mod zone;
@@ -130,6 +131,11 @@ pub use status::{
 pub use store_name::StoreName;
 pub use summons::Summons;
 pub use takeover::{SurvivingCopy, TakeoverPlan, TakeoverRequest, TakeoverShard};
+pub use upgrade::{
+    MaintenanceWindow, PROGRAM_BYTES_MAX, PROGRAM_PART_BYTES, Program, ProgramOrder, ProgramReport,
+    ProgramState, ProgramTask, ProgramVersion, ServiceStatus, Sha256, UpgradeRequest, UpgradeStage,
+    UpgradeStatus,
+};
 pub use vip::{Network, ROUTED, VipStatus, Vips};
 pub use worker::{
     ArchivePlace, ChannelSource, ChannelWork, JobOrder, JobWork, NodeAccess, NodeArchive,

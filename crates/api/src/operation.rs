@@ -64,6 +64,8 @@ pub enum OperationKind {
     DeleteBackup,
     Erase,
     RemoveKeys,
+    Upgrade,
+    UpgradeBack,
     /// Counts keys or finds their prefixes. Not shown in the list of operations.
     SearchKeys,
     /// Reads a store and changes nothing. Not shown in the list of operations.
@@ -97,6 +99,8 @@ impl OperationKind {
             | OperationKind::GlobalLeave
             | OperationKind::GlobalRemove
             | OperationKind::GlobalPromote
+            | OperationKind::Upgrade
+            | OperationKind::UpgradeBack
             | OperationKind::ZoneFailover
             | OperationKind::ZoneFailback => PersonRole::Administrator,
             _ => PersonRole::Operator,

@@ -36,6 +36,9 @@ pub struct Status {
     pub revision: u64,
     #[serde(default)]
     pub capabilities: CapabilityStatus,
+    /// An open upgrade, or an installed program that waits for an upgrade, in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<String>,
 }
 
 /// The features that the cluster can use, and the processes that block the other features.

@@ -161,6 +161,7 @@ impl ConfigServer {
             },
             region_port: self.region_port,
             probes: true,
+            programs: None,
         })
     }
 }

@@ -4,6 +4,7 @@ mod args;
 mod authority;
 mod config_server;
 mod dns;
+mod launch;
 mod layout;
 mod log;
 mod manual;
@@ -94,6 +95,7 @@ fn run(command: Command) -> Result<()> {
         Command::Host(command) => block_on(operate::host(command)),
         Command::Zone(command) => block_on(operate::zone(command)),
         Command::Global(command) => block_on(operate::global(command)),
+        Command::Upgrade(args) => block_on(operate::upgrade(&args)),
         Command::Drill(command) => block_on(operate::drill(command)),
         Command::Events(args) => block_on(operate::events(&args)),
         Command::Top(args) => block_on(operate::top(args)),
@@ -106,14 +108,16 @@ fn run(command: Command) -> Result<()> {
         Command::Log(command) => log::run(command),
         Command::Agent(args) => {
             log_to_stderr("info");
-            block_on(roles::agent(args))
+            let serve = |programs| block_on(roles::agent(&args, programs));
+            launch::service(&args.dir, "agent", &args.detach, serve)
         }
         Command::Config(args::Config { command: Some(command), .. }) => {
             block_on(operate::config(command))
         }
         Command::Config(args) => {
             log_to_stderr("info,openraft=error");
-            block_on(roles::config(args))
+            let serve = |programs| block_on(roles::config(&args, programs));
+            launch::service(&args.dir, &format!("config-{}", args.id), &args.detach, serve)
         }
         Command::Node(args) => {
             log_to_stderr("info");
@@ -128,7 +132,11 @@ fn run(command: Command) -> Result<()> {
             roles::transfer(&args)
         }
         Command::Server(args) => server::run(&args.words),
-        Command::Version => {
+        Command::Version { json: true } => {
+            out::say_json(&api::ProgramVersion::own());
+            Ok(())
+        }
+        Command::Version { json: false } => {
             out::say(format_args!(
                 "pollux {} (behaves as Redis {})",
                 env!("CARGO_PKG_VERSION"),

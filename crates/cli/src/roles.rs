@@ -4,9 +4,11 @@ use std::io::{self, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process;
+use std::sync::Arc;
 
 use agent::Stop;
 use anyhow::{Context as _, Result, bail};
+use programs::Programs;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -35,10 +37,9 @@ pub(crate) fn check_kernel() -> Result<(), Trouble> {
 }
 
 /// `pollux agent`
-pub(crate) async fn agent(args: args::Agent) -> Result<()> {
-    begin(&args.detach);
+pub(crate) async fn agent(args: &args::Agent, programs: Arc<Programs>) -> Result<()> {
     check_kernel()?;
-    let host = membership::of_agent(&args).await?;
+    let host = membership::of_agent(args).await?;
     // The command lines of nodes name it, and a later agent knows them by that.
     let dir = std::path::absolute(&args.dir).context("the working directory is gone")?;
     let options = agent::Options {
@@ -50,7 +51,8 @@ pub(crate) async fn agent(args: args::Agent) -> Result<()> {
         cluster: host.cluster,
         secret: host.secret,
         config_servers: host.config_servers,
-        binary: std::env::current_exe().context("cannot find the program's own file")?,
+        binary: programs.path(),
+        programs: Some(Arc::clone(&programs)),
         listen: host.listen,
         zone: host.zone,
         region: host.region,
@@ -64,12 +66,18 @@ pub(crate) async fn agent(args: args::Agent) -> Result<()> {
     let mut drain = signal(SignalKind::user_defined1())?;
     tokio::spawn(async move {
         loop {
+            let is_running = *stop.borrow() == Stop::No;
             let wish = tokio::select! {
                 _ = terminate.recv() => Stop::Leave,
                 _ = interrupt.recv() => Stop::Leave,
                 _ = drain.recv() => Stop::Drain,
+                () = programs.switching(), if is_running => {
+                    stop.send_replace(Stop::Leave);
+                    continue;
+                }
             };
             tracing::info!(?wish, "signal");
+            programs.note_stop();
             stop.send_replace(wish);
         }
     });
@@ -77,24 +85,33 @@ pub(crate) async fn agent(args: args::Agent) -> Result<()> {
 }
 
 /// `pollux config`
-pub(crate) async fn config(args: args::Config) -> Result<()> {
-    begin(&args.detach);
+pub(crate) async fn config(args: &args::Config, programs: Arc<Programs>) -> Result<()> {
     // As many clients as its ports take, besides its own files and links.
     if let Err(error) = kernel::boot::provide_descriptors(CONNECTIONS_COUNT_MAX) {
         tracing::warn!(%error, "the limit of open files stays as it is");
     }
-    let options = match config_server::options(&args).await? {
+    let options = match config_server::options(args).await? {
         Some(options) => options,
         None => founder(&args.dir, args.id)?,
     };
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let stop = async move {
+    let options = control::Options { programs: Some(Arc::clone(&programs)), ..options };
+    let stopped = Arc::clone(&programs);
+    // A task also notes a signal that arrives while the server stops for an upgrade.
+    let signalled = tokio::spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
         tracing::info!("asked to end");
+        stopped.note_stop();
+    });
+    let stop = async move {
+        tokio::select! {
+            _ = signalled => {}
+            () = programs.switching() => {}
+        }
     };
     let id = options.server_id;
     control::run(options, stop).await.with_context(|| format!("config server {id}"))
@@ -127,6 +144,7 @@ pub(crate) fn founder(dir: &Path, id: u8) -> Result<control::Options> {
         },
         region_port: layout.region_ports.get(usize::from(id - 1)).copied(),
         probes: true,
+        programs: None,
     })
 }
 
@@ -189,7 +207,7 @@ pub(crate) fn begin_kept(detach: &args::Detach) {
     }
 }
 
-fn begin(detach: &args::Detach) {
+pub(crate) fn begin(detach: &args::Detach) {
     if detach.detach {
         agent::process::detach();
         own_log::keep_below(agent::process::LOG_BYTES_MAX);

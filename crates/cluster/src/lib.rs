@@ -26,5 +26,6 @@ pub mod resharding;
 pub mod restore;
 pub mod state;
 pub mod status;
+pub mod upgrades;
 pub mod users;
 pub mod zones;

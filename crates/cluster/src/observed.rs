@@ -29,6 +29,8 @@ use crate::placement::seen::Resources;
 use crate::resharding::routes::SlotMaps;
 use crate::resharding::seen::{SeenMoves, Stalls};
 use crate::state::{Mastership, Node, Shard, State, SwitchoverPhase};
+use crate::upgrades::model::Service;
+use crate::upgrades::seen::SeenPrograms;
 
 /// A host counts as heard of while its last report is not older; agents report ten times a second.
 pub const FRESH_MS: u64 = 1500;
@@ -81,6 +83,7 @@ pub struct Observed {
     /// What workers tell of archives and backups.
     pub backups: SeenBackups,
     pub work: LeaderWork,
+    pub programs: SeenPrograms,
     /// Other regions of global instances, and the channels to them.
     pub regions: SeenRegions,
     /// Processes of nodes in the recycle bin.
@@ -270,6 +273,7 @@ impl Observed {
             cut: report.cut.clone(),
         };
         self.hosts.insert(report.host.clone(), seen);
+        self.programs.note(Service::Agent(report.host.clone()), report.program.clone(), now);
         self.recall.hear(desired, report);
         for told in &report.nodes {
             let Some(node) = desired.nodes.get(&told.node) else {

@@ -32,6 +32,7 @@ mod regions;
 mod rest;
 mod roster;
 mod server;
+mod server_programs;
 mod servers;
 mod signer;
 mod superseded;

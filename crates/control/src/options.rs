@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::ClusterId;
 use discovery::SentinelOptions;
+use programs::Programs;
 use trust::Name;
 
 use crate::consensus::{Members, OpenError, ServerId};
@@ -35,6 +36,8 @@ pub struct Options {
     pub region_port: Option<u16>,
     /// Whether to probe processes on silent hosts to see if they still serve. Tests with made-up addresses turn this off.
     pub probes: bool,
+    /// `None`: the server is not a process of its own, and cannot be upgraded.
+    pub programs: Option<Arc<Programs>>,
 }
 
 impl std::fmt::Debug for Options {

@@ -20,14 +20,14 @@ use crate::consensus::{Consensus, Identity, Members, OpenError};
 use crate::controller::Controller;
 use crate::directory::{Directory, DirectoryError};
 use crate::metrics::Metrics;
-use crate::operations::supervisor;
+use crate::operations::{supervisor, upgrade};
 use crate::options::{Options, StartError};
 use crate::peers::Peers;
 use crate::records::Records;
 use crate::regions::Regions;
 use crate::rest::{self, Services};
 use crate::takeover::{self, Departure};
-use crate::{alarm_watch, rediscovery, servers, superseded};
+use crate::{alarm_watch, rediscovery, server_programs, servers, superseded};
 
 /// How long requests that are being answered may take after the order to stop.
 const DRAIN: Duration = Duration::from_millis(500);
@@ -58,6 +58,7 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
     let mut tasks = vec![
         tokio::spawn(controller().run()),
         tokio::spawn(supervisor::run(controller())),
+        tokio::spawn(upgrade::attend(controller())),
         tokio::spawn(Arc::clone(&services.regions).run()),
         tokio::spawn(metrics().run(controller(), peers())),
         tokio::spawn(Arc::clone(&services.records).run(controller(), peers())),
@@ -67,6 +68,9 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(rediscovery::run(controller(), cluster, options.secret.clone(), peers())),
         tokio::spawn(Arc::clone(consensus.roster()).call(consensus.clone())),
     ];
+    if let Some(programs) = &options.programs {
+        tasks.push(tokio::spawn(server_programs::run(controller(), peers(), Arc::clone(programs))));
+    }
     if let Some(signer) = &services.signer {
         let looking = Arc::clone(signer).look_around(controller(), peers());
         let signing = Arc::clone(signer).run(controller());

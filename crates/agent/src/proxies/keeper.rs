@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use api::{AccessRules, ProxyOrder, ProxyReport, ProxyState};
+use api::{AccessRules, ProcessId, ProxyOrder, ProxyReport, ProxyState};
 use base::clock::awake;
 use base::routes::Routes;
 use base::{Awake, ProxyId};
@@ -38,6 +38,8 @@ pub(super) struct Instruction {
     /// The host has a routed address for the proxy.
     pub is_routed: bool,
     pub loss: Loss,
+    /// An upgrade ends this process, so that the next process gets the program of this agent.
+    pub restart: Option<ProcessId>,
 }
 
 /// What a keeper knows of its proxy.
@@ -96,6 +98,7 @@ impl Keeper {
         match &instruction.order {
             _ if instruction.loss.takes(process) => Wanted::Drilled,
             _ if instruction.draining => Wanted::Stopped,
+            _ if process.is_some() && process == instruction.restart => Wanted::Stopped,
             Some(_) => Wanted::Running,
             // Without any orders yet, what runs goes on.
             None if instruction.revision == 0 && process.is_some() => Wanted::Running,
@@ -182,6 +185,10 @@ impl Keeper {
 fn has_successor(instruction: &Instruction, host: &str) -> bool {
     if instruction.routes.as_ref().is_some_and(|routes| routes.shards.is_empty()) {
         // The master has their endpoint from now on.
+        return false;
+    }
+    if instruction.restart.is_some() && instruction.order.is_some() {
+        // Clients that know only this address wait for the next process.
         return false;
     }
     if instruction.is_routed {

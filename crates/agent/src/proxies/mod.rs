@@ -122,6 +122,7 @@ impl Proxies {
                 draining,
                 is_routed: kept.is_routed,
                 loss,
+                restart: orders.and_then(|orders| orders.program.as_ref()?.restart),
             };
             tell(&kept.handle.instruction, instruction);
         }

@@ -15,6 +15,7 @@
 mod answer;
 pub mod audit;
 mod methods;
+mod program;
 mod search;
 mod takeover;
 mod target;

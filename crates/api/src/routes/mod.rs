@@ -21,6 +21,7 @@ mod operations;
 mod pages;
 pub mod query;
 mod takeover;
+mod upgrade;
 mod users;
 mod zones;
 
@@ -36,5 +37,6 @@ pub use monitoring::*;
 pub use operations::*;
 pub use pages::*;
 pub use takeover::*;
+pub use upgrade::*;
 pub use users::*;
 pub use zones::*;

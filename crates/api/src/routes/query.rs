@@ -72,6 +72,8 @@ pub(super) const NOW: Parameter = boolean(
     "`true`: remove the data for good, also the data of an instance that was deleted before. The name is free when the \
      agents have removed the directories. Hosts that are silent for longer than `replace_after_seconds` are not waited for.",
 );
+pub(super) const OFFSET: Parameter =
+    integer("offset", "The position of this part in the file, in bytes. Default: 0.");
 pub(super) const POINTS: Parameter =
     integer("points", "The approximate number of values in each series.");
 pub(super) const STATE: Parameter = text("state", "Identifies the attempt to sign in.");

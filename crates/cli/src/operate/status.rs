@@ -56,7 +56,8 @@ fn status_text(status: &Status) -> String {
         })
         .collect();
     text.push(format!("hosts: {}", hosts.join(", ")));
-    text.extend(upgrade_text(&status.capabilities));
+    let upgrade = status.upgrade.as_ref().map(|summary| format!("upgrade: {summary}"));
+    text.extend(upgrade.or_else(|| upgrade_text(&status.capabilities)));
     if !status.sentinels.is_empty() {
         text.push(format!("sentinels: {}", status.sentinels.join(", ")));
     }

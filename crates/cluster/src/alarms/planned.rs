@@ -4,18 +4,20 @@
 //! |---|---|
 //! | a new instance, in its first minute or until it is complete; another edition | all but what is [`Excuse::Never`] |
 //! | a switchover, and some seconds after it; a drill; a host that ends its nodes in order | the same |
-//! | another number of shards; a host that is drained | missing copies, lag and load, not an outage |
+//! | another number of shards; a host that is drained; a node that an upgrade restarts | missing copies, lag and load, not an outage |
 //!
 //! An alarm that is raised already stays raised meanwhile.
 
 use std::collections::BTreeSet;
 
+use api::UpgradeStage;
 use base::ShardId;
 
 use super::facts::Facts;
 use super::memory::Memory;
 use super::sign::Sign;
 use crate::state::State;
+use crate::upgrades::model::Step;
 
 /// How long the start of a new instance counts as planned work, ms.
 const NEW_MS: u64 = 60_000;
@@ -85,6 +87,11 @@ impl Planned {
             stops.shards.extend(drill.shards(desired).map(|shard| shard.id));
             drill.hosts.iter().for_each(|host| stops.add_host(desired, host));
             planned.stops_servers = !drill.hosts.is_empty();
+        }
+        // The way back may wait for ever, so its steps explain nothing.
+        let upgrade = desired.upgrades.open.as_ref().filter(|it| it.stage == UpgradeStage::Forward);
+        if let Some(Step::Node(node, _)) = upgrade.and_then(|open| open.step.as_ref()) {
+            moves.shards.extend(desired.shard_of(*node).map(|shard| shard.id));
         }
         for (name, host) in &desired.hosts {
             if memory.is_stopped(name, now) {

@@ -161,6 +161,7 @@ impl Command {
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
             Command::ChangeGlobal(_) => Capability::Regions.into(),
+            Command::ChangeUpgrade(_) => Capability::Upgrades.into(),
             Command::PromoteOnNewTimeline { .. } => Capability::ForcedTimeline.into(),
             Command::SetCapabilities { .. } => Capability::CommonSet.into(),
             Command::ChangeZones(ZoneChange::Create { instance, .. }) => {

@@ -154,6 +154,12 @@ pub enum Phase {
         site: String,
         phase: GlobalPhase,
     },
+    /// The processes change to the program of the open upgrade.
+    Upgrade,
+    /// The processes change to their previous program. `failure`: the reason, unless a user has asked.
+    UpgradeBack {
+        failure: Option<String>,
+    },
     /// Work that exists only in the memory of one leader.
     Work,
     Ended {
@@ -182,6 +188,8 @@ impl Phase {
             Phase::Drain { .. } => "moves nodes away",
             Phase::SwitchZones(_) => "moves masters",
             Phase::Global { phase, .. } => phase.name(),
+            Phase::Upgrade => "replaces processes",
+            Phase::UpgradeBack { .. } => "goes back",
             Phase::Work => "works",
             Phase::Ended { .. } => "ended",
         }
@@ -197,6 +205,7 @@ impl Phase {
             Phase::StartFormer(_)
                 | Phase::LoadShard(_)
                 | Phase::OpenInstance { .. }
+                | Phase::UpgradeBack { .. }
                 | Phase::Ended { .. }
         )
     }

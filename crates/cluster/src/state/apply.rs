@@ -124,6 +124,7 @@ impl State {
             Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
             Command::ChangeZones(change) => self.change_zones(at, change),
             Command::ChangeGlobal(change) => self.change_global(at, change),
+            Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
         }
     }
 

@@ -24,6 +24,7 @@ use crate::operations::model::OperationCommand;
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{Mismatch, NotedSync, State};
+use crate::upgrades::model::UpgradeChange;
 use crate::users::model::PeopleChange;
 use crate::zones::model::ZoneChange;
 
@@ -517,6 +518,8 @@ pub enum Command {
     PromoteOnNewTimeline {
         promotion: Box<Command>,
     },
+    /// A step of an upgrade, or the maintenance window.
+    ChangeUpgrade(#[serde(with = "crate::as_json")] Box<UpgradeChange>),
 }
 
 /// What applying a command did.

@@ -56,6 +56,7 @@ use crate::operations::model::Operations;
 use crate::placement::model::Proxy;
 use crate::resharding::model::{Leftover, Move, Scaling};
 use crate::restore::model::Deleted;
+use crate::upgrades::model::Upgrades;
 use crate::users::model::{AuditState, PeopleState};
 
 /// Events that are kept; older ones are dropped.
@@ -195,6 +196,8 @@ pub struct State {
     pub operations: Operations,
     #[serde(default)]
     pub capabilities: CapabilityState,
+    #[serde(default, skip_serializing_if = "Upgrades::is_empty")]
+    pub upgrades: Upgrades,
     /// Newest last.
     pub events: VecDeque<Event>,
     /// Numbers handed out so far.

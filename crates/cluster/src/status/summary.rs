@@ -41,6 +41,7 @@ pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
         alarms: Vec::new(),
         revision: desired.revision,
         capabilities: capabilities::status(desired, observed),
+        upgrade: crate::upgrades::view::summary(desired, observed, now),
     }
 }
 

@@ -22,6 +22,8 @@ const OF_AGENTS: &[Capability] = &[
     Capability::Regions,
     Capability::StoreChecks,
     Capability::RedisVersion,
+    Capability::Upgrades,
+    Capability::Migrations,
 ];
 
 type Change = fn(&mut World);
@@ -97,7 +99,13 @@ fn old_proxy(world: &mut World) {
 fn a_process_holds_back_only_the_capabilities_that_concern_it() {
     use Capability::{RedisVersion, Release02, RouteQueries, SlotComparison};
     let of_agents = set(OF_AGENTS);
-    let of_nodes = set(&[SlotComparison, RouteQueries, Capability::Regions, RedisVersion]);
+    let of_nodes = set(&[
+        SlotComparison,
+        RouteQueries,
+        Capability::Regions,
+        RedisVersion,
+        Capability::Migrations,
+    ]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
     let cases: [(Change, _, _, _); 8] = [
         (old_server, NONE, "config server 2", ALL - Release02),

@@ -23,6 +23,7 @@ mod specs;
 mod state;
 mod takeover;
 mod top_keys;
+mod upgrades;
 mod ways_out;
 mod world;
 mod zones;

@@ -367,10 +367,12 @@ impl Consensus {
     }
 
     /// The capabilities of each config server; `None`: the server has not answered yet.
+    /// During an upgrade each server counts as its previous version, because the server may go back.
     pub(crate) fn capabilities(&self) -> BTreeMap<ServerId, Option<Capabilities>> {
         let Servers { own_id, members, .. } = self.servers();
         let of = |id| if id == own_id { Some(Capabilities::ALL) } else { self.roster.known(id) };
-        members.into_keys().map(|id| (id, of(id))).collect()
+        let held_back = self.state().upgrades.held_back();
+        members.into_keys().map(|id| (id, of(id).map(|all| all - held_back))).collect()
     }
 
     /// Refuses a command that a config server of an older version could not read: that server would stop following the log.
@@ -379,6 +381,10 @@ impl Consensus {
         let needed = command.capabilities();
         if needed.is_empty() {
             return Ok(());
+        }
+        if needed - self.state().upgrades.held_back() != needed {
+            let text = "this feature is new, and stays off until `pollux upgrade finish`";
+            return Err(Rejected::Conflict(text.to_owned()));
         }
         let has_majority = || {
             let (voters, known) = (self.voters(), self.capabilities());

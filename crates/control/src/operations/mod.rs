@@ -23,5 +23,6 @@ pub(crate) mod scale;
 pub(crate) mod stores;
 pub(crate) mod supervisor;
 pub(crate) mod undo;
+pub(crate) mod upgrade;
 mod watch;
 pub(crate) mod workers;

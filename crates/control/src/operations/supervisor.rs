@@ -12,7 +12,9 @@ use cluster::zones::model::ZoneChange;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
-use super::{backup, cutover, global, lost_shard, restore, restore_keys, scale, undo, watch};
+use super::{
+    backup, cutover, global, lost_shard, restore, restore_keys, scale, undo, upgrade, watch,
+};
 use crate::controller::Controller;
 
 /// Runs until the future is dropped. Dropping the future also aborts the tasks.
@@ -128,6 +130,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
         Phase::Drain { host } => watch::drain(runner, host).await,
         Phase::SwitchZones(switch) => watch::zones(runner, switch).await,
         Phase::Global { site, phase } => global::run(runner, site, phase).await,
+        Phase::Upgrade | Phase::UpgradeBack { .. } => upgrade::step(runner).await,
         Phase::Work | Phase::Ended { .. } => unreachable!("the supervisor runs no such phase"),
     }
 }

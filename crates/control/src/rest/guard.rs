@@ -204,7 +204,8 @@ async fn read(
     let bytes_max = body_bytes_max(route.map_or("", |route| route.path), is_known);
     let (parts, body) = request.into_parts();
     let body = read_body(body, bytes_max, is_known).await?;
-    if parts.uri.path().starts_with("/v1/raft/") {
+    let is_program = route.is_some_and(|route| route.is(routes::UPLOAD_PROGRAM));
+    if is_program || parts.uri.path().starts_with("/v1/raft/") {
         return Ok((parts, body));
     }
     // Decoded here, once: the check of rights, the audit log and the handler must read the same JSON.

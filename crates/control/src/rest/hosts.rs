@@ -19,8 +19,9 @@ use cluster::hosts::model::Speaker;
 use cluster::operations::model::{Operation, Phase};
 use cluster::orders::{instance_names, orders, proxy_orders, removals, trust_order};
 use cluster::state::{Command, State as DesiredState};
+use cluster::upgrades::model::Service;
 use cluster::users::model::PeopleChange;
-use cluster::{access, backups, drills, status};
+use cluster::{access, backups, drills, status, upgrades};
 use serde::Deserialize;
 use tokio::sync::watch;
 use trust::{Issued, Role};
@@ -50,7 +51,7 @@ pub(super) async fn sync(
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Json<HostOrders>, Failure> {
-    let report: HostReport = parse(&body)?;
+    let mut report: HostReport = parse(&body)?;
     if report.host != host {
         let text = format!("{host:?} is not the name of the reporting host");
         return Err(ApiError::new(ErrorCode::Invalid, text).into());
@@ -61,6 +62,8 @@ pub(super) async fn sync(
     keep_report(&app, &host, machine, &body);
     check_machine(&app, &host, machine)?;
     resume_if_older(&app, &report).await?;
+    report.agent.capabilities =
+        report.agent.capabilities - controller.consensus.state().upgrades.held_back();
     controller.accept(&report)?;
     if let Some(machine) = machine {
         note_machine(&app, &host, machine).await?;
@@ -103,6 +106,7 @@ pub(super) async fn sync(
             unsure: state.unsure.clone(),
             instances: Some(instance_names(state)),
             capabilities: state.capabilities.common,
+            program: upgrades::plan::order(state, &Service::Agent(host.clone())),
             jobs: observed.work.tasks_of(&host),
             archived: backups::needs(state, observed, &host),
         }

@@ -53,6 +53,7 @@ mod takeover;
 mod top_keys;
 mod trail;
 mod trust;
+mod upgrade;
 mod users;
 mod zones;
 

@@ -142,6 +142,10 @@ fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
         let body = json!({"required": true, "content": content(&takes(generator).to_value())});
         operation["requestBody"] = body;
     }
+    if route.is(routes::UPLOAD_PROGRAM) {
+        operation["requestBody"] =
+            json!({"required": true, "content": {"application/octet-stream": {}}});
+    }
     operation
 }
 

@@ -45,6 +45,7 @@ pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {
         sentinel,
         region_port: Some(0),
         probes: false,
+        programs: None,
     }
 }
 

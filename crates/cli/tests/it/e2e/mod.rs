@@ -30,6 +30,7 @@ mod specs;
 mod switchover;
 mod takeover;
 mod trust;
+mod upgrade;
 mod verify;
 mod vip;
 mod zones;

@@ -60,6 +60,8 @@ impl State {
             *takeover = Takeover::default();
         }
         self.operations.forget_running();
+        // The upgrade may have been finished since. Each process keeps its program.
+        self.upgrades.open = None;
         self.people.forget_sessions();
         // An instance may have taken writes since, which the source's image would remove.
         self.sources.clear();

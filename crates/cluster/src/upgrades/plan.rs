@@ -1,0 +1,263 @@
+//! Chooses the next step of an upgrade.
+//!
+//! Both directions have the same order: config servers, agents, proxies, replicas, masters.
+//! Each step forward needs a healthy cluster. A step back needs only the health of the processes that it affects.
+
+use api::{Cause, LastExit, ProcessId, ProgramOrder, ProgramState, ProgramTask, UpgradeStage};
+use base::Tick;
+
+use super::health::Survey;
+use super::model::{Service, Step, Upgrade};
+use crate::mastership::successor::successor;
+use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
+use crate::observed::Observed;
+use crate::state::{Command, Node, Shard, State};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Next {
+    Wait(String),
+    Take(Step),
+    /// A master hands over before its restart.
+    Switchover(Box<Command>),
+    GoBack(String),
+    Done,
+}
+
+/// The order for a service. `None`: no upgrade is open.
+pub fn order(desired: &State, service: &Service) -> Option<ProgramOrder> {
+    let open = desired.upgrades.open.as_ref()?;
+    let task = match &open.step {
+        Some(Step::Service(due)) if due == service => match open.stage {
+            UpgradeStage::Back => ProgramTask::RunPrevious,
+            UpgradeStage::Forward | UpgradeStage::Trial => ProgramTask::RunNew,
+        },
+        _ => ProgramTask::Prepare,
+    };
+    let restart = match (service, restarting(desired)) {
+        (Service::Agent(own), Some((host, process))) if own == host => Some(process),
+        _ => None,
+    };
+    Some(ProgramOrder { upgrade: open.number, sha256: open.terms.sha256.clone(), task, restart })
+}
+
+/// The host and the process of the node or proxy that the newest step restarts.
+fn restarting(desired: &State) -> Option<(&str, ProcessId)> {
+    match desired.upgrades.open.as_ref()?.step.as_ref()? {
+        Step::Service(_) => None,
+        Step::Proxy(id, process) => Some((&desired.proxies.get(id)?.host, *process)),
+        Step::Node(id, process) => Some((&desired.nodes.get(id)?.host, *process)),
+    }
+}
+
+/// The percentage that is done, and the next action. `is_overdue`: the timeout has passed without progress.
+pub fn next(
+    desired: &State,
+    observed: &Observed,
+    open: &Upgrade,
+    is_overdue: bool,
+    now: Tick,
+) -> (u8, Next) {
+    let planner = Planner { survey: Survey { desired, observed, now }, open };
+    let seconds = open.terms.timeout_ms / 1000;
+    let next = match open.stage {
+        // A new leader learns the config servers with its first decision.
+        _ if observed.server_capabilities.is_empty() => Next::Wait("waits for reports".to_owned()),
+        UpgradeStage::Back => planner.back(is_overdue),
+        UpgradeStage::Forward | UpgradeStage::Trial => match planner.forward() {
+            Next::Wait(why) if is_overdue => {
+                Next::GoBack(format!("no progress for {seconds} s: {why}"))
+            }
+            next => next,
+        },
+    };
+    (planner.percent(), next)
+}
+
+#[derive(Clone, Copy)]
+struct Planner<'a> {
+    survey: Survey<'a>,
+    open: &'a Upgrade,
+}
+
+impl Planner<'_> {
+    fn forward(self) -> Next {
+        let Planner { survey, open } = self;
+        let failure = survey.services().find_map(|service| survey.failure(open, &service));
+        if let Some(why) = failure.or_else(|| self.crash()) {
+            return Next::GoBack(why);
+        }
+        let obstacle = self.unfinished_step().or_else(|| survey.trouble());
+        if let Some(why) = obstacle.or_else(|| self.preparation()) {
+            return Next::Wait(why);
+        }
+        match survey.services().find(|service| !self.has_arrived(service)) {
+            Some(service) => Next::Take(Step::Service(service)),
+            None => self.restart(false).unwrap_or(Next::Done),
+        }
+    }
+
+    /// The new program may be the cause of any trouble, so no trouble delays a step beyond the timeout.
+    fn back(self, is_overdue: bool) -> Next {
+        let Planner { survey, open } = self;
+        if let Some(why) = self.unfinished_step().filter(|_| !is_overdue) {
+            return Next::Wait(why);
+        }
+        let is_silent = |service: &Service| survey.report_on(open, service).is_none();
+        let is_server = |service: &Service| matches!(service, Service::Server(_));
+        let lacks_server = survey.services().any(|it| is_server(&it) && is_silent(&it));
+        let left: Vec<Service> = survey.services().filter(|it| !self.has_arrived(it)).collect();
+        let due = left.iter().find(|service| {
+            let is_ordered = matches!(&open.step, Some(Step::Service(it)) if it == *service);
+            // The restart of a second config server could cost the majority.
+            let is_risky = is_server(service) && lacks_server && !is_overdue;
+            !is_silent(service) && !is_ordered && !is_risky
+        });
+        if let Some(service) = due {
+            return Next::Take(Step::Service(service.clone()));
+        }
+        self.restart(is_overdue).unwrap_or_else(|| match left.first() {
+            None => Next::Done,
+            Some(first) => Next::Wait(match survey.services().find(is_silent) {
+                Some(silent) => format!("{silent} does not report"),
+                None => survey.failure(open, first).unwrap_or(format!("{first} restarts")),
+            }),
+        })
+    }
+
+    /// Whether a service works with the program of this direction.
+    fn has_arrived(self, service: &Service) -> bool {
+        let state = self.survey.report_on(self.open, service).map(|report| report.state);
+        match self.open.stage {
+            UpgradeStage::Back => {
+                !self.open.switched.contains(service) || state == Some(ProgramState::Previous)
+            }
+            UpgradeStage::Forward | UpgradeStage::Trial => state == Some(ProgramState::New),
+        }
+    }
+
+    /// Whether a node or proxy must restart. `None`: its agent has not changed its program yet.
+    fn is_outdated(self, host: &str, name: &impl ToString) -> Option<bool> {
+        let agent = Service::Agent(host.to_owned());
+        let report = self.survey.report_on(self.open, &agent);
+        let is_named = report.is_some_and(|report| report.outdated.contains(&name.to_string()));
+        self.has_arrived(&agent).then_some(is_named)
+    }
+
+    fn percent(self) -> u8 {
+        let State { nodes, proxies, .. } = self.survey.desired;
+        let nodes = nodes.values().map(|node| self.is_outdated(&node.host, &node.id));
+        let proxies = proxies.values().map(|proxy| self.is_outdated(&proxy.host, &proxy.id));
+        let services = self.survey.services().map(|service| self.has_arrived(&service));
+        let all: Vec<bool> =
+            nodes.chain(proxies).map(|it| it == Some(false)).chain(services).collect();
+        let done = all.iter().filter(|is_done| **is_done).count();
+        u8::try_from(done * 100 / all.len().max(1)).unwrap_or(100)
+    }
+
+    /// The progress of the first service that does not have both programs yet.
+    fn preparation(self) -> Option<String> {
+        self.survey.services().find_map(|service| {
+            match self.survey.report_on(self.open, &service) {
+                None => Some(format!("{service} gets its orders")),
+                Some(report) => (report.state == ProgramState::Preparing)
+                    .then(|| format!("{service} {}", report.details)),
+            }
+        })
+    }
+
+    /// A node or proxy that has ended unasked under a new agent. An agent knows only the ends since its own start.
+    fn crash(self) -> Option<String> {
+        let Survey { desired, observed, .. } = self.survey;
+        let crash = |name: String, host: &str, exit: &LastExit| {
+            (exit.is_unexpected && self.is_outdated(host, &name) == Some(false))
+                .then(|| format!("{name} on host {host} {}", exit.how))
+        };
+        let mut nodes = desired.nodes.values().filter_map(|node| {
+            crash(
+                node.id.to_string(),
+                &node.host,
+                observed.nodes.get(&node.id)?.last_exit.as_ref()?,
+            )
+        });
+        let mut proxies = desired.proxies.values().filter_map(|proxy| {
+            let exit = observed.proxies.get(&proxy.id)?.last_exit.as_ref()?;
+            crash(proxy.id.to_string(), &proxy.host, exit)
+        });
+        nodes.next().or_else(|| proxies.next())
+    }
+
+    /// Why the newest step is not complete.
+    fn unfinished_step(self) -> Option<String> {
+        let Survey { desired, observed, .. } = self.survey;
+        let step = self.open.step.as_ref()?;
+        let (has_restarted, trouble) = match step {
+            Step::Service(service) => {
+                let is_removed = self.survey.services().all(|other| other != *service);
+                (is_removed || self.has_arrived(service), None)
+            }
+            Step::Proxy(id, old) => {
+                let seen = observed.proxies.get(&desired.proxies.get(id)?.id);
+                let has_ended = seen.is_some_and(|seen| seen.process.proves_death_of(*old));
+                (has_ended, self.survey.proxy_trouble(*id))
+            }
+            Step::Node(id, old) => {
+                let shard = self.survey.shards().find(|shard| shard.nodes.contains(id))?;
+                let seen = observed.nodes.get(id);
+                let has_ended = seen.is_some_and(|seen| seen.process.proves_death_of(*old));
+                (has_ended, self.survey.shard_trouble(shard))
+            }
+        };
+        if has_restarted { trouble } else { Some(format!("{step} restarts")) }
+    }
+
+    /// The action for the next outdated proxy or node.
+    fn restart(self, is_forced: bool) -> Option<Next> {
+        let survey = self.survey;
+        let proxies = survey.desired.proxies.values();
+        let mut proxies = proxies.filter(|it| self.is_outdated(&it.host, &it.id) == Some(true));
+        if let Some(step) = proxies.find_map(|proxy| {
+            Some(Step::Proxy(proxy.id, survey.observed.proxies.get(&proxy.id)?.process.running()?))
+        }) {
+            return Some(Next::Take(step));
+        }
+        let nodes = survey.shards().flat_map(|it| survey.nodes(it).map(move |node| (it, node)));
+        let outdated = nodes.filter_map(|(shard, node)| {
+            let process = survey.observed.nodes.get(&node.id)?.process.running()?;
+            self.is_outdated(&node.host, &node.id)?.then_some((shard, node, process))
+        });
+        // The restart of a replica that is not in sync takes no copy away.
+        let is_needed = |shard: &Shard, node: &Node| !survey.is_behind(shard, node.id);
+        let (shard, node, process) = outdated.min_by_key(|(shard, node, _)| {
+            (shard.master() == Some(node.id), is_needed(shard, node))
+        })?;
+        let take = Next::Take(Step::Node(node.id, process));
+        let must_wait = shard.switchover.is_some() || (is_needed(shard, node) && !is_forced);
+        let trouble = survey.shard_trouble(shard).filter(|_| must_wait);
+        Some(match trouble {
+            Some(why) => Next::Wait(why),
+            None if shard.master() == Some(node.id) => match self.hand_over(shard) {
+                Some(Next::Wait(_)) if is_forced => take,
+                next => next.unwrap_or(take),
+            },
+            None => take,
+        })
+    }
+
+    /// `None`: no replica may lead, so the master restarts in place.
+    fn hand_over(self, shard: &Shard) -> Option<Next> {
+        let Survey { desired, observed, now } = self.survey;
+        let may_lead = |node: &Node| self.survey.may_lead(shard, node);
+        let Some(target) = successor(desired, observed, shard, now, may_lead) else {
+            let why = format!("no replica of {} of {} can take over", shard.id, shard.instance);
+            return self.survey.nodes(shard).any(may_lead).then_some(Next::Wait(why));
+        };
+        Some(Next::Switchover(Box::new(Command::StartSwitchover {
+            shard: shard.id,
+            epoch: shard.epoch,
+            target,
+            timeout_ms: TIMEOUT_DEFAULT_MS,
+            cause: Cause::Requested,
+            reason: "an upgrade restarts the master".to_owned(),
+        })))
+    }
+}
