@@ -221,7 +221,10 @@ impl Programs {
             }
         };
         let chosen = previous.clone();
-        let open = OpenUpgrade { number: order.upgrade, new, previous, phase: SwitchPhase::Ready };
+        // A repeated upgrade restarts only the services that have joined since.
+        let runs_new = self.running.as_ref() == Some(&new);
+        let phase = if runs_new { SwitchPhase::Working } else { SwitchPhase::Ready };
+        let open = OpenUpgrade { number: order.upgrade, new, previous, phase };
         let record = Record { chosen, installed, open: Some(open) };
         self.save(record.clone()).await.map(|()| record)
     }

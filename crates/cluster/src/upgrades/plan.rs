@@ -169,7 +169,8 @@ impl Planner<'_> {
     fn crash(self) -> Option<String> {
         let Survey { desired, observed, .. } = self.survey;
         let crash = |name: String, host: &str, exit: &LastExit| {
-            (exit.is_unexpected && self.is_outdated(host, &name) == Some(false))
+            let is_switched = self.open.switched.contains(&Service::Agent(host.to_owned()));
+            (exit.is_unexpected && is_switched && self.is_outdated(host, &name) == Some(false))
                 .then(|| format!("{name} on host {host} {}", exit.how))
         };
         let mut nodes = desired.nodes.values().filter_map(|node| {

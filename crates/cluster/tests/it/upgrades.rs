@@ -127,12 +127,14 @@ fn each_step_forward_needs_a_healthy_cluster() {
         ("nnnn", "node-1 behind", "wait: node-2 of a is not in sync"),
         ("nnnn", "behind overdue", "back: no progress for 10 s: node-2 of a is not in sync"),
         ("nnnn", "node-1 crashed", "back: node-2 on host b ended"),
+        ("nnnn", "crashed repeated", "done"),
         ("nnnr", "crashed", "agent of host b"),
         ("nnnn", "node-1", "switchover"),
         ("nnnn", "node-1 no-successor", "node-1"),
         ("nnnn", "", "done"),
     ] {
-        assert_eq!(next(begun(facts, 0), letters, facts), expect, "{letters} {facts}");
+        let switched = if letters == "nnnn" && !facts.contains("repeated") { 4 } else { 0 };
+        assert_eq!(next(begun(facts, switched), letters, facts), expect, "{letters} {facts}");
     }
 }
 
