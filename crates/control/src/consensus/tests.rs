@@ -100,6 +100,28 @@ async fn until_it_leads(consensus: &Consensus) {
 }
 
 #[tokio::test]
+async fn a_new_command_waits_until_the_upgrade_is_finished() {
+    use cluster::upgrades::model::{Terms, UpgradeChange};
+    let (_dir, store, machine) = Fresh.build().await.expect("a store");
+    let members = Members::Founders(BTreeMap::from([(1, "127.0.0.1:1".to_owned())]));
+    let started = Consensus::start((store, machine), identity(), &members, ClusterId(1), peers());
+    let consensus = started.await.expect("consensus");
+    until_it_leads(&consensus).await;
+    let new = Command::SetCapabilities { common: Capabilities::NONE };
+    let allowed = Capabilities::ALL - new.capabilities();
+    let terms = Terms { sha256: [0; 32].into(), allowed, trial_ms: 1, timeout_ms: 1 };
+    for (change, is_on) in [
+        (UpgradeChange::Begin(terms), false),
+        (UpgradeChange::Complete, false),
+        (UpgradeChange::Finish, true),
+    ] {
+        consensus.propose(change.into()).await.expect("the next stage");
+        assert_eq!(consensus.is_known_to_all(&new), is_on);
+        assert_eq!(consensus.propose(new.clone()).await.is_ok(), is_on);
+    }
+}
+
+#[tokio::test]
 async fn a_failed_sync_confirms_nothing_and_ends_the_server() {
     let is_broken = Arc::new(AtomicBool::new(false));
     let disk = Disk { memory: InMemoryBackend::new(), is_broken: Arc::clone(&is_broken) };
