@@ -305,6 +305,7 @@ function clusterFacts(status) {
   return facts([
     !isLimited() && ["Hosts", h("a", { href: link("/hosts") }, of(alive, status.hosts.length))],
     ["Nodes", of(up, nodes.length)],
+    typeof status.upgrade === "string" && ["Upgrade", status.upgrade.replaceAll("`", "")],
     [
       "Config servers",
       members.length > 0

@@ -29,6 +29,7 @@ const FOR_ADMINISTRATORS = [
   "global-leave",
   "global-remove",
   "global-promote",
+  "upgrade",
 ];
 /** @type {Partial<Record<Api.OperationStatus["kind"], string>>} */
 const AFTER_CANCEL = {
@@ -40,6 +41,7 @@ const AFTER_CANCEL = {
   scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
   edition: "The instance keeps its edition.",
   drain: "The host takes nodes again.",
+  upgrade: "All processes go back to their previous program.",
   "global-join": "The instance leaves again. Keys that it has copied stay.",
   "global-leave": "This region stays a member.",
   "zone-failover": "Masters that have moved return within minutes.",
