@@ -80,6 +80,11 @@ impl Terminal {
         self.disk.map_or_else(|| Command::new("env"), MountNamespace::command)
     }
 
+    /// The path of the installed program.
+    pub fn binary(&self) -> &str {
+        &self.binary
+    }
+
     /// Runs `pollux` with these arguments, and kills it after `patience`.
     pub fn pollux(&self, args: &[&str], patience: Duration) -> Output {
         let mut command = self.command();

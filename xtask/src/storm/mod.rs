@@ -18,6 +18,7 @@ mod lost_zone;
 mod operations;
 mod operator;
 mod regions;
+mod upgrade;
 mod values;
 mod writers;
 

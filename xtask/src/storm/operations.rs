@@ -11,7 +11,7 @@ use testkit::machines::NAMES;
 use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, import, instance, locked, lost_zone};
+use super::{INSTANCE, PORT, import, instance, locked, lost_zone, upgrade};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -36,6 +36,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
     Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
+    Operation {
+        name: "upgrade",
+        what: "another build, kept or taken back",
+        weight: 1,
+        run: upgrade::run,
+    },
     Operation {
         name: "import",
         what: "a redis-server is imported, and cut over",
