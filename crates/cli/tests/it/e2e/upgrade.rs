@@ -104,7 +104,7 @@ fn three_hosts_go_there_and_back_under_load() {
     let site = &hosts.first;
     let oracles = [("default", site.port()), ("shop", 7100)].map(|(name, port)| {
         let addresses = [1, 2, 3].map(|host| format!("{}:{port}", hosts.address(host)));
-        (name, Oracle::start_anywhere(&addresses, 2))
+        (name, Oracle::start_anywhere(&addresses, 1))
     });
     let go_on = || oracles.iter().for_each(|(_, oracle)| oracle.wait_for(100));
     go_on();
