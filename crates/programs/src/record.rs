@@ -70,6 +70,14 @@ impl Record {
         running.map_or(self.can_fall_back(), |running| *running != self.chosen)
     }
 
+    /// Ends the upgrade. Its program may have been installed meanwhile, and must not take precedence after the way back.
+    pub(crate) fn close(&mut self, installed: Option<Installed>) {
+        let new = self.open.take().map(|open| open.new);
+        if let Some(installed) = installed.filter(|it| Some(&it.sha256) == new.as_ref()) {
+            self.installed = installed;
+        }
+    }
+
     pub(crate) fn is_starting(&self) -> bool {
         self.open.as_ref().is_some_and(|open| open.phase == SwitchPhase::Starting)
     }

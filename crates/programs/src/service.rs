@@ -117,7 +117,12 @@ impl Programs {
                     examined = None;
                     if let Err(error) = self.follow(&order, is_working, &fetch).await {
                         tracing::warn!(%error, "this process cannot take part in the upgrade");
-                        self.publish(order.upgrade, ProgramState::Failed, &error.to_string());
+                        // The new program works even if its record cannot be read for a moment.
+                        let ProgramReport { upgrade, state, .. } = self.report();
+                        let is_working = (upgrade, state) == (order.upgrade, ProgramState::New);
+                        if !is_working || order.task == ProgramTask::RunPrevious {
+                            self.publish(order.upgrade, ProgramState::Failed, &error.to_string());
+                        }
                     }
                 }
                 Some(Received { order: None, .. }) => {
@@ -292,7 +297,11 @@ impl Programs {
         self.publish(0, ProgramState::Idle, "");
         let looked = self.with_store(move |store| {
             let mut record = store.record()?;
-            let is_closed = record.as_mut().is_some_and(|record| record.open.take().is_some());
+            let open = record.as_mut().filter(|record| record.open.is_some());
+            let is_closed = open.is_some();
+            if let Some(record) = open {
+                record.close(identify(&path, Some(&record.installed)).ok());
+            }
             if is_closed || was_open {
                 record.iter().try_for_each(|record| store.save(record))?;
                 store.keep_only(record.as_ref().map(|record| &record.chosen))?;

@@ -50,6 +50,9 @@ pub struct Terms {
     pub trial_ms: u64,
     /// The longest time without progress.
     pub timeout_ms: u64,
+    /// A master without a successor may restart in place.
+    #[serde(default)]
+    pub force: bool,
 }
 
 /// A process that changes its own program.

@@ -11,7 +11,7 @@ use super::model::{Service, Step, Upgrade};
 use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
-use crate::state::{Command, Node, Shard, State};
+use crate::state::{Command, Mastership, Node, Shard, State};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Next {
@@ -71,6 +71,20 @@ pub fn next(
         },
     };
     (planner.percent(), next)
+}
+
+/// The action instead of a switchover that keeps failing. The way back must end, so there the master restarts in place.
+pub fn without_switchover(desired: &State, open: &Upgrade, switchover: &Command) -> Option<Next> {
+    let Command::StartSwitchover { shard, .. } = switchover else { return None };
+    let Mastership::Held { node, process } = desired.shards.get(shard)?.mastership else {
+        return None;
+    };
+    Some(match open.stage {
+        UpgradeStage::Back => Next::Take(Step::Node(node, process)),
+        UpgradeStage::Forward | UpgradeStage::Trial => {
+            Next::GoBack(format!("{node} cannot hand over"))
+        }
+    })
 }
 
 #[derive(Clone, Copy)]
@@ -139,6 +153,10 @@ impl Planner<'_> {
     fn is_outdated(self, host: &str, name: &impl ToString) -> Option<bool> {
         let agent = Service::Agent(host.to_owned());
         let report = self.survey.report_on(self.open, &agent);
+        // An agent that ran the new program before the upgrade has no previous program for its processes.
+        let is_back = self.open.stage == UpgradeStage::Back;
+        let report =
+            report.filter(|it| !is_back || it.running.as_ref() != Some(&self.open.terms.sha256));
         let is_named = report.is_some_and(|report| report.outdated.contains(&name.to_string()));
         self.has_arrived(&agent).then_some(is_named)
     }
@@ -244,13 +262,14 @@ impl Planner<'_> {
         })
     }
 
-    /// `None`: no replica may lead, so the master restarts in place.
+    /// `None`: no replica may lead, and the user has accepted that the master restarts in place.
     fn hand_over(self, shard: &Shard) -> Option<Next> {
         let Survey { desired, observed, now } = self.survey;
         let may_lead = |node: &Node| self.survey.may_lead(shard, node);
         let Some(target) = successor(desired, observed, shard, now, may_lead) else {
             let why = format!("no replica of {} of {} can take over", shard.id, shard.instance);
-            return self.survey.nodes(shard).any(may_lead).then_some(Next::Wait(why));
+            let must_wait = !self.open.terms.force || self.survey.nodes(shard).any(may_lead);
+            return must_wait.then_some(Next::Wait(why));
         };
         Some(Next::Switchover(Box::new(Command::StartSwitchover {
             shard: shard.id,

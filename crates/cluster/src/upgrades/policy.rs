@@ -3,12 +3,13 @@
 use std::ops::RangeInclusive;
 
 use api::{
-    ApiError, Capability, ErrorCode, MaintenanceWindow, Program, UpgradeRequest, UpgradeStage,
+    ApiError, Capability, ErrorCode, MaintenanceWindow, Program, ProgramState, UpgradeRequest,
+    UpgradeStage,
 };
 use base::{Durability, Tick, UnixMs};
 
 use super::health::Survey;
-use super::model::Terms;
+use super::model::{Service, Terms};
 use crate::backups::Schedule;
 use crate::capabilities;
 use crate::observed::Observed;
@@ -72,7 +73,13 @@ pub fn check(
     }
     let status = capabilities::status(desired, observed);
     let allowed = status.common | status.used;
-    Ok(Terms { sha256: request.sha256.clone(), allowed, trial_ms, timeout_ms })
+    Ok(Terms {
+        sha256: request.sha256.clone(),
+        allowed,
+        trial_ms,
+        timeout_ms,
+        force: request.force,
+    })
 }
 
 /// Why the clients of a shard are not served during a restart.
@@ -103,6 +110,15 @@ pub fn fallback(desired: &State, observed: &Observed, now: Tick) -> Option<Strin
     open.switched.iter().find_map(|service| survey.failure(open, service))
 }
 
+/// A service that has not confirmed that the new program works. A finish would remove that service's previous program.
+pub fn unconfirmed(desired: &State, observed: &Observed, now: Tick) -> Option<Service> {
+    let survey = Survey { desired, observed, now };
+    let open = desired.upgrades.open.as_ref().filter(|open| open.stage == UpgradeStage::Trial)?;
+    let is_new =
+        |it: &Service| survey.report_on(open, it).is_some_and(|it| it.state == ProgramState::New);
+    survey.services().find(|service| open.switched.contains(service) && !is_new(service))
+}
+
 /// The program that is newly installed for all services.
 pub(super) fn waiting(survey: Survey<'_>) -> Option<&Program> {
     let mut all = survey.services().map(|service| survey.report(&service)?.waiting.as_ref());
@@ -126,7 +142,9 @@ pub fn due(desired: &State, observed: &Observed, now: Tick, time: UnixMs) -> Opt
     let survey = Survey { desired, observed, now };
     match &desired.upgrades.open {
         Some(open) if open.stage == UpgradeStage::Trial => {
-            let is_over = open.finish_at.is_some_and(|at| at <= time) && survey.trouble().is_none();
+            let is_over = open.finish_at.is_some_and(|at| at <= time)
+                && survey.trouble().is_none()
+                && unconfirmed(desired, observed, now).is_none();
             fallback(desired, observed, now).map(Due::GoBack).or(is_over.then_some(Due::Finish))
         }
         Some(_) => None,

@@ -22,9 +22,9 @@ fn sha256() -> Sha256 {
     [7; 32].into()
 }
 
-fn terms() -> Terms {
+fn terms(force: bool) -> Terms {
     let allowed = Capabilities::ALL - Capability::Zones;
-    Terms { sha256: sha256(), allowed, trial_ms: 5000, timeout_ms: 10_000 }
+    Terms { sha256: sha256(), allowed, trial_ms: 5000, timeout_ms: 10_000, force }
 }
 
 fn services() -> [Service; 4] {
@@ -75,6 +75,7 @@ fn report(world: &mut World, letters: &str, facts: &str) {
         let report = states.iter().find(|it| it.0 == letter).map(|(_, state)| ProgramReport {
             upgrade: world.desired.upgrades.open.as_ref().map_or(0, |open| open.number),
             state: *state,
+            running: facts.contains("installed-first").then(sha256),
             details: "details".to_owned(),
             outdated: facts.split(' ').map(str::to_owned).collect(),
             waiting: (letter == 'w').then(|| Program { sha256: sha256(), version: "9".into() }),
@@ -87,7 +88,7 @@ fn report(world: &mut World, letters: &str, facts: &str) {
 /// An upgrade that has switched the first `switched` services.
 fn begun(facts: &str, switched: usize) -> World {
     let mut world = world(facts);
-    change(&mut world, UpgradeChange::Begin(terms()));
+    change(&mut world, UpgradeChange::Begin(terms(facts.contains("force"))));
     for service in services().into_iter().take(switched) {
         change(&mut world, UpgradeChange::Take(Step::Service(service)));
     }
@@ -130,7 +131,8 @@ fn each_step_forward_needs_a_healthy_cluster() {
         ("nnnn", "crashed repeated", "done"),
         ("nnnr", "crashed", "agent of host b"),
         ("nnnn", "node-1", "switchover"),
-        ("nnnn", "node-1 no-successor", "node-1"),
+        ("nnnn", "node-1 no-successor", "wait: no replica of shard-0 of a can take over"),
+        ("nnnn", "node-1 no-successor force", "node-1"),
         ("nnnn", "", "done"),
     ] {
         let switched = if letters == "nnnn" && !facts.contains("repeated") { 4 } else { 0 };
@@ -157,6 +159,7 @@ fn the_way_back_goes_on_in_an_unhealthy_cluster() {
         (4, "pppp", "node-1 overdue", "switchover"),
         (4, "pppp", "node-1 behind", "wait: node-2 of a is not in sync"),
         (4, "pppp", "node-1 behind overdue", "node-1"),
+        (4, "pppp", "node-2 installed-first", "done"),
         (4, "pppp", "", "done"),
     ] {
         let mut world = begun(facts, switched);
@@ -200,6 +203,7 @@ fn new_capabilities_wait_for_the_end_of_the_trial() {
         ("nnnn", end.shifted(-1), None),
         ("nnnn", end, Some(Due::Finish)),
         ("nnn-", end, None),
+        ("nnnr", end, None),
         ("nxnn", end, Some(Due::GoBack("config server 2: details".to_owned()))),
     ] {
         report(&mut world, letters, "");

@@ -109,7 +109,7 @@ async fn a_new_command_waits_until_the_upgrade_is_finished() {
     until_it_leads(&consensus).await;
     let new = Command::SetCapabilities { common: Capabilities::NONE };
     let allowed = Capabilities::ALL - new.capabilities();
-    let terms = Terms { sha256: [0; 32].into(), allowed, trial_ms: 1, timeout_ms: 1 };
+    let terms = Terms { sha256: [0; 32].into(), allowed, trial_ms: 1, timeout_ms: 1, force: false };
     for (change, is_on) in [
         (UpgradeChange::Begin(terms), false),
         (UpgradeChange::Complete, false),

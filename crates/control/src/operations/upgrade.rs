@@ -20,6 +20,8 @@ use crate::controller::Controller;
 
 /// How often the leader checks the maintenance window and the end of a trial.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The most attempts to move one master.
+const SWITCHOVERS_COUNT_MAX: u32 = 5;
 const IS_BACK: &str = "all processes run their previous program";
 
 pub(crate) async fn begin(
@@ -87,15 +89,24 @@ pub(super) async fn step(runner: &Runner) -> Result<(), ApiError> {
 }
 
 async fn advance(runner: &Runner, open: &Upgrade) -> Result<(), ApiError> {
-    let mut pace = Pace::new(clock::tick());
+    let (mut pace, mut switchovers) = (Pace::new(clock::tick()), 0);
     loop {
-        match next(runner, open, &mut pace).await? {
+        let next = match next(runner, open, &mut pace).await? {
+            Next::Switchover(command) if switchovers >= SWITCHOVERS_COUNT_MAX => {
+                let instead =
+                    plan::without_switchover(&runner.controller.consensus.state(), open, &command);
+                instead.unwrap_or(Next::Switchover(command))
+            }
+            next => next,
+        };
+        match next {
             Next::Take(step) => {
                 tracing::info!(%step, "the upgrade restarts a process");
                 let with = vec![UpgradeChange::Take(step).into()];
                 return runner.advance(runner.operation.phase.clone(), with).await;
             }
             Next::Switchover(command) => {
+                switchovers += 1;
                 commit(&runner.controller, *command).await?;
             }
             Next::GoBack(why) => {

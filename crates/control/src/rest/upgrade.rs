@@ -73,9 +73,20 @@ async fn begin(
 }
 
 async fn finish(State(app): State<App>) -> StatusAnswer {
+    let mut unconfirmed = None;
+    let reported = app.controller.wait(HEALTH_WAIT, |state, observed, now| {
+        unconfirmed = policy::unconfirmed(state, observed, now);
+        unconfirmed.is_none()
+    });
+    reported.await?;
     if let Some(why) = app.controller.with(|state, seen, now| policy::fallback(state, seen, now))? {
         let text = format!("the upgrade has failed, and goes back: {why}");
         return Err(ApiError::new(ErrorCode::Conflict, text).into());
+    }
+    if let Some(service) = unconfirmed {
+        let text = format!("{service} has not confirmed that the new program works");
+        let hint = "bring it back, or remove it from the cluster if it is lost";
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
     }
     change(&app, UpgradeChange::Finish).await
 }
