@@ -18,6 +18,8 @@ const NOT_NOW: &[&str] = &[
     "LAGGING ",
     "UNBLOCKED force unblock from blocking operation",
 ];
+/// Prefixes of the errors that last until a user acts. The client gets these errors at once.
+const LASTING: &[&str] = &["READONLY This key is being migrated", "READONLY this region "];
 /// The exact errors that count as refusals of a script. Prefixes are not enough: a script can return them after it has written.
 const NOT_NOW_BEFORE_SCRIPTS: &[&str] = &[
     "READONLY Another node is the master now. Connect to the endpoint again",
@@ -44,9 +46,10 @@ pub(crate) fn refusal(reply: &[u8], is_script: bool) -> Option<Refusal> {
     if let Some((slot, address)) = parse_moved(text) {
         return Some(Refusal::Moved(slot, address));
     }
+    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| text.starts_with(prefix));
     let is_not_now = match is_script {
         true => NOT_NOW_BEFORE_SCRIPTS.contains(&text),
-        false => NOT_NOW.iter().any(|beginning| text.starts_with(beginning)),
+        false => is_in(NOT_NOW) && !is_in(LASTING),
     };
     is_not_now.then_some(Refusal::NotNow)
 }
@@ -71,6 +74,7 @@ mod tests {
         check("-READONLY this account", [not_now, None]);
         check("-BEHIND this replica does not have yet what the client has seen", [not_now, None]);
         check("-UNBLOCKED client unblocked via CLIENT UNBLOCK", [None, None]);
+        check("-READONLY this region of the global instance is read-only", [None, None]);
         check("-ERR no such key", [None, None]);
         check("+MOVED 7 127.0.0.1:1", [None, None]);
     }
