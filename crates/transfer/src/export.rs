@@ -5,6 +5,8 @@
 mod joined;
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -17,6 +19,7 @@ use image::{FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
 use joined::JoinedFile;
 use store::{Graveyard, Store as Data};
 use wire::effect::Effect;
+use wire::rdb::load::{Event, Reader};
 
 use crate::catalog::Route;
 use crate::error::TransferError;
@@ -29,6 +32,7 @@ use crate::{memory, restore};
 
 /// Keys that are visited before the progress is told again.
 const KEYS_PER_STEP: usize = 4096;
+const READ_BYTES: usize = 1 << 20;
 /// How long the writer is left to work before somebody looks again.
 const PAUSE: Duration = Duration::from_millis(1);
 
@@ -57,13 +61,50 @@ pub(crate) fn export(
         check_slots(&parts)?;
     }
     progress.expect(parts.iter().map(|part| part.route.bytes()).sum());
-    if let [part] = &parts[..] {
+    let exported = write_all(store, &parts, file, progress)?;
+    progress.begin("reading the file back");
+    let problem = match count_keys(file) {
+        Ok(keys) if keys == exported.keys => return Ok(exported),
+        Ok(keys) => format!("it has {keys} of {} keys", exported.keys),
+        Err(error) => error.to_string(),
+    };
+    std::fs::remove_file(file).map_err(TransferError::local(file))?;
+    Err(TransferError::Refused(format!(
+        "{} was removed, because it does not read back: {problem}",
+        exported.file
+    )))
+}
+
+/// Decodes the file and checks its checksum, without keeping the data.
+fn count_keys(file: &Path) -> io::Result<u64> {
+    let (mut file, mut reader) = (File::open(file)?, Reader::new());
+    let (mut chunk, mut keys) = (vec![0; READ_BYTES], 0);
+    loop {
+        match reader.next_event().map_err(io::Error::other)? {
+            Event::NeedMore => match file.read(&mut chunk)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                count => reader.feed(&chunk[..count]),
+            },
+            Event::Entry(_) => keys += 1,
+            Event::End => return Ok(keys),
+            _ => {}
+        }
+    }
+}
+
+fn write_all(
+    store: &Store,
+    parts: &[Part<'_>],
+    file: &Path,
+    progress: &mut Progress<'_>,
+) -> Result<Exported, TransferError> {
+    if let [part] = parts {
         return write(part, restore(store, part, progress)?, file, progress);
     }
     let local = TransferError::local(file);
     let (mut joined, mut keys) = (JoinedFile::create(file).map_err(&local)?, 0);
     let mut libraries = BTreeSet::new();
-    for part in &parts {
+    for part in parts {
         let mut data = restore(store, part, progress)?;
         // Every shard has the libraries of functions, and Redis refuses a file that repeats a library.
         let names: Vec<Vec<u8>> = data.libraries().iter().map(|(name, _)| name.to_vec()).collect();
