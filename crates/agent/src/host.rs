@@ -32,7 +32,7 @@ use trust::{IdentityError, Name};
 
 use crate::access::Rules;
 use crate::certificates::{Certificates, Wishes};
-use crate::channels::{self, Channels};
+use crate::companions::Companions;
 use crate::courier::Assignment;
 use crate::cut::Cuts;
 use crate::decide::Patience;
@@ -239,7 +239,7 @@ struct Keepers {
     listeners: Listeners,
     transfers: Transfers,
     kept_writes: KeptWrites,
-    channels: Channels,
+    companions: Companions,
     observers: Observers,
     upgrader: Option<Upgrader>,
     questions: Questions<Answer>,
@@ -311,7 +311,7 @@ impl Keepers {
             listeners: Listeners::default(),
             transfers: Transfers::begin(Arc::clone(&host)),
             kept_writes: KeptWrites::new(&options.host_dir),
-            channels: Channels::default(),
+            companions: Companions::default(),
             observers: Observers::begin(
                 Arc::clone(&host),
                 start,
@@ -380,12 +380,13 @@ impl Keepers {
         if let Some(orders) = &self.orders {
             self.transfers.instruct(&self.host, orders);
         }
-        let work = self.ordered().filter_map(|order| {
+        let masters = self.ordered().filter_map(|order| {
             let report = self.keepers.get(&order.node)?.report.borrow();
-            channels::work(&self.host, order, report.as_ref()?)
+            let report = report.as_ref().filter(|report| Companions::concern(order, report))?;
+            Some((order.clone(), report.clone()))
         });
-        let work = work.collect();
-        self.channels.instruct(&self.host, work);
+        let masters = Vec::from_iter(masters);
+        self.companions.instruct(&self.host, &masters);
         for (node, handle) in &self.keepers {
             let order = self.ordered().find(|order| order.node == *node).cloned();
             let is_master = order.as_ref().is_some_and(|order| {
@@ -553,8 +554,7 @@ impl Keepers {
             capabilities: Capabilities::ALL,
         };
         let reports = self.keepers.values().filter_map(|handle| handle.report.borrow().clone());
-        let reports =
-            reports.map(|it| NodeReport { channels: self.channels.states(it.node), ..it });
+        let reports = reports.map(|it| self.companions.add_to(it));
         let nodes: Vec<NodeReport> = reports.filter(|report| self.has_something(report)).collect();
         let proxies = self.proxies.reports();
         let certificates = self.host.certificates.as_ref();

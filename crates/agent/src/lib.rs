@@ -7,7 +7,7 @@
 //!    |    `- courier ------------ obey (pure): what to say to the node;  link: how to say it
 //!    |- proxies (one keeper each) the same for proxies
 //!    |- transfers --------------- the worker that archives, backs up and restores
-//!    |- channels ---------------- a process beside each master of a global instance
+//!    |- companions -------------- processes beside masters, for global instances and migrations
 //!    |- metrics ----------------- figures of host and processes, for every config server
 //!    |- cut --------------------- drops the packets of Pollux in a drill
 //!    `- isolation --------------- a control group for each instance
@@ -20,7 +20,7 @@ mod access;
 mod aside;
 mod backup;
 mod certificates;
-mod channels;
+mod companions;
 mod conversation;
 mod courier;
 mod cut;

@@ -63,7 +63,7 @@ impl Settings {
                 users: order.users.clone(),
                 endpoint: order.endpoint,
                 remote_nodes: order.remote_nodes.clone(),
-                reservation: None,
+                reservation: order.reservation.as_deref().cloned(),
             };
             let told = serde_json::to_string(&told).expect("plain data always has a JSON form");
             self.problem = match link.order(Verb::Settings, &[&told]).await {
@@ -114,6 +114,7 @@ fn has_same_settings(said: &NodeOrder, order: &NodeOrder) -> bool {
         && said.params == order.params
         && said.users == order.users
         && said.remote_nodes == order.remote_nodes
+        && said.reservation == order.reservation
         && knows_endpoint(said, order)
 }
 

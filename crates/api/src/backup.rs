@@ -229,6 +229,8 @@ pub enum TransferTask {
     Delete { store: String, id: String },
     /// Brings keys of a running instance to what they were. Answer: [`KeysOutcome`].
     Keys { store: String, plan: Box<RecoveryPlan>, keys: KeysRequest, nodes: Vec<TargetNode> },
+    /// Checks both sides of a migration. `nodes` is empty for a new instance. Answer: [`Survey`](super::Survey).
+    Survey { server: Box<super::OldServer>, options: super::CopyOptions, nodes: Vec<TargetNode> },
 }
 
 /// Whose data is restored.

@@ -175,6 +175,9 @@ pub struct NodeReport {
     /// The channels that run beside the master of a global instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub channels: Vec<ChannelState>,
+    /// The process of a migration that runs beside this master.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Box<crate::MigrationProgress>>,
 }
 
 impl NodeReport {
@@ -194,6 +197,7 @@ impl NodeReport {
             instance: None,
             seeding: None,
             channels: Vec::new(),
+            migration: None,
         }
     }
 }
@@ -479,6 +483,12 @@ pub struct NodeOrder {
     /// Only with `global`: where channels find what has left the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive_place: Option<ArchivePlace>,
+    /// The keys that a migration copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reservation: Option<Box<crate::Reservation>>,
+    /// The process of the migration runs beside this node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Box<crate::MigrationOrder>>,
 }
 
 impl NodeOrder {
@@ -508,6 +518,8 @@ impl NodeOrder {
             seed: None,
             global: None,
             archive_place: None,
+            reservation: None,
+            migration: None,
         }
     }
 }

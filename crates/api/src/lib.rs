@@ -32,6 +32,7 @@ mod join;
 mod lost;
 pub mod majority;
 mod metrics;
+mod migration;
 mod operation;
 mod people;
 pub mod progress;
@@ -106,6 +107,13 @@ pub use join::{
 pub use lost::{ArchivedShard, RestoreShard, ShardRestored};
 pub use metrics::{
     LatestMetrics, MetricName, MetricsAnswer, MetricsReport, MetricsSample, Series, TopKeysAnswer,
+};
+pub use migration::{
+    ADDRESSES_COUNT_MAX, ChangeMigration, CopyOptions, FinishMigration, KeyComparison, KeyList,
+    KeyNote, MigrationFinished, MigrationGoal, MigrationMaster, MigrationOrder, MigrationPlan,
+    MigrationProblem, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
+    MigrationWork, OldServer, SURVEY_MS_MAX, ServerTls, StartMigration, Survey, SwitchMigration,
+    VerifyMigration,
 };
 pub use operation::{OperationKind, OperationState, OperationStatus};
 pub use people::{

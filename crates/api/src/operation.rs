@@ -66,6 +66,10 @@ pub enum OperationKind {
     RemoveKeys,
     Upgrade,
     UpgradeBack,
+    MigrationStart,
+    MigrationVerify,
+    MigrationCutover,
+    MigrationBack,
     /// Counts keys or finds their prefixes. Not shown in the list of operations.
     SearchKeys,
     /// Reads a store and changes nothing. Not shown in the list of operations.
@@ -84,7 +88,13 @@ impl OperationKind {
     pub fn names_keys(self) -> bool {
         matches!(
             self,
-            OperationKind::RemoveKeys | OperationKind::SearchKeys | OperationKind::GlobalVerify
+            OperationKind::RemoveKeys
+                | OperationKind::SearchKeys
+                | OperationKind::GlobalVerify
+                | OperationKind::MigrationStart
+                | OperationKind::MigrationVerify
+                | OperationKind::MigrationCutover
+                | OperationKind::MigrationBack
         )
     }
 
@@ -92,6 +102,7 @@ impl OperationKind {
     pub fn role(self) -> PersonRole {
         match self {
             OperationKind::Import
+            | OperationKind::MigrationStart
             | OperationKind::Drain
             | OperationKind::Erase
             | OperationKind::GlobalCreate

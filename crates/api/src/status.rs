@@ -115,6 +115,9 @@ pub struct InstanceStatus {
     /// The global instance of which this instance is a region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub global: Option<Box<crate::GlobalStatus>>,
+    /// Without the names of keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Box<crate::MigrationStatus>>,
 }
 
 impl InstanceStatus {

@@ -12,6 +12,7 @@ mod health;
 mod instance;
 mod log;
 mod log_point;
+pub(crate) mod migrate;
 mod operation;
 mod recover;
 mod spec;
@@ -33,8 +34,8 @@ use clap::{Args, Parser, Subcommand};
 pub(crate) use drill::Drill;
 pub(crate) use health::Health;
 pub(crate) use instance::{
-    CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, Scale, Set, TopKeys,
-    Undelete, User, Verify, vip_bind,
+    CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, NewInstance, Scale, Set,
+    TopKeys, Undelete, User, Verify, vip_bind,
 };
 pub(crate) use log::{Dump, DumpFormat, Log, Prune};
 pub(crate) use log_point::LogPoint;
@@ -84,6 +85,9 @@ pub(crate) enum Command {
     /// List, follow and cancel work that takes a while: restores, backups, scalings, drains
     #[command(subcommand)]
     Operation(Operation),
+    /// Move from a running Redis, Valkey or Redis Cluster to an instance, with a way back
+    #[command(subcommand)]
+    Migrate(migrate::Migrate),
     /// List and change specifications: sizes and limits for instances, under a name
     #[command(subcommand)]
     Spec(Spec),
@@ -588,6 +592,9 @@ pub(crate) struct Transfer {
     /// Run the channels of one master of a global instance
     #[arg(long, conflicts_with = "job")]
     pub(crate) channels: bool,
+    /// Copy the keys of one migration
+    #[arg(long, conflicts_with_all = ["job", "channels"])]
+    pub(crate) migration: bool,
 }
 
 fn config_server(text: &str) -> Result<u64, String> {

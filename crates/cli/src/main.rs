@@ -91,6 +91,7 @@ fn run(command: Command) -> Result<()> {
         Command::Backup(command) => block_on(operate::backup(command)),
         Command::Restore(args) => block_on(operate::restore(&args)),
         Command::Operation(command) => block_on(operate::operation(command)),
+        Command::Migrate(command) => block_on(operate::migrate(command)),
         Command::Spec(command) => block_on(operate::spec(command)),
         Command::Host(command) => block_on(operate::host(command)),
         Command::Zone(command) => block_on(operate::zone(command)),

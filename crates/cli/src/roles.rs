@@ -175,6 +175,9 @@ pub(crate) fn transfer(args: &args::Transfer) -> Result<()> {
         return transfer::run_job(input, output, || process::exit(ABANDONED)).context("the job");
     }
     own_log::keep_below(agent::process::LOG_BYTES_MAX);
+    if args.migration {
+        return transfer::run_migration(input, output).context("the migration");
+    }
     if args.channels {
         return channel::run(input, output).context("the channels");
     }

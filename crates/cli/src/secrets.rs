@@ -173,9 +173,11 @@ fn add(words: &mut Vec<OsString>, name: &str, secret: OsString) {
     match (verb.as_slice(), name) {
         (["instance", "user", "set"], "password") => words.push(joined(">")),
         // In one word: a secret may begin with a dash, and `--password` alone has a person asked.
-        (["up" | "user" | "notify", ..], _) => words.push(joined(&format!("--{name}="))),
+        (["up" | "user" | "notify", ..], _) | (["migrate", ..], "sentinel-password") => {
+            words.push(joined(&format!("--{name}=")))
+        }
         (["instance", "set", ..], "requirepass") => words.push(joined("requirepass=")),
-        (["instance", "create", ..], "requirepass") => {
+        (["instance", "create", ..] | ["migrate", "start", ..], "requirepass") => {
             words.extend(["--set".into(), joined("requirepass=")]);
         }
         _ => words.extend([format!("--{name}").into(), secret]),

@@ -13,7 +13,7 @@ const SHARDS_DEFAULT: u16 = 3;
 const PROXIES_DEFAULT: u16 = 2;
 
 /// As a person asks for it.
-#[derive(Clone, Copy, Debug, Default, Args)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Args)]
 pub(crate) struct ShapeArgs {
     /// `standard` (a master and its replicas), `single` (one node) or `cluster` (shards behind proxies) [default: standard]
     #[arg(long, value_parser = edition)]

@@ -17,6 +17,7 @@ pub mod hosts;
 pub mod import;
 pub mod instances;
 pub mod mastership;
+pub mod migration;
 pub mod observed;
 pub mod operations;
 pub mod orders;

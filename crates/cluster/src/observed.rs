@@ -154,6 +154,8 @@ pub struct SeenNode {
     pub damage: Option<String>,
     /// Its first data is being laid out; the process starts then.
     pub seeding: Option<SeedProgress>,
+    /// The process of a migration that runs beside the node.
+    pub migration: Option<Box<api::MigrationProgress>>,
     /// Since when the replica does not qualify as in sync.
     pub behind_since: Option<Tick>,
     /// When it was last seen as a master that could not open its endpoint; `None`: it could, or was never asked to.
@@ -351,6 +353,7 @@ impl Observed {
             lost_data: told.lost_data,
             damage: told.damage.clone(),
             seeding: told.seeding.clone(),
+            migration: told.migration.clone(),
             behind_since: before.and_then(|seen| seen.behind_since),
             closed_at: before.and_then(|seen| seen.closed_at),
         };

@@ -9,12 +9,13 @@ use api::{
     TrustOrder,
 };
 use base::NodeId;
+use protocol::parameters::capability_of;
 
 use crate::edition::model::Conversion;
 use crate::mastership::switchover::fence_timeout_ms;
 use crate::placement::model::Proxy;
 use crate::state::{Instance, Mastership, Node, Shard, State, SwitchoverPhase};
-use crate::{backups, resharding};
+use crate::{backups, migration, resharding};
 
 /// The orders for all nodes of a host, by node.
 pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
@@ -64,16 +65,16 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             seed: seed(desired, shard, node),
             global,
             archive_place,
+            reservation: migration::orders::reservation(desired, &instance.name),
+            migration: migration::orders::process(desired, instance, node.id),
         })
     };
     desired.nodes_of(host).filter_map(order).chain(at_rest(desired, host)).collect()
 }
 
-/// Leaves out the parameter with which the nodes of an older agent would not start. Proxies skip unknown parameters.
+/// Leaves out the parameters with which the nodes of an older agent would not start. Proxies skip unknown parameters.
 pub fn for_agent(mut order: NodeOrder, agent: &api::Agent) -> NodeOrder {
-    if !agent.capabilities.has(api::Capability::RedisVersion) {
-        order.params.remove(protocol::parameters::REDIS_VERSION);
-    }
+    order.params.retain(|name, _| capability_of(name).is_none_or(|it| agent.capabilities.has(it)));
     order
 }
 

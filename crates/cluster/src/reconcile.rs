@@ -56,6 +56,7 @@ pub fn decide(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
     plan.extend(global::plan::step(desired, observed, now));
     plan.extend(drills::end(desired, observed, now));
     plan.extend(cutover::step(desired, observed, now));
+    plan.extend(crate::migration::view::step(desired, observed, now));
     plan.extend(backups::step(desired, observed, now));
     plan.extend(recovery::step(desired, observed, now));
     plan.extend(recycle_bin::step(desired, observed, now));

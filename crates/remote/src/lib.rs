@@ -8,7 +8,7 @@
 //!
 //! Errors are texts for users: callers only report them and try again.
 //!
-//! Invariant: every wait has a timeout, and every reply has a bound.
+//! Invariant: every wait for a byte has a timeout, and every reply has a bound.
 
 mod connection;
 pub mod fence;

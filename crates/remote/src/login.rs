@@ -52,7 +52,12 @@ impl Login {
         for address in addresses {
             match dial(&address, *timeout, &self.source) {
                 Ok(socket) => {
-                    let failed = |error| format!("cannot begin with {address}: {error}");
+                    let failed = |error: io::Error| match error.kind() {
+                        io::ErrorKind::WouldBlock => format!(
+                            "cannot begin with {address}: no answer to TLS; the port may be a plain port"
+                        ),
+                        _ => format!("cannot begin with {address}: {error}"),
+                    };
                     return self.prepare(socket, signals).map_err(failed);
                 }
                 Err(error) => failure = format!("cannot connect to {address}: {error}"),

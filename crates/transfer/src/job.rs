@@ -157,6 +157,12 @@ fn do_task(
             }
             Ok(answer(()))
         }
+        TransferTask::Survey { server, options, nodes } => {
+            let running = Running { cluster: order.cluster, masters: nodes, access: &order.access };
+            crate::migrate::survey(server, options, running)
+                .map(answer)
+                .map_err(TransferError::Refused)
+        }
         TransferTask::Keys { store, plan, keys, nodes } => {
             let running = Running { cluster: order.cluster, masters: nodes, access: &order.access };
             bring_back(&open(store)?, plan, keys, running, clock::unix_ms(), progress).map(answer)

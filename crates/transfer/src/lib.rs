@@ -1,9 +1,10 @@
-//! Moves data between nodes, files and stores: archives of logs, backups, and recovery from them.
+//! Moves data between nodes, files and stores: archives of logs, backups, recovery from them, and migrations.
 //!
 //! ```text
 //!   binlog/ of a node --Archiver--> Store --rebuild--> binlog/ of a new node
 //!                                     |----keys------> masters of a running instance
 //!                                     '----export----> dump.rdb
+//!   an old server <------migrate------> masters of a running instance
 //!   pollux transfer (worker) --a process for each job--> pollux transfer --job
 //! ```
 //!
@@ -28,6 +29,7 @@ mod listing;
 mod manifest;
 mod measure;
 mod memory;
+mod migrate;
 mod names;
 mod outlet;
 mod plan;
@@ -45,6 +47,7 @@ mod worker;
 pub use crate::store::{Store, StoreError};
 pub use archive::{Archiver, Uploads};
 pub use job::run_job;
+pub use migrate::run_migration;
 pub use outlet::Follower;
 pub use worker::{Options, run};
 

@@ -19,10 +19,11 @@ use crate::{
     GlobalConflict, GlobalInvite, GlobalStatus, Health, HostOrders, HostReport, HostStatus,
     HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus,
     Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link,
-    MailServer, MetricsReport, NewSilence, OpenSession, OperationStatus, Person, PromotePlan,
-    PromoteRegion, RestoreRequest, RestoreShard, ScalePlan, ScaleRequest, ServerAdded, Settings,
-    SignInWays, Silence, Spec, Status, TokenCreated, TopKeysAnswer, TransferReport, TrustStatus,
-    Undelete, VerifyGlobal, VerifyOrdered,
+    MailServer, MetricsReport, MigrationPlan, NewSilence, OpenSession, OperationStatus, Person,
+    PromotePlan, PromoteRegion, RestoreRequest, RestoreShard, SURVEY_MS_MAX, ScalePlan,
+    ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, StartMigration, Status,
+    TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyGlobal,
+    VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -96,6 +97,7 @@ methods! {
     import_file(file: &str, force: bool, any_port: bool, data_bytes: u64; request: ImportRequest) -> InstanceSummary = IMPORT;
     cutover(name: &str; request: CutoverRequest) -> CutoverOutcome = CUTOVER,
         longer_by(request.timeout_ms.unwrap_or(0).saturating_add(COMPARING_MS_MAX));
+    start_migration(name: &str; request: StartMigration) -> MigrationPlan = START_MIGRATION, longer_by(2 * SURVEY_MS_MAX);
     hot_keys(name: &str, limit: u16) -> HotKeys = HOT_KEYS, ASKS_NODES;
     advice(name: &str) -> Advice = ADVICE, AWAITS_HOSTS;
     big_keys(name: &str, limit: u16) -> BigKeys = BIG_KEYS, ASKS_NODES;

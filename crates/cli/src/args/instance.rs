@@ -211,7 +211,7 @@ impl Set {
 }
 
 /// The value of `--zones`: two names, or none.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Zones(pub(crate) Vec<String>);
 
 fn zones(text: &str) -> Result<Zones, String> {
@@ -340,6 +340,19 @@ pub(crate) struct Create {
     /// Port of the endpoint
     #[arg(long, value_parser = port)]
     pub(crate) port: u16,
+    #[command(flatten)]
+    pub(crate) new: NewInstance,
+    /// Start with this data: a dump.rdb, an appendonlydir, or a running server, which the instance then follows
+    #[arg(long, value_name = "FILE | redis://[USER:PASSWORD@]HOST:PORT")]
+    pub(crate) from: Option<String>,
+    /// Import the data although it does not fit into maxmemory or onto the hosts. Keys may be evicted, or writes refused
+    #[arg(long, requires = "from")]
+    pub(crate) force: bool,
+}
+
+// The options of a new instance, except its name and port.
+#[derive(Debug, Default, PartialEq, Args)]
+pub(crate) struct NewInstance {
     /// Address of the endpoint [default: that of the host that has the master]
     #[arg(long, value_name = "IP", value_parser = address)]
     pub(crate) bind: Option<IpAddr>,
@@ -357,12 +370,6 @@ pub(crate) struct Create {
     /// Which nodes have a write before it is acknowledged: `async`, `sync` or `strict`; see `pollux instance set --help`
     #[arg(long, default_value = "async", value_parser = durability)]
     pub(crate) durability: Durability,
-    /// Start with this data: a dump.rdb, an appendonlydir, or a running server, which the instance then follows
-    #[arg(long, value_name = "FILE | redis://[USER:PASSWORD@]HOST:PORT")]
-    pub(crate) from: Option<String>,
-    /// Import the data although it does not fit into maxmemory or onto the hosts. Keys may be evicted, or writes refused
-    #[arg(long, requires = "from")]
-    pub(crate) force: bool,
     /// Two zones: the first has all masters, the second a full copy and proxies
     #[arg(long, value_name = "HOME,STANDBY", value_parser = zones)]
     pub(crate) zones: Option<Zones>,
@@ -380,7 +387,7 @@ pub(crate) struct Create {
     pub(crate) redis_version: Option<String>,
 }
 
-impl Create {
+impl NewInstance {
     /// The first parameters, those with an option of their own included.
     pub(crate) fn all_params(&self) -> Vec<(String, String)> {
         with_options(&self.params, self.read_replicas, self.redis_version.as_deref())

@@ -24,16 +24,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::ask::ask;
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use super::loader::FileServer;
-use super::origin::{Origin, origin};
+use super::origin::{Origin, origin, password_or_variable};
 use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
 use super::{sentinel, watch};
 use crate::args::Cutover;
 use crate::membership::{Membership, own_address};
 use crate::out::{Trouble, say, say_json};
-
-/// Has the password of the source where the address names none.
-const PASSWORD_VARIABLE: &str = "POLLUX_SOURCE_PASSWORD";
 
 /// Ctrl-C and SIGTERM, also one that came while nothing waited for it.
 struct Stop {
@@ -74,7 +71,7 @@ pub(super) async fn create(
     options: Options,
 ) -> Result<()> {
     let from = origin(from)
-        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?;
+        .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/import.md"))?;
     let client = connect(dir)?;
     let mut stop = Stop::listen()?;
     match from {
@@ -92,9 +89,7 @@ async fn follow_server(
     mut source: Source,
     force: bool,
 ) -> Result<()> {
-    if source.password.is_empty() {
-        source.password = std::env::var(PASSWORD_VARIABLE).unwrap_or_default();
-    }
+    source.password = password_or_variable(source.password);
     sentinel::check(&source).await?;
     let bytes = data_bytes(source.clone()).await?;
     let request = ImportRequest { instance: request, source };

@@ -60,21 +60,15 @@ pub(crate) async fn instance(command: args::Instance) -> Result<()> {
     }
 }
 
-async fn create(args: args::Create) -> Result<()> {
+pub(super) fn request(name: &str, port: u16, args: &args::NewInstance) -> Result<CreateInstance> {
     let Shape { edition, replicas, shards, proxies } = args.shape.complete()?;
-    if args.from.is_some() && edition == Edition::Cluster {
-        bail!(Trouble::usage(
-            "--from fills an instance with one shard, not one of the cluster edition",
-            "leave out --from, or --edition cluster",
-        ));
-    }
     let request = CreateInstance {
-        name: args.name.clone(),
+        name: name.to_owned(),
         edition,
         replicas: args.spec.is_none().then_some(replicas),
         shards,
         proxies,
-        port: args.port,
+        port,
         bind: args::vip_bind(args.vip.as_deref(), args.routed)
             .or(args.bind.map(|bind| bind.to_string()))
             .unwrap_or_else(|| HOST_BIND.to_owned()),
@@ -85,6 +79,17 @@ async fn create(args: args::Create) -> Result<()> {
         spec: args.spec.clone(),
     };
     request.validate()?;
+    Ok(request)
+}
+
+async fn create(args: args::Create) -> Result<()> {
+    if args.from.is_some() && args.new.shape.edition == Some(Edition::Cluster) {
+        bail!(Trouble::usage(
+            "--from fills an instance with one shard, not one of the cluster edition",
+            "leave out --from, or --edition cluster; `pollux migrate start` fills any instance from a running server",
+        ));
+    }
+    let request = request(&args.name, args.port, &args.new)?;
     if let Some(told) = without_effect(request.params.keys().map(String::as_str)) {
         say(told);
     }

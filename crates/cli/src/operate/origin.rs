@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use api::{Ending, Source};
 
 const PORT_DEFAULT: u16 = 6379;
+const PASSWORD_VARIABLE: &str = "POLLUX_SOURCE_PASSWORD";
 
 /// Where the data of a new instance comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,12 +20,26 @@ pub(crate) enum Origin {
 pub(crate) fn origin(text: &str) -> Result<Origin, String> {
     if text.starts_with("rediss://") {
         return Err(
-            "a server behind TLS cannot be followed: name its plain port, or a tunnel to it".into(),
+            "a server behind TLS cannot be followed: use `pollux migrate start`, or name its plain port".into(),
         );
     }
-    let Some(rest) = text.strip_prefix("redis://") else {
-        return file(Path::new(text));
-    };
+    match text.strip_prefix("redis://") {
+        Some(rest) => server(rest).map(Origin::Server),
+        None => file(Path::new(text)),
+    }
+}
+
+/// The password of an address, or else the password in the environment.
+pub(super) fn password_or_variable(password: String) -> String {
+    if password.is_empty() {
+        std::env::var(PASSWORD_VARIABLE).unwrap_or_default()
+    } else {
+        password
+    }
+}
+
+/// `[user:password@]host:port`
+pub(super) fn server(rest: &str) -> Result<Source, String> {
     let rest = rest.split('/').next().unwrap_or_default();
     // A password may hold an @: the last one ends it.
     let (login, address) = rest.rsplit_once('@').unwrap_or(("", rest));
@@ -43,7 +58,7 @@ pub(crate) fn origin(text: &str) -> Result<Origin, String> {
         return Err("it names no host: redis://[user:password@]host:port".into());
     }
     let (user, password) = (decoded(user)?, decoded(password)?);
-    Ok(Origin::Server(Source { host, port, user, password, ending: Ending::No }))
+    Ok(Source { host, port, user, password, ending: Ending::No })
 }
 
 /// A file or directory that can be looked at.

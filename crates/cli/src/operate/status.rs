@@ -116,6 +116,9 @@ fn instance_text(instance: &InstanceStatus) -> String {
     if let Some(source) = &instance.source {
         text.push_str(&format!("  {source}\n"));
     }
+    if let Some(migration) = &instance.migration {
+        text.push_str(&format!("  migration: {}\n", migration.summary));
+    }
     if let Some(recovery) = &instance.recovery {
         text.push_str(&format!("  {}\n", backup::recovery_text(recovery)));
     }

@@ -207,6 +207,15 @@ pub(super) fn data_differs(scene: &Scene<'_>) -> Vec<Sign> {
     scene.nodes().filter_map(sign).collect()
 }
 
+pub(super) fn migration_stalled(scene: &Scene<'_>) -> Vec<Sign> {
+    let sign = |instance: &InstanceStatus| {
+        let message =
+            crate::migration::view::concern(&instance.name, instance.migration.as_ref()?)?;
+        Some(Sign::of_instance(&instance.name, message))
+    };
+    scene.instances().filter_map(sign).collect()
+}
+
 pub(super) fn source_lost(scene: &Scene<'_>) -> Vec<Sign> {
     let desired = scene.facts.desired;
     let sign = |instance: &InstanceStatus| {

@@ -196,6 +196,16 @@ pub const RULES: &[Rule] = &[
         look: instances::source_lost,
         ..PLAIN
     },
+    Rule {
+        name: "migration-stalled",
+        seconds: 5,
+        is_in_status: true,
+        about: "a migration is interrupted, or cannot copy some keys",
+        means: "The side that follows lacks writes. A cutover, or the way back, would be refused.",
+        advice: "`pollux migrate status NAME` names the cause and the keys.",
+        look: instances::migration_stalled,
+        ..PLAIN
+    },
     // --- memory
     Rule {
         name: "memory-high",

@@ -160,6 +160,7 @@ impl Command {
             Command::ChangeInstanceAlarms(
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
+            Command::ChangeMigration { .. } => Capability::Migrations.into(),
             Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::ChangeUpgrade(_) => Capability::Upgrades.into(),
             Command::PromoteOnNewTimeline { .. } => Capability::ForcedTimeline.into(),

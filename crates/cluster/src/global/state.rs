@@ -75,6 +75,8 @@ impl State {
             )
         } else if self.sources.contains_key(name) {
             format!("instance {name} follows another server: cut it over first")
+        } else if self.migrations.contains_key(name) {
+            format!("instance {name} is in a migration: finish that first")
         } else if self.is_restoring(instance) || self.replacing.contains_key(name) {
             format!("instance {name} is being restored: wait until that is done")
         } else if self.scalings.contains_key(name) {

@@ -93,7 +93,9 @@ pub fn remedy_of_stop(name: &str, source: &SourceState) -> String {
             "To keep the data of the instance: `pollux instance cutover {name} --source-lost`. To take that of the source: {delete}, and create it again"
         ),
         Some(SourceStop::PartOfCluster) => {
-            format!("A Redis Cluster with several shards cannot be imported: {delete}")
+            format!(
+                "A Redis Cluster with several shards cannot be imported: {delete}, then `pollux migrate start`"
+            )
         }
         Some(SourceStop::WriteFailed) | None => format!(
             "The source is as it was. Remove the instance with {delete}, stop the writers that send such commands, and create it again"

@@ -148,6 +148,25 @@ pub fn check_import(after: &State, observed: &Observed, name: &str, data_bytes: 
     check_arrivals((after, observed), instance, arrival, (u64::MAX, true))
 }
 
+/// Checks that the instance has room for the data of a migration. `replaces`: the instance's own data goes.
+pub fn check_migration(
+    after: &State,
+    observed: &Observed,
+    (name, replaces): (&str, bool),
+    added: Usage,
+) -> Findings {
+    let Some(instance) = after.instances.get(name) else { return Findings::default() };
+    let arrival = |shard: &Shard| {
+        let kept = usage_of(observed, shard).filter(|_| !replaces).unwrap_or_default();
+        Some(Arrival {
+            named: shard.id,
+            kept,
+            added: added.part(shard.slots.len() as u64, Slot::COUNT as u64),
+        })
+    };
+    check_arrivals((after, observed), instance, arrival, (0, true))
+}
+
 impl Size {
     pub(crate) fn of(state: &State, observed: &Observed, name: &str) -> Size {
         let Some(instance) = state.instances.get(name) else { return Size::default() };

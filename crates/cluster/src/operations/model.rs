@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
 use crate::global::phase::GlobalPhase;
+use crate::migration::model::MigrationPhase;
 use crate::zones::model::ZoneSwitch;
 
 /// The most ended operations that a table keeps.
@@ -160,6 +161,7 @@ pub enum Phase {
     UpgradeBack {
         failure: Option<String>,
     },
+    Migrate(MigrationPhase),
     /// Work that exists only in the memory of one leader.
     Work,
     Ended {
@@ -190,6 +192,7 @@ impl Phase {
             Phase::Global { phase, .. } => phase.name(),
             Phase::Upgrade => "replaces processes",
             Phase::UpgradeBack { .. } => "goes back",
+            Phase::Migrate(phase) => phase.name(),
             Phase::Work => "works",
             Phase::Ended { .. } => "ended",
         }
@@ -205,6 +208,7 @@ impl Phase {
             Phase::StartFormer(_)
                 | Phase::LoadShard(_)
                 | Phase::OpenInstance { .. }
+                | Phase::Migrate(MigrationPhase::Open { .. })
                 | Phase::UpgradeBack { .. }
                 | Phase::Ended { .. }
         )

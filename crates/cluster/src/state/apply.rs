@@ -123,6 +123,7 @@ impl State {
             Command::ChangeContacts(change) => self.alarms.change_contacts(change),
             Command::ChangeInstanceAlarms(change) => self.alarms.change_for_instances(change),
             Command::ChangeZones(change) => self.change_zones(at, change),
+            Command::ChangeMigration { name, change } => self.change_migration(at, name, change),
             Command::ChangeGlobal(change) => self.change_global(at, change),
             Command::ChangeUpgrade(change) => self.change_upgrade(at, change),
         }

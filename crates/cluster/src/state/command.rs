@@ -20,6 +20,7 @@ use crate::drills::model::{Drill, NetworkDrillChange};
 use crate::global::model::GlobalChange;
 use crate::hosts::model::Invite;
 use crate::instances::model::SpecChange;
+use crate::migration::model::MigrationChange;
 use crate::operations::model::OperationCommand;
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
@@ -520,6 +521,12 @@ pub enum Command {
     },
     /// A step of an upgrade, or the maintenance window.
     ChangeUpgrade(#[serde(with = "crate::as_json")] Box<UpgradeChange>),
+    /// The migration into this instance begins, advances or ends.
+    ChangeMigration {
+        name: String,
+        #[serde(with = "crate::as_json")]
+        change: MigrationChange,
+    },
 }
 
 /// What applying a command did.

@@ -52,6 +52,7 @@ use crate::global::model::Global;
 use crate::hosts::model::{Host, Invite, InviteUse, Machine};
 use crate::import::model::SourceCopy;
 use crate::instances::model::{Limits, Settings};
+use crate::migration::model::Migration;
 use crate::operations::model::Operations;
 use crate::placement::model::Proxy;
 use crate::resharding::model::{Leftover, Move, Scaling};
@@ -142,6 +143,9 @@ pub struct State {
     /// By instance: the global instance of which it is a region.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub globals: BTreeMap<String, Global>,
+    /// By instance.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub migrations: BTreeMap<String, Migration>,
     /// By instance: what is kept of it in a store.
     #[serde(default)]
     pub backups: BTreeMap<String, Backups>,

@@ -19,7 +19,7 @@ use crate::placement::{ports, proxies, relocation};
 use crate::restore::recycle_bin;
 use crate::state::{Instance, Node, Shard, State, SwitchoverPhase, Timing};
 use crate::status::{service, wording};
-use crate::{backups, capabilities, resharding};
+use crate::{backups, capabilities, migration, resharding};
 
 pub fn status(desired: &State, observed: &Observed, now: Tick) -> Status {
     let instances = desired.instances.values();
@@ -57,6 +57,7 @@ pub fn instance_status(
     let source = source(desired, observed, instance, now);
     let recovery = backups::status(desired, observed, instance, now);
     let global = crate::global::view::status(desired, observed, &instance.name, now);
+    let migration = migration::view::status(desired, observed, &instance.name, now, false);
     let replaces = desired.replacing.get(&instance.name).cloned();
     let is_restoring = replaces.is_some() || desired.is_restoring(instance);
     InstanceStatus {
@@ -84,6 +85,7 @@ pub fn instance_status(
             .chain(crate::access::lockout(desired, instance))
             .chain(recall::concern(desired, observed, &instance.name))
             .chain(source.as_ref().and_then(|it| cutover::concern(desired, &instance.name, it)))
+            .chain(migration.as_ref().and_then(|it| migration::view::concern(&instance.name, it)))
             .chain(recovery.iter().flat_map(|recovery| recovery.warnings.clone()))
             .collect(),
         proxies,
@@ -96,6 +98,7 @@ pub fn instance_status(
         restoring: is_restoring.then_some(Restoring { replaces }),
         vip: vip::status(observed, instance, now),
         global: global.map(Box::new),
+        migration: migration.map(Box::new),
     }
 }
 

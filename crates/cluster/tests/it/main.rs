@@ -11,6 +11,7 @@ mod drill;
 mod global;
 mod lease;
 mod masters;
+mod migration;
 mod operations;
 mod recall;
 mod rotation;

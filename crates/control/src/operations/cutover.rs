@@ -27,7 +27,7 @@ use crate::changes::facts::wait_for_masters;
 use crate::controller::Controller;
 
 const RESUMED: &str = "nothing was lost, and the source takes writes again";
-const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send it, or its master: \
+pub(super) const UNCONFIRMED: &str = "the source may still refuse writes with NOREPLICAS. If so, send it, or its master: \
     CONFIG SET min-replicas-to-write 0";
 /// The longest wait for the source to confirm that it takes writes again. A deletion waits within its client's timeout.
 const UNFENCE_MAX: Duration = Duration::from_secs(5);

@@ -13,6 +13,7 @@ pub(crate) mod cutover;
 pub(crate) mod erase;
 pub(crate) mod global;
 pub(crate) mod lost_shard;
+pub(crate) mod migration;
 mod resize;
 pub(crate) mod restore;
 mod restore_keys;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::{ApiError, OperationKind};
 use base::Tick;
 use cluster::global::phase::GlobalPhase;
+use cluster::migration::model::{MigrationChange, MigrationPhase};
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{Command, State};
 use cluster::zones::model::ZoneChange;
@@ -13,7 +14,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
 use super::{
-    backup, cutover, global, lost_shard, restore, restore_keys, scale, undo, upgrade, watch,
+    backup, cutover, global, lost_shard, migration, restore, restore_keys, scale, undo, upgrade,
+    watch,
 };
 use crate::controller::Controller;
 
@@ -79,10 +81,15 @@ async fn stop(runner: &mut Runner, error: ApiError) -> Result<(), ApiError> {
     let cancelled = |by: &str, left: &str| {
         Outcome::Cancelled(conflict(format!("{by} has cancelled the operation: {left}")))
     };
-    if let Phase::FenceSource(request) = &runner.operation.phase
-        && runner.operation.kind == OperationKind::Cutover
-    {
-        let left = cutover::give_up(runner, request).await?;
+    let left = match &runner.operation.phase {
+        Phase::FenceSource(request) if runner.operation.kind == OperationKind::Cutover => {
+            Some(cutover::give_up(runner, request).await?)
+        }
+        Phase::Migrate(MigrationPhase::FirstCopy | MigrationPhase::Open { .. }) => None,
+        Phase::Migrate(phase) => Some(migration::give_up(runner, phase).await?),
+        _ => None,
+    };
+    if let Some(left) = left {
         let outcome = by.map_or(Outcome::Failed(error.hint(left)), |by| cancelled(by, left));
         return runner.end(outcome, Vec::new()).await;
     }
@@ -131,6 +138,7 @@ async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
         Phase::SwitchZones(switch) => watch::zones(runner, switch).await,
         Phase::Global { site, phase } => global::run(runner, site, phase).await,
         Phase::Upgrade | Phase::UpgradeBack { .. } => upgrade::step(runner).await,
+        Phase::Migrate(phase) => migration::run(runner, phase).await,
         Phase::Work | Phase::Ended { .. } => unreachable!("the supervisor runs no such phase"),
     }
 }
@@ -154,6 +162,13 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
         }
         Phase::Global { site, phase: GlobalPhase::Join } => global::take_back_join(state, site),
         _ if runner.instance(state).is_err() => unchanged(),
+        Phase::Migrate(_) => {
+            let end = migration::command(&name, MigrationChange::End { without_cutover: true });
+            Some((
+                vec![end],
+                format!("the migration has ended, and {name} keeps the keys that were copied"),
+            ))
+        }
         Phase::MakeBackup { id } => Some(backup::take_back(&name, id, by)),
         _ if runner.operation.kind == OperationKind::Import => {
             let left = format!("instance {name} is deleted, and its source is as it was");

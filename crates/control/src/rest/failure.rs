@@ -42,3 +42,8 @@ pub(super) fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, ApiError> {
         ApiError::new(ErrorCode::Invalid, format!("the body is not valid: {cause}"))
     })
 }
+
+/// As [`parse`]. An empty body stands for the defaults.
+pub(super) fn parse_or_default<T: DeserializeOwned + Default>(body: &Bytes) -> Result<T, ApiError> {
+    if body.is_empty() { Ok(T::default()) } else { parse(body) }
+}

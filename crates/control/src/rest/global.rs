@@ -21,10 +21,9 @@ use cluster::global::report::Region;
 use cluster::global::roster::Step;
 use cluster::instances::fit;
 use protocol::global::GlobalAccess;
-use serde::de::DeserializeOwned;
 
 use super::app::App;
-use super::failure::{Failure, parse};
+use super::failure::{Failure, parse, parse_or_default};
 use super::health;
 use super::operations::{JobAnswer, accepted, spawn};
 use super::query::Query;
@@ -54,10 +53,6 @@ pub(super) fn routes(table: Table) -> Table {
         .add(routes::GLOBAL_HEALTH, health)
         .add(routes::SERVER_GATEWAY, gateway_port)
         .add(routes::SERVER_REGION, hear)
-}
-
-fn parse_or_default<T: DeserializeOwned + Default>(body: &Bytes) -> Result<T, ApiError> {
-    if body.is_empty() { Ok(T::default()) } else { parse(body) }
 }
 
 fn random<const BYTES: usize>() -> Result<String, ApiError> {

@@ -14,7 +14,7 @@ use cluster::operations::model::{Operation, Outcome, Phase};
 use serde::Deserialize;
 
 use super::app::App;
-use super::failure::{Failure, parse};
+use super::failure::{Failure, parse, parse_or_default};
 use super::instances::{check_agents, create_from};
 use crate::changes::facts::no_instance;
 use crate::changes::free::with_free_port;
@@ -72,8 +72,9 @@ pub(super) async fn create(
 }
 
 pub(super) fn only_one_shard() -> ApiError {
-    let text = "an instance of the cluster edition cannot take over data yet";
-    ApiError::new(ErrorCode::Invalid, text).hint("create one of the standard edition from it")
+    let text = "an import fills only an instance with one shard";
+    ApiError::new(ErrorCode::Invalid, text)
+        .hint("use `pollux migrate start`, or the standard edition")
 }
 
 pub(super) async fn cutover(
@@ -82,8 +83,7 @@ pub(super) async fn cutover(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<serde_json::Value>, Failure> {
-    let request: CutoverRequest =
-        if body.is_empty() { CutoverRequest::default() } else { parse(&body)? };
+    let request: CutoverRequest = parse_or_default(&body)?;
     if request.timeout_ms.is_some_and(|ms| ms > TIMEOUT_MAX_MS) {
         let text = format!("timeout_ms: at most {TIMEOUT_MAX_MS}");
         return Err(ApiError::new(ErrorCode::Invalid, text).into());

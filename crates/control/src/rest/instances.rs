@@ -66,20 +66,35 @@ pub(super) async fn create_from(
     import: Option<(Source, Operation)>,
     data_bytes: u64,
 ) -> Result<(StatusCode, Json<InstanceSummary>), ApiError> {
+    let (source, import) = import.unzip();
+    let command = creation(app, request.clone(), source).await?;
+    if data_bytes > 0 {
+        fit::check_import(&app.controller, (&request.name, &command), data_bytes)?;
+    }
+    let command = free::kept_apart(&app.controller, command).await;
+    let proposed = match import {
+        Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
+        None => app.controller.consensus.propose(command).await.map(|_| None),
+    };
+    let operation = proposed.map_err(|error| not_proposed(&app.controller, error))?;
+    Ok((StatusCode::CREATED, Json(InstanceSummary { operation, ..summary(app, &request.name)? })))
+}
+
+/// Checks the request, and returns the command that creates the instance.
+pub(super) async fn creation(
+    app: &App,
+    request: CreateInstance,
+    source: Option<Source>,
+) -> Result<Command, ApiError> {
     let (request, limits) = specs::shape(app, request)?;
     let replicas =
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
     let mut params = settings::first_params(&request.params)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
-    match changing::check_redis_version(app) {
-        Ok(()) => {
-            _ = params
-                .entry(REDIS_VERSION.into())
-                .or_insert_with(|| RedisVersion::DEFAULT.release())
-        }
-        // During an upgrade, a new instance is like the existing instances.
-        Err(error) if error.code == ErrorCode::Conflict && !params.contains_key(REDIS_VERSION) => {}
-        Err(error) => return Err(error),
+    params.keys().try_for_each(|name| changing::check_known(app, name))?;
+    // During an upgrade, a new instance is like the existing instances.
+    if changing::check_known(app, REDIS_VERSION).is_ok() {
+        params.entry(REDIS_VERSION.into()).or_insert_with(|| RedisVersion::DEFAULT.release());
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;
@@ -103,29 +118,18 @@ pub(super) async fn create_from(
         Some(zones) => ZoneChange::Create { instance: Box::new(command), zones }.into(),
         None => command,
     };
-    let (source, import) = import.unzip();
     let command = match (source, request.edition) {
         (Some(_), Edition::Cluster) => return Err(only_one_shard()),
         (Some(source), _) => Command::CreateFrom { instance: Box::new(command), source },
         (None, Edition::Cluster) => of_cluster(app, command, request.size())?,
         (None, Edition::Single | Edition::Standard) => command,
     };
-    let command = match limits {
+    Ok(match limits {
         Some(Limits { spec, .. }) => {
             Command::ChangeSpecs(SpecChange::Create { instance: Box::new(command), spec })
         }
         None => command,
-    };
-    if data_bytes > 0 {
-        fit::check_import(&app.controller, (&request.name, &command), data_bytes)?;
-    }
-    let command = free::kept_apart(&app.controller, command).await;
-    let proposed = match import {
-        Some(import) => runner::begin_with(&app.controller, import, vec![command]).await,
-        None => app.controller.consensus.propose(command).await.map(|_| None),
-    };
-    let operation = proposed.map_err(|error| not_proposed(&app.controller, error))?;
-    Ok((StatusCode::CREATED, Json(InstanceSummary { operation, ..summary(app, &request.name)? })))
+    })
 }
 
 /// What an instance has that was just ordered.
@@ -421,6 +425,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         deleting: true,
         warnings: Vec::new(),
         source: None,
+        migration: None,
         scaling: None,
         effects: Vec::new(),
         operation: None,

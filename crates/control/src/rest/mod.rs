@@ -34,6 +34,7 @@ mod join;
 mod listener;
 mod lost;
 mod metrics;
+mod migration;
 mod openapi;
 mod operations;
 mod pages;

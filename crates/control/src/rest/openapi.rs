@@ -91,6 +91,7 @@ fn describe_results(generator: &mut SchemaGenerator) {
     generator.subschema_for::<api::Erased>();
     generator.subschema_for::<api::KeysDeleted>();
     generator.subschema_for::<api::KeysOutcome>();
+    generator.subschema_for::<api::MigrationSwitched>();
     generator.subschema_for::<api::Prefixes>();
     generator.subschema_for::<api::RegionComparison>();
     generator.subschema_for::<api::Restored>();

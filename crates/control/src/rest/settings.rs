@@ -11,7 +11,7 @@ use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::{REDIS_VERSION, known_name};
+use protocol::parameters::{capability_of, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -79,22 +79,27 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
         let port = BTreeMap::from([("tls-port".to_owned(), port.clone())]);
         free::check_endpoint(&app.controller, name, &endpoint, &port)?;
     }
-    if let Some(Command::ChangeSettings { params, .. }) = &command
-        && let Some(Some(_)) = params.get(REDIS_VERSION)
-    {
-        check_redis_version(app)?;
+    if let Some(Command::ChangeSettings { params, .. }) = &command {
+        let mut set = params.iter().filter(|(_, value)| value.is_some());
+        set.try_for_each(|(name, _)| check_known(app, name))?;
     }
     Ok(command)
 }
 
-/// Refuses while a process lacks the parameter `redis-version`: that process lacks the promised commands, and the
-/// parameter would be in the way of a roll-back.
-pub(super) fn check_redis_version(app: &App) -> Result<(), ApiError> {
-    let old = app
-        .controller
-        .with(|state, observed, _| first_lacking(state, observed, Capability::RedisVersion))?;
+/// Refuses a parameter that a process lacks. The parameter would also be in the way of a roll-back.
+pub(super) fn check_known(app: &App, name: &str) -> Result<(), ApiError> {
+    capability_of(name).map_or(Ok(()), |capability| check_capability(app, capability, name))
+}
+
+pub(super) fn check_capability(
+    app: &App,
+    capability: Capability,
+    feature: &str,
+) -> Result<(), ApiError> {
+    let old =
+        app.controller.with(|state, observed, _| first_lacking(state, observed, capability))?;
     let Some(process) = old else { return Ok(()) };
-    let text = format!("{process} runs an older version of Pollux, which lacks {REDIS_VERSION}");
+    let text = format!("{process} runs an older version of Pollux, which lacks {feature}");
     Err(ApiError::new(ErrorCode::Conflict, text).hint("upgrade all hosts first"))
 }
 

@@ -167,6 +167,7 @@ impl Site {
                 json!({"timeline": shard, "plan": plan, "at_ms": now(), "bytes": 10, "estimated_bytes": 50 << 20})
             }
             TransferTask::Probe { store } => json!(store.contains("key-file").then_some("01")),
+            TransferTask::Survey { .. } => unreachable!("nothing is migrated"),
             TransferTask::ProbeShared { .. } => unreachable!("there is one host"),
             TransferTask::Measure { plan, .. } => {
                 let usage = api::Usage { data_bytes: 40 << 20, keys: 10, ..api::Usage::default() };

@@ -57,8 +57,7 @@ impl RedisServer {
     }
 
     fn launch(dir: TempDir, words: &[String]) -> io::Result<RedisServer> {
-        let program = std::env::var(PROGRAM_VARIABLE).unwrap_or_else(|_| "redis-server".to_owned());
-        RedisServer::launch_program(&program, dir, words)
+        RedisServer::launch_program(&program(), dir, words)
     }
 
     /// As [`RedisServer::start`], with this program.
@@ -67,7 +66,27 @@ impl RedisServer {
     }
 
     fn launch_program(program: &str, dir: TempDir, words: &[String]) -> io::Result<RedisServer> {
-        let port = free_address().port();
+        RedisServer::launch_at(free_address().port(), program, dir, words)
+    }
+
+    /// Kills the server, and starts an empty redis-server at its address.
+    pub fn restart_empty(self) -> io::Result<RedisServer> {
+        let port = self.port;
+        drop(self);
+        RedisServer::launch_at(
+            port,
+            &program(),
+            tempfile::tempdir()?,
+            &OWN_WORDS.map(str::to_owned),
+        )
+    }
+
+    fn launch_at(
+        port: u16,
+        program: &str,
+        dir: TempDir,
+        words: &[String],
+    ) -> io::Result<RedisServer> {
         let child = Command::new(program)
             .args(words)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1"])
@@ -85,6 +104,10 @@ impl RedisServer {
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
+}
+
+fn program() -> String {
+    std::env::var(PROGRAM_VARIABLE).unwrap_or_else(|_| "redis-server".to_owned())
 }
 
 impl Drop for RedisServer {

@@ -1,37 +1,73 @@
 //! The connection to a master, on which this process speaks as a client who may do everything.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{NodeAccess, TargetNode};
 use base::ClusterId;
 use protocol::Verb;
-use protocol::client::Client;
 use protocol::handshake::{Hello, Peer, check_node};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use remote::{Connection, Login, Signals};
 use trust::{Credentials, Name, Role};
-use wire::resp::response::{Response, ResponseLimits};
+use wire::resp::response::{Response, encode_command};
 
 use crate::error::TransferError;
 
 const CONNECT: Duration = Duration::from_secs(5);
 /// A node may be busy with a long command of somebody else.
 const ANSWER: Duration = Duration::from_secs(60);
-/// The longest answer is a stream, which comes as a whole.
-const LIMITS: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 4 };
 
-trait Stream: Read + Write {}
+/// Returns the connection, and the reply to `POLLUX CLIENT`. `ticket`: that of a migration.
+pub(crate) fn connect(
+    node: &TargetNode,
+    (cluster, access): (ClusterId, &NodeAccess),
+    ticket: Option<&str>,
+    signals: &Arc<Signals>,
+) -> Result<(Connection, Response), String> {
+    let open = || {
+        let address = node.address.parse::<SocketAddr>().map_err(|error| error.to_string())?;
+        let credentials = access.credentials.as_deref().map(Credentials::open).transpose();
+        let tls = credentials
+            .map_err(|error| error.to_string())?
+            .map(|it| it.connector(Role::Node).into());
+        let (host, tls_name) =
+            (address.ip().to_string(), Some(Name::node(cluster, node.node).label()));
+        let login = Login {
+            host,
+            port: address.port(),
+            tls,
+            tls_name,
+            timeout: CONNECT,
+            ..Login::default()
+        };
+        let mut connection = login.connect(signals)?;
+        connection.set_timeout(ANSWER)?;
+        let hello = Hello::new(
+            Peer::Agent,
+            cluster,
+            node.shard,
+            node.incarnation,
+            access.secret.as_bytes(),
+        );
+        let greeting = accepted(connection.call(&hello.words())?)?;
+        check_node(&greeting, node.node).map_err(|found| format!("it is {found}"))?;
+        let reply = accepted(connection.call(&Verb::Client.words(ticket))?)?;
+        Ok((connection, reply))
+    };
+    open().map_err(|why: String| format!("cannot reach {} at {}: {why}", node.node, node.address))
+}
 
-impl<T: Read + Write> Stream for T {}
+fn accepted(reply: Response) -> Result<Response, String> {
+    if let Response::Error(why) = reply { Err(why) } else { Ok(reply) }
+}
 
 pub(super) struct Link {
     /// For messages.
     node: String,
-    stream: Box<dyn Stream>,
-    client: Client,
+    connection: Connection,
+    /// The queued requests, and their number.
+    queued: (Vec<u8>, usize),
 }
 
 impl Link {
@@ -40,51 +76,33 @@ impl Link {
         cluster: ClusterId,
         access: &NodeAccess,
     ) -> Result<Link, TransferError> {
-        let name = format!("{} at {}", node.node, node.address);
-        let failed = |why: &dyn std::fmt::Display| {
-            TransferError::Refused(format!("cannot reach {name}: {why}"))
-        };
-        let address = node.address.parse::<SocketAddr>().map_err(|error| failed(&error))?;
-        let stream = TcpStream::connect_timeout(&address, CONNECT).and_then(|stream| {
-            stream.set_nodelay(true)?;
-            stream.set_read_timeout(Some(ANSWER))?;
-            stream.set_write_timeout(Some(ANSWER))?;
-            Ok(stream)
-        });
-        let stream = stream.map_err(|error| failed(&error))?;
-        let stream: Box<dyn Stream> = match &access.credentials {
-            None => Box::new(stream),
-            Some(file) => {
-                let credentials = Credentials::open(file).map_err(|error| failed(&error))?;
-                let label = Name::node(cluster, node.node).label();
-                let label = ServerName::try_from(label).expect("the label of a node is a name");
-                let rules = Arc::new(credentials.connector(Role::Node));
-                let tls = ClientConnection::new(rules, label).map_err(|error| failed(&error))?;
-                Box::new(StreamOwned::new(tls, stream))
-            }
-        };
-        let mut link = Link { node: name, stream, client: Client::new(LIMITS) };
-        let secret = access.secret.as_bytes();
-        link.client
-            .queue(&Hello::new(Peer::Agent, cluster, node.shard, node.incarnation, secret).words());
-        let reply = link.exchange()?.pop().unwrap_or(Response::Null);
-        check_node(&reply, node.node).map_err(|found| link.failed(&format!("it is {found}")))?;
-        link.call(&[Verb::COMMAND.as_bytes(), Verb::Client.name().as_bytes()])?;
-        Ok(link)
+        let (connection, _) = connect(node, (cluster, access), None, &Arc::default())
+            .map_err(TransferError::Refused)?;
+        Ok(Link {
+            node: format!("{} at {}", node.node, node.address),
+            connection,
+            queued: Default::default(),
+        })
     }
 
     /// Adds a request to the next [`exchange`](Self::exchange).
     pub(super) fn queue(&mut self, words: &[&[u8]]) {
-        self.client.queue(words);
+        encode_command(&mut self.queued.0, words);
+        self.queued.1 += 1;
     }
 
     /// Sends the queued requests and returns their replies. An error reply is an error.
     pub(super) fn exchange(&mut self) -> Result<Vec<Response>, TransferError> {
-        self.client.exchange(&mut self.stream).map_err(|error| self.failed(&error))
+        let (requests, count) = std::mem::take(&mut self.queued);
+        self.connection.write(&requests).map_err(|why| self.failed(&why))?;
+        // A master that was replaced closes the connection after its refusal, so each reply is looked at before the next.
+        let replies = (0..count).map(|_| accepted(self.connection.replies(1)?.remove(0)));
+        replies.collect::<Result<_, _>>().map_err(|why| self.failed(&why))
     }
 
     pub(super) fn call(&mut self, words: &[&[u8]]) -> Result<Response, TransferError> {
-        self.client.call(&mut self.stream, words).map_err(|error| self.failed(&error))
+        self.queue(words);
+        Ok(self.exchange()?.pop().unwrap_or(Response::Null))
     }
 
     pub(super) fn failed(&self, why: &dyn std::fmt::Display) -> TransferError {

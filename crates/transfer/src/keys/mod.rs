@@ -6,9 +6,9 @@
 //!
 //! A key whose time would be up by now stays as it is. Keys are removed first, which makes room for the others.
 
-mod link;
+pub(crate) mod link;
 mod now;
-mod parts;
+pub(crate) mod parts;
 mod past;
 mod wanted;
 

@@ -5,7 +5,7 @@
 //! ```
 
 use base::{Slot, Times, UnixMs};
-use store::{Hash, Store as Data, StringRef, Value, digest};
+use store::{Graveyard, Hash, Rng, Store as Data, StringRef, Value, digest};
 use wire::effect::{Effect, End};
 use wire::listpack::Element;
 use wire::resp::response::Response;
@@ -13,44 +13,75 @@ use wire::resp::response::Response;
 use super::link::Link;
 use super::now::of_payload;
 use crate::error::TransferError;
-use crate::restore;
 
 /// Of strings, and about of all elements of one command.
 const PART_BYTES: usize = 1 << 20;
 const PART_COUNT: usize = 1000;
 /// An unfinished copy of a key is gone after this long, ms.
-const LIFE_MS: &[u8] = b"3600000";
+pub(crate) const LIFE_MS: &[u8] = b"3600000";
 /// The name of a key while it is being read.
 const KEY: &[u8] = b"k";
+
+/// Sends a command for the key, and returns the reply.
+pub(crate) type Call<'c, E> = dyn FnMut(&[&[u8]]) -> Result<Response, E> + 'c;
+
+/// A value that was read in parts.
+pub(crate) struct Fetched(Data);
 
 /// The digest of a value that a node has. `None`: it has none.
 pub(super) fn fetch(link: &mut Link, key: &[u8]) -> Result<Option<u64>, TransferError> {
     let kind = link.call(&[b"TYPE", key])?;
-    let mut data = restore::empty();
-    match kind.as_bytes().unwrap_or_default() {
-        b"string" => fetch_string(link, key, &mut data)?,
-        b"list" => fetch_list(link, key, &mut data)?,
-        b"set" => scan(link, b"SSCAN", key, |_, members| {
-            add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
-            Ok(())
-        })?,
-        b"zset" => scan(link, b"ZSCAN", key, |_, pairs| {
-            let score = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<f64>().ok();
-            let (pairs, _) = pairs.as_chunks::<2>();
-            let members =
-                pairs.iter().filter_map(|[member, text]| Some((score(text)?, *member))).collect();
-            add(&mut data, &Effect::ZsetAdd { key: KEY, members });
-            Ok(())
-        })?,
-        b"hash" => scan(link, b"HSCAN", key, |link, pairs| {
-            add(&mut data, &Effect::HashSet { key: KEY, pairs: pairs.to_vec() });
-            fetch_deadlines(link, key, pairs, &mut data)
-        })?,
-        b"none" => return Ok(None),
-        // A stream comes as a whole.
-        _ => return Ok(link.call(&[b"DUMP", key])?.as_bytes().and_then(of_payload)),
+    Ok(
+        match Fetched::read(
+            &mut |words| link.call(words),
+            kind.as_bytes().unwrap_or_default(),
+            key,
+        )? {
+            Some(fetched) => fetched.value().map(digest::of_value),
+            // A stream comes as a whole.
+            None => link.call(&[b"DUMP", key])?.as_bytes().and_then(of_payload),
+        },
+    )
+}
+
+impl Fetched {
+    /// `kind`: the reply of TYPE. `None`: a value of this type cannot be read in parts.
+    pub(crate) fn read<E>(
+        call: &mut Call<'_, E>,
+        kind: &[u8],
+        key: &[u8],
+    ) -> Result<Option<Fetched>, E> {
+        let mut data = Data::new(1, Graveyard::immediate(), Rng::new(1));
+        match kind {
+            b"string" => fetch_string(call, key, &mut data)?,
+            b"list" => fetch_list(call, key, &mut data)?,
+            b"set" => scan(call, b"SSCAN", key, |_, members| {
+                add(&mut data, &Effect::SetAdd { key: KEY, members: members.to_vec() });
+                Ok(())
+            })?,
+            b"zset" => scan(call, b"ZSCAN", key, |_, pairs| {
+                let score = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<f64>().ok();
+                let (pairs, _) = pairs.as_chunks::<2>();
+                let members = pairs
+                    .iter()
+                    .filter_map(|[member, text]| Some((score(text)?, *member)))
+                    .collect();
+                add(&mut data, &Effect::ZsetAdd { key: KEY, members });
+                Ok(())
+            })?,
+            b"hash" => scan(call, b"HSCAN", key, |call, pairs| {
+                add(&mut data, &Effect::HashSet { key: KEY, pairs: pairs.to_vec() });
+                fetch_deadlines(call, key, pairs, &mut data)
+            })?,
+            _ => return Ok(None),
+        }
+        Ok(Some(Fetched(data)))
     }
-    Ok(data.db(0).get(KEY).map(|entry| digest::of_value(entry.value())))
+
+    /// `None`: the key was gone.
+    pub(crate) fn value(&self) -> Option<Value<'_>> {
+        self.0.db(0).get(KEY).map(|entry| entry.value())
+    }
 }
 
 /// The value may change while it is read, and then is another one anyway: what does not fit is left out.
@@ -58,49 +89,53 @@ fn add(data: &mut Data, effect: &Effect<'_>) {
     let _ = data.apply(0, effect);
 }
 
-fn fetch_string(link: &mut Link, key: &[u8], data: &mut Data) -> Result<(), TransferError> {
+fn fetch_string<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
     let mut offset = 0;
     loop {
         let (from, to) = (offset.to_string(), (offset + PART_BYTES - 1).to_string());
-        let part = link.call(&[b"GETRANGE", key, from.as_bytes(), to.as_bytes()])?;
+        let part = call(&[b"GETRANGE", key, from.as_bytes(), to.as_bytes()])?;
         let part = part.as_bytes().unwrap_or_default();
-        if part.is_empty() {
+        add(data, &Effect::Append { key: KEY, value: part });
+        if part.len() < PART_BYTES {
             return Ok(());
         }
-        add(data, &Effect::Append { key: KEY, value: part });
         offset += part.len();
     }
 }
 
-fn fetch_list(link: &mut Link, key: &[u8], data: &mut Data) -> Result<(), TransferError> {
+fn fetch_list<E>(call: &mut Call<'_, E>, key: &[u8], data: &mut Data) -> Result<(), E> {
     let mut offset = 0;
     loop {
         let (from, to) = (offset.to_string(), (offset + PART_COUNT - 1).to_string());
-        let part = link.call(&[b"LRANGE", key, from.as_bytes(), to.as_bytes()])?;
+        let part = call(&[b"LRANGE", key, from.as_bytes(), to.as_bytes()])?;
         let values = texts(&part);
         if values.is_empty() {
             return Ok(());
         }
         offset += values.len();
         add(data, &Effect::ListPush { key: KEY, end: End::Tail, values });
+        // A list that keeps growing would never return an empty part.
+        if offset % PART_COUNT != 0 {
+            return Ok(());
+        }
     }
 }
 
 /// Reads a collection by its scan command.
-fn scan(
-    link: &mut Link,
+fn scan<E>(
+    call: &mut Call<'_, E>,
     command: &[u8],
     key: &[u8],
-    mut each: impl FnMut(&mut Link, &[&[u8]]) -> Result<(), TransferError>,
-) -> Result<(), TransferError> {
+    mut each: impl FnMut(&mut Call<'_, E>, &[&[u8]]) -> Result<(), E>,
+) -> Result<(), E> {
     let (mut cursor, count) = (b"0".to_vec(), PART_COUNT.to_string());
     loop {
-        let answer = link.call(&[command, key, &cursor, b"COUNT", count.as_bytes()])?;
+        let answer = call(&[command, key, &cursor, b"COUNT", count.as_bytes()])?;
         let Response::Array(answer) = answer else { return Ok(()) };
         let [next, elements] = &answer[..] else { return Ok(()) };
         let elements = texts(elements);
         if !elements.is_empty() {
-            each(link, &elements)?;
+            each(call, &elements)?;
         }
         cursor = next.as_bytes().unwrap_or(b"0").to_vec();
         if cursor == b"0" {
@@ -109,17 +144,17 @@ fn scan(
     }
 }
 
-fn fetch_deadlines(
-    link: &mut Link,
+fn fetch_deadlines<E>(
+    call: &mut Call<'_, E>,
     key: &[u8],
     pairs: &[&[u8]],
     data: &mut Data,
-) -> Result<(), TransferError> {
+) -> Result<(), E> {
     let fields: Vec<&[u8]> = pairs.iter().step_by(2).copied().collect();
     let count = fields.len().to_string();
     let mut words = vec![b"HPEXPIRETIME".as_slice(), key, b"FIELDS", count.as_bytes()];
     words.extend(&fields);
-    let Response::Array(times) = link.call(&words)? else { return Ok(()) };
+    let Response::Array(times) = call(&words)? else { return Ok(()) };
     let deadline = |(time, field): (&Response, &[u8])| match time {
         Response::Integer(at) => Some((UnixMs(u64::try_from(*at).ok()?), field.to_vec())),
         _ => None,
@@ -166,6 +201,23 @@ fn elements(value: Value<'_>) -> (&'static [u8], Elements<'_>) {
     }
 }
 
+/// The command that adds to a value, and its arguments for each part of the value.
+pub(crate) fn split(value: Value<'_>) -> (&'static [u8], impl Iterator<Item = Vec<Vec<u8>>>) {
+    let (command, mut elements) = elements(value);
+    let parts = std::iter::from_fn(move || {
+        let (mut words, mut bytes) = (Vec::new(), 0);
+        while bytes < PART_BYTES
+            && words.len() < PART_COUNT
+            && let Some(element) = elements.next()
+        {
+            bytes += element.iter().map(Vec::len).sum::<usize>();
+            words.extend(element);
+        }
+        (!words.is_empty()).then_some(words)
+    });
+    (command, parts)
+}
+
 /// Gives `key` this value, all at once for who looks at it. `deadline`: by the clocks of people.
 pub(super) fn write(
     link: &mut Link,
@@ -176,21 +228,8 @@ pub(super) fn write(
 ) -> Result<(), TransferError> {
     let copy = neighbour(key);
     link.call(&[b"UNLINK", &copy])?;
-    let (command, elements) = elements(value);
-    let (mut words, mut bytes) = (Vec::new(), 0);
-    for element in elements {
-        bytes += element.iter().map(Vec::len).sum::<usize>();
-        words.extend(element);
-        // APPEND takes one word.
-        if bytes >= PART_BYTES || words.len() >= PART_COUNT || command == b"APPEND" {
-            send(link, command, &copy, &words)?;
-            words.clear();
-            bytes = 0;
-        }
-    }
-    if !words.is_empty() {
-        send(link, command, &copy, &words)?;
-    }
+    let (command, mut parts) = split(value);
+    parts.try_for_each(|words| send(link, command, &copy, &words))?;
     if let Value::Hash(hash) = value {
         write_deadlines(link, &copy, hash, times)?;
     }
@@ -252,7 +291,7 @@ fn take_place(
 }
 
 /// Another name in the same slot, as one in 16,384 is.
-fn neighbour(key: &[u8]) -> Vec<u8> {
+pub(crate) fn neighbour(key: &[u8]) -> Vec<u8> {
     let (slot, process) = (Slot::of(key), std::process::id());
     let mut names =
         (0_u64..).map(|number| format!("pollux-restore-{process}-{number}").into_bytes());

@@ -66,6 +66,7 @@ impl State {
         // An instance may have taken writes since, which the source's image would remove.
         self.sources.clear();
         self.copies.clear();
+        self.migrations.clear();
         for shard in self.shards.values_mut() {
             let is_deleting =
                 self.instances.get(&shard.instance).is_some_and(|instance| instance.deleting);

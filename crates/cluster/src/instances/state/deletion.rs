@@ -8,6 +8,7 @@ use crate::state::{DELETED_NODES_COUNT_MAX, Mastership, Rejected, State};
 impl State {
     pub(crate) fn delete_instance(&mut self, name: &str) -> Result<Option<u64>, Rejected> {
         self.check_not_shared(name)?;
+        self.check_not_migrating(name)?;
         let instance = self
             .instances
             .get_mut(name)

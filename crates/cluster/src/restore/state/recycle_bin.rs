@@ -104,6 +104,7 @@ impl State {
     /// The instance, if the state knows all that belongs to it: only then can it come back.
     pub(crate) fn check_known(&self, name: &str) -> Result<&Instance, Rejected> {
         let instance = self.living(name)?;
+        self.check_not_migrating(name)?;
         if self.sources.contains_key(name) || self.unsure.contains(name) {
             return Err(Rejected::Conflict(format!(
                 "it is not known yet what {name} has, so it cannot be kept: `pollux instance delete {name} --now --yes` removes it for good"

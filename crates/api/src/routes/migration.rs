@@ -1,0 +1,44 @@
+//! Routes for the migration into an instance.
+
+use super::declaration::{Call, DATA_OPERATOR, DATA_VIEWER, OPERATOR, Rule, get, patch, post};
+use crate::{
+    ChangeMigration, FinishMigration, JobStatus, MigrationFinished, MigrationPlan, MigrationStatus,
+    PersonRole, StartMigration, SwitchMigration, VerifyMigration,
+};
+
+/// The hosts connect to the given address, and later send the instance's data there.
+pub const START_MIGRATION: Call<StartMigration, MigrationPlan> = post(
+    "/v1/instances/{name}/migration",
+    Rule::Data(PersonRole::Administrator),
+    "Check an old server, and begin to copy its keys into a new or an existing instance",
+);
+pub const MIGRATION: Call<(), MigrationStatus> = get(
+    "/v1/instances/{name}/migration",
+    DATA_VIEWER,
+    "The migration, with the names of failed and skipped keys",
+);
+pub const CHANGE_MIGRATION: Call<ChangeMigration, ()> = patch(
+    "/v1/instances/{name}/migration",
+    OPERATOR,
+    "Change the throttle, or leave out unknown types",
+);
+pub const VERIFY_MIGRATION: Call<VerifyMigration, JobStatus> = post(
+    "/v1/instances/{name}/migration/verify",
+    DATA_OPERATOR,
+    "Compare the instance with the old server; the operation's result is a `KeyComparison`",
+);
+pub const MIGRATION_CUTOVER: Call<SwitchMigration, JobStatus> = post(
+    "/v1/instances/{name}/migration/cutover",
+    DATA_OPERATOR,
+    "Move the writes to the instance; the operation's result is a `MigrationSwitched`",
+);
+pub const MIGRATION_BACK: Call<SwitchMigration, JobStatus> = post(
+    "/v1/instances/{name}/migration/back",
+    DATA_OPERATOR,
+    "Move the writes back to the old server; the operation's result is a `MigrationSwitched`",
+);
+pub const FINISH_MIGRATION: Call<FinishMigration, MigrationFinished> = post(
+    "/v1/instances/{name}/migration/finish",
+    OPERATOR,
+    "End the migration, and with it the way back",
+);

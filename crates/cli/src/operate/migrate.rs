@@ -1,0 +1,299 @@
+//! `pollux migrate`
+
+use anyhow::{Result, bail};
+use api::routes::{self, Call};
+use api::{
+    ChangeMigration, CopyOptions, FinishMigration, JobStatus, KeyComparison, KeyFilter, KeyList,
+    MigrationPlan, MigrationProgress, MigrationStage, MigrationStatus, MigrationSwitched,
+    OldServer, ServerTls, Source, StartMigration, SwitchMigration, VerifyMigration,
+};
+use base::text::size;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::connection::{absolute, connect, unreachable};
+use super::origin::{password_or_variable, server};
+use super::settings::warn_if_closed;
+use super::{instance, watch};
+use crate::args::NewInstance;
+use crate::args::migrate::{Cutover, Migrate, Set, Start, Switch, Target};
+use crate::out::{Trouble, say, say_json};
+
+pub(crate) async fn migrate(command: Migrate) -> Result<()> {
+    match command {
+        Migrate::Start(args) => start(&args).await,
+        Migrate::Status(target) => status(&target).await,
+        Migrate::Set(Set { target, bytes_per_second, skip_unknown_types }) => {
+            let change = ChangeMigration {
+                bytes_per_second,
+                skip_unknown_types: skip_unknown_types.then_some(true),
+            };
+            call(&target, routes::CHANGE_MIGRATION, &change).await?;
+            if target.json {
+                return status(&target).await;
+            }
+            say(format_args!(
+                "changed; `pollux migrate status {}` shows the progress",
+                target.name
+            ));
+            Ok(())
+        }
+        Migrate::Verify { target, repair } => verify(&target, repair).await,
+        Migrate::Cutover(Cutover { switch: args, writers_stopped, stop_all_writers, finish }) => {
+            let name = &args.target.name;
+            let next = match finish {
+                true => "the migration has ended".to_owned(),
+                false => format!(
+                    "the old server follows: `pollux migrate back {name}` is open until `pollux migrate finish {name}`"
+                ),
+            };
+            let request =
+                SwitchMigration { writers_stopped, stop_all_writers, finish, ..Default::default() };
+            switch(&args, routes::MIGRATION_CUTOVER, request, &next).await
+        }
+        Migrate::Back(args) => {
+            let next = format!("{} follows again, and refuses writes", args.target.name);
+            switch(&args, routes::MIGRATION_BACK, SwitchMigration::default(), &next).await
+        }
+        Migrate::Finish { target, without_cutover } => {
+            let finished =
+                call(&target, routes::FINISH_MIGRATION, &FinishMigration { without_cutover })
+                    .await?;
+            if target.json {
+                say_json(&finished)
+            } else {
+                finished.notes.iter().for_each(say)
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn call<B: Serialize + Sync, R: DeserializeOwned>(
+    target: &Target,
+    route: Call<B, R>,
+    body: &B,
+) -> Result<R> {
+    let Target { name, at, .. } = target;
+    connect(&at.dir)?
+        .call(route, &[("name", name)], body)
+        .await
+        .map_err(|error| unreachable(&at.dir, error))
+}
+
+async fn result<R: DeserializeOwned>(target: &Target, operation: u64) -> Result<R> {
+    let ended = watch::operation(&connect(&target.at.dir)?, operation, target.json).await?;
+    match ended.error {
+        Some(error) => bail!(error),
+        None => Ok(serde_json::from_value(ended.result.unwrap_or_default())?),
+    }
+}
+
+fn old_server(args: &Start) -> Result<OldServer, String> {
+    let (is_tls, rest) =
+        match args.from.split_once("://") {
+            Some(("redis" | "valkey", rest)) => (false, rest),
+            Some(("rediss" | "valkeys", rest)) => (true, rest),
+            _ => return Err(
+                "an address is written redis://[user:password@]host:port, or rediss://... for TLS"
+                    .to_owned(),
+            ),
+        };
+    let Source { host, port, user, password, .. } = server(rest)?;
+    if rest.split_once('/').is_some_and(|(_, db)| !["", "0"].contains(&db)) {
+        return Err("a database is selected with --db, not in the address".to_owned());
+    }
+    if !is_tls && args.cacert.is_some() {
+        return Err("with --cacert, the address begins with rediss://".to_owned());
+    }
+    let [ca_file, cert_file, key_file] =
+        [&args.cacert, &args.cert, &args.cert_key].map(|it| it.as_deref().map(absolute));
+    Ok(OldServer {
+        addresses: vec![format!("{host}:{port}")],
+        sentinels: Vec::new(),
+        master_name: args.master_name.clone().unwrap_or_default(),
+        user,
+        password: password_or_variable(password),
+        sentinel_password: args.sentinel_password.clone().unwrap_or_default(),
+        tls: is_tls.then_some(ServerTls { ca_file, cert_file, key_file }),
+    })
+}
+
+async fn start(args: &Start) -> Result<()> {
+    let Target { name, at, json } = &args.target;
+    if args.port.is_none() && args.new != NewInstance::default() {
+        bail!(Trouble::usage(
+            "the options describe a new instance, which needs a port",
+            "add --port"
+        ));
+    }
+    let request = StartMigration {
+        from: old_server(args)
+            .map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/migrate.md"))?,
+        options: CopyOptions {
+            filter: KeyFilter {
+                dbs: args.dbs.clone(),
+                keys: args.keys.clone(),
+                exclude: args.exclude.clone(),
+            },
+            events: args.events,
+            skip_unknown_types: args.skip_unknown_types,
+            bytes_per_second: args.bytes_per_second.unwrap_or(0),
+        },
+        create: args.port.map(|port| instance::request(name, port, &args.new)).transpose()?,
+        replace: args.replace,
+        no_settings: args.no_settings,
+        force: args.force,
+        dry_run: args.dry_run,
+    };
+    let client = connect(&at.dir)?;
+    let plan = client
+        .start_migration(name, &request)
+        .await
+        .map_err(|error| unreachable(&at.dir, error))?;
+    if *json {
+        say_json(&plan)
+    } else {
+        print_plan(&plan)
+    }
+    let Some(operation) = plan.operation else { return Ok(()) };
+    let progress: MigrationProgress = result(&args.target, operation).await?;
+    if !json {
+        print_keys("left out", &progress.skipped);
+        let endpoint = watch::look(&client, name).await?.endpoint;
+        say(format_args!(
+            "{name} has {} keys at {endpoint}, and follows the old server",
+            progress.instance_keys
+        ));
+        say(format_args!(
+            "it refuses writes to the copied keys until `pollux migrate cutover {name}`"
+        ));
+        warn_if_closed(&client, name, &endpoint).await;
+    }
+    Ok(())
+}
+
+fn print_plan(plan: &MigrationPlan) {
+    let feed = if plan.events { "keyspace events" } else { "its replication stream" };
+    let bytes = size(plan.data_bytes as f64);
+    say(format_args!("{}: {} keys, {bytes}; changes come from {feed}", plan.server, plan.keys));
+    for (title, names) in [("settings", &plan.settings), ("users", &plan.users)] {
+        if !names.is_empty() {
+            say(format_args!("{title} to take over: {}", names.join(", ")));
+        }
+    }
+    plan.warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    if plan.operation.is_none() {
+        say("the migration can start; nothing was changed");
+    }
+}
+
+async fn status(target: &Target) -> Result<()> {
+    let (name, status) = (&target.name, call(target, routes::MIGRATION, &()).await?);
+    if target.json {
+        say_json(&status);
+        return Ok(());
+    }
+    let MigrationStatus { stage, summary, options, progress, .. } = status;
+    say(summary);
+    let KeyFilter { dbs, keys, exclude } = options.filter;
+    let limit = (options.bytes_per_second > 0)
+        .then(|| format!("{} a second", size(options.bytes_per_second as f64)));
+    let dbs = dbs.iter().map(u16::to_string).collect();
+    for (title, values) in [
+        ("databases", dbs),
+        ("keys", keys),
+        ("excluded", exclude),
+        ("limit", Vec::from_iter(limit)),
+    ] {
+        if !values.is_empty() {
+            say(format_args!("{title}: {}", values.join(" ")));
+        }
+    }
+    let progress = progress.unwrap_or_default();
+    print_keys("left out", &progress.skipped);
+    print_keys("not copied", &progress.failed);
+    if progress.evicted > 0 {
+        say(format_args!(
+            "evicted by the receiving side, which needs a larger maxmemory: {}",
+            progress.evicted
+        ));
+    }
+    match stage {
+        MigrationStage::Following if progress.failed.count > 0 => {
+            say(format_args!(
+                "to leave out keys of unknown types: `pollux migrate set {name} --skip-unknown-types`"
+            ));
+        }
+        MigrationStage::Following if progress.problem.is_none() => {
+            say(format_args!("next: `pollux migrate cutover {name}`"))
+        }
+        MigrationStage::CutOver => say(format_args!(
+            "next: `pollux migrate finish {name}`, or `pollux migrate back {name}`"
+        )),
+        _ => {}
+    }
+    Ok(())
+}
+
+async fn verify(target: &Target, repair: bool) -> Result<()> {
+    let job = call(target, routes::VERIFY_MIGRATION, &VerifyMigration { repair }).await?;
+    let comparison: KeyComparison = result(target, job.id).await?;
+    if target.json {
+        say_json(&comparison)
+    } else {
+        print_comparison(&comparison, repair)
+    }
+    let remedy = match (comparison.failed.count, comparison.differing.count) {
+        (1.., _) => format!("see `pollux migrate status {}`", target.name),
+        (0, 1..) if !repair => {
+            format!("`pollux migrate verify {} --repair` copies these keys again", target.name)
+        }
+        _ => return Ok(()),
+    };
+    bail!(Trouble::new("the instance and the old server differ", remedy))
+}
+
+async fn switch(
+    args: &Switch,
+    route: Call<SwitchMigration, JobStatus>,
+    request: SwitchMigration,
+    next: &str,
+) -> Result<()> {
+    let request =
+        SwitchMigration { force: args.force, timeout_ms: Some(args.timeout * 1000), ..request };
+    let switched: MigrationSwitched =
+        result(&args.target, call(&args.target, route, &request).await?.id).await?;
+    if args.target.json {
+        say_json(&switched);
+        return Ok(());
+    }
+    let MigrationSwitched { writes_to, comparison, unavailable_ms, warnings } = switched;
+    print_comparison(&comparison, true);
+    warnings.iter().for_each(|warning| say(format_args!("warning: {warning}")));
+    say(format_args!(
+        "writes were stopped for {unavailable_ms} ms. Point your applications at {writes_to}"
+    ));
+    // A forced switch may have paused the copying, and has a warning then.
+    if !args.force || warnings.is_empty() {
+        say(next);
+    }
+    Ok(())
+}
+
+fn print_comparison(comparison: &KeyComparison, is_repaired: bool) {
+    let KeyComparison { equal, changing, differing, failed } = comparison;
+    say(format_args!("equal keys: {equal}; written meanwhile, and copied again: {changing}"));
+    print_keys(if is_repaired { "different, and repaired" } else { "different" }, differing);
+    print_keys("not copied", failed);
+}
+
+fn print_keys(title: &str, keys: &KeyList) {
+    if keys.count > 0 {
+        say(format_args!("{title}: {}", keys.count));
+    }
+    keys.examples.iter().for_each(|key| say(format_args!("  {key}")));
+    if keys.count > keys.examples.len() as u64 {
+        say("  ...");
+    }
+}

@@ -1,0 +1,251 @@
+//! Each kind of old server, under load, there and back. `MIGRATION_KILLS` and `MIGRATION_SECONDS` make the runs longer.
+
+use std::fs;
+use std::time::Instant;
+
+use base::Slot;
+use testkit::certificates::Authority;
+use testkit::cluster::{self, is_ready, list};
+use testkit::differential::{Peer, RedisServer};
+use testkit::ports::free_address;
+use testkit::site::{Site, is_in_sync, kill, master, pid};
+use testkit::wait::eventually;
+
+use super::load::Load;
+use super::{POLLUX, json, redis, refused, send, text, wait_for};
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
+}
+
+/// The agent's child that copies the keys.
+fn copier(site: &Site) -> Option<u32> {
+    let parent = format!("PPid:\t{}\n", site.pid_of("agent")?);
+    fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
+        let read = |name: &str| fs::read_to_string(entry.path().join(name)).ok();
+        let is_copier =
+            read("cmdline")?.contains("--migration") && read("status")?.contains(&parent);
+        entry.file_name().to_str()?.parse().ok().filter(|_| is_copier)
+    })
+}
+
+/// Kills the copying process, the last master, the first master, the agent and the config server in turn.
+fn kill_one(site: &Site, turn: u64) {
+    let whole = || {
+        site.wait_instance("default", "all nodes in sync", |it| {
+            list(&it["shards"]).iter().all(|shard| is_in_sync(shard) && !shard["master"].is_null())
+                && (it["edition"] != "cluster" || is_ready(it))
+        })
+    };
+    let instance = whole();
+    let shards = list(&instance["shards"]);
+    let victim = eventually("the process", || match turn % 5 {
+        0 => copier(site),
+        1 => shards.last().map(master).map(pid),
+        2 => shards.first().map(master).map(pid),
+        3 => site.pid_of("agent"),
+        _ => site.leading_config_server(),
+    });
+    kill(victim);
+    site.wait_instance("default", "the end of the process", |it| {
+        list(&it["shards"])
+            .iter()
+            .flat_map(|shard| list(&shard["nodes"]))
+            .all(|node| node["pid"] != victim)
+    });
+    whole();
+}
+
+/// `meanwhile` runs while the instance follows, and returns the masters of the old server.
+fn there_and_back(site: &Site, load: &Load, old: &str, meanwhile: impl FnOnce() -> Vec<String>) {
+    let (endpoint, kills) = (site.endpoint(), setting("MIGRATION_KILLS", 3));
+    // A switch would repair a fault of the following, and so hide it.
+    let switch = |verb: &str| {
+        let switched = json(site, &format!("migrate {verb} default"));
+        assert_eq!(switched["comparison"]["differing"]["count"], 0, "{switched}");
+        println!("{verb}: no writes for {} ms", switched["unavailable_ms"]);
+    };
+    let masters = load.during(old, || {
+        site.run_line(&format!("migrate start default --from redis://{old}"));
+        assert_eq!(text(&endpoint, "SET early 1"), "READONLY");
+        for turn in 0..kills {
+            kill_one(site, turn);
+            load.wait_for(300);
+            site.run_line("migrate verify default");
+        }
+        let masters = meanwhile();
+        load.wait_for(500);
+        switch("cutover");
+        masters
+    });
+    load.check(std::slice::from_ref(&endpoint));
+
+    load.during(&endpoint, || {
+        kill_one(site, 0);
+        let begun = Instant::now();
+        while begun.elapsed().as_secs() < setting("MIGRATION_SECONDS", 0) {
+            load.wait_for(1000);
+        }
+        site.run_line("migrate verify default");
+        masters.iter().for_each(|master| assert_eq!(text(master, "FLUSHALL"), "NOREPLICAS"));
+        switch("back");
+    });
+    load.check(&masters);
+
+    load.during(old, || switch("cutover"));
+    site.run_line("migrate finish default");
+    load.check(&[endpoint]);
+    eventually("the end of the process", || copier(site).is_none().then_some(()));
+}
+
+fn from_one_server(site: &Site, old: &RedisServer, judge: RedisServer) {
+    there_and_back(site, &Load::new(judge), &old.address(), || vec![old.address()]);
+}
+
+#[test]
+fn a_server_moves_to_shards_and_back_without_a_fork() {
+    let Some((old, judge)) = redis("--repl-diskless-sync-delay 60").zip(redis("")) else { return };
+    from_one_server(&cluster::running(POLLUX, &["--shards", "2"]), &old, judge);
+    assert!(text(&old.address(), "INFO stats").contains("total_forks:0"));
+}
+
+#[test]
+fn a_server_without_psync_is_followed_by_its_events() {
+    let Some((old, judge)) = redis("--rename-command PSYNC hidden").zip(redis("")) else { return };
+    from_one_server(&Site::running(POLLUX, &[]), &old, judge);
+}
+
+#[test]
+fn peers_redis_8_moves_and_comes_back() {
+    let [old, judge] = [(); 2].map(|()| Peer::Redis.start().unwrap());
+    from_one_server(&Site::running(POLLUX, &[]), &old, judge);
+}
+
+#[test]
+fn peers_valkey_moves_and_comes_back() {
+    let [old, judge] = [(); 2].map(|()| Peer::Valkey.start().unwrap());
+    from_one_server(&cluster::running(POLLUX, &["--shards", "2"]), &old, judge);
+}
+
+#[test]
+fn a_redis_cluster_is_followed_through_a_failover_and_a_resharding() {
+    let Some(judge) = redis("") else { return };
+    let buses = [(); 4].map(|()| free_address().port());
+    let options = "--cluster-enabled yes --repl-diskless-sync-delay 0 --cluster-port";
+    let nodes = buses.map(|bus| redis(&format!("{options} {bus}")).unwrap());
+    let addresses = nodes.each_ref().map(RedisServer::address);
+    let [a, b, c, replica] = &addresses;
+    let ids = addresses.each_ref().map(|node| text(node, "CLUSTER MYID"));
+    for (epoch, (node, slots)) in (1..).zip([(a, "0 5000"), (b, "5001 10000"), (c, "10001 16383")])
+    {
+        assert_eq!(
+            text(node, &format!("CLUSTER SET-CONFIG-EPOCH {epoch}; CLUSTER ADDSLOTSRANGE {slots}")),
+            "OK"
+        );
+    }
+    for node in &addresses {
+        for (other, bus) in addresses.iter().zip(buses).filter(|(other, _)| *other != node) {
+            send(node, &format!("CLUSTER MEET {} {bus}", other.replace(':', " ")));
+        }
+    }
+    addresses.iter().for_each(|node| wait_for(node, "CLUSTER INFO", "cluster_state:ok"));
+    assert_eq!(text(replica, &format!("CLUSTER REPLICATE {}", ids[2])), "OK");
+    addresses.iter().for_each(|node| wait_for(node, "CLUSTER NODES", "slave"));
+    wait_for(replica, "INFO replication", "master_link_status:up");
+
+    let (site, load) = (cluster::running(POLLUX, &["--shards", "2"]), Load::new(judge));
+    there_and_back(&site, &load, a, || {
+        assert_eq!(text(replica, "CLUSTER FAILOVER"), "OK");
+        wait_for(c, "INFO replication", "role:slave");
+        let slots = (1..=40).map(|tag| Slot::of(tag.to_string().as_bytes()).get());
+        for slot in slots.filter(|slot| *slot <= 5000).take(2) {
+            assert_eq!(text(b, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", ids[0])), "OK");
+            assert_eq!(text(a, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[1])), "OK");
+            for count in [3, 100_000] {
+                let keys = text(a, &format!("CLUSTER GETKEYSINSLOT {slot} {count}"));
+                keys.split_whitespace().for_each(|key| {
+                    _ = send(a, &format!("MIGRATE {} {key} 0 60000", b.replace(':', " ")))
+                });
+                site.run_line("migrate verify default");
+            }
+            for node in [b, a, replica] {
+                assert_eq!(text(node, &format!("CLUSTER SETSLOT {slot} NODE {}", ids[1])), "OK");
+            }
+        }
+        vec![a.clone(), b.clone(), replica.clone()]
+    });
+}
+
+#[test]
+fn the_master_of_a_sentinel_is_followed_by_its_name() {
+    let Some(first) = redis("--repl-diskless-sync-delay 0") else { return };
+    let second = redis(&format!("--replicaof {}", first.address().replace(':', " "))).unwrap();
+    wait_for(&second.address(), "INFO replication", "master_link_status:up");
+    let sentinel = RedisServer::start_sentinel("shop", &first.address()).unwrap();
+    let (site, at) = (Site::running(POLLUX, &[]), sentinel.address());
+    send(&first.address(), "SET k before");
+    let start = format!("migrate start default --from redis://{at}");
+    refused(&site, &format!("{start} --master-name other"), "--master-name: shop");
+    site.run_line(&start);
+    assert_eq!(text(&site.endpoint(), "GET k"), "before");
+
+    wait_for(&at, "SENTINEL FAILOVER shop", "OK");
+    wait_for(&at, "SENTINEL get-master-addr-by-name shop", &second.address().replace(':', " "));
+    drop(first);
+    assert_eq!(text(&second.address(), "SET k after"), "OK");
+    site.run_line("migrate cutover default --finish");
+    assert_eq!(text(&site.endpoint(), "GETSET k here"), "after");
+    assert_eq!(text(&second.address(), "SET k late"), "NOREPLICAS");
+}
+
+#[test]
+fn a_new_instance_takes_users_settings_and_functions_over_tls() {
+    let (dir, authority, tls) =
+        (tempfile::tempdir().unwrap(), Authority::new("authority"), free_address());
+    let identity = authority.issue(dir.path(), "old");
+    let files = [authority.write(dir.path(), "old"), identity.certificate_file, identity.key_file];
+    let [ca, cert, key] = files.map(|file| file.display().to_string());
+    let options = format!(
+        "--tls-port {} --tls-ca-cert-file {ca} --tls-cert-file {cert} --tls-key-file {key}",
+        tls.port()
+    );
+    let Some(old) = redis(&format!("{options} --databases 40 --maxmemory-policy volatile-lru"))
+    else {
+        return;
+    };
+    let library = b"#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
+    testkit::client::Client::connect(&old.address())
+        .unwrap()
+        .call(&[b"FUNCTION", b"LOAD", library])
+        .unwrap();
+    let setup = "SELECT 33; SET app:k v; ACL SETUSER app on >apple ~app:* +get +select; CONFIG SET requirepass s3cret";
+    assert_eq!(text(&old.address(), setup), "OK");
+
+    let (site, endpoint) = (Site::running(POLLUX, &[]), free_address());
+    let start = |password: &str| {
+        format!("migrate start shop --port {} --from rediss://:{password}@{tls}", endpoint.port())
+    };
+    let other = Authority::new("other").write(dir.path(), "other");
+    refused(&site, &format!("{} --cacert {}", start("s3cret"), other.display()), "certificate");
+    let files = format!("--cacert {ca} --cert {cert} --cert-key {key}");
+    refused(&site, &format!("{} {files}", start("wrong")), "WRONGPASS");
+    let plan = json(&site, &format!("{} {files} --dry-run", start("s3cret")));
+    assert_eq!(plan["users"], serde_json::json!(["app", "default"]));
+    assert_eq!(site.instance("shop"), None);
+
+    site.run_line(&format!("{} {files} --edition cluster --shards 2", start("s3cret")));
+    site.run_line("migrate cutover shop");
+    site.wait_instance("shop", "its proxies", is_ready);
+    for (commands, expect) in [
+        ("GET app:k", "NOAUTH"),
+        ("AUTH app apple; SELECT 33; GET app:k", "v"),
+        ("AUTH app apple; GET other", "NOPERM"),
+        ("AUTH s3cret; FCALL seven 1 a; FCALL seven 1 b", "7"),
+        ("AUTH s3cret; CONFIG GET maxmemory-policy", "maxmemory-policy volatile-lru"),
+    ] {
+        assert_eq!(text(&endpoint.to_string(), commands), expect, "{commands}");
+    }
+    let shown = ["status", "audit", "events", "operation list", "migrate status shop"]
+        .map(|it| json(&site, it).to_string());
+    assert!(!(shown.concat() + &site.everything_printed()).contains("s3cret"));
+}

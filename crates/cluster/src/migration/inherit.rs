@@ -1,0 +1,96 @@
+//! The parameters and users that an instance takes over from the old server. The instance's own settings stay.
+
+use api::{ChangeUser, OldServer, Survey};
+use protocol::parameters::{PARAMETERS, check_change, check_value, index_of};
+
+use crate::instances::settings::Wanted;
+use crate::state::Instance;
+
+const DEFAULT_USER: &str = "default";
+
+/// Notes in `survey` which settings are taken over, and which cannot be.
+pub fn settings<'a>(
+    instance: &Instance,
+    server: &OldServer,
+    survey: &mut Survey,
+    by: &'a str,
+) -> Wanted<'a> {
+    let mut wanted = Wanted { by, ..Wanted::default() };
+    for (name, value) in &survey.params {
+        let Some(row) = index_of(name.as_bytes()).map(|index| &PARAMETERS[index]) else { continue };
+        let is_open = !instance.params.contains_key(row.name) && check_change(row.name).is_ok();
+        match check_value(row.name, value, None) {
+            _ if !is_open || value == row.default || row.is_without_effect() => {}
+            Ok(value) => _ = wanted.set.insert(row.name.to_owned(), value),
+            Err(why) => survey.plan.warnings.push(format!("{name} is not taken over: {why}")),
+        }
+    }
+    let is_own = |name: &str| {
+        instance.settings.users.contains_key(name)
+            || name == DEFAULT_USER && instance.params.contains_key("requirepass")
+    };
+    for (name, rules) in survey
+        .users
+        .iter()
+        .filter(|(name, rules)| !is_own(name) && !is_factory_default(name, rules))
+    {
+        let rules = portable(rules);
+        match acl::changed_rules(name, None, &rules, "", false) {
+            Ok(_) => wanted.users.push(ChangeUser { name: name.clone(), rules: Some(rules) }),
+            Err(why) => survey.obstacles.push(format!("user {name} cannot be taken over: {why}")),
+        }
+    }
+    if survey.users.is_empty() && !server.password.is_empty() {
+        if !["", DEFAULT_USER].contains(&server.user.as_str()) {
+            survey
+                .plan
+                .warnings
+                .push("the server refuses ACL LIST: its users are not taken over".to_owned());
+        } else if !is_own(DEFAULT_USER) {
+            wanted.set.insert("requirepass".to_owned(), server.password.clone());
+        }
+    }
+    survey.plan.settings.extend(wanted.set.keys().cloned());
+    survey.plan.users = wanted.users.iter().map(|user| user.name.clone()).collect();
+    wanted
+}
+
+fn is_factory_default(name: &str, rules: &str) -> bool {
+    let rules =
+        rules.split(' ').filter(|rule| !["sanitize-payload", "&*", "alldbs"].contains(rule));
+    name == DEFAULT_USER && rules.eq(["on", "nopass", "~*", "+@all"])
+}
+
+/// Rules that allow the same in Pollux. A rule about a command that Pollux lacks has no effect, and is left out.
+fn portable(rules: &str) -> Vec<String> {
+    let is_void = |rule: &str| {
+        let is_about_command = rule.starts_with(['+', '-']) && !rule.ends_with(')');
+        rule == "alldbs"
+            || is_about_command
+                && acl::changed_rules("any", None, &[rule.to_owned()], "", false).is_err()
+    };
+    // Redis 6.0 has no rules for channels.
+    let has_channels =
+        rules.split(' ').any(|rule| rule.starts_with('&') || rule == "resetchannels");
+    let first = ["reset"].into_iter().chain((!has_channels).then_some("allchannels"));
+    first.chain(rules.split(' ').filter(|rule| !is_void(rule))).map(str::to_owned).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_of_other_versions_allow_no_more_than_before() {
+        for (rules, expect) in [
+            ("on ~a* -@all +get", "reset allchannels on ~a* -@all +get"),
+            (
+                "on resetchannels alldbs +@all -json.set -@search -keys",
+                "reset on resetchannels +@all -keys",
+            ),
+            ("on &* db=1 (~b* +get)", "reset on &* db=1 (~b* +get)"),
+        ] {
+            assert_eq!(portable(rules).join(" "), expect);
+        }
+    }
+}

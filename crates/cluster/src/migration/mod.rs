@@ -1,0 +1,14 @@
+//! Migrations between an old server and an instance.
+//!
+//! ```text
+//!   Start --> old server writes --Begin(Prepare), Drain, Switch--> instance writes --End-->
+//!                     ^--------------------- the same ------------------'
+//! ```
+//!
+//! Invariant: at most one side takes writes. `Switch` is applied only with the proof of the newest order, from the present masters.
+
+pub mod inherit;
+pub mod model;
+pub mod orders;
+mod state;
+pub mod view;

@@ -1,0 +1,169 @@
+//! Applies the commands of migrations.
+
+use api::{EventKind, MigrationGoal};
+use base::{Epoch, UnixMs};
+
+use super::model::{Migration, MigrationChange, MigrationPhase};
+use crate::operations::model::Phase;
+use crate::state::{Rejected, State};
+
+impl State {
+    pub(crate) fn change_migration(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        change: &MigrationChange,
+    ) -> Result<Option<u64>, Rejected> {
+        let order = self.revision + 1;
+        let mut migration = match change {
+            MigrationChange::Start { server, options, enables_events } => {
+                self.check_may_migrate(name)?;
+                Migration {
+                    server: (**server).clone(),
+                    options: options.clone(),
+                    enables_events: *enables_events,
+                    is_cut_over: false,
+                    since: (order, at),
+                    goal: MigrationGoal::Follow,
+                    order,
+                    uses_fence: None,
+                    complete_keys: None,
+                    paused: None,
+                }
+            }
+            _ => self.migration(name)?.clone(),
+        };
+        if let Some(why) = self.obstacle(name, &migration, change) {
+            return Err(Rejected::Conflict(why));
+        }
+        let (server, mut event) = (migration.server.to_string(), None);
+        match *change {
+            MigrationChange::Start { .. } => {
+                event = Some(format!("instance {name} begins to copy the keys of {server}"))
+            }
+            MigrationChange::Set(ref wanted) => {
+                let options = &mut migration.options;
+                options.bytes_per_second =
+                    wanted.bytes_per_second.unwrap_or(options.bytes_per_second);
+                options.skip_unknown_types =
+                    wanted.skip_unknown_types.unwrap_or(options.skip_unknown_types);
+                options.check().map_err(Rejected::Conflict)?;
+            }
+            MigrationChange::Complete { keys, .. } => migration.complete_keys = Some(keys),
+            MigrationChange::Pause(ref why) => migration.paused = Some(why.clone()),
+            MigrationChange::Begin { goal, .. } => {
+                migration.goal = goal;
+                if migration.paused.take_if(|_| goal == MigrationGoal::Repair).is_some() {
+                    migration.complete_keys = None;
+                }
+            }
+            MigrationChange::Drain { fences } => {
+                migration.goal = MigrationGoal::Drain;
+                if !migration.is_cut_over && (fences || migration.uses_fence.is_some()) {
+                    migration.uses_fence = Some(fences);
+                }
+            }
+            MigrationChange::Resume => migration.goal = MigrationGoal::Follow,
+            MigrationChange::Switch { keys, .. } => {
+                (migration.is_cut_over, migration.since) = (!migration.is_cut_over, (order, at));
+                (migration.goal, migration.complete_keys) = (MigrationGoal::Follow, Some(keys));
+                event = Some(match migration.is_cut_over {
+                    true => format!("instance {name} takes the writes instead of {server}"),
+                    false => format!("{server} takes the writes again, instead of instance {name}"),
+                });
+            }
+            MigrationChange::End { .. } => {
+                event = Some(format!("the migration from {server} to instance {name} has ended"))
+            }
+        }
+        match change {
+            MigrationChange::End { .. } | MigrationChange::Switch { ends: true, .. } => {
+                self.migrations.remove(name)
+            }
+            MigrationChange::Complete { .. } => self.migrations.insert(name.to_owned(), migration),
+            _ => self.migrations.insert(name.to_owned(), Migration { order, ..migration }),
+        };
+        Ok(event.map(|message| self.leave_instance_event(at, EventKind::Preferred, name, message)))
+    }
+
+    pub fn migration(&self, name: &str) -> Result<&Migration, Rejected> {
+        self.living(name)?;
+        self.migrations
+            .get(name)
+            .ok_or_else(|| Rejected::NotFound(format!("migration into instance {name}")))
+    }
+
+    pub fn check_may_migrate(&self, name: &str) -> Result<(), Rejected> {
+        let instance = self.living(name)?;
+        self.check_not_migrating(name)?;
+        let is_replaced = self.replacing.iter().any(|(new, old)| new == name || old == name);
+        let why = if self.sources.contains_key(name) {
+            "follows another server"
+        } else if self.globals.contains_key(name) {
+            "is a region of a global instance"
+        } else if is_replaced || self.is_restoring(instance) || self.unsure.contains(name) {
+            "is being restored"
+        } else {
+            return Ok(());
+        };
+        Err(Rejected::Conflict(format!("instance {name} {why}")))
+    }
+
+    /// Refuses a change that the migration would carry to the old server, or that would leave the old server fenced.
+    pub(crate) fn check_not_migrating(&self, name: &str) -> Result<(), Rejected> {
+        let Some(Migration { server, is_cut_over, .. }) = self.migrations.get(name) else {
+            return Ok(());
+        };
+        let option = if *is_cut_over { "" } else { " --without-cutover" };
+        Err(Rejected::Conflict(format!(
+            "instance {name} is in a migration from {server}: run `pollux migrate finish {name}{option}` first"
+        )))
+    }
+
+    /// The epoch of each shard.
+    pub fn epochs_of(&self, name: &str) -> Vec<Epoch> {
+        let shards = self.instances.get(name).into_iter().flat_map(|instance| &instance.shards);
+        shards.filter_map(|id| self.shards.get(id)).map(|shard| shard.epoch).collect()
+    }
+
+    fn obstacle(
+        &self,
+        name: &str,
+        migration: &Migration,
+        change: &MigrationChange,
+    ) -> Option<String> {
+        use MigrationChange::{Begin, Complete, Drain, End, Switch};
+        let mut running =
+            self.operations.running().filter(|it| it.instance.as_deref() == Some(name));
+        let running = running.find(
+            |it| matches!(&it.phase, Phase::Migrate(phase) if *phase != MigrationPhase::FirstCopy),
+        );
+        if let (Begin { .. } | End { .. }, Some(other)) = (change, running) {
+            return Some(format!("operation {} is still running: {}", other.id, other.description));
+        }
+        Some(match change {
+            Begin { is_cut_over: true, .. } if !migration.is_cut_over => {
+                format!("{} takes the writes already", migration.server)
+            }
+            Begin { is_cut_over: false, .. } if migration.is_cut_over => {
+                format!("instance {name} takes the writes already")
+            }
+            Begin { goal: MigrationGoal::Prepare, .. } | Drain { .. } | Switch { .. }
+                if self.scalings.contains_key(name) =>
+            {
+                format!("instance {name} is being scaled: wait until that is done")
+            }
+            Complete { order, .. } | Switch { order, .. } if *order != migration.order => {
+                "the migration has a newer order".to_owned()
+            }
+            Switch { epochs, .. } if *epochs != self.epochs_of(name) => {
+                format!("a master of instance {name} has changed")
+            }
+            End { without_cutover: false } if !migration.is_cut_over => format!(
+                "{} still takes the writes: run `pollux migrate cutover {name}` first, or say --without-cutover",
+                migration.server
+            ),
+            _ => return None,
+        })
+    }
+}

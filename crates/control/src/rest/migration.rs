@@ -1,0 +1,332 @@
+//! `/v1/instances/{name}/migration`
+
+use std::time::Duration;
+
+use api::{
+    ApiError, Capability, CreateInstance, ErrorCode, FinishMigration, MigrationFinished,
+    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, SURVEY_MS_MAX,
+    StartMigration, Survey, SwitchMigration, TransferTask, Usage, VerifyMigration, routes,
+};
+use auth::{Actor, forbidden};
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::{Extension, Json};
+use cluster::instances::{fit, settings};
+use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
+use cluster::migration::{inherit, orders, view};
+use cluster::operations::model::{Operation, OperationCommand, Phase};
+use cluster::state::{Command, Rejected};
+
+use super::app::App;
+use super::failure::{Failure, parse, parse_or_default};
+use super::instances::creation;
+use super::operations::{JobAnswer, accepted};
+use super::settings::{FOLLOW_TIMEOUT, check_capability, until_followed};
+use super::table::Table;
+use crate::changes::commit::{after_commit, commit};
+use crate::changes::facts::{no_instance, require_masters};
+use crate::changes::fit::{judge, refusal};
+use crate::changes::free;
+use crate::operations::migration::{command, notes_at_end};
+use crate::operations::workers;
+
+const TIMEOUT_MS_MAX: u64 = 3_600_000;
+const DATABASES: &str = "databases";
+const DATABASES_DEFAULT: u32 = 16;
+/// The worker of a host that has just started reports within this time.
+const WORKER_MAX: Duration = Duration::from_secs(10);
+
+pub(super) fn routes(table: Table) -> Table {
+    table
+        .add(routes::START_MIGRATION, start)
+        .add(routes::MIGRATION, show)
+        .add(routes::CHANGE_MIGRATION, change)
+        .add(routes::VERIFY_MIGRATION, verify)
+        .add(routes::MIGRATION_CUTOVER, cutover)
+        .add(routes::MIGRATION_BACK, back)
+        .add(routes::FINISH_MIGRATION, finish)
+}
+
+fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::Invalid, why.into())
+}
+
+/// The instance, its settings and the migration are committed together, so no client can write in between.
+async fn start(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<MigrationPlan>, Failure> {
+    if !actor.instances.is_empty() {
+        return Err(forbidden(
+            "only an administrator of the whole cluster may start a migration".to_owned(),
+        )
+        .into());
+    }
+    let request: StartMigration = parse(&body)?;
+    request.from.check().and_then(|()| request.options.check()).map_err(invalid)?;
+    check_capability(&app, Capability::Migrations, "migrations")?;
+    let mut survey = survey(&app, &name, &request).await?;
+    if survey.has_selected_keys && !request.replace {
+        let text = format!("instance {name} has keys that the migration would replace or remove");
+        let hint = "select other keys with --db or --keys, or allow that with --replace";
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
+    }
+    let mut commands = Vec::new();
+    if let Some(create) = &request.create {
+        let create =
+            creation(&app, with_databases(create, request.no_settings, &mut survey), None).await?;
+        commands.push(free::kept_apart(&app.controller, create).await);
+    }
+    let after = fit::after(&app.controller.consensus.state(), &commands)
+        .map_err(|it| refusal(&app.controller, it))?;
+    let instance = after.instances.get(&name).ok_or_else(|| no_instance(&name))?;
+    let databases =
+        instance.params.get(DATABASES).and_then(|it| it.parse().ok()).unwrap_or(DATABASES_DEFAULT);
+    if u32::from(survey.last_db) >= databases {
+        survey.obstacles.push(format!(
+            "database {} has keys, and the instance has only {databases} databases",
+            survey.last_db
+        ));
+    }
+    match survey.instance_keys {
+        _ if request.no_settings => {}
+        0 => commands.extend(
+            settings::change(
+                instance,
+                &inherit::settings(instance, &request.from, &mut survey, &actor.who),
+            )
+            .map_err(invalid)?,
+        ),
+        _ => survey
+            .plan
+            .warnings
+            .push("the instance has keys, so it keeps its own users and settings".to_owned()),
+    }
+    let Survey { addresses, sentinels, master_name, mut plan, obstacles, enables_events, .. } =
+        survey;
+    let StartMigration { from, mut options, replace, force, dry_run, .. } = request;
+    let added = Usage { keys: plan.keys, data_bytes: plan.data_bytes, ..Usage::default() };
+    let mut findings = app
+        .controller
+        .with(|_, seen, _| fit::check_migration(&after, seen, (&name, replace), added))?;
+    if !options.filter.is_all() {
+        plan.warnings.extend(
+            findings.obstacles.drain(..).map(|it| format!("if the filter selects most keys: {it}")),
+        );
+    }
+    findings.obstacles.extend(obstacles);
+    plan.warnings.extend(judge(findings, force)?);
+    if !dry_run {
+        options.events = plan.events;
+        let server = Box::new(OldServer { addresses, sentinels, master_name, ..from });
+        let text = format!("migrate {server} to {name}");
+        commands.push(command(&name, MigrationChange::Start { server, options, enables_events }));
+        let phase = Phase::Migrate(MigrationPhase::FirstCopy);
+        let operation =
+            Operation::new(OperationKind::MigrationStart, Some(&name), text, &actor.who, phase);
+        plan.operation = Some(begin(&app, operation, commands).await?);
+    }
+    Ok(Json(plan))
+}
+
+/// A worker looks at both sides, because the hosts are the machines that must reach the old server.
+async fn survey(app: &App, name: &str, request: &StartMigration) -> Result<Survey, ApiError> {
+    let controller = &app.controller;
+    match &request.create {
+        Some(create) if create.name != name => {
+            return Err(invalid("`create` names another instance than the path"));
+        }
+        Some(_) => free::check_name(controller, name)?,
+        None => match controller.with(|state, _, _| state.check_may_migrate(name))? {
+            Err(Rejected::NotFound(_)) => {
+                return Err(no_instance(name).hint("to create the instance, name its --port"));
+            }
+            Err(rejected) => return Err(refusal(controller, rejected)),
+            Ok(()) => _ = require_masters(controller, name).await?,
+        },
+    }
+    let (state, mut nodes) = (controller.consensus.state(), Vec::new());
+    if let Some(instance) = state.instances.get(name) {
+        nodes.extend(orders::masters(&state, instance).into_iter().map(|master| master.node));
+        if nodes.len() < instance.shards.len() {
+            return Err(ApiError::new(
+                ErrorCode::Conflict,
+                format!("a shard of instance {name} has no master"),
+            ));
+        }
+    }
+    controller
+        .wait(WORKER_MAX, |_, observed, now| !observed.backups.workers("", now).is_empty())
+        .await?;
+    let host = workers::worker(controller, "")?;
+    let task = TransferTask::Survey {
+        server: Box::new(request.from.clone()),
+        options: request.options.clone(),
+        nodes,
+    };
+    let asked = workers::ask(controller, &host, task, |_, _| Ok(()));
+    let late = |_| ApiError::new(ErrorCode::Timeout, "the check has not ended in time");
+    let found = tokio::time::timeout(Duration::from_millis(SURVEY_MS_MAX), asked)
+        .await
+        .map_err(late)
+        .flatten();
+    found.map_err(|error| match error.code {
+        ErrorCode::Conflict => {
+            error.hint(format!("nothing was changed. The check ran on host {host}"))
+        }
+        _ => error,
+    })
+}
+
+/// The number of databases cannot be changed later.
+fn with_databases(
+    create: &CreateInstance,
+    no_settings: bool,
+    survey: &mut Survey,
+) -> CreateInstance {
+    let mut create = create.clone();
+    let configured =
+        survey.params.get(DATABASES).filter(|_| !no_settings).and_then(|it| it.parse().ok());
+    let needed = (u32::from(survey.last_db) + 1).max(configured.unwrap_or(0));
+    if needed > DATABASES_DEFAULT
+        && !create.params.keys().any(|name| name.eq_ignore_ascii_case(DATABASES))
+    {
+        create.params.insert(DATABASES.to_owned(), needed.to_string());
+        survey.plan.settings.push(DATABASES.to_owned());
+    }
+    create
+}
+
+/// Every version with migrations keeps operations in the Raft state.
+async fn begin(app: &App, operation: Operation, with: Vec<Command>) -> Result<u64, ApiError> {
+    let change = OperationCommand::Begin(Box::new(operation));
+    Ok(commit(&app.controller, Command::Operate { change, with }).await?.revision)
+}
+
+async fn begin_job(app: &App, operation: Operation, with: Command) -> JobAnswer {
+    let doing = operation.phase.name().to_owned();
+    Ok(accepted(begin(app, operation, vec![with]).await?, doing))
+}
+
+fn find(app: &App, name: &str) -> Result<Migration, ApiError> {
+    app.controller
+        .with(|state, _, _| state.migration(name).cloned())?
+        .map_err(|it| refusal(&app.controller, it))
+}
+
+async fn show(
+    State(app): State<App>,
+    Path(name): Path<String>,
+) -> Result<Json<MigrationStatus>, Failure> {
+    find(&app, &name)?;
+    let status = app
+        .controller
+        .with(|state, observed, now| view::status(state, observed, &name, now, true))?;
+    Ok(Json(status.ok_or_else(|| no_instance(&name))?))
+}
+
+async fn change(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<()>, Failure> {
+    find(&app, &name)?;
+    commit(&app.controller, command(&name, MigrationChange::Set(parse(&body)?))).await?;
+    Ok(Json(()))
+}
+
+async fn verify(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    let VerifyMigration { repair } = parse_or_default(&body)?;
+    let Migration { server, is_cut_over, .. } = find(&app, &name)?;
+    let goal = if repair { MigrationGoal::Repair } else { MigrationGoal::Verify };
+    let (text, phase) =
+        (format!("compare {name} with {server}"), Phase::Migrate(MigrationPhase::Verify(goal)));
+    let operation =
+        Operation::new(OperationKind::MigrationVerify, Some(&name), text, &actor.who, phase);
+    begin_job(&app, operation, command(&name, MigrationChange::Begin { goal, is_cut_over })).await
+}
+
+async fn cutover(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    let request: SwitchMigration = parse_or_default(&body)?;
+    if !find(&app, &name)?.options.filter.is_all()
+        && !request.writers_stopped
+        && !request.stop_all_writers
+    {
+        let text = "the migration has a filter, and the old server can only refuse the writes to all its keys";
+        let hint = "stop the writers of the selected keys and say --writers-stopped, or say --stop-all-writers";
+        return Err(ApiError::new(ErrorCode::Conflict, text).hint(hint).into());
+    }
+    switch(&app, &actor, &name, request, false).await
+}
+
+async fn back(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    let request: SwitchMigration = parse_or_default(&body)?;
+    if request.finish || request.writers_stopped || request.stop_all_writers {
+        return Err(invalid("the way back takes only `force` and `timeout_ms`").into());
+    }
+    switch(&app, &actor, &name, request, true).await
+}
+
+async fn switch(
+    app: &App,
+    actor: &Actor,
+    name: &str,
+    request: SwitchMigration,
+    is_cut_over: bool,
+) -> JobAnswer {
+    if request.timeout_ms.is_some_and(|ms| ms > TIMEOUT_MS_MAX) {
+        return Err(invalid(format!("timeout_ms: at most {TIMEOUT_MS_MAX}")).into());
+    }
+    let server = find(app, name)?.server;
+    let (kind, text) = match is_cut_over {
+        true => {
+            (OperationKind::MigrationBack, format!("move the writes from {name} back to {server}"))
+        }
+        false => {
+            (OperationKind::MigrationCutover, format!("move the writes from {server} to {name}"))
+        }
+    };
+    let operation = Operation::new(
+        kind,
+        Some(name),
+        text,
+        &actor.who,
+        Phase::Migrate(MigrationPhase::Prepare(request)),
+    );
+    let prepare = MigrationChange::Begin { goal: MigrationGoal::Prepare, is_cut_over };
+    begin_job(app, operation, command(name, prepare)).await
+}
+
+async fn finish(
+    State(app): State<App>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<MigrationFinished>, Failure> {
+    let FinishMigration { without_cutover } = parse_or_default(&body)?;
+    find(&app, &name)?;
+    let mut notes =
+        app.controller.with(|state, observed, now| notes_at_end(state, observed, &name, now))?;
+    let ended =
+        commit(&app.controller, command(&name, MigrationChange::End { without_cutover })).await?;
+    notes.extend(
+        until_followed(&app, &name, ended.revision, FOLLOW_TIMEOUT).await.map_err(after_commit)?,
+    );
+    Ok(Json(MigrationFinished { notes }))
+}

@@ -1,0 +1,107 @@
+//! The orders and the report of the process. Both outlive a session.
+
+use std::cmp::Ordering;
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use api::{MigrationMaster, MigrationProblem, MigrationProgress, MigrationWork};
+use remote::{Connection, Signals};
+use wire::resp::response::Response;
+
+use super::Halt;
+use crate::keys::link;
+
+/// How long an order may take to reach a node, after it has reached this process.
+const ORDER_MAX: Duration = Duration::from_secs(5);
+/// A session that works for this long ends a row of failures.
+const HEALTHY: Duration = Duration::from_secs(20);
+const ORDER_POLL: Duration = Duration::from_millis(10);
+
+pub(super) struct Context<'o> {
+    pub(super) work: MigrationWork,
+    pub(super) progress: MigrationProgress,
+    orders: Receiver<MigrationWork>,
+    output: &'o mut dyn Write,
+    /// The first and the last failure in a row of sessions that did not reach their goal.
+    failures: Option<(Instant, Instant)>,
+}
+
+impl<'o> Context<'o> {
+    pub(super) fn new(
+        work: MigrationWork,
+        orders: Receiver<MigrationWork>,
+        output: &'o mut dyn Write,
+    ) -> Context<'o> {
+        Context { work, progress: MigrationProgress::default(), orders, output, failures: None }
+    }
+
+    /// Takes the newest order. Fails if that order has another number.
+    pub(super) fn check_orders(&mut self) -> Result<(), Halt> {
+        let Some(work) = self.orders.try_iter().last() else { return Ok(()) };
+        let former = std::mem::replace(&mut self.work, work);
+        if former.order.number == self.work.order.number { Ok(()) } else { Err(Halt::Reordered) }
+    }
+
+    pub(super) fn report(&mut self) {
+        let json = serde_json::to_string(&self.progress).expect("progress is plain data");
+        // Without the agent the input ends, and that ends the process.
+        let _ = writeln!(self.output, "{json}").and_then(|()| self.output.flush());
+    }
+
+    /// A goal that was reached no longer counts after its session.
+    pub(super) fn note_halt(&mut self, halt: Halt) {
+        let had_reached = std::mem::take(&mut self.progress.done_order) != 0;
+        self.failures.take_if(|(_, last)| {
+            had_reached || self.progress.problem.is_none() && last.elapsed() > HEALTHY
+        });
+        let refused_order = matches!(halt, Halt::Refused(_)).then_some(self.work.order.number);
+        if let Halt::Failed(text) | Halt::Refused(text) = halt {
+            let text = base::text::shortened(&text, 1024);
+            let first = self.failures.map_or_else(Instant::now, |(first, _)| first);
+            self.failures = Some((first, Instant::now()));
+            if self.progress.problem.as_ref().is_none_or(|problem| problem.text != text) {
+                tracing::warn!(
+                    instance = self.work.instance,
+                    why = text,
+                    "the migration is interrupted"
+                );
+            }
+            let lasted_ms = first.elapsed().as_millis() as u64;
+            self.progress.problem = Some(MigrationProblem { text, lasted_ms, refused_order });
+        }
+        self.report();
+    }
+
+    /// Returns the connection, and the number of the master's newest order.
+    pub(super) fn connect(
+        &self,
+        master: &MigrationMaster,
+        signals: &Arc<Signals>,
+    ) -> Result<(Connection, u64), String> {
+        let MigrationWork { cluster, access, order, .. } = &self.work;
+        match link::connect(&master.node, (*cluster, access), Some(&order.ticket), signals)? {
+            (connection, Response::Integer(number)) => Ok((connection, number.cast_unsigned())),
+            _ => Err(format!("{} does not name its order", master.node.node)),
+        }
+    }
+
+    /// Waits until the master has the order of this process. Fails if the master has a newer order.
+    pub(super) fn confirm(
+        &self,
+        master: &MigrationMaster,
+        signals: &Arc<Signals>,
+    ) -> Result<(), Halt> {
+        let begun = Instant::now();
+        while begun.elapsed() < ORDER_MAX {
+            match self.connect(master, signals)?.1.cmp(&self.work.order.number) {
+                Ordering::Less => thread::sleep(ORDER_POLL),
+                Ordering::Equal => return Ok(()),
+                Ordering::Greater => break,
+            }
+        }
+        Err(Halt::Failed(format!("{} has other orders for the migration", master.node.node)))
+    }
+}

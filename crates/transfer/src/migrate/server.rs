@@ -1,0 +1,203 @@
+//! Finds the masters of the old server, and connects to them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{OldServer, ServerTls};
+use base::SlotSet;
+use net::{TlsConnector, TlsOptions};
+use remote::{ClusterNode, Connection, Info, Login, Signals, host_seen_from};
+use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs;
+use rustls_platform_verifier::BuilderVerifierExt as _;
+
+const CONNECT: Duration = Duration::from_secs(3);
+/// A server may be busy with a long command of another client.
+pub(super) const ANSWER: Duration = Duration::from_secs(30);
+/// The longest chain of replicas.
+const CHAIN_COUNT_MAX: usize = 8;
+const MASTERS_COUNT_MAX: usize = 1024;
+
+/// The nodes of the old server, each as `host:port`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Layout {
+    /// Sorted. A master without slots is included, because slots may move there.
+    pub(super) masters: Vec<(String, SlotSet)>,
+    pub(super) replicas: Vec<String>,
+    pub(super) is_cluster: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Server {
+    /// The address that answered last comes first in each list.
+    pub(super) spec: OldServer,
+    login: Login,
+    /// The name of the connections in CLIENT LIST.
+    pub(super) client_name: String,
+    pub(super) signals: Arc<Signals>,
+}
+
+impl Server {
+    pub(super) fn new(
+        spec: &OldServer,
+        client_name: String,
+        signals: Arc<Signals>,
+    ) -> Result<Server, String> {
+        let tls = spec.tls.as_ref().map(connector).transpose()?;
+        // Clusters and Sentinels name their nodes by IP address. Their certificates have the name that the user gave.
+        let given = spec.sentinels.first().or(spec.addresses.first());
+        let given = given.filter(|_| spec.tls.as_ref().is_some_and(|tls| tls.ca_file.is_none()));
+        let tls_name = given.map(|it| OldServer::split(it)).transpose()?.map(|it| it.0.to_owned());
+        let (user, password) = (spec.user.clone(), spec.password.clone());
+        let login = Login { tls, tls_name, user, password, timeout: CONNECT, ..Login::default() };
+        Ok(Server { spec: spec.clone(), login, client_name, signals })
+    }
+
+    fn login(&self, address: &str) -> Result<Login, String> {
+        let (host, port) = OldServer::split(address)?;
+        Ok(Login { host: host.to_owned(), port, ..self.login.clone() })
+    }
+
+    pub(super) fn connect(&self, address: &str) -> Result<Connection, String> {
+        let open = || {
+            let mut connection = self.login(address)?.open(&self.signals)?;
+            // A server may refuse both commands.
+            connection.call(&["CLIENT", "SETNAME", &self.client_name])?;
+            connection.call(&["CLIENT", "NO-TOUCH", "ON"])?;
+            connection.set_timeout(ANSWER).map(|()| connection)
+        };
+        open().map_err(at(address))
+    }
+
+    /// Sends a password only if the Sentinel asks for one.
+    pub(super) fn connect_sentinel(&self, address: &str) -> Result<Connection, String> {
+        let mut login = self.login(address)?;
+        if !self.spec.sentinel_password.is_empty() {
+            (login.user, login.password) = (String::new(), self.spec.sentinel_password.clone());
+        }
+        let mut connection = login.connect(&self.signals)?;
+        if connection.say(&["PING"])?.starts_with("-NOAUTH") {
+            login.log_in(&mut connection, "the server refuses the login")?;
+        }
+        Ok(connection)
+    }
+
+    /// Asks the Sentinels. If none answers, asks the known addresses.
+    pub(super) fn layout(&mut self) -> Result<Layout, String> {
+        for index in 0..self.spec.sentinels.len() {
+            if let Ok(master) = self.ask_sentinel(&self.spec.sentinels[index]) {
+                self.spec.sentinels.swap(0, index);
+                return self.layout_from(&master);
+            }
+        }
+        let mut failure = None;
+        for index in 0..self.spec.addresses.len() {
+            match self.layout_from(&self.spec.addresses[index]) {
+                Ok(layout) => {
+                    self.spec.addresses.swap(0, index);
+                    return Ok(layout);
+                }
+                Err(why) => _ = failure.get_or_insert(why),
+            }
+        }
+        Err(failure.unwrap_or_else(|| "no Sentinel names a master".to_owned()))
+    }
+
+    fn ask_sentinel(&self, sentinel: &str) -> Result<String, String> {
+        let question = ["SENTINEL", "get-master-addr-by-name", &self.spec.master_name];
+        match &self.connect_sentinel(sentinel)?.ask(&question)?[..] {
+            [host, port] => Ok(address_seen_from(sentinel, host, port)),
+            _ => Err("the Sentinel does not know this master".to_owned()),
+        }
+    }
+
+    /// Follows a replica to its master.
+    fn layout_from(&self, address: &str) -> Result<Layout, String> {
+        let (mut address, mut history) = (address.to_owned(), None::<String>);
+        for _ in 0..CHAIN_COUNT_MAX {
+            let mut connection = self.connect(&address)?;
+            let info = connection.info().map_err(at(&address))?;
+            if info.is_cluster() {
+                let nodes = connection.ask(&["CLUSTER", "NODES"]).map_err(at(&address))?;
+                return cluster(&address, &nodes.concat()).map_err(at(&address));
+            }
+            // From this host, the address that a replica names may be that of another server.
+            if history.is_some() && history.as_deref() != info.field("master_replid") {
+                return Err(format!("{address} has another history than its replica"));
+            }
+            let Some((host, port)) = info.master() else {
+                let replicas = replicas(&address, &info);
+                return Ok(Layout {
+                    masters: vec![(address, SlotSet::all())],
+                    replicas,
+                    is_cluster: false,
+                });
+            };
+            history = info.field("master_replid").map(str::to_owned);
+            address = address_seen_from(&address, &host, port);
+        }
+        Err(format!("no master was found after {CHAIN_COUNT_MAX} replicas"))
+    }
+}
+
+/// Puts the address before an error that does not have it.
+pub(super) fn at(address: &str) -> impl Fn(String) -> String {
+    move |why| if why.contains(address) { why } else { format!("{address}: {why}") }
+}
+
+/// The address that the server at `reporter` means.
+pub(super) fn address_seen_from(
+    reporter: &str,
+    host: &str,
+    port: impl std::fmt::Display,
+) -> String {
+    let reporter = OldServer::split(reporter).map_or("", |(host, _)| host);
+    format!("{}:{port}", host_seen_from(reporter, host))
+}
+
+pub(super) fn replicas(master: &str, info: &Info) -> Vec<String> {
+    let address = |(_, line)| {
+        let port = Info::part(line, "port")
+            .filter(|port| *port != "0" && Info::part(line, "state") == Some("online"))?;
+        Some(address_seen_from(master, Info::part(line, "ip")?, port))
+    };
+    info.fields().filter(|(name, _)| name.starts_with("slave")).filter_map(address).collect()
+}
+
+fn cluster(reporter: &str, nodes: &str) -> Result<Layout, String> {
+    let mut layout = Layout { is_cluster: true, ..Layout::default() };
+    for node in ClusterNode::parse_all(nodes) {
+        let address = address_seen_from(reporter, node.host, node.port);
+        let is_down = ["fail", "fail?", "noaddr", "handshake"].iter().any(|it| node.has_flag(it));
+        match node.has_flag("master") {
+            _ if is_down && node.slots.is_empty() => {}
+            true => layout.masters.push((address, node.slots)),
+            false => layout.replicas.push(address),
+        }
+    }
+    if layout.masters.len() > MASTERS_COUNT_MAX {
+        return Err(format!("the cluster has more than {MASTERS_COUNT_MAX} masters"));
+    }
+    if !has_all_slots(layout.masters.iter().map(|(_, slots)| slots)) {
+        return Err("some slots of the cluster have no master".to_owned());
+    }
+    layout.masters.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(layout)
+}
+
+/// The sets do not overlap.
+pub(super) fn has_all_slots<'a>(sets: impl Iterator<Item = &'a SlotSet>) -> bool {
+    sets.map(SlotSet::len).sum::<usize>() == base::Slot::COUNT
+}
+
+fn connector(tls: &ServerTls) -> Result<TlsConnector, String> {
+    let ServerTls { ca_file, cert_file: certificate_file, key_file } = tls.clone();
+    if ca_file.is_some() {
+        let options = TlsOptions { ca_file, certificate_file, key_file, ..TlsOptions::default() };
+        return TlsConnector::load(&options).map_err(|error| error.to_string());
+    }
+    let rules = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .and_then(|rules| rules.with_platform_verifier());
+    Ok(rules.map_err(|error| error.to_string())?.with_no_client_auth().into())
+}

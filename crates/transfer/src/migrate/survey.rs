@@ -1,0 +1,306 @@
+//! The check before a migration. Nothing is changed on either side.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use api::{ADDRESSES_COUNT_MAX, CopyOptions, KeyFilter, OldServer, Survey};
+use base::clock::unix_ms;
+use remote::{Connection, Info, fence};
+use wire::resp::response::Response;
+
+use super::feed::{EVENTS_PATTERN, EVENTS_SETTING};
+use super::read::{shortened, time_of};
+use super::scan;
+use super::server::{Server, address_seen_from, at};
+use super::side::{Master, Side};
+use crate::keys::{Running, link};
+
+/// Deadlines are copied as times of day, so clocks should agree within this time, ms.
+const SKEW_MS_MAX: u64 = 1000;
+/// A smaller backlog holds the writes of only a moment.
+const BACKLOG_BYTES_MIN: u64 = 16 << 20;
+const NAMED_COUNT_MAX: usize = 20;
+/// The parameters that describe the behaviour which applications see. The others describe the old machine.
+const PARAMETERS: [&str; 14] = [
+    "databases",
+    "maxmemory-policy",
+    "maxmemory-samples",
+    "lfu-*",
+    "timeout",
+    EVENTS_SETTING,
+    "lua-time-limit",
+    "proto-max-bulk-len",
+    "slowlog-*",
+    "*-max-listpack-*",
+    "*-max-ziplist-*",
+    "set-max-intset-entries",
+    "stream-node-max-*",
+    "hll-sparse-max-bytes",
+];
+
+/// `instance` has no masters if the instance is still to be created.
+pub(crate) fn survey(
+    spec: &OldServer,
+    options: &CopyOptions,
+    instance: Running<'_>,
+) -> Result<Survey, String> {
+    let mut server = Server::new(spec, "pollux-migration-check".to_owned(), Arc::default())?;
+    find_sentinels(&mut server)?;
+    let layout = server.layout()?;
+    let mut side = Side::of_server(&server, &layout, false)?;
+    let OldServer { mut addresses, sentinels, master_name, .. } = server.spec.clone();
+    if layout.is_cluster || addresses.is_empty() {
+        let replicas = layout.replicas.iter().filter(|_| layout.is_cluster);
+        let found = layout.masters.iter().map(|it| &it.0).chain(replicas);
+        addresses.extend(found.filter(|it| !server.spec.addresses.contains(it)).cloned());
+        addresses.truncate(ADDRESSES_COUNT_MAX);
+    }
+    let mut survey = Survey { addresses, sentinels, master_name, ..Survey::default() };
+    survey.plan.server = describe(&side, layout.is_cluster)?;
+    survey.plan.keys = side.sum(Info::keys);
+    survey.plan.data_bytes =
+        side.sum(|it| it.number("used_memory_dataset").or(it.number("used_memory")).unwrap_or(0));
+    survey.plan.events = options.events;
+    survey.last_db = side.dbs().into_iter().rfind(|db| options.filter.has_db(*db)).unwrap_or(0);
+    for master in &mut side.masters {
+        let address = master.address.clone();
+        check_reads(master, &options.filter, &mut survey).map_err(at(&address))?;
+        check_feed(master, server.connect(&address)?, &mut survey).map_err(at(&address))?;
+        check_use(master, &mut survey.plan.warnings).map_err(at(&address))?;
+    }
+    read_settings(&mut side.masters[0].connection, &mut survey)?;
+    check_instance(instance, &side, &options.filter, &mut survey)?;
+    for texts in [&mut survey.obstacles, &mut survey.plan.warnings] {
+        *texts = BTreeSet::from_iter(texts.drain(..)).into_iter().collect();
+    }
+    Ok(survey)
+}
+
+/// If the first address is that of a Sentinel, finds the name of the master and the other Sentinels.
+fn find_sentinels(server: &mut Server) -> Result<(), String> {
+    let address = server.spec.addresses.first().cloned().unwrap_or_default();
+    let asked = server
+        .connect_sentinel(&address)
+        .and_then(|mut it| Ok((it.call(&["SENTINEL", "MASTERS"])?, it)));
+    let name = &mut server.spec.master_name;
+    let (masters, mut connection) = match asked {
+        Ok((Response::Array(masters), connection)) => (masters, connection),
+        _ if name.is_empty() => return Ok(()),
+        Ok((Response::Error(why), _)) | Err(why) => {
+            return Err(format!("{address} does not answer as a Sentinel: {}", shortened(&why)));
+        }
+        Ok(_) => return Err(format!("{address} is not a Sentinel")),
+    };
+    let text = |item: &Response, field| {
+        Some(String::from_utf8_lossy(item.get(field)?.as_bytes()?).into_owned())
+    };
+    let names: Vec<String> = masters.iter().filter_map(|it| text(it, "name")).collect();
+    match &names[..] {
+        [only] if name.is_empty() => name.clone_from(only),
+        _ if names.contains(name) => {}
+        _ => {
+            return Err(format!(
+                "name one of the masters that Sentinel {address} watches with --master-name: {}",
+                named(names)
+            ));
+        }
+    }
+    let mut sentinels = vec![address.clone()];
+    if let Response::Array(others) = connection.call(&["SENTINEL", "SENTINELS", name])? {
+        let found = |it| Some(address_seen_from(&address, &text(it, "ip")?, text(it, "port")?));
+        sentinels.extend(others.iter().filter_map(found).take(ADDRESSES_COUNT_MAX - 1));
+    }
+    (server.spec.sentinels, server.spec.addresses) = (sentinels, Vec::new());
+    Ok(())
+}
+
+fn describe(side: &Side, is_cluster: bool) -> Result<String, String> {
+    let Master { info, address, .. } = &side.masters[0];
+    let products =
+        [("Valkey", "valkey_version"), ("Pollux", "pollux_version"), ("Redis", "redis_version")];
+    let product = products
+        .iter()
+        .find_map(|(name, field)| Some(format!("{name} {:.20}", info.field(field)?)));
+    let product = product.ok_or_else(|| format!("INFO of {address} names no version"))?;
+    Ok(match is_cluster {
+        true => format!("{product}, a cluster of {} masters", side.masters.len()),
+        false => format!("{product} at {address}"),
+    })
+}
+
+/// Tries the commands of the copy on a real key.
+fn check_reads(master: &mut Master, filter: &KeyFilter, survey: &mut Survey) -> Result<(), String> {
+    let db = master.info.databases().map(|it| it.db).filter(|db| filter.has_db(*db)).last();
+    let (_, keys) = scan::page(master, db.unwrap_or(0), 0)?;
+    let Some(key) = keys.iter().find(|key| filter.has_name(key)) else { return Ok(()) };
+    // No key has this name, so DUMP cannot meet a large value.
+    let absent = [key.as_slice(), b":pollux-migration-check"].concat();
+    let deadline = if master.info.major_version() >= 7 { "PEXPIRETIME" } else { "PTTL" };
+    let mut refusal = |command: &str, key: &[u8]| {
+        let words = Vec::from_iter(command.split(' ').map(str::as_bytes).chain([key]));
+        Ok::<_, String>(match master.connection.call(&words)? {
+            Response::Error(why) if why.starts_with("ERR") || why.starts_with("NOPERM") => {
+                Some(shortened(&why))
+            }
+            _ => None,
+        })
+    };
+    for (command, key) in [("TYPE", key), ("EXISTS", key), (deadline, key), ("DUMP", &absent)] {
+        survey.obstacles.extend(
+            refusal(command, key)?.map(|why| format!("the server refuses {command}: {why}")),
+        );
+    }
+    if refusal("MEMORY USAGE", key)?.is_some() {
+        let text =
+            "without MEMORY USAGE, large keys are read in one piece, which stalls the server";
+        survey.plan.warnings.push(text.to_owned());
+    }
+    Ok(())
+}
+
+/// `spare` is of no use afterwards.
+fn check_feed(
+    master: &mut Master,
+    mut spare: Connection,
+    survey: &mut Survey,
+) -> Result<(), String> {
+    if !survey.plan.events && allows_psync(master, &mut spare)? {
+        if master.info.number("repl_backlog_size").is_some_and(|bytes| bytes < BACKLOG_BYTES_MIN) {
+            let text = "repl-backlog-size is below 16mb: after a short break, all keys may be compared again";
+            survey.plan.warnings.push(text.to_owned());
+        }
+        return Ok(());
+    }
+    survey.plan.events = true;
+    let warnings = &mut survey.plan.warnings;
+    warnings.push("keyspace events miss some changes, so the cutover compares all keys while writers are stopped".to_owned());
+    let setting = master.connection.ask_if_allowed(&["CONFIG", "GET", EVENTS_SETTING])?;
+    match setting.unwrap_or_default().get(1).map(String::as_str) {
+        None => warnings.push(format!("{EVENTS_SETTING} cannot be read: make sure that it has the letters E and A")),
+        Some("") => {
+            survey.enables_events = true;
+            warnings.push(format!("the migration sets {EVENTS_SETTING} to EA on the old server"));
+        }
+        Some(flags) if flags.contains('E') && flags.contains('A') => {}
+        Some(flags) => survey.obstacles.push(format!(
+            "the server sends too few events. If its subscribers can take more: CONFIG SET {EVENTS_SETTING} {flags:.30}EA"
+        )),
+    }
+    spare
+        .ask(&["PSUBSCRIBE", EVENTS_PATTERN])
+        .map(drop)
+        .map_err(|why| format!("the server allows neither PSYNC nor events: {why}"))
+}
+
+/// Finds that out without making the server write an image.
+fn allows_psync(master: &Master, connection: &mut Connection) -> Result<bool, String> {
+    if master.info.field("repl_backlog_active").is_none() || connection.say(&["REPLCONF"])? != "+OK"
+    {
+        return Ok(false);
+    }
+    if master.info.major_version() >= 7 {
+        return Ok(connection.say(&["PSYNC", "?", "none"])?.contains("not an integer"));
+    }
+    // Older versions take a wrong offset as a request for an image, but queue the command in a transaction.
+    if connection.say(&["MULTI"])? != "+OK" {
+        return Ok(false);
+    }
+    let is_queued = connection.say(&["PSYNC", "?", "-1"])? == "+QUEUED";
+    connection.say(&["DISCARD"]).map(|_| is_queued)
+}
+
+/// Warns of modules, of commands that Pollux lacks, of a wrong clock, and of missing rights for the cutover.
+fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), String> {
+    let modules = master.info.fields().filter(|(name, _)| *name == "module");
+    // Redis 8 and Valkey 9 list parts of themselves as modules.
+    let modules = modules
+        .filter_map(|(_, it)| Info::part(it, "name"))
+        .filter(|it| !["vectorset", "lua"].contains(it));
+    if let modules @ [_, ..] = &Vec::from_iter(modules)[..] {
+        warnings.push(format!(
+            "the server has modules, whose keys cannot be copied: {}",
+            named(modules)
+        ));
+    }
+    let connection = &mut master.connection;
+    let statistics = Info::from(
+        connection.ask_if_allowed(&["INFO", "commandstats"])?.unwrap_or_default().concat(),
+    );
+    let used = statistics
+        .fields()
+        .filter_map(|(name, _)| name.strip_prefix("cmdstat_")?.split('|').next());
+    let lacking = BTreeSet::from_iter(used.filter(|name| catalog::find(name.as_bytes()).is_none()));
+    if !lacking.is_empty() {
+        warnings.push(format!("clients have used commands that Pollux lacks: {}", named(lacking)));
+    }
+    let (before, time, after) = (unix_ms(), time_of(&connection.call(&["TIME"])?), unix_ms());
+    if time.is_some_and(|it| {
+        before.0.saturating_sub(it.0).max(it.0.saturating_sub(after.0)) > SKEW_MS_MAX
+    }) {
+        warnings.push(format!(
+            "the clock of {} is off by more than a second: keys expire at other times",
+            master.address
+        ));
+    }
+    if fence::Setting::read(connection)?.is_err() {
+        warnings.push("the server refuses CONFIG: its settings are not taken over, and the cutover needs --writers-stopped".to_owned());
+    }
+    if master.info.major_version() >= 7
+        && matches!(connection.call(&["FUNCTION", "LIST"])?, Response::Error(_))
+    {
+        warnings.push(
+            "the server refuses FUNCTION LIST: libraries of functions are not copied".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+fn read_settings(connection: &mut Connection, survey: &mut Survey) -> Result<(), String> {
+    for pattern in PARAMETERS {
+        let words = connection.ask_if_allowed(&["CONFIG", "GET", pattern])?.unwrap_or_default();
+        let pairs = words.as_chunks::<2>().0.iter().cloned().map(<(String, String)>::from);
+        survey.params.extend(
+            pairs.filter(|(name, _)| {
+                base::glob::matches(pattern.as_bytes(), name.as_bytes(), false)
+            }),
+        );
+    }
+    for line in connection.ask_if_allowed(&["ACL", "LIST"])?.unwrap_or_default() {
+        if let Some((name, rules)) = line.strip_prefix("user ").and_then(|it| it.split_once(' ')) {
+            survey.users.insert(name.to_owned(), rules.to_owned());
+        }
+    }
+    Ok(())
+}
+
+fn check_instance(
+    instance: Running<'_>,
+    old: &Side,
+    filter: &KeyFilter,
+    survey: &mut Survey,
+) -> Result<(), String> {
+    for node in instance.masters {
+        let (mut connection, _) =
+            link::connect(node, (instance.cluster, instance.access), None, &Arc::default())?;
+        let info = connection.info()?;
+        if old.masters.iter().any(|master| master.info.field("run_id") == info.field("run_id")) {
+            return Err("that address leads to the instance itself".to_owned());
+        }
+        survey.instance_keys += info.keys();
+        let mut master = Master::new(node.node.to_string(), node.slots.clone(), connection);
+        for db in info.databases().map(|it| it.db).filter(|db| filter.has_db(*db)) {
+            let mut cursor = Some(0);
+            while let Some(from) = cursor.filter(|_| !survey.has_selected_keys) {
+                let (next, keys) = scan::page(&mut master, db, from)?;
+                survey.has_selected_keys = keys.iter().any(|key| filter.has_name(key));
+                cursor = (next != 0).then_some(next);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn named(names: impl IntoIterator<Item: std::fmt::Display>) -> String {
+    Vec::from_iter(names.into_iter().take(NAMED_COUNT_MAX).map(|name| format!("{name:.60}")))
+        .join(", ")
+}
