@@ -29,6 +29,7 @@ const PAGES = [
   `instances/${INSTANCE}/backups`,
   `instances/${INSTANCE}/regions`,
   "instances/default/regions",
+  `instances/${INSTANCE}/migration`,
   `instances/${INSTANCE}/access`,
   `instances/${INSTANCE}/settings`,
   ...["alarms", "operations", "events", "hosts", "hosts/local", "people", "audit", "settings", "account", "nothing"],
@@ -439,6 +440,33 @@ test("the console works below the path of a reverse proxy", async (context) => {
   await close();
 });
 
+test("a running server is migrated, and the writes go back", async () => {
+  const { page, errors } = admin;
+  // An instance of another cluster stands for the old server.
+  secondRegion = await startCluster();
+  const confirm = async (opener, submit) => {
+    await page.getByRole("button", { name: opener }).click();
+    await dialog(page).getByRole("button", { name: submit, exact: true }).click();
+  };
+  await go(page, "instances/default/migration");
+  await page.getByRole("button", { name: "Migrate…" }).click();
+  await fill(dialog(page), { Address: `127.0.0.1:${secondRegion.port}`, Databases: "9" });
+  await dialog(page).getByRole("button", { name: "Check", exact: true }).click();
+  await page.getByRole("button", { name: "Start", exact: true }).click();
+  await page.getByRole("button", { name: "Cut over…" }).click();
+  await dialog(page).getByText("I have stopped them").click();
+  await dialog(page).getByRole("button", { name: "Cut over", exact: true }).click();
+  await page.getByText(`Point your applications at 127.0.0.1:${cluster.port}.`).waitFor();
+  await confirm("Compare…", "Compare");
+  await page.getByText("Both sides are equal.").waitFor();
+  await confirm("Go back…", "Go back");
+  await page.getByText("Point your applications at redis://").waitFor();
+  await page.getByText("The old server takes the writes").waitFor();
+  await confirm("End…", "End it");
+  await page.getByText("No migration is running").waitFor();
+  assert.deepEqual(errors, []);
+});
+
 test("an instance becomes global, and another region joins", async () => {
   const { page, errors } = admin;
   await go(page, "instances/default/regions");
@@ -448,7 +476,6 @@ test("an instance becomes global, and another region joins", async () => {
   const token = await dialog(page).getByText("global1.").innerText();
   await page.keyboard.press("Escape");
 
-  secondRegion = await startCluster();
   const other = await newPage(browser);
   await other.page.goto(secondRegion.link);
   await other.page.getByRole("button", { name: "Not now" }).click();

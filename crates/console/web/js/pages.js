@@ -59,6 +59,13 @@ export const PAGES = [
   { path: "/instances/{name}/alarms", title: "Alarms", tab: "Alarms", load: () => import("./pages/alarms.js") },
   { path: "/instances/{name}/backups", title: "Backups", tab: "Backups", load: () => import("./pages/backups.js") },
   { path: "/instances/{name}/regions", title: "Regions", tab: "Regions", load: () => import("./pages/regions.js") },
+  {
+    path: "/instances/{name}/migration",
+    title: "Migration",
+    tab: "Migration",
+    only: DATA,
+    load: () => import("./pages/migration.js"),
+  },
   { path: "/instances/{name}/access", title: "Access", tab: "Access", load: () => import("./pages/access.js") },
   {
     path: "/instances/{name}/settings",

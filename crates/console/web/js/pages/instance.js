@@ -113,6 +113,7 @@ function underWay(instance) {
     );
   }
   if (restoring) return note("info", h("p", null, "It gets its data from a store, and serves nobody yet."));
+  if (instance.migration) return note("info", h("p", null, prose(`Migration: ${instance.migration.summary}`)));
   if (!source) return null;
   const differs = source.source_keys ? ` of ${format.count(source.source_keys)}` : "";
   return note(

@@ -21,6 +21,7 @@ const INTERNAL_FIELDS = ["timeline", "position", "cut", "cluster", "newest_shard
 const FOR_ADMINISTRATORS = [
   "drain",
   "import",
+  "migration-start",
   "erase",
   "zone-failover",
   "zone-failback",
@@ -38,6 +39,9 @@ const AFTER_CANCEL = {
   backup: "The backup is given up.",
   import: "The new instance is deleted. The source is not touched.",
   cutover: "The source takes writes again.",
+  "migration-start": "The migration ends. The instance keeps the keys that were copied.",
+  "migration-cutover": "The old server takes the writes, as before.",
+  "migration-back": "The instance takes the writes, as before.",
   scale: "Replicas and proxies go back to their numbers. Slots that have moved stay, so shards may be uneven.",
   edition: "The instance keeps its edition.",
   drain: "The host takes nodes again.",
