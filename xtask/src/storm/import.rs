@@ -8,26 +8,18 @@ use testkit::cluster::list;
 use testkit::differential::RedisServer;
 
 use super::interruptions::{self, Interruption};
+use super::ledger::Contents;
 use super::operator::Operator;
-use super::values::{self, Request, TYPES};
+use super::values::{self, NEWER, Request, TYPES};
 
-const PORT: u16 = 6900;
+pub(super) const PORT: u16 = 6900;
 const KEYS_OF_EACH_TYPE: usize = 50;
 /// The machine is short of CPU.
-const REPLY_TIME: Duration = Duration::from_secs(60);
+pub(super) const REPLY_TIME: Duration = Duration::from_secs(60);
 
 /// With `how`, either the import or the cutover is interrupted. The instance must end with all keys of the source.
 pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Result<()> {
-    let redis = RedisServer::start().context("cannot start redis-server")?;
-    let mut source = Client::connect_within(&redis.address(), REPLY_TIME)?;
-    let address = redis.address().replace("127.0.0.1", &operator.storm.clients);
-    let bind = format!("127.0.0.1 {}", operator.storm.clients);
-    for (name, value) in
-        [("protected-mode", "no"), ("repl-diskless-sync-delay", "1"), ("bind", bind.as_str())]
-    {
-        let reply = source.call(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()])?;
-        ensure!(!matches!(reply, Response::Error(_)), "CONFIG SET {name}: {reply:?}");
-    }
+    let (_redis, mut source, address) = start_source(operator)?;
     write(&mut source, 1)?;
 
     let (of_import, of_cutover) =
@@ -51,16 +43,40 @@ pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Res
     let expected = values::contents(&mut source)?;
     cut_over(operator, &name, of_cutover)?;
     let (found, _) = operator.read(PORT)?;
-    let keys = expected.keys().chain(found.keys().filter(|key| !expected.contains_key(*key)));
-    let wrong = keys.filter(|key| found.get(*key) != expected.get(*key));
-    let wrong: Vec<String> = wrong.map(|key| format!("{key}: {:?}", found.get(key))).collect();
-    operator.accept(&name, &wrong)?;
+    compare(operator, &name, &found, &expected)?;
     operator.insist(Operator::delete_others)
 }
 
-/// Adds a serial to every key.
-fn write(source: &mut Client, serial: u64) -> Result<()> {
-    for kind in TYPES {
+/// Returns the server, a client of it, and the address at which the hosts reach it.
+pub(super) fn start_source(operator: &Operator<'_>) -> Result<(RedisServer, Client, String)> {
+    let redis = RedisServer::start().context("cannot start redis-server")?;
+    let mut source = Client::connect_within(&redis.address(), REPLY_TIME)?;
+    let address = redis.address().replace("127.0.0.1", &operator.storm.clients);
+    let bind = format!("127.0.0.1 {}", operator.storm.clients);
+    for (name, value) in
+        [("protected-mode", "no"), ("repl-diskless-sync-delay", "1"), ("bind", bind.as_str())]
+    {
+        let reply = source.call(&[b"CONFIG", b"SET", name.as_bytes(), value.as_bytes()])?;
+        ensure!(!matches!(reply, Response::Error(_)), "CONFIG SET {name}: {reply:?}");
+    }
+    Ok((redis, source, address))
+}
+
+pub(super) fn compare(
+    operator: &mut Operator<'_>,
+    subject: &str,
+    found: &Contents,
+    expected: &Contents,
+) -> Result<()> {
+    let keys = expected.keys().chain(found.keys().filter(|key| !expected.contains_key(*key)));
+    let wrong = keys.filter(|key| found.get(*key) != expected.get(*key));
+    let wrong: Vec<String> = wrong.map(|key| format!("{key}: {:?}", found.get(key))).collect();
+    operator.accept(subject, &wrong)
+}
+
+/// Adds a serial to every key of the types that Redis 7.0 can write.
+pub(super) fn write(source: &mut Client, serial: u64) -> Result<()> {
+    for kind in TYPES.iter().filter(|kind| !kind.name.starts_with(NEWER)) {
         for number in 0..KEYS_OF_EACH_TYPE {
             let reply = Request::write(&format!("{}:{number}", kind.name), serial).call(source)?;
             ensure!(!matches!(reply, Response::Error(_)), "the source refuses a write: {reply:?}");

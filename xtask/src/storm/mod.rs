@@ -15,6 +15,7 @@ mod import;
 mod interruptions;
 mod ledger;
 mod lost_zone;
+mod migration;
 mod operations;
 mod operator;
 mod regions;

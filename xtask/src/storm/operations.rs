@@ -6,12 +6,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
+use testkit::differential::RedisServer;
 use testkit::machines::NAMES;
 
 use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, import, instance, locked, lost_zone, upgrade};
+use super::{INSTANCE, PORT, import, instance, locked, lost_zone, migration, upgrade, values};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -47,6 +48,24 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a redis-server is imported, and cut over",
         weight: 1,
         run: |one| import::run(one, None),
+    },
+    Operation {
+        name: "migrate",
+        what: "a redis-server is migrated into shards, and back",
+        weight: 1,
+        run: |one| migration::run(one, None),
+    },
+    Operation {
+        name: "export",
+        what: "redis-server loads an exported backup",
+        weight: 1,
+        run: export,
+    },
+    Operation {
+        name: "version",
+        what: "another version of Redis is shown",
+        weight: 1,
+        run: version,
     },
     Operation {
         name: "new-leader",
@@ -198,6 +217,39 @@ pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
     let name = *operator.random.pick(&["hash", "set", "zset"]);
     let entries = *operator.random.pick(&[0, 4, 128]);
     operator.command(&format!("instance set {INSTANCE} {name}-max-listpack-entries={entries}"))
+}
+
+fn version(operator: &mut Operator<'_>) -> Result<()> {
+    let version = *operator.random.pick(&["7.2", "7.4", "8.0", "8.4"]);
+    operator.command(&format!("instance set {INSTANCE} --redis-version {version}"))?;
+    operator.wait(|operator| {
+        let mut clients = operator.storm.endpoints.iter().map(|address| Client::connect(address));
+        let shown: String = clients
+            .find_map(Result::ok)
+            .context("no endpoint")?
+            .info_field("server", "redis_version")?;
+        ensure!(shown.starts_with(version), "the endpoint shows {shown}");
+        Ok(())
+    })
+}
+
+fn export(operator: &mut Operator<'_>) -> Result<()> {
+    // One host must be able to read all shards.
+    if !operator.store.contains("shared:") {
+        operator.command(&format!("instance scale {INSTANCE} --shards 1"))?;
+    }
+    let id = backup(operator)?;
+    operator.storm.log(format_args!("pollux backup export {id}"));
+    let redis = operator.insist(|operator| {
+        let dir = tempfile::tempdir()?;
+        let file = dir.path().join("dump.rdb");
+        operator.run(&format!("backup export {id} {}", file.display()))?;
+        Ok(RedisServer::start_from(&file)?)
+    })?;
+    let contents =
+        operator.wait(|_| Ok(values::contents(&mut Client::connect(&redis.address())?)?))?;
+    let wrong = locked(&operator.storm.ledger).judge_cut(&contents, operator.backups[&id]);
+    operator.accept(&format!("the export of {id}"), &wrong)
 }
 
 /// Makes a backup, and returns its id.
@@ -368,7 +420,7 @@ fn lost_shard(operator: &mut Operator<'_>) -> Result<()> {
 
 /// Interrupts a scaling, a drain, an import, a cutover or a restore, and then brings the cluster back to a known shape.
 fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
-    match operator.random.between(1, 4) {
+    match operator.random.between(1, 5) {
         1 => {
             let line = other_shards(operator)?;
             interruptions::run(operator, &line, how)?;
@@ -382,6 +434,7 @@ fn interrupted(operator: &mut Operator<'_>, how: Interruption) -> Result<()> {
             operator.command(&format!("host undrain {host}"))
         }
         3 => import::run(operator, Some(how)),
+        4 => migration::run(operator, Some(how)),
         _ => {
             let (id, number) = (backup(operator)?, operator.counts.operations);
             let port = RESTORED_PORTS[operator.counts.restores as usize % RESTORED_PORTS.len()];

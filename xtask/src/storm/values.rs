@@ -21,6 +21,9 @@ pub(super) struct Type {
     serials: fn(Vec<String>) -> Vec<u64>,
 }
 
+/// The beginning of the name of a type whose writes Redis 7.0 lacks.
+pub(super) const NEWER: &str = "newer-";
+
 pub(super) const TYPES: &[Type] = &[
     Type { name: "string", write: &["APPEND K N,"], read: &["GET K"], serials: of_string },
     Type { name: "list", write: &["RPUSH K N"], read: &["LRANGE K 0 -1"], serials: numbers },
@@ -39,6 +42,18 @@ pub(super) const TYPES: &[Type] = &[
         write: &["MULTI", "RPUSH K N", "EXPIRE K 604800", "EXEC"],
         read: &["MULTI", "TTL K", "LRANGE K 0 -1", "EXEC"],
         serials: after_ttl,
+    },
+    Type {
+        name: "newer-hash",
+        write: &["HSETEX K FNX EX 604800 FIELDS 1 N N"],
+        read: &["HVALS K"],
+        serials: sorted,
+    },
+    Type {
+        name: "newer-stream",
+        write: &["XADD K ACKED MAXLEN 1000000 * n N"],
+        read: &["XRANGE K - +"],
+        serials: of_stream,
     },
 ];
 

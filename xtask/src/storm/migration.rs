@@ -1,0 +1,75 @@
+//! A real redis-server is migrated into shards, and the writes go back to that server.
+
+use anyhow::{Context as _, Result, ensure};
+use testkit::client::Client;
+use testkit::cluster::list;
+
+use super::import::{PORT, REPLY_TIME, compare, start_source, write};
+use super::interruptions::{self, Interruption};
+use super::operator::Operator;
+use super::values;
+
+/// With `how`, both switches are interrupted.
+pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Result<()> {
+    let (_redis, mut source, address) = start_source(operator)?;
+    write(&mut source, 1)?;
+    let name = format!("migrated-{}", operator.counts.operations);
+    let options = format!(
+        "--port {PORT} --edition cluster --shards 2 --durability sync --set protected-mode=no"
+    );
+    reach(
+        operator,
+        &name,
+        &format!("start {name} --from redis://{address} {options}"),
+        Some("following"),
+        None,
+    )?;
+    write(&mut source, 2)?;
+    let expected = values::contents(&mut source)?;
+    reach(operator, &name, &format!("cutover {name}"), Some("cut-over"), how)?;
+    let (found, _) = operator.read(PORT)?;
+    compare(operator, &name, &found, &expected)?;
+
+    // A repeated write does no harm, because the instance is read afterwards.
+    operator.insist(|operator| {
+        let mut clients = operator
+            .storm
+            .hosts
+            .iter()
+            .map(|host| Client::connect_within(&format!("{host}:{PORT}"), REPLY_TIME));
+        write(&mut clients.find_map(Result::ok).context("no endpoint")?, 3)
+    })?;
+    let (expected, _) = operator.read(PORT)?;
+    reach(operator, &name, &format!("back {name}"), Some("following"), how)?;
+    compare(operator, "the old server", &values::contents(&mut source)?, &expected)?;
+    operator.insist(|_| write(&mut source, 4))?;
+    reach(operator, &name, &format!("finish {name} --without-cutover"), None, None)?;
+    operator.insist(Operator::delete_others)
+}
+
+/// Runs `pollux migrate` until the migration has this stage. A command that has failed may still have had its effect.
+fn reach(
+    operator: &mut Operator<'_>,
+    name: &str,
+    words: &str,
+    stage: Option<&str>,
+    how: Option<Interruption>,
+) -> Result<()> {
+    let line = format!("migrate {words}");
+    if let Some(how) = how {
+        interruptions::run(operator, &line, how)?;
+    }
+    operator.storm.log(format_args!("pollux {line}"));
+    let is_reached = |operator: &mut Operator<'_>| {
+        let status = operator.json("status")?;
+        let instance = list(&status["instances"]).iter().find(|it| it["name"] == name);
+        anyhow::Ok(instance.and_then(|it| it["migration"]["stage"].as_str()) == stage)
+    };
+    operator.insist(|operator| {
+        if !is_reached(operator)? {
+            operator.run(&line)?;
+            ensure!(is_reached(operator)?, "`pollux {line}` has succeeded without its effect");
+        }
+        Ok(())
+    })
+}
