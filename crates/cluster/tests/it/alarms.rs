@@ -12,6 +12,7 @@
 //!   gap 9000                               the config servers had no leader for so long, ms, until a moment ago
 //!   global /channels/0/phase "held"        the instance is region eu beside us, and this JSON value is in its status
 //!   compared 3 1                           a comparison with region us found 3 differing keys, and repaired 1
+//!   migration 4000                         the migration beside node-1 has been interrupted for this long, ms
 //! ```
 
 use std::fmt::Write as _;
@@ -19,13 +20,15 @@ use std::path::Path;
 
 use api::{
     Candidate, Cause, ClusterStatus, DrillKind, Event, EventKind, HealthWord, LastExit,
-    LatestMetrics, MemberStatus, MoveRecord, OperationKind, ProcessId,
+    LatestMetrics, MemberStatus, MigrationProblem, MigrationProgress, MoveRecord, OldServer,
+    OperationKind, ProcessId,
 };
 use base::{ClusterId, Epoch, NodeId, ProxyId, ShardId, UnixMs};
 use cluster::alarms::model::{AlarmChange, InstanceAlarmChange, RuleChange};
 use cluster::alarms::{Facts, Gap, RULES, Watch};
 use cluster::backups::model::Backups;
 use cluster::drills::model::Drill;
+use cluster::migration::model::MigrationChange;
 use cluster::observed::Observed;
 use cluster::operations::model::{Operation, Outcome, Phase};
 use cluster::state::{AdministrationChange, Command, Mismatch, Proposal, State};
@@ -80,6 +83,18 @@ fn server(id: u64, silent_ms: u64) -> MemberStatus {
     }
 }
 
+fn interrupt_migration(world: &mut World, lasted_ms: u64) {
+    let server = Box::new(OldServer { addresses: vec!["old:6379".into()], ..OldServer::default() });
+    let change =
+        MigrationChange::Start { server, options: Default::default(), enables_events: false };
+    let command = Command::ChangeMigration { name: "a".into(), change };
+    world.desired.apply(&Proposal { at: AT, command }).expect("a start");
+    let problem =
+        Some(MigrationProblem { text: "no answer".into(), lasted_ms, refused_order: None });
+    let seen = world.observed.nodes.get_mut(&NodeId(1)).expect("node-1");
+    seen.migration = Some(Box::new(MigrationProgress { problem, ..Default::default() }));
+}
+
 fn two_regions() -> Value {
     let region = |name: &str| {
         json!({"name": name, "member": {"region": 0, "timeline": 1}, "state": "active", "gateways": [],
@@ -97,8 +112,17 @@ fn two_regions() -> Value {
 impl Scene {
     fn read(text: &str) -> Scene {
         let own = [
-            "metric", "param", "age", "event", "mismatch", "drill", "server", "gap", "global",
+            "metric",
+            "param",
+            "age",
+            "event",
+            "mismatch",
+            "drill",
+            "server",
+            "gap",
+            "global",
             "compared",
+            "migration",
         ]
         .as_slice();
         let is_own = |line: &&str| line.split(' ').next().is_some_and(|word| own.contains(&word));
@@ -169,6 +193,7 @@ impl Scene {
                 self.servers.members.push(server(id, ms));
             }
             ["gap", ms] => self.gap = Some(Gap { until: AT, ms: ms.parse().expect("ms") }),
+            ["migration", ms] => interrupt_migration(&mut self.world, ms.parse().expect("ms")),
             other => self.add_of_regions(other),
         }
     }

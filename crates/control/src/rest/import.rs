@@ -72,7 +72,7 @@ pub(super) async fn create(
 }
 
 pub(super) fn only_one_shard() -> ApiError {
-    let text = "an import fills only an instance with one shard";
+    let text = "an import cannot fill an instance of the cluster edition";
     ApiError::new(ErrorCode::Invalid, text)
         .hint("use `pollux migrate start`, or the standard edition")
 }

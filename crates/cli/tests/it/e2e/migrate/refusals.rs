@@ -144,6 +144,8 @@ fn a_server_that_restarts_empty_does_not_empty_the_instance() {
     let (site, old) = (Site::running(POLLUX, &[]), server.address());
     send(&old, "MSET a 1 b 2 c 3");
     start(&site, &old, "");
+    // The guard begins with the first order after the copy is complete.
+    site.run_line("migrate verify default");
     let _server: RedisServer = server.restart_empty().unwrap();
     refused(&site, "migrate cutover default", "seems to have lost its data");
     send(&old, "MSET d 4 e 5 f 6");
