@@ -21,8 +21,10 @@ pub struct Access {
     pub now: UnixMs,
     /// Clocks count frequency (an LFU policy is set), else recency.
     pub is_lfu: bool,
-    /// Keys are evicted by recency (an LRU policy is set): snapshots keep it.
+    /// Keys are evicted by recency (an LRU or LRM policy is set): snapshots keep it.
     pub is_lru: bool,
+    /// Only writes count as uses (an LRM policy is set).
+    pub is_lrm: bool,
     /// The larger, the more accesses it takes to reach the highest count.
     pub lfu_log_factor: u32,
     /// Minutes after which a count falls by one; 0: never.
@@ -36,6 +38,7 @@ impl Default for Access {
             now: UnixMs(0),
             is_lfu: false,
             is_lru: false,
+            is_lrm: false,
             lfu_log_factor: 10,
             lfu_decay_minutes: 1,
         }

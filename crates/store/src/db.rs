@@ -344,7 +344,9 @@ impl Db {
         key: &[u8],
     ) -> Option<&Entry> {
         let entry = self.slots.find_mut(place, key)?;
-        entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
+        if !env.access.is_lrm {
+            entry.set_clock(env.access.touched(entry.clock(), &mut env.rng));
+        }
         Some(entry)
     }
 

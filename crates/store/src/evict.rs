@@ -36,11 +36,13 @@ pub enum Policy {
     VolatileLfu,
     VolatileRandom,
     VolatileTtl,
+    AllkeysLrm,
+    VolatileLrm,
 }
 
 impl Policy {
     /// All, in the order of the documentation.
-    pub const ALL: [Policy; 8] = [
+    pub const ALL: [Policy; 10] = [
         Policy::NoEviction,
         Policy::AllkeysLru,
         Policy::AllkeysLfu,
@@ -49,6 +51,8 @@ impl Policy {
         Policy::VolatileLfu,
         Policy::VolatileRandom,
         Policy::VolatileTtl,
+        Policy::AllkeysLrm,
+        Policy::VolatileLrm,
     ];
 
     /// As in redis.conf.
@@ -62,6 +66,8 @@ impl Policy {
             Policy::VolatileLfu => "volatile-lfu",
             Policy::VolatileRandom => "volatile-random",
             Policy::VolatileTtl => "volatile-ttl",
+            Policy::AllkeysLrm => "allkeys-lrm",
+            Policy::VolatileLrm => "volatile-lrm",
         }
     }
 
@@ -75,9 +81,14 @@ impl Policy {
         matches!(self, Policy::AllkeysLfu | Policy::VolatileLfu)
     }
 
-    /// Whether keys go by when they were used last.
+    /// Whether keys go by when they were used last. Under LRM only a write is a use.
     pub fn is_lru(self) -> bool {
-        matches!(self, Policy::AllkeysLru | Policy::VolatileLru)
+        matches!(self, Policy::AllkeysLru | Policy::VolatileLru) || self.is_lrm()
+    }
+
+    /// Whether the least recently modified keys go first.
+    pub fn is_lrm(self) -> bool {
+        matches!(self, Policy::AllkeysLrm | Policy::VolatileLrm)
     }
 
     /// Whether only keys with an expiry may go.
@@ -88,6 +99,7 @@ impl Policy {
                 | Policy::VolatileLfu
                 | Policy::VolatileRandom
                 | Policy::VolatileTtl
+                | Policy::VolatileLrm
         )
     }
 
@@ -98,7 +110,7 @@ impl Policy {
     /// How well an entry suits for eviction: the largest goes first.
     fn merit(self, entry: &Entry, access: &Access) -> u64 {
         match self {
-            Policy::AllkeysLru | Policy::VolatileLru => {
+            Policy::AllkeysLru | Policy::AllkeysLrm | Policy::VolatileLrm | Policy::VolatileLru => {
                 u64::from(access.idle_seconds(entry.clock()))
             }
             Policy::AllkeysLfu | Policy::VolatileLfu => {

@@ -12,6 +12,23 @@ pub(super) fn apply(
     db: u16,
     effect: &Effect<'_>,
 ) -> Result<Outcome, ApplyError> {
+    let outcome = change(store, db, effect)?;
+    if store.env.access.is_lrm {
+        // Under the other policies, these effects keep the clock of the key.
+        let (db, key) = match *effect {
+            Effect::ExpireAt { key, .. }
+            | Effect::Persist { key }
+            | Effect::Rename { to: key, .. } => (db, key),
+            Effect::Copy { to_db, to: key, .. } | Effect::Move { key, to_db } => (to_db, key),
+            _ => return Ok(outcome),
+        };
+        let (db, env) = parts(store, db);
+        db.set_clock(key, env.access.fresh());
+    }
+    Ok(outcome)
+}
+
+fn change(store: &mut Store, db: u16, effect: &Effect<'_>) -> Result<Outcome, ApplyError> {
     match *effect {
         Effect::Rename { from, to } => rename(store, db, from, to),
         Effect::Copy { from, to_db, to } => copy(store, db, from, to_db, to),

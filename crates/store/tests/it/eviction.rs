@@ -62,6 +62,34 @@ fn the_least_recently_used_go_first() {
 }
 
 #[test]
+fn the_least_recently_modified_go_first() {
+    for (policy, expected) in [(Policy::AllkeysLrm, b"a"), (Policy::VolatileLrm, b"b")] {
+        let mut store = Store::new(1, store::Graveyard::immediate(), Rng::new(1));
+        let set = |key: &'static [u8], expiry| Effect::SetString { key, value: b"v", expiry };
+        let at = UnixMs(1 << 40);
+        let writes = [
+            set(b"c", Expiry::Clear),
+            set(b"a", Expiry::Clear),
+            set(b"b", Expiry::At(at)),
+            Effect::ExpireAt { key: b"c", at },
+        ];
+        let access = |second: u64| Access {
+            now: UnixMs(1000 * second),
+            is_lrm: policy.is_lrm(),
+            ..Access::default()
+        };
+        for (second, write) in (1..).zip(&writes) {
+            store.set_access(access(second));
+            store.apply(0, write).unwrap();
+        }
+        store.set_access(access(9));
+        store.touch(0, expected).unwrap();
+        let victim = Evictor::default().victim(&store, policy, 64, &mut Rng::new(4)).unwrap();
+        assert_eq!(*victim.key, *expected, "{policy:?}");
+    }
+}
+
+#[test]
 fn the_least_frequently_used_go_first() {
     let all = victims(Policy::AllkeysLfu);
     assert!(mean(&all) < 200, "{}", mean(&all));
