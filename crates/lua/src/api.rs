@@ -171,7 +171,9 @@ fn take_words(stack: &mut Stack<'_>, words: &mut Words) -> Result<(), &'static s
                 }
                 words.push(word);
             }
-            Kind::Number => push_number(words, stack.number(position).expect("it is a number")),
+            Kind::Number => {
+                push_number(words, stack.number(position).expect("it is a number"), stack.version())
+            }
             _ => return Err("Lua redis lib command arguments must be strings or integers"),
         }
     }
@@ -179,12 +181,14 @@ fn take_words(stack: &mut Stack<'_>, words: &mut Words) -> Result<(), &'static s
 }
 
 /// Integers in full, as commands know no exponent in them; others as scores are written.
-fn push_number(words: &mut Words, number: f64) {
+fn push_number(words: &mut Words, number: f64, version: RedisVersion) {
     let integer = number as i64;
     if number.abs() <= INTEGER_MAX && integer as f64 == number {
         words.push(itoa::Buffer::new().format(integer).as_bytes());
     } else if number.is_nan() && number.is_sign_negative() {
         words.push(b"-nan");
+    } else if version < RedisVersion::new(7, 2) {
+        words.push(&base::number::format_double_17(number));
     } else {
         words.push(&base::number::format_double(number));
     }
@@ -258,6 +262,13 @@ fn sha1hex(stack: &mut Stack<'_>) -> Result<u32, Raise> {
 fn error_reply(stack: &mut Stack<'_>) -> Result<u32, Raise> {
     if stack.top() != 1 || stack.kind(1) != Kind::String {
         return give(stack, "wrong number or type of arguments");
+    }
+    if stack.version() < RedisVersion::new(7, 0) {
+        // These versions add no error code.
+        stack.push_table(0, 1)?;
+        stack.push_copy(1)?;
+        stack.set_field(-2, "err")?;
+        return Ok(1);
     }
     let mut text = stack.text(1).unwrap_or_default();
     if text.first() != Some(&b'-') {

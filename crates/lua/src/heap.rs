@@ -14,6 +14,8 @@ use std::ffi::c_void;
 use std::fmt;
 use std::ptr::{self, NonNull};
 
+use base::RedisVersion;
+
 use crate::cjson;
 use crate::host::{Host, Words};
 
@@ -31,6 +33,7 @@ pub(crate) struct Heap {
     pub(crate) is_killed: Cell<bool>,
     pub(crate) scratch: Cell<Scratch>,
     pub(crate) json: Cell<cjson::Settings>,
+    pub(crate) version: Cell<RedisVersion>,
 }
 
 /// Words and reply of the running command: kept, so that each call does without taking memory.
@@ -57,6 +60,7 @@ impl Heap {
             is_killed: Cell::new(false),
             scratch: Cell::default(),
             json: Cell::default(),
+            version: Cell::new(RedisVersion::DEFAULT),
         }
     }
 

@@ -65,7 +65,6 @@ pub struct Sandbox {
     state: NonNull<State>,
     heap: NonNull<Heap>,
     purpose: Purpose,
-    version: RedisVersion,
     /// What globals mean while a library loads, and else. Registry references.
     library_globals: c_int,
     own_globals: c_int,
@@ -88,7 +87,6 @@ impl Sandbox {
             state,
             heap,
             purpose,
-            version: RedisVersion::DEFAULT,
             library_globals: 0,
             own_globals: 0,
             calls: 0,
@@ -157,7 +155,7 @@ impl Sandbox {
 
     /// Sets `redis.REDIS_VERSION`, also for the scripts that are compiled already.
     pub fn set_version(&mut self, version: RedisVersion) {
-        if std::mem::replace(&mut self.version, version) == version {
+        if self.heap().version.replace(version) == version {
             return;
         }
         // Scripts may have filled the heap.

@@ -314,6 +314,11 @@ impl<'s> Stack<'s> {
         Ok(())
     }
 
+    /// The version of Redis that scripts see.
+    pub(crate) fn version(&self) -> base::RedisVersion {
+        self.heap.version.get()
+    }
+
     /// How JSON is read and written here.
     pub(crate) fn json(&self) -> &Cell<cjson::Settings> {
         &self.heap.json

@@ -1,6 +1,6 @@
 //! JSON to values of Lua.
 
-use super::{DEPTH_MAX, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, Settings};
 use crate::number::number_at_front;
 use crate::stack::{Raise, Stack};
 
@@ -276,6 +276,13 @@ impl Decoder<'_> {
     fn array(&mut self, stack: &mut Stack<'_>) -> Result<(), Raise> {
         self.descend()?;
         stack.push_table(0, 0)?;
+        if self.settings.marks_arrays {
+            stack.push_table(0, 1)?;
+            stack.push_boolean(true)?;
+            stack.set_field(-2, ARRAY_MARK)?;
+            stack.set_readonly(-1, true);
+            stack.set_metatable(-2)?;
+        }
         let mut token = self.next();
         if !matches!(token.what, What::ArrayEnd) {
             for n in 1.. {

@@ -1,6 +1,6 @@
 //! Values of Lua to JSON.
 
-use super::{DEPTH_MAX, Invalid, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, Invalid, Settings};
 use crate::number::format_g;
 use crate::stack::{Kind, Raise, Stack};
 
@@ -24,6 +24,27 @@ enum Shape {
     /// With so many places.
     Array(i32),
     Object,
+}
+
+/// The number of elements before the first nil, if the table on top has [`ARRAY_MARK`].
+fn marked_length(stack: &mut Stack<'_>) -> Result<Option<i32>, Raise> {
+    if !stack.metatable(-1)? {
+        return Ok(None);
+    }
+    stack.get_field(-1, ARRAY_MARK)?;
+    let is_marked = stack.boolean(-1);
+    stack.pop(2);
+    if is_marked {
+        for length in 0..i32::MAX {
+            stack.get_index(-1, length + 1)?;
+            let is_end = stack.kind(-1) == Kind::Nil;
+            stack.pop(1);
+            if is_end {
+                return Ok(Some(length));
+            }
+        }
+    }
+    Ok(None)
 }
 
 impl Encoder {
@@ -55,6 +76,7 @@ impl Encoder {
             return Err(Raise::Text(format!("Cannot serialise, excessive nesting ({depth})")));
         }
         match self.shape(stack)? {
+            Shape::Array(0) => self.json.extend_from_slice(b"[]"),
             Shape::Array(length) => {
                 for n in 1..=length {
                     self.json.push(if n == 1 { b'[' } else { b',' });
@@ -85,6 +107,9 @@ impl Encoder {
 
     /// Looks at all keys of the table on top.
     fn shape(&self, stack: &mut Stack<'_>) -> Result<Shape, Raise> {
+        if let Some(length) = marked_length(stack)? {
+            return Ok(Shape::Array(length));
+        }
         let (mut places, mut elements) = (0, 0_i32);
         stack.push_nil()?;
         while stack.next(-2)? {

@@ -15,6 +15,9 @@ use crate::stack::{Function, Kind, Raise, Stack};
 /// Deepest nesting, and what a script finds set.
 const DEPTH_MAX: i32 = 1000;
 
+/// A table is written as an array, even an empty table, if its metatable has this field.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
 const FUNCTIONS: &[(&str, Function)] = &[
     ("encode", encode::encode),
     ("decode", decode::decode),
@@ -25,6 +28,7 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("encode_keep_buffer", set_keep_buffer),
     ("encode_invalid_numbers", set_encode_invalid),
     ("decode_invalid_numbers", set_decode_invalid),
+    ("decode_array_with_array_mt", set_marks_arrays),
     ("new", new),
 ];
 
@@ -44,6 +48,8 @@ pub(crate) struct Settings {
     keep_buffer: bool,
     encode_invalid: Invalid,
     decode_invalid: bool,
+    /// Decoded arrays get [`ARRAY_MARK`].
+    marks_arrays: bool,
 }
 
 impl Default for Settings {
@@ -58,6 +64,7 @@ impl Default for Settings {
             keep_buffer: true,
             encode_invalid: Invalid::Refuse,
             decode_invalid: true,
+            marks_arrays: false,
         }
     }
 }
@@ -186,6 +193,10 @@ fn set_switch(stack: &mut Stack<'_>, place: fn(&mut Settings) -> &mut bool) -> R
 /// Accepted; there is no buffer that could be kept.
 fn set_keep_buffer(stack: &mut Stack<'_>) -> Result<u32, Raise> {
     set_switch(stack, |settings| &mut settings.keep_buffer)
+}
+
+fn set_marks_arrays(stack: &mut Stack<'_>) -> Result<u32, Raise> {
+    set_switch(stack, |settings| &mut settings.marks_arrays)
 }
 
 fn set_decode_invalid(stack: &mut Stack<'_>) -> Result<u32, Raise> {
