@@ -18,7 +18,7 @@ use wire::resp::reply::{Protocol, ReplyWriter};
 use crate::client::{Names, Session, Subscriptions};
 use crate::environment::Environment;
 use crate::frontend::Frontend;
-use crate::keyspace::{Keyspace, Notice};
+use crate::keyspace::Keyspace;
 use crate::tracking::Current;
 
 /// The three kinds of names that a client can listen to.
@@ -189,16 +189,10 @@ impl Frontend {
             return;
         }
         let wanted = keys.wanted();
-        for Notice { db, event, key } in notices {
-            let event = event.as_bytes();
-            if wanted.by_key {
-                let channel = [format!("__keyspace@{db}__:").as_bytes(), &key].concat();
-                self.publish(env, current, Scope::Channel, &channel, event, Audience::Everybody);
-            }
-            if wanted.by_event {
-                let channel = [format!("__keyevent@{db}__:").as_bytes(), event].concat();
-                self.publish(env, current, Scope::Channel, &channel, &key, Audience::Everybody);
-            }
+        for notice in notices {
+            notice.messages(wanted, |channel, message| {
+                self.publish(env, current, Scope::Channel, channel, message, Audience::Everybody);
+            });
         }
     }
 

@@ -49,7 +49,9 @@ impl Server {
             (Mode::External | Mode::Spawn | Mode::Proxy, true) => {
                 Ok(Alone::start(program, &[])?.into())
             }
-            (Mode::External | Mode::Spawn, false) => Ok(Alone::start(program, &["server"])?.into()),
+            (Mode::External | Mode::Spawn, false) => {
+                Ok(Alone::start(program, &["server", "--redis-version", "7.2"])?.into())
+            }
         }
     }
 
@@ -70,7 +72,7 @@ impl Server {
         };
         let port = site.port().to_string();
         let mut options = vec!["--edition", "cluster", "--port", &port, "--shards", shards];
-        options.extend(["--proxies", "1", "--replicas", "0"]);
+        options.extend(["--proxies", "1", "--replicas", "0", "--set", "redis-version=7.2"]);
         let open = OPEN.map(|name| format!("{name}=yes"));
         options.extend(open.iter().flat_map(|parameter| ["--set", parameter]));
         site.up(&options);

@@ -148,6 +148,10 @@ impl Source {
             fs::remove_file(&link)?;
         }
         symlink(server, link)?;
+        // The tests expect the replies of Redis before 7.4.
+        let (path, line) = (self.dir.join("tests/assets/default.conf"), "\nredis-version 7.2\n");
+        let text = fs::read_to_string(&path)?.replace(line, "");
+        fs::write(path, if server.ends_with("redis-server") { text } else { text + line })?;
         Ok(())
     }
 

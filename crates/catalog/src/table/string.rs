@@ -177,7 +177,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Atomically creates or modifies the string values of one or more keys.",
         )
         .arguments(&[block("data", &[key("key", 0), string("value")]).multiple()]),
-    row("msetex", -4, &[F::Write, F::Denyoom], &[C::String])
+    row("msetex", -4, &[F::Write, F::Denyoom, F::MovableKeys], &[C::String])
         .keys(&[at(1, counted(0, 1, 2), &[K::Ow, K::Update])])
         .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
         .docs(

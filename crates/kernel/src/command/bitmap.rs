@@ -14,7 +14,9 @@ mod operate;
 
 use std::ops::Range;
 
+use base::RedisVersion;
 use base::number::parse_i64;
+use catalog::versions::ReplyChange;
 use store::StringRef;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
@@ -126,19 +128,28 @@ fn bit_range(start: i64, end: i64, counts_bits: bool, bytes: &[u8]) -> Range<usi
 }
 
 fn bitcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    // Valkey 8.0 has made the end optional.
+    let is_end_optional = cx.reply.version() >= RedisVersion::new(8, 0);
+    if args.len() > 2 && ReplyChange::BitRangeErrors.is_in(cx.reply.version()) {
+        count_in(b"", args, is_end_optional)?;
+        if args.len() == 5 {
+            counts_bits(args, 4)?;
+        }
+    }
     let mut room = itoa::Buffer::new();
     let count = match &cx.keys.string(args.key(1))? {
-        // As in Redis, wrong arguments do not matter to a key that is missing.
+        // Before Redis 7.4, wrong arguments do not matter to a key that is missing.
         None => 0,
-        Some(string) => count_in(string.text(&mut room), args)?,
+        Some(string) => count_in(string.text(&mut room), args, is_end_optional)?,
     };
     cx.reply.integer(i64::try_from(count).expect("fewer bits than 2^63"));
     Ok(())
 }
 
-fn count_in(bytes: &[u8], args: &Args<'_>) -> Result<u64, Stop> {
+fn count_in(bytes: &[u8], args: &Args<'_>, is_end_optional: bool) -> Result<u64, Stop> {
     let range = match args.len() {
         2 => 0..bytes.len() * 8,
+        3 if is_end_optional => bit_range(args.int(2)?, -1, false, bytes),
         4 | 5 => {
             let (start, end) = (args.int(2)?, args.int(3)?);
             if start < 0 && end < 0 && start > end {
@@ -157,6 +168,10 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         1 => true,
         _ => return Err(ErrorReply::new("ERR The bit argument must be 1 or 0.").into()),
     };
+    if ReplyChange::BitRangeErrors.is_in(cx.reply.version()) {
+        // The range is checked before the key.
+        position_in(b"", is_on, args)?;
+    }
     let mut room = itoa::Buffer::new();
     let found = match &cx.keys.string(args.key(1))? {
         // A key that is missing is an endless row of zeros.

@@ -16,7 +16,6 @@ use super::bounds::{self, Sample};
 use super::element::{element, element_or_null, pair, pairs};
 use super::scan::{self, Scan};
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
-use crate::keyspace::Class;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("hset", Handler::Data(hset)),
@@ -56,9 +55,7 @@ fn set_pairs(cx: &mut CommandContext<'_>, args: &Args<'_>, name: &str) -> Result
     }
     let key = args.key(1);
     cx.keys.peek_hash(key)?;
-    let added = cx.keys.apply(Effect::HashSet { key, pairs: args.from(2) }).0;
-    cx.keys.notify(Class::Hash, "hset", key);
-    Ok(added)
+    Ok(cx.keys.apply_to_hash("hset", key, &Effect::HashSet { key, pairs: args.from(2) }).0)
 }
 
 fn hset(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
@@ -79,7 +76,7 @@ fn hsetnx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_there = cx.keys.peek_hash(key)?.is_some_and(|hash| hash.contains(field));
     if !is_there {
         cx.keys.apply(Effect::HashSet { key, pairs: vec![field, args.key(3)] });
-        cx.keys.notify(Class::Hash, "hset", key);
+        cx.keys.notify_field("hset", key, field);
     }
     cx.reply.integer(i64::from(!is_there));
     Ok(())
@@ -163,8 +160,7 @@ fn hdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     fields.retain(|field| hash.is_some_and(|hash| hash.whole().contains(field)));
     let mut removed = 0;
     if !fields.is_empty() {
-        removed = cx.keys.apply(Effect::HashDelete { key, fields }).0;
-        cx.keys.notify_removal(Class::Hash, "hdel", key);
+        removed = cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields }).0;
     }
     cx.reply.integer(removed);
     Ok(())
@@ -185,7 +181,7 @@ fn hincrby(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if cx.keys.count_between_regions(key, merge::Counted::Field(field), args.key(3))?.is_none() {
         replace(cx, key, field, new.to_string().as_bytes());
     }
-    cx.keys.notify(Class::Hash, "hincrby", key);
+    cx.keys.notify_field("hincrby", key, field);
     cx.reply.integer(new);
     Ok(())
 }
@@ -210,7 +206,7 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         replace(cx, key, field, &text);
         text
     });
-    cx.keys.notify(Class::Hash, "hincrbyfloat", key);
+    cx.keys.notify_field("hincrbyfloat", key, field);
     cx.reply.bulk(&text);
     Ok(())
 }

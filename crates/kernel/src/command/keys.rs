@@ -88,8 +88,9 @@ fn renamenx(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn apply_rename(cx: &mut CommandContext<'_>, from: &[u8], to: &[u8]) -> Result<(), ErrorReply> {
+    let db = cx.keys.db();
+    let old = cx.keys.kind_for_events(db, to);
     if apart::may_part(cx.keys, from, to) {
-        let db = cx.keys.db();
         apart::copy(cx.keys, from, db, to)?;
         cx.keys.apply(Effect::Delete { key: from });
     } else {
@@ -97,6 +98,7 @@ fn apply_rename(cx: &mut CommandContext<'_>, from: &[u8], to: &[u8]) -> Result<(
     }
     cx.keys.notify(Class::Generic, "rename_from", from);
     cx.keys.notify(Class::Generic, "rename_to", to);
+    cx.keys.notify_overwritten(db, to, old);
     Ok(())
 }
 
@@ -121,12 +123,14 @@ fn copy(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_copied =
         cx.keys.value(from).is_some() && (!cx.keys.exists_in(to_db, to) || is_replacing);
     if is_copied {
+        let old = cx.keys.kind_for_events(to_db, to);
         if apart::may_part(cx.keys, from, to) {
             apart::copy(cx.keys, from, to_db, to)?;
         } else {
             cx.keys.apply(Effect::Copy { from, to_db, to });
         }
         cx.keys.notify_in(to_db, Class::Generic, "copy_to", to);
+        cx.keys.notify_overwritten(to_db, to, old);
     }
     cx.reply.integer(i64::from(is_copied));
     Ok(())

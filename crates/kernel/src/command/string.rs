@@ -4,6 +4,7 @@ mod increx;
 mod options;
 
 use base::extended::Extended;
+use catalog::versions::ReplyChange;
 use options::{Comparison, SetOptions, When};
 use store::StringRef;
 use wire::effect::{Effect, Expiry};
@@ -66,10 +67,7 @@ fn get(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 /// What SET and its relatives do, and tell subscribers.
 #[inline]
 fn put(keys: &mut Keyspace, key: &[u8], value: &[u8], expiry: Expiry) {
-    if keys.wants(Class::Expired) {
-        // What was there may be due: its end is told first.
-        keys.settle(key);
-    }
+    keys.notify_before_set(key);
     keys.apply(Effect::SetString { key, value, expiry });
     keys.notify(Class::String, "set", key);
     if let Expiry::At(_) = expiry {
@@ -85,13 +83,21 @@ fn set(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         return Ok(());
     }
     let options = SetOptions::parse(args, 3, cx.keys.times(), "set")?;
-    let is_allowed = options.when.holds(cx.keys, key)?;
+    let is_allowed = options.allow(cx.keys, key)?;
     if options.returns_old {
         let old = cx.keys.string(key)?;
         reply_string(&mut cx.reply, old);
     }
-    if is_allowed {
-        put(cx.keys, key, value, options.expiry);
+    match options.expiry {
+        _ if !is_allowed => {}
+        Expiry::At(at)
+            if cx.keys.is_past(at) && ReplyChange::PastSetEvents.is_in(cx.reply.version()) =>
+        {
+            if cx.keys.peek_entry(key).is_some() {
+                delete(cx.keys, key);
+            }
+        }
+        expiry => put(cx.keys, key, value, expiry),
     }
     match (options.returns_old, is_allowed) {
         (true, _) => {}
@@ -285,7 +291,7 @@ fn msetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let options = SetOptions::parse(args, 2 + 2 * count, cx.keys.times(), "msetex")?;
     let mut is_allowed = true;
     for at in keys.clone() {
-        is_allowed &= options.when.holds(cx.keys, args.key(at))?;
+        is_allowed &= options.allow(cx.keys, args.key(at))?;
     }
     if is_allowed {
         keys.for_each(|at| put(cx.keys, args.key(at), args.key(at + 1), options.expiry));

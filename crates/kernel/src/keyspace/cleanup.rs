@@ -138,12 +138,10 @@ impl Keyspace {
         fields: Vec<&[u8]>,
         event: &'static str,
     ) {
-        let deleted = self.apply_in(db, &Effect::HashDelete { key, fields }, Flags::EXPIRED).0;
+        let effect = Effect::HashDelete { key, fields };
+        let deleted = self.apply_in(db, &effect, Flags::EXPIRED).0;
         self.tally.expired_fields += deleted.unsigned_abs();
-        self.notify_in(db, Class::Hash, event, key);
-        if self.wants(Class::Generic) && self.visible(db, key).is_none() {
-            self.notify_in(db, Class::Generic, "del", key);
-        }
+        self.notify_hash(db, event, key, &effect);
     }
 
     /// Looks at about `budget` hashes that have fields with deadlines and removes about `budget` due fields at most.

@@ -12,14 +12,17 @@
 //!
 //! Invariants
 //! - With the parameter empty the queue stays empty.
-//! - An event is queued after the change that it tells of.
+//! - An event is published after the change that it tells of.
 
-use store::Outcome;
+use std::collections::HashSet;
+
+use store::{Entry, Kind, Outcome};
 use wire::effect::{Effect, End};
+use wire::record::Flags;
 
 use super::Keyspace;
 
-/// The classes of `notify-keyspace-events`, each with its letter there. (`d`, events of modules, never happen here.)
+/// The classes of `notify-keyspace-events`, each with its letter there. (Events of modules and arrays never happen here.)
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Class {
     Generic,
@@ -35,10 +38,14 @@ pub(crate) enum Class {
     KeyMiss,
     /// A key came into being; told before what was done to it.
     New,
+    /// The whole value of a key was replaced.
+    Overwritten,
+    /// The new value has another type.
+    TypeChanged,
 }
 
 impl Class {
-    const LETTERS: [(char, Class); 11] = [
+    const LETTERS: [(char, Class); 13] = [
         ('g', Class::Generic),
         ('$', Class::String),
         ('l', Class::List),
@@ -50,49 +57,102 @@ impl Class {
         ('t', Class::Stream),
         ('m', Class::KeyMiss),
         ('n', Class::New),
+        ('o', Class::Overwritten),
+        ('c', Class::TypeChanged),
     ];
+
+    const OVERWRITES: u16 = Class::Overwritten.bit() | Class::TypeChanged.bit();
 
     const fn bit(self) -> u16 {
         1 << self as u16
     }
 
-    /// `A` stands for all classes but these two.
+    /// `A` stands for all classes except these four.
     fn is_in_all(self) -> bool {
-        !matches!(self, Class::KeyMiss | Class::New)
+        !matches!(self, Class::KeyMiss | Class::New | Class::Overwritten | Class::TypeChanged)
     }
 }
 
 /// Which events are told, and under which kinds of channel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Wanted {
-    /// Bits of classes; none when neither kind of channel is wanted.
+    /// Bits of classes; none when no kind of channel is wanted.
     classes: u16,
     /// `K`: `__keyspace@<db>__:<key>`.
-    pub(crate) by_key: bool,
+    by_key: bool,
     /// `E`: `__keyevent@<db>__:<event>`.
-    pub(crate) by_event: bool,
+    by_event: bool,
+    /// `S`, `T`, `I` and `V`: the channels that name fields of hashes.
+    with_fields: [bool; 4],
 }
 
 impl Wanted {
     /// From the letters of `notify-keyspace-events`; the configuration has checked them.
     pub(crate) fn parse(letters: &str) -> Wanted {
         let (by_key, by_event) = (letters.contains('K'), letters.contains('E'));
+        let with_fields = ['S', 'T', 'I', 'V'].map(|letter| letters.contains(letter));
         let is_all = letters.contains('A');
         let is_wanted = |(letter, class): &&(char, Class)| {
             letters.contains(*letter) || (is_all && class.is_in_all())
         };
         let bits = Class::LETTERS.iter().filter(is_wanted).map(|(_, class)| class.bit());
-        let classes = if by_key || by_event { bits.sum() } else { 0 };
-        Wanted { classes, by_key, by_event }
+        let classes =
+            if by_key || by_event || with_fields.contains(&true) { bits.sum() } else { 0 };
+        Wanted { classes, by_key, by_event, with_fields }
+    }
+
+    fn names_fields(self) -> bool {
+        self.with_fields.contains(&true)
     }
 }
 
 /// One event that is to be told.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Notice {
-    pub(crate) db: u16,
-    pub(crate) event: &'static str,
-    pub(crate) key: Box<[u8]>,
+    db: u16,
+    event: &'static str,
+    key: Box<[u8]>,
+    /// Empty unless the event is about fields of a hash, and a channel names them.
+    fields: Vec<Box<[u8]>>,
+}
+
+impl Notice {
+    /// Calls `publish` with each channel and its message.
+    pub(crate) fn messages(&self, wanted: Wanted, mut publish: impl FnMut(&[u8], &[u8])) {
+        let (event, key) = (self.event.as_bytes(), &*self.key);
+        let mut send = |kind: &str, name: &[&[u8]], message: &[u8]| {
+            let mut channel = format!("__{kind}@{}__:", self.db).into_bytes();
+            name.iter().for_each(|part| channel.extend_from_slice(part));
+            publish(&channel, message);
+        };
+        if wanted.by_key {
+            send("keyspace", &[key], event);
+        }
+        if wanted.by_event {
+            send("keyevent", &[event], key);
+        }
+        if self.fields.is_empty() {
+            return;
+        }
+        let counted = |name: &[u8]| [format!("{}:", name.len()).as_bytes(), name].concat();
+        let fields = self.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
+        let [by_key, by_event, by_field, by_event_and_key] = wanted.with_fields;
+        if by_key {
+            send("subkeyspace", &[key], &[event, &fields].join(&b'|'));
+        }
+        if by_event {
+            send("subkeyevent", &[event], &[&counted(key)[..], &fields].join(&b'|'));
+        }
+        // A line feed in the key would make the name of the channel ambiguous.
+        if by_field && !key.contains(&b'\n') {
+            self.fields
+                .iter()
+                .for_each(|field| send("subkeyspaceitem", &[key, b"\n", field], event));
+        }
+        if by_event_and_key {
+            send("subkeyspaceevent", &[event, b"|", key], &fields);
+        }
+    }
 }
 
 /// Events that have happened and are not told yet.
@@ -102,6 +162,8 @@ pub(crate) struct Notices {
     pending: Vec<Notice>,
     /// The running command has removed the key that it writes next: Redis overwrites, so the key is not new.
     is_overwriting: bool,
+    /// The type of the removed key.
+    replaced: Option<Kind>,
 }
 
 impl Notices {
@@ -119,7 +181,20 @@ impl Notices {
 
     #[cold]
     fn push(&mut self, db: u16, event: &'static str, key: &[u8]) {
-        self.pending.push(Notice { db, event, key: key.into() });
+        self.pending.push(Notice { db, event, key: key.into(), fields: Vec::new() });
+    }
+
+    #[cold]
+    fn push_fields<'f>(
+        &mut self,
+        db: u16,
+        event: &'static str,
+        key: &[u8],
+        fields: impl FnOnce() -> Vec<&'f [u8]>,
+    ) {
+        let fields = if self.wanted.names_fields() { fields() } else { Vec::new() };
+        let fields = fields.into_iter().map(Box::from).collect();
+        self.pending.push(Notice { db, event, key: key.into(), fields });
     }
 }
 
@@ -143,6 +218,75 @@ impl Keyspace {
         self.notices.add(db, class, event, key);
     }
 
+    /// Queues an event about one field of a hash.
+    #[inline]
+    pub(crate) fn notify_field(&mut self, event: &'static str, key: &[u8], field: &[u8]) {
+        if self.wants(Class::Hash) {
+            self.notices.push_fields(self.db, event, key, || vec![field]);
+        }
+    }
+
+    /// Applies an effect on the hash `key`, and queues its events.
+    #[inline]
+    pub(crate) fn apply_to_hash(
+        &mut self,
+        event: &'static str,
+        key: &[u8],
+        effect: &Effect<'_>,
+    ) -> Outcome {
+        let outcome = self.apply_in(self.db, effect, Flags::NONE);
+        self.notify_hash(self.db, event, key, effect);
+        outcome
+    }
+
+    /// Queues `event` with the fields of the effect, and `del` if the effect removed the last field.
+    #[inline]
+    pub(super) fn notify_hash(
+        &mut self,
+        db: u16,
+        event: &'static str,
+        key: &[u8],
+        effect: &Effect<'_>,
+    ) {
+        if self.wants(Class::Hash) {
+            self.notices.push_fields(db, event, key, || fields_of(effect));
+        }
+        let removes = matches!(effect, Effect::HashDelete { .. });
+        if removes && self.wants(Class::Generic) && self.visible(db, key).is_none() {
+            self.notify_in(db, Class::Generic, "del", key);
+        }
+    }
+
+    /// Queues the events about the value that a string is about to replace: the value has expired, or is overwritten.
+    #[inline]
+    pub(crate) fn notify_before_set(&mut self, key: &[u8]) {
+        if self.notices.wanted.classes & (Class::Expired.bit() | Class::OVERWRITES) != 0 {
+            self.settle(key);
+            self.notify_kinds(self.db, key, self.kind_for_events(self.db, key), Some(Kind::String));
+        }
+    }
+
+    /// The type of a key, for [`Keyspace::notify_overwritten`]. The key is not looked up while those events are off.
+    #[inline]
+    pub(crate) fn kind_for_events(&self, db: u16, key: &[u8]) -> Option<Kind> {
+        let is_wanted = self.notices.wanted.classes & Class::OVERWRITES != 0;
+        is_wanted.then(|| self.visible(db, key).map(Entry::kind))?
+    }
+
+    /// Queues the events of a key whose value of type `old` was replaced.
+    pub(crate) fn notify_overwritten(&mut self, db: u16, key: &[u8], old: Option<Kind>) {
+        self.notify_kinds(db, key, old, self.kind_for_events(db, key));
+    }
+
+    fn notify_kinds(&mut self, db: u16, key: &[u8], old: Option<Kind>, new: Option<Kind>) {
+        if old.is_some() && new.is_some() {
+            self.notify_in(db, Class::Overwritten, "overwritten", key);
+            if old != new {
+                self.notify_in(db, Class::TypeChanged, "type_changed", key);
+            }
+        }
+    }
+
     /// Tells of `event`, which took elements away, and of `del` if it was the last one.
     #[inline]
     pub(crate) fn notify_removal(&mut self, class: Class, event: &'static str, key: &[u8]) {
@@ -162,6 +306,8 @@ impl Keyspace {
         stored: Stored,
     ) {
         self.notices.is_overwriting = false;
+        let replaced = self.notices.replaced.take();
+        self.notify_overwritten(self.db, key, replaced);
         match stored {
             Stored::Something => self.notify(class, event, key),
             Stored::NothingInPlaceOfSomething => self.notify(Class::Generic, "del", key),
@@ -178,6 +324,7 @@ impl Keyspace {
         } else {
             self.peek_entry(key).is_some()
         };
+        self.notices.replaced = self.kind_for_events(self.db, key);
         if was_there {
             self.apply(Effect::Delete { key });
             self.notices.is_overwriting = self.notices.wants(Class::New);
@@ -193,21 +340,26 @@ impl Keyspace {
             key: key.into(),
             value: None,
             deadline: None,
+            fields: self.notices.wanted.names_fields().then(Vec::new),
         })
     }
 
     pub(super) fn notify_merged(&mut self, events: &MergedEvents) {
-        let MergedEvents { db, ref key, value, deadline } = *events;
+        let MergedEvents { db, ref key, value, deadline, ref fields } = *events;
         let last = match self.store.db(db).get(key) {
             Some(_) => deadline,
             None => value.filter(|(_, event)| *event != "del").map(|_| (Class::Generic, "del")),
         };
         for (class, event) in value.into_iter().chain(last) {
-            self.notify_in(db, class, event, key);
+            if self.wants(class) {
+                let fields = fields.iter().flatten().filter(|(of, _)| *of == event);
+                self.notices
+                    .push_fields(db, event, key, || fields.map(|(_, field)| &**field).collect());
+            }
         }
     }
 
-    pub(crate) fn set_wanted(&mut self, wanted: Wanted) {
+    pub(super) fn set_wanted(&mut self, wanted: Wanted) {
         self.notices.wanted = wanted;
     }
 
@@ -272,16 +424,35 @@ pub(super) struct MergedEvents {
     key: Box<[u8]>,
     value: Option<(Class, &'static str)>,
     deadline: Option<(Class, &'static str)>,
+    /// The changed fields of a hash, each with its event. `None`: no channel names fields.
+    fields: Option<Vec<(&'static str, Vec<u8>)>>,
 }
 
 impl MergedEvents {
     pub(super) fn add(&mut self, effect: &Effect<'_>, outcome: Outcome) {
-        match merged_event(effect, outcome) {
-            event @ Some((_, "expire" | "persist" | "hexpire" | "hpersist")) => {
-                self.deadline = event
-            }
-            event => self.value = event.or(self.value),
+        let event = merged_event(effect, outcome);
+        if let (Some(fields), Some((_, event))) = (&mut self.fields, event) {
+            fields.extend(fields_of(effect).into_iter().map(|field| (event, field.to_vec())));
         }
+        match event {
+            Some((_, "expire" | "persist" | "hexpire" | "hpersist")) => self.deadline = event,
+            _ => self.value = event.or(self.value),
+        }
+    }
+}
+
+/// The fields of a hash that an effect changes.
+fn fields_of<'e>(effect: &Effect<'e>) -> Vec<&'e [u8]> {
+    match effect {
+        Effect::HashSet { pairs, .. } | Effect::HashSetAndKeep { pairs, .. } => {
+            pairs.iter().copied().step_by(2).collect()
+        }
+        Effect::HashExpire { fields, .. } => fields.iter().map(|(_, field)| *field).collect(),
+        Effect::HashDelete { fields, .. } | Effect::HashPersist { fields, .. } => {
+            let mut seen = HashSet::new();
+            fields.iter().copied().filter(|field| seen.insert(*field)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

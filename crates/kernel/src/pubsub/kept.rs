@@ -30,7 +30,7 @@ const FREED_PER_TURN: usize = 1000;
 const NEVER: u64 = u64::MAX;
 
 /// Channels of keyspace events begin so. Each shard tells of its own keys, so proxies subscribe to them at all shards.
-const KEY_EVENTS: &[u8] = b"__key";
+const KEY_EVENTS: [&[u8]; 2] = [b"__key", b"__subkey"];
 
 #[derive(Debug)]
 struct Message {
@@ -109,7 +109,7 @@ impl Kept {
 
     /// Number of the first message in this channel that counts; `None`: all of its subscribers are here.
     fn start(&self, scope: Scope, channel: &[u8]) -> Option<u64> {
-        if scope == Scope::Channel && channel.starts_with(KEY_EVENTS) {
+        if scope == Scope::Channel && KEY_EVENTS.iter().any(|prefix| channel.starts_with(prefix)) {
             return self.born;
         }
         // A proxy may come before this node has heard that the slot is here again. It has missed nothing yet.

@@ -65,8 +65,8 @@ type Problem = String;
 const OUTPUT_CLASSES: [&str; 3] = ["normal", "slave", "pubsub"];
 
 /// The letters of `notify-keyspace-events` in the order in which they are shown. `A` stands for
-/// those in `ALL_EVENTS`.
-const EVENT_LETTERS: &str = "g$lshzxetdnKEm";
+/// those in `ALL_EVENTS`, and for `a`: events of arrays, which never happen here.
+const EVENT_LETTERS: &str = "g$lshzxetdanocKEmSTIV";
 const ALL_EVENTS: &str = "g$lshzxetd";
 
 impl Kind {
@@ -132,10 +132,10 @@ impl Kind {
         )
     }
 
-    /// How CONFIG GET shows a kept value. Redis hides `n` behind `A`, which does not stand for it.
+    /// How CONFIG GET shows a kept value. Redis hides `n`, `o` and `c` behind `A`, which does not stand for them.
     pub fn shown(self, kept: &str) -> Cow<'_, str> {
         match self {
-            Kind::Events if kept.starts_with('A') => kept.replace('n', "").into(),
+            Kind::Events if kept.starts_with('A') => kept.replace(['n', 'o', 'c'], "").into(),
             _ => kept.into(),
         }
     }
@@ -344,7 +344,7 @@ fn events(text: &str) -> Result<String, Problem> {
     let has =
         |letter: char| text.contains(letter) || (text.contains('A') && ALL_EVENTS.contains(letter));
     let has_all = ALL_EVENTS.chars().all(has);
-    let is_hidden = |letter: char| has_all && ALL_EVENTS.contains(letter);
+    let is_hidden = |letter: char| has_all && (letter == 'a' || ALL_EVENTS.contains(letter));
     let shown = EVENT_LETTERS.chars().filter(|&letter| has(letter) && !is_hidden(letter));
     Ok(has_all.then_some('A').into_iter().chain(shown).collect())
 }
@@ -453,6 +453,8 @@ mod tests {
         assert_eq!(Kind::Events.shown("AnKEm"), "AKEm");
         assert_eq!(Kind::Events.shown("nK"), "nK");
         assert_eq!(Kind::Text.shown("An"), "An");
+        check(Kind::Events, "VITScoanmEKdt", Ok("tdanocKEmSTIV"));
+        check(Kind::Events, "SoaA", Ok("AoS"));
         check(Kind::Events, "Elg", Ok("glE"));
         check(Kind::Events, "Q", Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."));
     }

@@ -90,8 +90,9 @@ impl Scope {
 
     /// Whether the shard at `place` publishes messages for this name.
     pub(crate) fn is_at(self, name: &[u8], map: &Map, place: usize) -> bool {
-        let is_everywhere =
-            self == Scope::Pattern || self == Scope::Channel && name.starts_with(KEY_EVENTS);
+        let is_everywhere = self == Scope::Pattern
+            || self == Scope::Channel
+                && (name.starts_with(KEY_EVENTS) || name.starts_with(b"__subkey"));
         is_everywhere || map.owner(Slot::of(name)) == Some(place)
     }
 }
@@ -119,6 +120,7 @@ mod tests {
         check("ssubscribe", "b", &[0]);
         check("ssubscribe", "__key", &[1]);
         check("psubscribe", "a", &[0, 1, 2]);
+        check("subscribe", "__subkeyevent@0__:hset", &[0, 1, 2]);
         check("subscribe", "__keyspace@0__:a", &[0, 1, 2]);
     }
 

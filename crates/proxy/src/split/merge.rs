@@ -113,7 +113,7 @@ fn subscribers(replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Result<(), E
             channel = list.text()?;
             counts.push(list.integer()?);
         }
-        let is_everywhere = channel.starts_with(KEY_EVENTS);
+        let is_everywhere = channel.starts_with(KEY_EVENTS) || channel.starts_with(b"__subkey");
         let count =
             if is_everywhere { counts.into_iter().max() } else { Some(counts.iter().sum()) };
         reply.bulk(channel);

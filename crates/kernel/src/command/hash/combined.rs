@@ -10,12 +10,13 @@ use super::expiry::{expire_at, persist};
 use super::options::{self, SetFields};
 use crate::command::element::element_or_null;
 use crate::command::{Args, CmdResult, CommandContext};
-use crate::keyspace::Class;
 
 pub(super) fn hsetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let SetFields { key_exists, fields_exist, expiry, pairs } = options::of_set(args, cx.keys)?;
-    let fields: BTreeSet<&[u8]> = pairs.iter().copied().step_by(2).collect();
+    let mut seen = BTreeSet::new();
+    let fields: Vec<&[u8]> =
+        pairs.iter().copied().step_by(2).filter(|field| seen.insert(*field)).collect();
     cx.keys.settle_fields(key, fields.iter().copied());
     let hash = cx.keys.peek_hash(key)?;
     // Outer `None`: the field is missing. Inner `None`: the field has no deadline.
@@ -26,13 +27,13 @@ pub(super) fn hsetex(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
         // In a global instance a deadline may still be on its way from another region.
         let may_have_deadline = old().any(|it| it.flatten().is_some()) || cx.keys.is_global();
         let keeps = expiry == Expiry::Keep && may_have_deadline;
-        cx.keys.apply(match keeps {
+        let effect = match keeps {
             true => Effect::HashSetAndKeep { key, pairs },
             false => Effect::HashSet { key, pairs },
-        });
-        cx.keys.notify(Class::Hash, "hset", key);
+        };
+        cx.keys.apply_to_hash("hset", key, &effect);
         if let Expiry::At(deadline) = expiry {
-            expire_at(cx.keys, key, fields.into_iter().collect(), deadline);
+            expire_at(cx.keys, key, fields, deadline);
         }
     }
     cx.reply.integer(i64::from(is_allowed));
@@ -66,8 +67,7 @@ pub(super) fn hgetdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult
     cx.keys.settle_fields(key, fields.iter().copied());
     let fields = reply_values(&mut cx.reply, cx.keys.peek_hash(key)?, fields, true);
     if !fields.is_empty() {
-        cx.keys.apply(Effect::HashDelete { key, fields });
-        cx.keys.notify_removal(Class::Hash, "hdel", key);
+        cx.keys.apply_to_hash("hdel", key, &Effect::HashDelete { key, fields });
     }
     Ok(())
 }
@@ -76,14 +76,16 @@ pub(super) fn hgetdel(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult
 fn reply_values<'a>(
     reply: &mut ReplyWriter<'_>,
     hash: Option<Visible<'_>>,
-    fields: Vec<&'a [u8]>,
+    mut fields: Vec<&'a [u8]>,
     deletes: bool,
 ) -> Vec<&'a [u8]> {
     let mut found = BTreeSet::new();
     reply.array(fields.len());
-    for field in fields {
+    fields.retain(|field| {
         let value = hash.and_then(|hash| hash.get(field));
-        element_or_null(reply, value.filter(|_| found.insert(field) || !deletes));
-    }
-    found.into_iter().collect()
+        let is_first = value.is_some() && found.insert(*field);
+        element_or_null(reply, value.filter(|_| is_first || !deletes));
+        is_first
+    });
+    fields
 }

@@ -15,7 +15,7 @@ use super::options;
 use crate::clock::Times;
 use crate::command::expiry::Unit;
 use crate::command::{Args, CmdResult, CommandContext};
-use crate::keyspace::{Class, Keyspace};
+use crate::keyspace::Keyspace;
 
 const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
@@ -79,8 +79,7 @@ pub(super) fn expire_at(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>, dea
         keys.delete_fields(keys.db(), key, fields, "hdel");
     } else if !fields.is_empty() {
         let fields = fields.into_iter().map(|field| (deadline, field)).collect();
-        keys.apply(Effect::HashExpire { key, fields });
-        keys.notify(Class::Hash, "hexpire", key);
+        keys.apply_to_hash("hexpire", key, &Effect::HashExpire { key, fields });
     }
 }
 
@@ -139,16 +138,19 @@ fn shown(deadline: UnixMs, unit: Unit, times: Times) -> i64 {
 pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let key = args.key(1);
     let hash = cx.keys.peek_hash(key)?;
-    let mut planned = BTreeSet::new();
+    let (mut planned, mut planned_once) = (Vec::new(), BTreeSet::new());
     let replies = options::only_fields(args)?.into_iter().map(|field| {
         match hash.and_then(|hash| hash.deadline(field)) {
             None => NO_FIELD,
-            Some(Some(_)) if planned.insert(field) => DONE,
+            Some(Some(_)) if planned_once.insert(field) => {
+                planned.push(field);
+                DONE
+            }
             Some(_) => NO_EXPIRY,
         }
     });
     let replies: Vec<i64> = replies.collect();
-    persist(cx.keys, key, planned.into_iter().collect());
+    persist(cx.keys, key, planned);
     reply_all(cx, &replies);
     Ok(())
 }
@@ -156,7 +158,6 @@ pub(super) fn hpersist(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResul
 /// Takes the deadline off fields that have a deadline.
 pub(super) fn persist(keys: &mut Keyspace, key: &[u8], fields: Vec<&[u8]>) {
     if !fields.is_empty() {
-        keys.apply(Effect::HashPersist { key, fields });
-        keys.notify(Class::Hash, "hpersist", key);
+        keys.apply_to_hash("hpersist", key, &Effect::HashPersist { key, fields });
     }
 }

@@ -81,12 +81,26 @@ pub(super) fn digest(value: StringRef<'_>) -> String {
 }
 
 pub(super) struct SetOptions<'a> {
-    pub(super) when: When<'a>,
+    /// NX or XX.
+    when: When<'a>,
+    /// As in Redis, NX or XX may follow a comparison, but not precede it.
+    compared: Option<(Comparison, &'a [u8])>,
     pub(super) expiry: Expiry,
     pub(super) returns_old: bool,
 }
 
 impl<'a> SetOptions<'a> {
+    /// Whether all conditions hold for the key.
+    #[inline]
+    pub(super) fn allow(&self, keys: &mut Keyspace, key: &[u8]) -> Result<bool, Stop> {
+        match (self.when.holds(keys, key)?, self.compared) {
+            (true, Some((comparison, operand))) => {
+                comparison.holds(keys.peek_string(key)?, operand)
+            }
+            (holds, _) => Ok(holds),
+        }
+    }
+
     /// Parses from argument `at` to the end. An option may be repeated. Only SET takes GET and comparisons.
     #[inline]
     pub(super) fn parse(
@@ -96,17 +110,13 @@ impl<'a> SetOptions<'a> {
         command: &str,
     ) -> Result<SetOptions<'a>, Stop> {
         let (mut when, mut expiry, mut returns_old) = (When::Always, Expiry::Clear, false);
-        let mut time = None;
+        let (mut time, mut compared) = (None, None);
         while at < args.len() {
             let is_first = matches!(when, When::Always);
             if args.is(at, "nx") && (is_first || matches!(when, When::Missing)) {
                 when = When::Missing;
             } else if args.is(at, "xx") && (is_first || matches!(when, When::Present)) {
                 when = When::Present;
-            } else if args.is(at, "xx")
-                && matches!(when, When::Compared(Comparison::Equal | Comparison::EqualDigest, _))
-            {
-                // Only a key that exists can be equal.
             } else if args.is(at, "get") && command == "set" {
                 returns_old = true;
             } else if args.is(at, "keepttl") && time.is_none() {
@@ -117,10 +127,11 @@ impl<'a> SetOptions<'a> {
                 at += 1;
                 time = Some((unit, at));
             } else if let Some(new) = Comparison::parse(args, at).filter(|_| command == "set")
-                && (is_first || matches!(when, When::Compared(old, _) if old == new))
+                && is_first
+                && compared.is_none_or(|(old, _)| old == new)
             {
                 at += 1;
-                when = When::Compared(new, args.key(at));
+                compared = Some((new, args.key(at)));
             } else {
                 return Err(ErrorReply::SYNTAX.into());
             }
@@ -129,6 +140,6 @@ impl<'a> SetOptions<'a> {
         if let Some((unit, at)) = time {
             expiry = Expiry::At(unit.deadline(args.int(at)?, times, command)?);
         }
-        Ok(SetOptions { when, expiry, returns_old })
+        Ok(SetOptions { when, compared, expiry, returns_old })
     }
 }
