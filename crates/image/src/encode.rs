@@ -10,7 +10,7 @@ pub fn dump(value: Value<'_>, times: Times) -> Vec<u8> {
     dump_with(Writer::for_dump(), value, times)
 }
 
-/// The same for Redis 7.0 and later, in types that all of them know.
+/// The same for Redis 7.0 and later, in types that all of them know. A stream loses its producers.
 pub fn dump_for_old(value: Value<'_>, times: Times) -> Vec<u8> {
     dump_with(Writer::for_old_dump(), value, times)
 }
@@ -64,12 +64,22 @@ pub(super) fn list_node(node: list::NodeRef<'_>) -> ListNode<'_> {
 }
 
 fn put_stream(writer: &mut Writer, head: &Head<'_>, stream: &Stream, times: Times) {
-    let nodes = stream.nodes();
-    writer.begin_stream(head, nodes.len());
-    for (key, node) in nodes {
+    let end = begin_stream(writer, head, stream);
+    for (key, node) in stream.nodes() {
         writer.stream_node(key, node.as_listpack());
     }
     put_after_nodes(writer, stream, times);
+    writer.raw(&end);
+}
+
+/// Appends what precedes the nodes of a stream. Returns the last bytes of a payload; a file has none.
+pub(super) fn begin_stream(writer: &mut Writer, head: &Head<'_>, stream: &Stream) -> Vec<u8> {
+    let nodes = stream.nodes().len();
+    let Some(producers) = stream.producers() else {
+        writer.begin_stream(head, nodes);
+        return Vec::new();
+    };
+    writer.begin_stream_with_producers(head, nodes, producers.state(), producers.by_name())
 }
 
 /// Appends what follows the nodes of a stream: its totals, groups and consumers.

@@ -233,7 +233,7 @@ impl Encoder {
                 return;
             }
             Value::Stream(stream) if stream.nodes().len() > NODES_COPIED_MAX => {
-                self.trunk.begin_stream(&head, stream.nodes().len());
+                encode::begin_stream(&mut self.trunk, &head, stream);
                 self.step_bytes += PIECE_BYTES;
                 let head = self.trunk.take_records();
                 encode::put_after_nodes(&mut self.trunk, stream, self.times);

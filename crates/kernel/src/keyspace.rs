@@ -42,14 +42,16 @@ use store::expire::{Expirer, FieldExpirer};
 use store::{Access, Outcome, Place, Rng, Store, StringRef, Temporary};
 use wire::effect::Effect;
 use wire::record::Flags;
+use wire::stream::Window;
 
 use crate::clock::{Times, effect_to_system, monotonic_clock};
+use crate::config::Settings;
 use crate::interop::stream::Stream;
 use crate::scrub::Scrub;
 use crate::stop::Awaited;
 pub(crate) use global::{Global, Writer, ranges_of, slot_set};
 pub(crate) use interest::{Change, Interest};
-pub(crate) use notify::{Class, Notice, Stored, Wanted};
+pub(crate) use notify::{Class, Stored};
 pub(crate) use parts::{TOO_LARGE, in_parts};
 pub(crate) use slots::WholeChange;
 
@@ -132,6 +134,10 @@ pub struct Keyspace {
     global: Option<Box<Global>>,
     /// The keys that a migration copies.
     pub(crate) reservation: Option<Box<Reservation>>,
+    /// The window that a stream gets when it first uses idempotent XADD.
+    pub(crate) default_window: Window,
+    /// Every node of the instance can read [`Effect::StreamProducers`].
+    pub(crate) keeps_producers: bool,
     /// Of the running command.
     removed: removed::Removed,
 }
@@ -177,8 +183,26 @@ impl Keyspace {
             marks: marks::Marks::default(),
             global: None,
             reservation: None,
+            default_window: Window::default(),
+            keeps_producers: true,
             removed: removed::Removed::default(),
         }
+    }
+
+    /// Takes over the settings that commands read. `is_member`: the node belongs to an instance.
+    pub(crate) fn configure(&mut self, settings: &Settings, is_member: bool) {
+        self.set_wanted(notify::Wanted::parse(&settings.notify_keyspace_events));
+        self.default_window = Window {
+            seconds: settings.stream_idmp_duration,
+            messages: settings.stream_idmp_maxsize,
+        };
+        // An instance gets this parameter only when all processes have its capability.
+        self.keeps_producers = !is_member || settings.redis_version.is_some();
+    }
+
+    /// Whether an effect that builds a value from outside may enter the log.
+    pub(crate) fn admits(&self, effect: &Effect<'_>) -> bool {
+        self.keeps_producers || !matches!(effect, Effect::StreamProducers { .. })
     }
 
     /// Wall time of the turn: the same for every command in it.
@@ -564,6 +588,7 @@ impl Keyspace {
             | Effect::StreamRemoveConsumer { .. }
             | Effect::StreamDeliver { .. }
             | Effect::StreamClaim { .. }
+            | Effect::StreamProducers { .. }
             | Effect::StreamAck { .. } => {}
         }
     }

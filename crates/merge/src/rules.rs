@@ -98,6 +98,7 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         Effect::SwapDb { .. } => Rule::Refused(Refusal::SwapDb),
         Effect::StreamSetConsumer { .. }
         | Effect::StreamDeliver { .. }
+        | Effect::StreamProducers { .. }
         | Effect::FunctionLoad { .. }
         | Effect::FunctionDelete { .. }
         | Effect::FunctionFlush

@@ -13,13 +13,13 @@ use base::UnixMs;
 use foldhash::quality::FixedState;
 use wire::hyperloglog;
 use wire::listpack::{Element, TextBuffer};
-use wire::stream::StreamId;
 use wire::stream::node::Entry as StreamEntry;
+use wire::stream::{Idempotence, StreamId};
 
 use crate::db::Db;
 use crate::dict::Entry;
 use crate::store::Store;
-use crate::stream::{Group, Stream};
+use crate::stream::{Group, Producers, Stream};
 use crate::value::{Kind, Value};
 
 pub use slots::{Adding, Differences, SlotDigests};
@@ -173,7 +173,8 @@ fn of_rest(stream: &Stream, times: Times) -> u64 {
         &stream.max_deleted().to_bytes(),
         &stream.entries_added().to_le_bytes(),
     ];
-    stream.groups().fold(mix(&about), |digest, (name, group)| {
+    let about = mix(&about).wrapping_add(stream.producers().map_or(0, of_producers));
+    stream.groups().fold(about, |digest, (name, group)| {
         mix(&[&digest.to_le_bytes(), name, &of_group(group, times).to_le_bytes()])
     })
 }
@@ -185,6 +186,15 @@ fn of_next_entry(digest: u64, entry: StreamEntry<'_>) -> u64 {
     let digest = mix(&[&digest.to_le_bytes(), &entry.id.to_bytes()]);
     entry.pairs().fold(digest, |digest, (field, value)| {
         mix(&[&digest.to_le_bytes(), &text(field), &text(value)])
+    })
+}
+
+fn of_producers(producers: &Producers) -> u64 {
+    let Idempotence { window, added, duplicates } = producers.state();
+    let numbers = [window.seconds.into(), window.messages.into(), added, duplicates];
+    let about = mix(&[numbers.map(u64::to_le_bytes).as_flattened()]);
+    producers.messages().fold(about, |digest, (producer, message, id)| {
+        mix(&[&digest.to_le_bytes(), producer, message, &id.to_bytes()])
     })
 }
 

@@ -20,7 +20,7 @@ use base::UnixMs;
 
 pub use key::only_key;
 pub use shift::{shifted, with_later_deadlines};
-pub use stream::Claim;
+pub use stream::{Claim, ProducersChange};
 
 use crate::stream::StreamId;
 use crate::varint::{put_bytes, put_i64, put_u64, take_bytes, take_i64, take_u64};
@@ -306,6 +306,11 @@ pub enum Effect<'a> {
         group: &'a [u8],
         ids: Vec<StreamId>,
     },
+    /// Changes the messages by which a stream recognizes a repeated XADD. Nodes of 0.3.0 cannot read this effect.
+    StreamProducers {
+        key: &'a [u8],
+        change: ProducersChange<'a>,
+    },
 }
 
 /// Bytes that are not an effect.
@@ -427,6 +432,7 @@ impl<'a> Effect<'a> {
             | Effect::StreamRemoveConsumer { .. }
             | Effect::StreamDeliver { .. }
             | Effect::StreamClaim { .. }
+            | Effect::StreamProducers { .. }
             | Effect::StreamAck { .. } => stream::encode(self, out),
         }
     }
@@ -567,7 +573,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::SET_REMOVE => Effect::SetRemove { key: input.bytes()?, members: input.list()? },
         tag::ZSET_ADD => Effect::ZsetAdd { key: input.bytes()?, members: input.scored()? },
         tag::ZSET_REMOVE => Effect::ZsetRemove { key: input.bytes()?, members: input.list()? },
-        tag::STREAM_ADD..=tag::STREAM_INSERT => stream::decode(tag, input)?,
+        tag::STREAM_ADD..=tag::STREAM_PRODUCERS => stream::decode(tag, input)?,
         tag => return decode_list(tag, input),
     })
 }

@@ -57,6 +57,15 @@ pub(super) const ROWS: &[CommandSpec] = &[
             key("key", 0),
             token("nomkstream", "NOMKSTREAM").since("6.2.0").optional(),
             REFERENCES.since("8.2.0"),
+            one_of(
+                "idmp",
+                &[
+                    string("pid").token("IDMPAUTO"),
+                    block("idmp", &[string("pid"), string("iid")]).token("IDMP"),
+                ],
+            )
+            .since("8.6.0")
+            .optional(),
             TRIM.optional(),
             one_of("id-selector", &[token("auto-id", "*"), string("id")]),
             block("data", &[string("field"), string("value")]).multiple(),
@@ -83,6 +92,14 @@ pub(super) const ROWS: &[CommandSpec] = &[
             string("start"),
             integer("count").token("COUNT").optional(),
             token("justid", "JUSTID").optional(),
+        ]),
+    row("xcfgset", -2, &[F::Write, F::Fast], &[C::Stream])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update])])
+        .docs("8.6.0", "O(1)", "Sets how long a stream recognizes a repeated XADD.")
+        .arguments(&[
+            key("key", 0),
+            integer("idmp-duration").token("IDMP-DURATION").optional(),
+            integer("idmp-maxsize").token("IDMP-MAXSIZE").optional(),
         ]),
     row("xclaim", -6, &[F::Write, F::Fast], &[C::Stream])
         .keys(&[at(1, ONE, &[K::Rw, K::Update])])
@@ -166,6 +183,10 @@ pub(super) const ROWS: &[CommandSpec] = &[
             one_of("id-selector", &[string("id"), token("new-id", "$")]),
             integer("entriesread").token("ENTRIESREAD").display("entries-read").optional(),
         ]),
+    row("xidmprecord", 5, &[F::Write, F::Denyoom, F::Fast], &[C::Stream])
+        .keys(&[at(1, ONE, &[K::Rw, K::Update])])
+        .docs("8.6.2", "O(log N)", "Records which message of a producer an entry came from.")
+        .arguments(&[key("key", 0), string("pid"), string("iid"), string("stream-id")]),
     row("xinfo", -2, &[], &[]).docs(
         "5.0.0",
         "Depends on subcommand.",

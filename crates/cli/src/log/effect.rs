@@ -1,7 +1,7 @@
 //! An effect in words: its name, the keys it changes, and the rest, quoted so that any bytes stay on one line.
 
 use base::UnixMs;
-use wire::effect::{Effect, End, Expiry};
+use wire::effect::{Effect, End, Expiry, ProducersChange};
 
 use crate::out::utc;
 
@@ -54,14 +54,12 @@ fn list<'a, T: std::fmt::Display>(all: &[T]) -> Vec<Word<'a>> {
 /// How an effect reads.
 pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
     let told = |name, key: &'a [u8], words| Told { name, keys: vec![key], words };
+    let of_two =
+        |name, from: &'a [u8], to: &'a [u8], words| Told { name, keys: vec![from, to], words };
     match effect {
         Effect::Delete { key } => told("delete", key, Vec::new()),
-        Effect::Rename { from, to } => {
-            Told { name: "rename", keys: vec![from, to], words: Vec::new() }
-        }
-        Effect::Copy { from, to_db, to } => {
-            Told { name: "copy", keys: vec![from, to], words: vec![named("to_db", to_db)] }
-        }
+        Effect::Rename { from, to } => of_two("rename", from, to, Vec::new()),
+        Effect::Copy { from, to_db, to } => of_two("copy", from, to, vec![named("to_db", to_db)]),
         Effect::Move { key, to_db } => told("move", key, vec![named("to_db", to_db)]),
         Effect::ExpireAt { key, at } => told("expire", key, vec![time("at", *at)]),
         Effect::Persist { key } => told("persist", key, Vec::new()),
@@ -131,6 +129,7 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
         | Effect::StreamRemoveConsumer { .. }
         | Effect::StreamDeliver { .. }
         | Effect::StreamClaim { .. }
+        | Effect::StreamProducers { .. }
         | Effect::StreamAck { .. } => of_stream(effect),
     }
 }
@@ -230,7 +229,25 @@ fn of_stream<'a>(effect: &Effect<'a>) -> Told<'a> {
         Effect::StreamAck { key, group, ids } => {
             told("stream-ack", key, std::iter::once(Word::Bytes(group)).chain(list(ids)).collect())
         }
+        Effect::StreamProducers { key, change } => {
+            told("stream-producers", key, of_producers(*change))
+        }
         _ => unreachable!("only effects on streams come here"),
+    }
+}
+
+fn of_producers(change: ProducersChange<'_>) -> Vec<Word<'_>> {
+    match change {
+        ProducersChange::Set(state) => vec![
+            named("duration", state.window.seconds),
+            named("maxsize", state.window.messages),
+            named("added", state.added),
+            named("duplicates", state.duplicates),
+        ],
+        ProducersChange::Remember { producer, message, id } => {
+            vec![Word::Bytes(producer), Word::Bytes(message), plain(id)]
+        }
+        ProducersChange::Forget { count } => vec![named("forget", count)],
     }
 }
 

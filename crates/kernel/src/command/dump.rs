@@ -46,7 +46,7 @@ fn form(payload: &[u8]) -> &'static str {
         Some(12) => "Zset ziplist",
         Some(13) => "Hash ziplist",
         Some(14) => "Ziplist",
-        Some(15 | 19 | 21) => "Stream listpack",
+        Some(15 | 19 | 21 | 26 | 27) => "Stream listpack",
         Some(16) => "Hash listpack",
         Some(17) => "Zset listpack",
         Some(18) => "Listpack",
@@ -168,7 +168,8 @@ fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         // A deadline that does not fit wraps round in Redis, into the past.
         ms => Some(now.plus_ms(ms)).filter(|at| at.0 <= DEADLINE_MAX).or(Some(UnixMs(0))),
     };
-    cx.keys.check_room(value.lengths()).inspect_err(|_| tracing::warn!("{GROWN}"))?;
+    cx.keys.check_room(value.lengths(key)).inspect_err(|_| tracing::warn!("{GROWN}"))?;
+    let old = cx.keys.kind_for_events(cx.keys.db(), key);
     let phrase = cx.keys.stream().phrase();
     if is_there {
         cx.keys.apply(Effect::Delete { key });
@@ -180,6 +181,7 @@ fn restore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         }
         tell(cx.keys, phrase, args, &options, expiry);
         cx.keys.notify(Class::Generic, "restore", key);
+        cx.keys.notify_overwritten(cx.keys.db(), key, old);
     } else if is_there {
         cx.keys.notify(Class::Generic, "del", key);
     }
@@ -243,7 +245,7 @@ impl Restored {
 
     /// How long the elements are that [`Restored::put`] writes to the log (bytes): many times what the payload is, as that
     /// may be compressed.
-    fn lengths(&self) -> Box<dyn Iterator<Item = usize> + '_> {
+    fn lengths<'a>(&'a self, key: &'a [u8]) -> Box<dyn Iterator<Item = usize> + 'a> {
         match self.0.value() {
             store::Value::String(value) => Box::new(std::iter::once(value.len())),
             store::Value::List(list) => Box::new(list.iter().map(|element| element.text_len())),
@@ -263,7 +265,10 @@ impl Restored {
                     });
                     std::iter::once(RECORD_BYTES + name.len()).chain(consumers)
                 });
-                Box::new(nodes.map(|length| RECORD_BYTES + length).chain(groups))
+                let messages = stream.producers().into_iter().flat_map(|it| it.messages());
+                let messages = messages
+                    .map(|(producer, message, _)| key.len() + producer.len() + message.len());
+                Box::new(nodes.chain(messages).map(|length| RECORD_BYTES + length).chain(groups))
             }
         }
     }
@@ -271,7 +276,9 @@ impl Restored {
     /// Stores the value under a key that is not there. Its effects are one atomic group, as they belong to one command.
     fn put(&self, keys: &mut Keyspace, key: &[u8], expiry: Option<UnixMs>) {
         unfold(key, self.0.value(), expiry, |effect| {
-            keys.apply(effect);
+            if keys.admits(&effect) {
+                keys.apply(effect);
+            }
         });
         if let Body::Stream(_) = self.0 {
             // An empty stream has no entries by which those who watch the key would know it.

@@ -7,6 +7,7 @@ mod group;
 mod ids;
 mod info;
 mod pending;
+mod producers;
 mod read;
 mod release;
 
@@ -25,6 +26,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("xackdel", Handler::Data(delete::xackdel)),
     ("xadd", Handler::Data(add::xadd)),
     ("xautoclaim", Handler::Data(claim::xautoclaim)),
+    ("xcfgset", Handler::Data(producers::xcfgset)),
     ("xclaim", Handler::Data(claim::xclaim)),
     ("xdel", Handler::Data(delete::xdel)),
     ("xdelex", Handler::Data(delete::xdelex)),
@@ -33,6 +35,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("xgroup|delconsumer", Handler::Data(group::delete_consumer)),
     ("xgroup|destroy", Handler::Data(group::destroy)),
     ("xgroup|setid", Handler::Data(group::set_id)),
+    ("xidmprecord", Handler::Data(producers::xidmprecord)),
     ("xinfo|consumers", Handler::Data(info::consumers)),
     ("xinfo|groups", Handler::Data(info::groups)),
     ("xinfo|stream", Handler::Data(info::stream)),

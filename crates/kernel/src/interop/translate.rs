@@ -128,6 +128,7 @@ pub(super) fn effect(
         | Effect::StreamRemoveConsumer { .. }
         | Effect::StreamDeliver { .. }
         | Effect::StreamClaim { .. }
+        | Effect::StreamProducers { .. }
         | Effect::StreamAck { .. } => return stream::effect(out, effect, outcome, db),
     }
     1

@@ -2,7 +2,7 @@
 
 use base::UnixMs;
 use store::{Stream, Value};
-use wire::effect::{Claim, Effect, End, Expiry};
+use wire::effect::{Claim, Effect, End, Expiry, ProducersChange};
 use wire::listpack::{Element, TextBuffer};
 
 use crate::keyspace::in_parts;
@@ -73,7 +73,7 @@ pub(crate) fn unfold(
     }
 }
 
-/// A stream node by node, then its groups.
+/// A stream node by node, then its producers and its groups.
 fn unfold_stream(key: &[u8], stream: &Stream, apply: &mut impl FnMut(Effect<'_>)) {
     for (first, node) in stream.nodes() {
         let listpack = node.as_listpack().as_bytes();
@@ -85,6 +85,15 @@ fn unfold_stream(key: &[u8], stream: &Stream, apply: &mut impl FnMut(Effect<'_>)
         max_deleted: stream.max_deleted(),
         entries_added: stream.entries_added(),
     });
+    if let Some(producers) = stream.producers() {
+        let mut change = |change| apply(Effect::StreamProducers { key, change });
+        change(ProducersChange::Set(producers.state()));
+        for (producer, message, id) in producers.messages() {
+            change(ProducersChange::Remember { producer, message, id });
+        }
+        // Each message has counted as added once more.
+        change(ProducersChange::Set(producers.state()));
+    }
     for (group, about) in stream.groups() {
         let (last_id, entries_read) = (about.last_id, about.entries_read);
         apply(Effect::StreamSetGroup { key, group, last_id, entries_read });

@@ -45,10 +45,14 @@ pub(super) fn shared_entries<'s>(
     all.filter(|(_, entry)| global.shard.filter().shares(entry.key()))
 }
 
-/// The encoded effects that build a key.
+/// The encoded effects that build a key in another region.
 pub(super) fn effects_of(entry: &Entry) -> Vec<Vec<u8>> {
     let mut effects = Vec::new();
     unfold(entry.key(), entry.value(), entry.expiry(), |effect| {
+        // Producers belong to one region, and the other region may run an older release.
+        if matches!(effect, Effect::StreamProducers { .. }) {
+            return;
+        }
         let mut bytes = Vec::new();
         effect.encode(&mut bytes);
         effects.push(bytes);

@@ -20,6 +20,7 @@ mod freeing;
 mod handover;
 mod hostile;
 mod hostile_bytes;
+mod idempotence;
 mod images;
 mod import;
 mod interop;

@@ -153,6 +153,21 @@ fn write(mut client: Client) -> JoinHandle<(i64, String)> {
 }
 
 #[test]
+fn a_repeated_xadd_is_recognized_after_a_move() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut shards = Shards::start(dir.path());
+    shards.agents.iter_mut().for_each(|agent| agent.order(crate::idempotence::WITH_VERSION));
+    let adds = ["XADD bar IDMP p copied * f v", "XADD bar IDMP p followed * f v"];
+    let copied = shards.say(0, adds[0]);
+    shards.copy();
+    let followed = shards.say(0, adds[1]);
+    shards.hand_over();
+    shards.commit([STAYING, MOVING]);
+    assert_eq!(adds.map(|add| shards.say(1, add)), [copied, followed]);
+    assert_eq!(shards.say(1, "XLEN bar"), "Integer(2)");
+}
+
+#[test]
 fn slots_move_while_clients_write() {
     let dir = tempfile::tempdir().unwrap();
     let mut shards = Shards::start(dir.path());

@@ -325,6 +325,20 @@ fn deleted_entries_reach_other_regions_and_released_entries_stay_open() {
 }
 
 #[test]
+fn a_repeated_xadd_is_recognized_only_in_its_region() {
+    let (mut a, mut b) = pair();
+    let add = "XADD s IDMP p m * f v";
+    for region in [&mut a, &mut b] {
+        region.agent.order(crate::idempotence::WITH_VERSION);
+    }
+    let id = a.say(add);
+    exchange(&mut a, &mut b);
+    assert_ne!(b.say(add), id);
+    exchange(&mut a, &mut b);
+    assert_eq!((a.say(add), a.say("XLEN s")), (id, "2".to_owned()));
+}
+
+#[test]
 fn bounded_increments_add_up_and_each_region_checks_its_own_bound() {
     let (mut a, mut b) = pair();
     for region in [&mut a, &mut b] {

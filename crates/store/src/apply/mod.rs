@@ -37,6 +37,7 @@
 //! | StreamSetConsumer | 1 if the consumer is new, else 0 | `NoSuchKey` | `WrongType` |
 //! | StreamRemoveConsumer | IDs that were pending for it | `NoSuchKey` | `WrongType` |
 //! | StreamDeliver, StreamClaim | IDs given | `NoSuchKey` | `WrongType` |
+//! | StreamProducers | 1 if the window is new, else 0 | `NoSuchKey` | `WrongType` |
 //! | StreamAck | IDs that were pending | `NoSuchKey` | `WrongType` |
 //!
 //! Invariants
@@ -204,6 +205,7 @@ pub(crate) fn apply(
         | Effect::StreamRemoveConsumer { key, .. }
         | Effect::StreamDeliver { key, .. }
         | Effect::StreamClaim { key, .. }
+        | Effect::StreamProducers { key, .. }
         | Effect::StreamAck { key, .. } => stream::apply(target(store, db, key), effect),
     }
 }

@@ -47,6 +47,16 @@ pub(super) fn apply(mut target: Target<'_>, effect: &Effect<'_>) -> Result<Outco
             Ok(Outcome(1))
         }
         Effect::StreamRemoveGroup { group, .. } => remove_group(target, group),
+        Effect::StreamProducers { change, .. } => {
+            let stream = find(&mut target)?.ok_or(ApplyError::NoSuchKey)?;
+            let is_first = stream.producers().is_none();
+            let Some(old) = stream.producers_mut().change(*change) else {
+                return Ok(Outcome::flag(is_first));
+            };
+            let effort = old.messages().len();
+            target.env.graveyard.discard(old, effort);
+            Ok(Outcome(1))
+        }
         _ => apply_to_group(target, effect),
     }
 }

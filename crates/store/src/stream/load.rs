@@ -3,7 +3,7 @@
 use triomphe::Arc;
 use wire::rdb::load;
 
-use super::{Group, Inner, Stream};
+use super::{Group, Inner, Producers, Stream};
 
 impl Stream {
     /// A stream as a file held it; `None` when groups or consumers have the same name, or when a pending entry has no
@@ -15,6 +15,7 @@ impl Stream {
             max_deleted,
             entries_added,
             groups,
+            producers,
             has_read_counters,
             ..
         } = parts;
@@ -25,6 +26,7 @@ impl Stream {
             last_id,
             max_deleted,
             entries_added,
+            producers: producers.map(|parts| Box::new(Producers::load(&parts))),
             ..Inner::default()
         }));
         stream.find_first();

@@ -15,6 +15,7 @@
 mod group;
 mod insert;
 mod load;
+mod producers;
 mod range;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::dict::prefetch_line;
 use crate::graveyard::Remains;
 use crate::{Thresholds, pick};
 pub use group::{Consumer, Group, Pending};
+pub use producers::Producers;
 pub use range::{Range, RangeBack};
 
 /// Bytes that a node, a pending entry or the like cost in their tree, about: trees of the standard library are two
@@ -53,6 +55,7 @@ struct Inner {
     max_deleted: StreamId,
     entries_added: u64,
     groups: BTreeMap<Box<[u8]>, Group>,
+    producers: Option<Box<Producers>>,
 }
 
 /// Which entries at the front are too many.
@@ -210,6 +213,11 @@ impl Stream {
         self.0.groups.get(name)
     }
 
+    /// `None`: the stream has never used idempotent XADD.
+    pub fn producers(&self) -> Option<&Producers> {
+        self.0.producers.as_deref()
+    }
+
     /// How many entries come before and with `id` in the stream's whole history; `None` where deleted entries, or an
     /// ID that is none, make that unknown. The cases are those of Redis, so that the answers are.
     pub fn distance(&self, id: StreamId) -> Option<u64> {
@@ -252,6 +260,18 @@ impl Stream {
         read.map(|read| self.0.entries_added.wrapping_sub(read).cast_signed())
     }
 
+    /// Whether entries after a group's position may have been trimmed or deleted. Since 7.4, Redis then ignores the group's counter.
+    pub fn has_gap_after(&self, position: StreamId) -> bool {
+        position < self.0.first_id || self.has_deleted_from(position)
+    }
+
+    /// As [`Stream::lag`], but trimmed entries do not count, as in Redis since 7.4.
+    pub fn lag_without_trimmed(&self, group: &Group) -> Option<i64> {
+        let is_all_unread =
+            self.is_empty() || group.last_id.max(self.0.max_deleted) < self.0.first_id;
+        if is_all_unread { i64::try_from(self.len()).ok() } else { self.lag(group) }
+    }
+
     /// Whether an entry from `start` on may have been deleted by name.
     fn has_deleted_from(&self, start: StreamId) -> bool {
         let Inner { first_id, max_deleted, .. } = *self.0;
@@ -275,7 +295,10 @@ impl Stream {
         let nodes = &self.0.nodes;
         let sizes = nodes.values().map(|node| CELL_BYTES + node.memory_bytes());
         let groups = self.0.groups.iter().map(|(name, group)| name.len() + group.memory_bytes());
-        size_of::<Inner>() + pick::extrapolate(sizes, nodes.len(), samples) + groups.sum::<usize>()
+        size_of::<Inner>()
+            + pick::extrapolate(sizes, nodes.len(), samples)
+            + groups.sum::<usize>()
+            + self.producers().map_or(0, Producers::memory_bytes)
     }
 
     /// One step of [defragmenting](crate::defrag). The cursor is the key of a node.
@@ -298,7 +321,9 @@ impl Stream {
 
     /// Allocations, about: what freeing this costs.
     pub fn free_effort(&self) -> usize {
-        self.0.nodes.len() + self.0.groups.values().map(Group::free_effort).sum::<usize>()
+        self.0.nodes.len()
+            + self.0.groups.values().map(Group::free_effort).sum::<usize>()
+            + self.producers().map_or(0, |producers| producers.messages().len())
     }
 }
 
@@ -514,6 +539,10 @@ impl Stream {
         }
         self.0.groups.insert(name.into(), Group::new(last_id, entries_read));
         true
+    }
+
+    pub(crate) fn producers_mut(&mut self) -> &mut Producers {
+        self.0.producers.get_or_insert_default()
     }
 
     pub(crate) fn remove_group(&mut self, name: &[u8]) -> Option<Group> {

@@ -4,12 +4,13 @@
 //!   id      zigzag of ms, zigzag of seq, each less that of the ID before it in the same list (0-0 before the first)
 //!   option  0 for none, else the number plus 1
 //!   claim   id, time, count
+//!   change  of producers: 0 seconds messages added duplicates | 1 producer message id | 2 count
 //! ```
 
 use base::UnixMs;
 
 use super::{Effect, EffectError, Fields, keyed_list, tag, tagged};
-use crate::stream::StreamId;
+use crate::stream::{Idempotence, StreamId, Window};
 use crate::varint::{put_bytes, put_i64, put_u64};
 
 /// An entry becomes pending for another consumer, or again for the same.
@@ -20,6 +21,17 @@ pub struct Claim {
     pub at: UnixMs,
     /// How often it was delivered.
     pub count: u64,
+}
+
+/// The content of [`Effect::StreamProducers`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProducersChange<'a> {
+    /// If the window changes, all messages are forgotten.
+    Set(Idempotence),
+    /// The message has become the entry `id`, and counts as added. Older messages that no longer fit are forgotten.
+    Remember { producer: &'a [u8], message: &'a [u8], id: StreamId },
+    /// Forgets the messages with the lowest entry IDs.
+    Forget { count: u64 },
 }
 
 /// Appends the payload bytes; `effect` is one on a stream.
@@ -51,7 +63,30 @@ pub(super) fn encode(effect: &Effect<'_>, out: &mut Vec<u8>) {
             put_ids(out, &[*last_id, *max_deleted]);
             put_u64(out, *entries_added);
         }
+        Effect::StreamProducers { key, change } => {
+            tagged(out, tag::STREAM_PRODUCERS, key);
+            put_change(out, change);
+        }
         _ => encode_of_group(effect, out),
+    }
+}
+
+fn put_change(out: &mut Vec<u8>, change: &ProducersChange<'_>) {
+    match *change {
+        ProducersChange::Set(Idempotence { window, added, duplicates }) => {
+            for number in [0, window.seconds.into(), window.messages.into(), added, duplicates] {
+                put_u64(out, number);
+            }
+        }
+        ProducersChange::Remember { producer, message, id } => {
+            tagged(out, 1, producer);
+            put_bytes(out, message);
+            put_ids(out, &[id]);
+        }
+        ProducersChange::Forget { count } => {
+            out.push(2);
+            put_u64(out, count);
+        }
     }
 }
 
@@ -152,6 +187,7 @@ pub(super) fn decode<'a>(tag: u8, input: &mut Fields<'_, 'a>) -> Result<Effect<'
             max_deleted: input.id(&mut before)?,
             entries_added: input.number()?,
         },
+        tag::STREAM_PRODUCERS => Effect::StreamProducers { key, change: input.change()? },
         tag => return decode_of_group(tag, key, input),
     })
 }
@@ -198,7 +234,25 @@ fn decode_of_group<'a>(
     })
 }
 
-impl Fields<'_, '_> {
+impl<'a> Fields<'_, 'a> {
+    fn change(&mut self) -> Result<ProducersChange<'a>, EffectError> {
+        Ok(match self.number()? {
+            0 => ProducersChange::Set(Idempotence {
+                window: Window::new(self.number()?, self.number()?)
+                    .ok_or(EffectError::Malformed)?,
+                added: self.number()?,
+                duplicates: self.number()?,
+            }),
+            1 => ProducersChange::Remember {
+                producer: self.bytes()?,
+                message: self.bytes()?,
+                id: self.id(&mut StreamId::default())?,
+            },
+            2 => ProducersChange::Forget { count: self.number()? },
+            _ => return Err(EffectError::Malformed),
+        })
+    }
+
     fn option(&mut self) -> Result<Option<u64>, EffectError> {
         Ok(self.number()?.checked_sub(1))
     }
@@ -238,6 +292,7 @@ pub(super) fn samples() -> Vec<Effect<'static>> {
     let at = UnixMs(1_700_000_000_000);
     let claim = Claim { id: first, at, count: 7 };
     let entries_read = Some(0);
+    let producers = |change| Effect::StreamProducers { key, change };
     vec![
         Effect::StreamAdd { key, id: first, pairs: vec![b"f", b""] },
         Effect::StreamInsert { key, id: first, pairs: vec![b"f", b"v"] },
@@ -253,5 +308,12 @@ pub(super) fn samples() -> Vec<Effect<'static>> {
         Effect::StreamDeliver { key, group, consumer, at, last_id, entries_read, ids: ids.clone() },
         Effect::StreamClaim { key, group, consumer, claims: vec![claim, claim] },
         Effect::StreamAck { key, group, ids },
+        producers(ProducersChange::Set(Idempotence {
+            window: Window::MAX,
+            added: 7,
+            duplicates: 3,
+        })),
+        producers(ProducersChange::Remember { producer: b"p", message: b"m", id: first }),
+        producers(ProducersChange::Forget { count: 2 }),
     ]
 }

@@ -46,6 +46,7 @@ pub(super) const STREAM_DELIVER: u8 = 91;
 pub(super) const STREAM_CLAIM: u8 = 92;
 pub(super) const STREAM_ACK: u8 = 93;
 pub(super) const STREAM_INSERT: u8 = 94;
+pub(super) const STREAM_PRODUCERS: u8 = 95;
 pub(super) const FUNCTION_LOAD: u8 = 96;
 pub(super) const FUNCTION_DELETE: u8 = 97;
 pub(super) const FUNCTION_FLUSH: u8 = 98;

@@ -28,10 +28,10 @@ mod value;
 use base::number::parse_double;
 use base::{Slot, SlotSet, UnixMs};
 
-pub use cut::{Cutter, Misfit, Seam};
+pub use cut::{Cutter, Misfit, Seam, Sieve};
 pub use dialect::Dialect;
 pub use records::{Fact, Held, Record, Records};
-pub use stream::{Consumer, Group, Pending, Stream};
+pub use stream::{Consumer, Group, Pending, Producer, Producers, Stream};
 pub(super) use value::read_value;
 
 use super::dump::FunctionsError;

@@ -52,6 +52,10 @@ const VERSION_OF_DEADLINES: u16 = 12;
 const FIELD_DEADLINES: &str = "pollux-field-deadlines";
 /// One such fact tells more only when a single field is longer (bytes).
 const FIELD_DEADLINES_BYTES: usize = 64 << 10;
+/// Version of a payload that is a stream with producers (Redis 8.6).
+const VERSION_OF_PRODUCERS: u16 = 13;
+/// Name of the fact that holds the producers of the next stream, encoded as at the end of type 26.
+const STREAM_PRODUCERS: &str = "pollux-stream-producers";
 /// Newest version of a payload of Redis that is read (8.8).
 const VERSION_READ_MAX: u16 = 14;
 /// From this version on a file is one of Valkey.

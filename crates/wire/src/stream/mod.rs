@@ -24,6 +24,43 @@ pub struct StreamId {
     pub seq: u64,
 }
 
+/// How long, and for how many messages of each producer, a stream recognizes a repeated XADD.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Window {
+    pub seconds: u32,
+    pub messages: u32,
+}
+
+impl Default for Window {
+    /// As in Redis.
+    fn default() -> Window {
+        Window { seconds: 100, messages: 100 }
+    }
+}
+
+impl Window {
+    pub const MAX: Window = Window { seconds: 86_400, messages: 10_000 };
+
+    /// `None` if a number is 0 or above [`Window::MAX`].
+    pub fn new(seconds: u64, messages: u64) -> Option<Window> {
+        let checked = |value, max| u32::try_from(value).ok().filter(|it| (1..=max).contains(it));
+        Some(Window {
+            seconds: checked(seconds, Window::MAX.seconds)?,
+            messages: checked(messages, Window::MAX.messages)?,
+        })
+    }
+}
+
+/// The window and the counters of a stream that has used idempotent XADD.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Idempotence {
+    pub window: Window,
+    /// Messages that were ever remembered.
+    pub added: u64,
+    /// Repeated XADDs that added no entry.
+    pub duplicates: u64,
+}
+
 /// The sequence number that a client gave with an ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sequence {

@@ -7,6 +7,7 @@ use wire::resp::reply::ErrorReply;
 use wire::stream::{IdText, Sequence, StreamId, node};
 
 use super::delete::{self, References};
+use super::producers::{self, Message};
 use super::{ids, put_id};
 use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::interop::stream::Phrase;
@@ -57,6 +58,8 @@ struct Options {
     must_exist: bool,
     trimming: Option<(Trim, Effort)>,
     references: Option<References>,
+    /// The position of IDMP or IDMPAUTO.
+    message_at: Option<usize>,
     /// Of XADD, with its argument. Missing when nothing is left for it.
     id: Option<(usize, Wanted)>,
 }
@@ -70,7 +73,7 @@ fn tell_added(
     (at, id): (usize, StreamId),
 ) {
     let Some((trim, effort)) = options.trimming.filter(|_| keys.stream().is_open()) else { return };
-    if options.references.is_some() {
+    if options.references.is_some() || options.message_at.is_some() {
         // Older replicas lack the option, and get the effects one by one.
         return;
     }
@@ -105,6 +108,7 @@ struct Parser {
     is_approximate: bool,
     limit: Option<u64>,
     references: Option<References>,
+    message_at: Option<usize>,
     id: Option<(usize, Wanted)>,
 }
 
@@ -156,10 +160,9 @@ impl Parser {
             self.must_exist = true;
             return Ok(Some(at + 1));
         }
-        if args.is(at, "IDMP") || args.is(at, "IDMPAUTO") {
-            return error(
-                "ERR IDMP and IDMPAUTO are not supported: repeated entries would not be recognized",
-            );
+        if let Some(words) = Message::check(args, at, self.message_at.is_some())? {
+            self.message_at = Some(at);
+            return Ok(Some(at + words));
         }
         let id = Wanted::parse(args.key(at)).ok_or(ids::INVALID_ID)?;
         self.id = Some((at, id));
@@ -169,7 +172,7 @@ impl Parser {
     /// `node_entries_max`: the setting `stream-node-max-entries`.
     fn finish(self, is_xadd: bool, node_entries_max: usize) -> Result<Options, Stop> {
         let error = |text| Err(Stop::Error(ErrorReply::new(text)));
-        let Parser { must_exist, trim, is_approximate, limit, references, id } = self;
+        let Parser { must_exist, trim, is_approximate, limit, references, message_at, id } = self;
         if trim.is_none() && limit.is_some_and(|limit| limit > 0) {
             return error(
                 "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy",
@@ -190,7 +193,13 @@ impl Parser {
         } else {
             Effort::Exact
         };
-        Ok(Options { must_exist, trimming: trim.map(|trim| (trim, effort)), references, id })
+        Ok(Options {
+            must_exist,
+            trimming: trim.map(|trim| (trim, effort)),
+            references,
+            message_at,
+            id,
+        })
     }
 }
 
@@ -204,12 +213,17 @@ impl Options {
         if cx.session.is_master {
             // A master of Redis has made `=` and what was left of `~`, and leaves the LIMIT where it was.
             parser.limit = parser.is_approximate.then_some(0);
+        } else if parser.message_at.is_some() && parser.id.is_some_and(|(_, id)| id != Wanted::Auto)
+        {
+            let text = "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs";
+            return Err(ErrorReply::new(text).into());
         }
         parser.finish(is_xadd, cx.keys.store().thresholds().stream_node_max_entries)
     }
 }
 
-/// `XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
+/// `XADD key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMP producer message|IDMPAUTO producer]
+/// [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value ...`
 pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let error = |text| Err(Stop::Error(ErrorReply::new(text)));
     let key = args.key(1);
@@ -222,12 +236,20 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if wanted == Wanted::Exactly(StreamId::MIN) {
         return error("ERR The ID specified in XADD must be greater than 0-0");
     }
+    let message = options.message_at.map(|at| Message::of(args, at, &pairs));
+    if let Some(message) = &message
+        && let Some(id) = message.repeated(cx, key, wanted != Wanted::Auto)?
+    {
+        put_id(&mut cx.reply, id);
+        return Ok(());
+    }
     let now = cx.keys.times().system_now();
     let stream = cx.keys.peek_stream(key)?;
     if stream.is_none() && options.must_exist {
         cx.reply.null();
         return Ok(());
     }
+    let has_producers = stream.and_then(Stream::producers).is_some();
     let last = stream.map_or(StreamId::MIN, Stream::last_id);
     if last == StreamId::MAX {
         return error(
@@ -248,6 +270,12 @@ pub(super) fn xadd(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     let phrase = cx.keys.stream().phrase();
     cx.keys.apply(Effect::StreamAdd { key, id, pairs });
+    if has_producers {
+        producers::forget_expired(cx.keys, key);
+    }
+    if let Some(message) = message {
+        message.remember(cx.keys, key, id);
+    }
     cx.keys.notify(Class::Stream, "xadd", key);
     put_id(&mut cx.reply, id);
     if let Some(trimming) = options.trimming {

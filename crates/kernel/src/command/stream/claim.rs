@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::UnixMs;
 use base::number::parse_i64;
+use catalog::versions::ReplyChange;
 use store::Stream;
 use store::stream::Group;
 use wire::effect::{Claim, Effect};
@@ -269,11 +270,14 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
     // Where the next call goes on stands in front of what this one has claimed.
     let next = pending.next().unwrap_or(StreamId::MIN);
     drop(pending);
+    let names_deleted = ReplyChange::AutoclaimDeleted.is_in(cx.reply.version());
     put_header(&mut cx.reply, begin, |reply| {
-        reply.array(3);
+        reply.array(2 + usize::from(names_deleted));
         put_id(reply, next);
     });
-    cx.reply.array(so_far.dropped.len());
-    so_far.dropped.iter().for_each(|id| put_id(&mut cx.reply, *id));
+    if names_deleted {
+        cx.reply.array(so_far.dropped.len());
+        so_far.dropped.iter().for_each(|id| put_id(&mut cx.reply, *id));
+    }
     claimer.finish(cx.keys, so_far)
 }

@@ -1,5 +1,6 @@
 //! XGROUP.
 
+use catalog::versions::ReplyChange;
 use store::Stream;
 use store::stream::{Consumer, Group};
 use wire::effect::Effect;
@@ -38,6 +39,12 @@ impl Options {
             }
         }
         Ok(options)
+    }
+
+    /// Redis 8 cuts the counter to the entries that were `added`. A master's counter stays as the master has it.
+    fn entries_read(&self, cx: &CommandContext<'_>, added: u64) -> Option<u64> {
+        let is_cut = ReplyChange::EntriesReadCut.is_in(cx.reply.version()) && !cx.session.is_master;
+        self.entries_read.map(|count| if is_cut { count.min(added) } else { count })
     }
 }
 
@@ -90,7 +97,8 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     if stream.is_some_and(|stream| stream.group(group).is_some()) {
         return Err(ErrorReply::new("BUSYGROUP Consumer Group name already exists").into());
     }
-    let (is_new, entries_read) = (stream.is_none(), options.entries_read);
+    let (is_new, added) = (stream.is_none(), stream.map_or(0, Stream::entries_added));
+    let entries_read = options.entries_read(cx, added);
     cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
     if is_new {
         // A group alone is no change to those who watch the key, but a new stream is.
@@ -115,7 +123,8 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
         b"$" => stream.last_id(),
         _ => ids::loose(args, 4, 0)?,
     };
-    let entries_read = options.entries_read;
+    let added = stream.entries_added();
+    let entries_read = options.entries_read(cx, added);
     cx.keys.apply(Effect::StreamSetGroup { key, group, last_id, entries_read });
     let only_counts = last_id == position && entries_read.is_some();
     if cx.keys.is_global() && !only_counts {

@@ -1,6 +1,7 @@
 //! XINFO.
 
 use base::UnixMs;
+use catalog::versions::ReplyChange;
 use store::Stream;
 use store::stream::{Consumer, Group};
 use wire::resp::reply::{ErrorReply, ReplyWriter};
@@ -8,9 +9,10 @@ use wire::stream::StreamId;
 use wire::stream::node::Entry;
 
 use super::group::{find_group, shown_consumer_count, shown_consumers};
-use super::{put_entries, put_entry, put_id};
+use super::{producers, put_entries, put_entry, put_id};
 use crate::clock::Times;
 use crate::command::{Args, CmdResult, CommandContext, Stop, wrong_form};
+use crate::keyspace::Keyspace;
 
 /// Entries, and pending ones of each group and consumer, that FULL shows unless COUNT says otherwise.
 const COUNT_DEFAULT: usize = 10;
@@ -28,14 +30,22 @@ pub(super) fn stream(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let times = cx.keys.times();
     let Some(stream) = cx.keys.view_stream(key)? else { return Ok(()) };
     let reply = &mut cx.reply;
-    reply.map(if full.is_some() { 9 } else { 10 });
+    let shows_producers =
+        ReplyChange::StreamIdmpFields.is_in(reply.version()) || stream.producers().is_some();
+    let newer = 3 * usize::from(shows_counters(reply)) + 6 * usize::from(shows_producers);
+    reply.map(6 + usize::from(full.is_none()) + newer);
     put_number(reply, "length", stream.len() as u64);
     put_number(reply, "radix-tree-keys", stream.nodes().len() as u64);
     put_number(reply, "radix-tree-nodes", stream.radix_nodes() as u64);
     put_named_id(reply, "last-generated-id", stream.last_id());
-    put_named_id(reply, "max-deleted-entry-id", stream.max_deleted());
-    put_number(reply, "entries-added", stream.entries_added());
-    put_named_id(reply, "recorded-first-entry-id", stream.first_id());
+    if shows_counters(reply) {
+        put_named_id(reply, "max-deleted-entry-id", stream.max_deleted());
+        put_number(reply, "entries-added", stream.entries_added());
+        put_named_id(reply, "recorded-first-entry-id", stream.first_id());
+    }
+    if shows_producers {
+        put_producers(reply, cx.keys, stream);
+    }
     match full {
         Some(count) => {
             reply.bulk(b"entries");
@@ -73,6 +83,25 @@ fn parse_full(args: &Args<'_>) -> Result<Option<Option<usize>>, Stop> {
     Ok(Some((count > 0).then_some(count)))
 }
 
+fn shows_counters(reply: &ReplyWriter<'_>) -> bool {
+    ReplyChange::StreamCounters.is_in(reply.version())
+}
+
+fn shows_activity(reply: &ReplyWriter<'_>) -> bool {
+    ReplyChange::ConsumerActivity.is_in(reply.version())
+}
+
+fn put_producers(reply: &mut ReplyWriter<'_>, keys: &Keyspace, stream: &Stream) {
+    let (state, now) = (producers::state(keys, stream.producers()), keys.times().system_now());
+    let (producers, messages) = stream.producers().map_or((0, 0), |it| it.tracked(now));
+    put_number(reply, "idmp-duration", state.window.seconds.into());
+    put_number(reply, "idmp-maxsize", state.window.messages.into());
+    put_number(reply, "pids-tracked", producers as u64);
+    put_number(reply, "iids-tracked", messages as u64);
+    put_number(reply, "iids-added", state.added);
+    put_number(reply, "iids-duplicates", state.duplicates);
+}
+
 fn put_edge(reply: &mut ReplyWriter<'_>, name: &str, entry: Option<Entry<'_>>) {
     reply.bulk(name.as_bytes());
     match entry {
@@ -104,8 +133,15 @@ fn put_time(reply: &mut ReplyWriter<'_>, name: &str, at: Option<UnixMs>) {
 
 /// How far a group has read, and what it has not; null where that is unknown.
 fn put_progress(reply: &mut ReplyWriter<'_>, stream: &Stream, group: &Group) {
-    for (name, value) in
-        [("entries-read", group.entries_read.map(u64::cast_signed)), ("lag", stream.lag(group))]
+    if !shows_counters(reply) {
+        return;
+    }
+    let lag = if ReplyChange::TrimmedLag.is_in(reply.version()) {
+        stream.lag_without_trimmed(group)
+    } else {
+        stream.lag(group)
+    };
+    for (name, value) in [("entries-read", group.entries_read.map(u64::cast_signed)), ("lag", lag)]
     {
         reply.bulk(name.as_bytes());
         match value {
@@ -124,11 +160,16 @@ fn put_full_group(
 ) {
     let pending = group.pending();
     let shown = count.map_or(pending.len(), |count| count.min(pending.len()));
-    reply.map(7);
+    let shows_released = ReplyChange::ReleasedCount.is_in(reply.version());
+    reply.map(5 + 2 * usize::from(shows_counters(reply)) + usize::from(shows_released));
     put_name(reply, name);
     put_named_id(reply, "last-delivered-id", group.last_id);
     put_progress(reply, stream, group);
     put_number(reply, "pel-count", pending.len() as u64);
+    if shows_released {
+        let released = group.consumer(b"").filter(|consumer| consumer.is_placeholder());
+        put_number(reply, "nacked-count", released.map_or(0, |it| it.pending().len()) as u64);
+    }
     reply.bulk(b"pending");
     reply.array(shown);
     for (id, pending) in pending.take(shown) {
@@ -154,10 +195,12 @@ fn put_full_consumer(
 ) {
     let pending = consumer.pending();
     let shown = count.map_or(pending.len(), |count| count.min(pending.len()));
-    reply.map(5);
+    reply.map(4 + usize::from(shows_activity(reply)));
     put_name(reply, consumer.name());
     put_time(reply, "seen-time", Some(times.to_system(consumer.seen)));
-    put_time(reply, "active-time", consumer.active.map(|at| times.to_system(at)));
+    if shows_activity(reply) {
+        put_time(reply, "active-time", consumer.active.map(|at| times.to_system(at)));
+    }
     put_number(reply, "pel-count", pending.len() as u64);
     reply.bulk(b"pending");
     reply.array(shown);
@@ -177,7 +220,7 @@ pub(super) fn groups(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult 
     let reply = &mut cx.reply;
     reply.array(stream.groups().len());
     for (name, group) in stream.groups() {
-        reply.map(6);
+        reply.map(4 + 2 * usize::from(shows_counters(reply)));
         put_name(reply, name);
         put_number(reply, "consumers", shown_consumer_count(group) as u64);
         put_number(reply, "pending", group.pending().len() as u64);
@@ -197,13 +240,15 @@ pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResu
     let since = |at: UnixMs| now.saturating_sub(at.0.cast_signed());
     reply.array(shown_consumer_count(group));
     for consumer in shown_consumers(group) {
-        reply.map(4);
+        reply.map(3 + usize::from(shows_activity(reply)));
         put_name(reply, consumer.name());
         put_number(reply, "pending", consumer.pending().len() as u64);
         reply.bulk(b"idle");
         reply.integer(since(consumer.seen).max(0));
-        reply.bulk(b"inactive");
-        reply.integer(consumer.active.map_or(-1, since));
+        if shows_activity(reply) {
+            reply.bulk(b"inactive");
+            reply.integer(consumer.active.map_or(-1, since));
+        }
     }
     Ok(())
 }

@@ -8,6 +8,7 @@
 //! ```
 
 use base::UnixMs;
+use catalog::versions::ReplyChange;
 use store::Stream;
 use store::stream::Group;
 use wire::effect::{Claim, Effect};
@@ -357,11 +358,12 @@ impl Reader<'_> {
         let Some((stream, found)) = found else { return self.meet(cx.keys).map(|()| 0) };
         let is_new = found.consumer(consumer).is_none();
         let start = found.last_id.next().expect("an entry is behind it");
-        let mut read = found.entries_read;
+        let (mut position, mut read) = (found.last_id, found.entries_read);
         // Each with how many the group has read when it has got this one.
         let mut got = Vec::new();
         for entry in stream.range(start, StreamId::MAX).take(self.count) {
-            read = stream.read_with(read, entry.id);
+            (position, read) =
+                (entry.id, read_after(&cx.reply, stream, (position, read), entry.id));
             got.push((entry.id, read));
             self.put_new(&mut cx.reply, &entry);
         }
@@ -413,7 +415,8 @@ impl Reader<'_> {
         let (mut last_id, mut read) = (found.last_id, found.entries_read);
         for entry in waiting.chain(new).take(self.count) {
             if entry.id > last_id {
-                (last_id, read) = (entry.id, stream.read_with(read, entry.id));
+                (last_id, read) =
+                    (entry.id, read_after(&cx.reply, stream, (last_id, read), entry.id));
             }
             got.push((entry.id, last_id, read));
             self.put_new(&mut cx.reply, &entry);
@@ -495,4 +498,15 @@ fn put_again(
     put_entry(reply, &entry);
     let count = group.find_pending(id).map_or(0, |pending| pending.count);
     Some(Claim { id, at, count: once_more(count) })
+}
+
+/// The `entries-read` of a group that goes from `position` to the entry `id`.
+fn read_after(
+    reply: &ReplyWriter<'_>,
+    stream: &Stream,
+    (position, read): (StreamId, Option<u64>),
+    id: StreamId,
+) -> Option<u64> {
+    let is_stale = ReplyChange::TrimmedLag.is_in(reply.version()) && stream.has_gap_after(position);
+    stream.read_with(read.filter(|_| !is_stale), id)
 }

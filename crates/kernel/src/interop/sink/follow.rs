@@ -332,7 +332,9 @@ fn put(keys: &mut Keyspace, unpacked: &Unpacked<'_>) {
     if let Some(key) = new_key.filter(|key| keys.store().db(*db).get(key).is_some()) {
         keys.apply_unheard(&Effect::Delete { key });
     }
-    keys.apply_unheard(effect);
+    if keys.admits(effect) {
+        keys.apply_unheard(effect);
+    }
 }
 
 /// A master waits for a sign of life while an image is loaded. When the connection is broken, that shows later.

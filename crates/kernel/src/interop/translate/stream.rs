@@ -4,10 +4,10 @@
 
 use base::Times;
 use store::{Db, Outcome, Stream, Value};
-use wire::effect::{Claim, Effect};
+use wire::effect::{Claim, Effect, ProducersChange};
 use wire::stream::{IdText, StreamId};
 
-use super::{bulk, command, header, long};
+use super::{TRY, bulk, command, header, long};
 
 /// An ID or a number as a word.
 fn id(id: StreamId) -> Vec<u8> {
@@ -66,7 +66,34 @@ pub(super) fn effect(out: &mut Vec<u8>, effect: &Effect<'_>, outcome: Outcome, d
             command(out, &words);
             return if outcome.0 == 1 { 3 } else { 1 };
         }
+        Effect::StreamProducers { key, change } => return of_producers(out, key, *change, outcome),
         _ => return of_group(out, effect, outcome, db),
+    }
+    1
+}
+
+/// Replicas before Redis 8.6 pass over these commands. Newer replicas forget expired messages by themselves.
+fn of_producers(
+    out: &mut Vec<u8>,
+    key: &[u8],
+    change: ProducersChange<'_>,
+    outcome: Outcome,
+) -> usize {
+    match change {
+        ProducersChange::Set(state) if outcome.0 == 1 => {
+            let [seconds, messages] =
+                [state.window.seconds, state.window.messages].map(|it| number(it.into()));
+            long(
+                out,
+                b"EVAL",
+                TRY,
+                &[b"1", key, b"XCFGSET", b"IDMP-DURATION", &seconds, b"IDMP-MAXSIZE", &messages],
+            );
+        }
+        ProducersChange::Remember { producer, message, id: entry } => {
+            long(out, b"EVAL", TRY, &[b"1", key, b"XIDMPRECORD", producer, message, &id(entry)]);
+        }
+        ProducersChange::Set(_) | ProducersChange::Forget { .. } => return 0,
     }
     1
 }
@@ -75,7 +102,7 @@ pub(super) fn effect(out: &mut Vec<u8>, effect: &Effect<'_>, outcome: Outcome, d
 pub(super) fn restore(out: &mut Vec<u8>, key: &[u8], db: &Db, times: Times) {
     let entry = db.get(key).expect("the effect has just been applied to this stream");
     let at = number(entry.expiry().map_or(0, |at| times.to_system(at).0));
-    let payload = image::encode::dump(entry.value(), times);
+    let payload = image::encode::dump_for_old(entry.value(), times);
     command(out, &[b"RESTORE", key, &at, &payload, b"REPLACE", b"ABSTTL"]);
 }
 

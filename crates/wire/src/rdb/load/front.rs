@@ -15,9 +15,10 @@ use std::mem;
 
 use base::UnixMs;
 
-use super::super::{FIELD_DEADLINES, FIELD_DEADLINES_BYTES, opcode};
+use super::super::{FIELD_DEADLINES, FIELD_DEADLINES_BYTES, STREAM_PRODUCERS, opcode};
 use super::cursor::{Cursor, Halt};
 use super::dialect::{Dialect, ModuleValue, module};
+use super::stream::Producers;
 use super::value::deadline;
 use super::{MODULE_AUX, RdbError, Seam, Value, VolatileField};
 
@@ -29,6 +30,8 @@ pub(super) struct Front {
     traits: Traits,
     /// Of fields of the next hash, by their names.
     deadlines: HashMap<Vec<u8>, UnixMs>,
+    /// The producers of the next stream.
+    producers: Option<Producers>,
     /// Data of so many modules is to be passed over, value by value.
     module_count: u64,
 }
@@ -92,6 +95,10 @@ impl Front {
             opcode::AUX => {
                 let (name, value) = (cursor.string()?, cursor.string()?);
                 let (name, value) = (name.decode()?, value.decode()?);
+                if name == STREAM_PRODUCERS.as_bytes() {
+                    self.producers = Some(Producers::of_fact(&value)?);
+                    return Ok(Step::Noted);
+                }
                 if name != FIELD_DEADLINES.as_bytes() {
                     return Ok(Step::Aux { name, value });
                 }
@@ -168,10 +175,16 @@ impl Front {
     pub(super) fn forget_traits(&mut self) {
         self.traits = Traits::default();
         self.deadlines.clear();
+        self.producers = None;
     }
 
-    /// A part of a value, with the deadlines that were told of its fields.
-    pub(super) fn with_deadlines(&mut self, part: Value) -> Result<Value, RdbError> {
+    /// A part of a value, with the deadlines that were told of its fields, or a stream with its producers.
+    pub(super) fn with_deadlines(&mut self, mut part: Value) -> Result<Value, RdbError> {
+        if let Value::Stream(stream) = &mut part
+            && self.producers.is_some()
+        {
+            stream.producers = self.producers.take();
+        }
         if self.deadlines.is_empty() {
             return Ok(part);
         }
@@ -195,6 +208,9 @@ impl Front {
 
     /// All that was told must be of fields that are there.
     pub(super) fn check_deadlines(&self) -> Result<(), RdbError> {
+        if self.producers.is_some() {
+            return Err(RdbError::Malformed("producers without a stream"));
+        }
         if self.deadlines.is_empty() { Ok(()) } else { Err(BAD_DEADLINES) }
     }
 }

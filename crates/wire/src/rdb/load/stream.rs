@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   NodeCount -> Node* -> Totals -> GroupCount -> (Group -> Pending* -> ConsumerCount -> (Consumer -> Owned*)* -> [Released*])*
-//!     -> [Producer -> Sent*]*        since the fourth form, and passed over; Released: since the fifth form
+//!     -> [Producer -> Sent*]*        since the fourth form; Released: since the fifth form
 //! ```
 //!
 //! Invariants
@@ -17,7 +17,7 @@ use base::UnixMs;
 
 use super::{Cursor, Halt, RdbError, kind};
 use crate::listpack::Listpack;
-use crate::stream::{Node, StreamId};
+use crate::stream::{Idempotence, Node, StreamId, Window};
 
 /// A stream as the file held it.
 #[derive(Clone, PartialEq, Debug)]
@@ -28,6 +28,8 @@ pub struct Stream {
     pub max_deleted: StreamId,
     pub entries_added: u64,
     pub groups: Vec<Group>,
+    /// `None`: the stream has never used idempotent XADD.
+    pub producers: Option<Producers>,
     /// Files before Redis 7.0 do not say how many entries a group has read.
     pub has_read_counters: bool,
     /// The file had one of the flaws that are mended.
@@ -88,6 +90,33 @@ pub struct Consumer {
     pub pending: Vec<StreamId>,
 }
 
+/// The data by which a stream recognizes a repeated XADD.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Producers {
+    pub state: Idempotence,
+    pub list: Vec<Producer>,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct Producer {
+    pub name: Vec<u8>,
+    /// Each with the ID of its entry.
+    pub messages: Vec<(Vec<u8>, StreamId)>,
+}
+
+impl Producers {
+    /// Reads the fact that precedes a stream in a file of Pollux.
+    pub(super) fn of_fact(bytes: &[u8]) -> Result<Producers, RdbError> {
+        let mut parts = Parts { next: Unit::Group { left: 0 }, ..Parts::new(kind::STREAM_4) };
+        let mut cursor = Cursor(bytes);
+        loop {
+            if let Some(stream) = parts.read(&mut cursor).map_err(|_| MALFORMED)? {
+                return Ok(stream.producers.unwrap_or_default());
+            }
+        }
+    }
+}
+
 /// A stream that is being read.
 pub(super) struct Parts {
     kind: u8,
@@ -122,6 +151,7 @@ impl Parts {
             max_deleted: StreamId::MIN,
             entries_added: 0,
             groups: Vec::new(),
+            producers: None,
             has_read_counters: kind != kind::STREAM,
             is_mended: false,
         };
@@ -143,26 +173,32 @@ impl Parts {
             }
             Unit::GroupCount => Unit::Group { left: cursor.length()? },
             Unit::Group { left: 0 } if self.kind >= kind::STREAM_4 => {
-                // For how long, and how many of what producers sent is remembered.
-                cursor.length()?;
-                cursor.length()?;
-                Unit::Producer { left: cursor.length()? }
+                let window = Window::new(cursor.length()?, cursor.length()?).ok_or(MALFORMED)?;
+                let left = cursor.length()?;
+                self.producers().state.window = window;
+                Unit::Producer { left }
             }
             Unit::Group { left: 0 } => return Ok(Some(self.take())),
             Unit::Producer { left: 0 } => {
-                // How many were added, and came again.
-                cursor.length()?;
-                cursor.length()?;
+                let state = &mut self.producers().state;
+                (state.added, state.duplicates) = (cursor.length()?, cursor.length()?);
+                // Redis writes this part for every stream.
+                self.stream.producers.take_if(|it| *it == Producers::default());
                 return Ok(Some(self.take()));
             }
             Unit::Producer { left } => {
-                cursor.string()?;
-                Unit::Sent { left: cursor.length()?, producers: left - 1 }
+                let (name, count) = (cursor.string()?, cursor.length()?);
+                self.producers().list.push(Producer { name: name.decode()?, messages: Vec::new() });
+                Unit::Sent { left: count, producers: left - 1 }
             }
             Unit::Sent { left: 0, producers } => Unit::Producer { left: producers },
             Unit::Sent { left, producers } => {
-                cursor.string()?;
-                id(cursor)?;
+                let (message, id) = (cursor.string()?, id(cursor)?);
+                let producer = self.producers().list.last_mut();
+                producer
+                    .expect("a producer was read before")
+                    .messages
+                    .push((message.decode()?, id));
                 Unit::Sent { left: left - 1, producers }
             }
             Unit::Group { left } => Unit::Pending { left: self.group(cursor)?, groups: left - 1 },
@@ -207,6 +243,10 @@ impl Parts {
 
     fn take(&mut self) -> Stream {
         std::mem::replace(&mut self.stream, Parts::new(self.kind).stream)
+    }
+
+    fn producers(&mut self) -> &mut Producers {
+        self.stream.producers.get_or_insert_default()
     }
 
     fn last_group(&mut self) -> &mut Group {

@@ -4,12 +4,16 @@
 //!   begin_stream -> stream_node* -> stream_totals -> (begin_group -> pending* -> begin_consumers
 //!                                                        -> (begin_consumer -> owned*)*)*
 //! ```
+//!
+//! The producers of a stream come before the stream in a file, as a fact that Redis skips. A payload has them at its end, in the
+//! type of Redis 8.6.
 
 use base::UnixMs;
 
 use super::{Form, Head, Writer, kind, put_length};
 use crate::listpack::Listpack;
-use crate::stream::StreamId;
+use crate::rdb::{STREAM_PRODUCERS, VERSION_OF_PRODUCERS};
+use crate::stream::{Idempotence, StreamId};
 
 /// What a stream remembers beside its entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +37,44 @@ impl Writer {
         };
         self.head(head, kind);
         put_length(&mut self.out, nodes as u64);
+    }
+
+    /// As [`begin_stream`](Self::begin_stream). Returns the bytes that must follow the groups, by [`raw`](Self::raw).
+    pub fn begin_stream_with_producers<'p>(
+        &mut self,
+        head: &Head<'_>,
+        nodes: usize,
+        state: Idempotence,
+        producers: impl ExactSizeIterator<
+            Item = (&'p [u8], impl ExactSizeIterator<Item = (&'p [u8], StreamId)>),
+        >,
+    ) -> Vec<u8> {
+        let mut part = Writer::for_records(false);
+        put_length(&mut part.out, state.window.seconds.into());
+        put_length(&mut part.out, state.window.messages.into());
+        put_length(&mut part.out, producers.len() as u64);
+        for (name, messages) in producers {
+            part.strings.put(&mut part.out, name);
+            put_length(&mut part.out, messages.len() as u64);
+            for (message, id) in messages {
+                part.strings.put(&mut part.out, message);
+                part.put_id(id);
+            }
+        }
+        put_length(&mut part.out, state.added);
+        put_length(&mut part.out, state.duplicates);
+        match self.form {
+            Form::File | Form::Records => self.aux(STREAM_PRODUCERS, &part.out),
+            Form::OldDump => {}
+            Form::Dump => {
+                self.version = VERSION_OF_PRODUCERS;
+                self.head(head, kind::STREAM_4);
+                put_length(&mut self.out, nodes as u64);
+                return part.out;
+            }
+        }
+        self.begin_stream(head, nodes);
+        Vec::new()
     }
 
     pub fn stream_node(&mut self, key: StreamId, pack: &Listpack) {

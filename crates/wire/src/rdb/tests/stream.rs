@@ -79,6 +79,7 @@ pub(super) fn sample() -> Value {
                 pending: vec![FIRST],
             }],
         }],
+        producers: None,
         has_read_counters: true,
         is_mended: false,
     }))
