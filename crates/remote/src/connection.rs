@@ -16,10 +16,12 @@ const POLL: Duration = Duration::from_millis(25);
 const READ_BYTES: usize = 256 << 10;
 /// The longest line of a handshake.
 const LINE_BYTES_MAX: usize = 64 << 10;
-/// Bounds on a reply with texts, such as that of INFO, CONFIG or CLIENT LIST.
-const TEXTS: ResponseLimits = ResponseLimits { bytes_max: 64 << 20, depth_max: 1 };
-/// Bounds on a reply with data. The DUMP of the longest string fits.
-const DATA: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 6 };
+/// Bounds on a reply with texts, such as that of INFO or CONFIG.
+const TEXTS: ResponseLimits = ResponseLimits { bytes_max: 1 << 20, depth_max: 1 };
+/// Bounds on a reply with a line for each client or user.
+const LISTS: ResponseLimits = ResponseLimits { bytes_max: 64 << 20, depth_max: 1 };
+/// The default bounds on a reply with data. A page of SCAN fits, and so does the DUMP of the longest string.
+const DATA: ResponseLimits = ResponseLimits { bytes_max: 1 << 30, depth_max: 2 };
 
 /// Lets another thread watch connections, and end their waits.
 #[derive(Debug, Default)]
@@ -53,6 +55,8 @@ pub struct Connection {
     timeout: Duration,
     /// The error when the server is silent for too long.
     pub timeout_text: &'static str,
+    /// Bounds on each reply to `call`, `pipeline` and `replies`.
+    pub data_limits: ResponseLimits,
     signals: Arc<Signals>,
 }
 
@@ -65,7 +69,7 @@ impl Connection {
         socket.socket().set_read_timeout(Some(POLL))?;
         let (client, buffer) = (Client::default(), vec![0; READ_BYTES]);
         let timeout_text = "the server does not answer";
-        Ok(Connection { socket, client, buffer, timeout, timeout_text, signals })
+        Ok(Connection { socket, client, buffer, timeout, timeout_text, data_limits: DATA, signals })
     }
 
     pub fn set_timeout(&mut self, timeout: Duration) -> Result<(), String> {
@@ -145,8 +149,21 @@ impl Connection {
         &mut self,
         words: &[&str],
     ) -> Result<Result<Vec<String>, String>, String> {
+        self.texts(words, TEXTS)
+    }
+
+    /// Asks for a long list, such as CLIENT LIST or ACL LIST. The list is empty if the server refuses the command.
+    pub fn list(&mut self, words: &[&str]) -> Result<Vec<String>, String> {
+        Ok(self.texts(words, LISTS)?.unwrap_or_default())
+    }
+
+    fn texts(
+        &mut self,
+        words: &[&str],
+        limits: ResponseLimits,
+    ) -> Result<Result<Vec<String>, String>, String> {
         self.send(words)?;
-        let items = match self.reply(TEXTS)? {
+        let items = match self.reply(limits)? {
             Response::Array(items) => items,
             reply => vec![reply],
         };
@@ -168,7 +185,7 @@ impl Connection {
     /// Sends a command. An error reply is returned as a reply.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, String> {
         self.send(words)?;
-        self.reply(DATA)
+        self.reply(self.data_limits)
     }
 
     /// Sends `count` encoded commands at once. An error reply is returned as a reply.
@@ -178,18 +195,18 @@ impl Connection {
     }
 
     pub fn replies(&mut self, count: usize) -> Result<Vec<Response>, String> {
-        (0..count).map(|_| self.reply(DATA)).collect()
+        (0..count).map(|_| self.reply(self.data_limits)).collect()
     }
 
     /// The next reply, if all its bytes are here.
-    pub fn received_reply(&mut self) -> Result<Option<Response>, String> {
+    pub fn received_reply(&mut self, limits: ResponseLimits) -> Result<Option<Response>, String> {
+        self.client.limits = limits;
         self.client.next_reply().map_err(|error| error.to_string())
     }
 
     fn reply(&mut self, limits: ResponseLimits) -> Result<Response, String> {
-        self.client.limits = limits;
         loop {
-            if let Some(reply) = self.received_reply()? {
+            if let Some(reply) = self.received_reply(limits)? {
                 self.signals.is_heard.store(true, Ordering::Relaxed);
                 return Ok(reply);
             }
@@ -210,4 +227,42 @@ impl Connection {
 
 fn failed(error: &io::Error) -> String {
     format!("the connection failed: {error}")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::Login;
+
+    /// Sends a request on a connection that has received `reply` already.
+    fn accepts<T>(reply: &str, request: fn(&mut Connection) -> Result<T, String>) -> bool {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (host, port) = ("127.0.0.1".to_owned(), server.local_addr().unwrap().port());
+        let login = Login { host, port, timeout: Duration::from_secs(30), ..Login::default() };
+        let mut connection = login.connect(&Arc::default()).unwrap();
+        connection.unread().extend_from_slice(reply.as_bytes());
+        request(&mut connection).is_ok()
+    }
+
+    #[test]
+    fn only_lists_may_exceed_one_mebibyte() {
+        for (bytes, expect) in
+            [(1_000_000, [true, true]), (1_100_000, [false, true]), (65 << 20, [false, false])]
+        {
+            let reply = format!("${bytes}\r\n{}\r\n", "x".repeat(bytes));
+            let found = [
+                accepts(&reply, Connection::info),
+                accepts(&reply, |it| it.list(&["CLIENT", "LIST"])),
+            ];
+            assert_eq!(found, expect, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn data_has_two_levels_by_default() {
+        let replies = [2, 3].map(|depth| "*1\r\n".repeat(depth) + ":1\r\n");
+        assert_eq!(replies.map(|reply| accepts(&reply, |it| it.pipeline(b"", 1))), [true, false]);
+    }
 }

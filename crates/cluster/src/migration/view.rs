@@ -103,7 +103,7 @@ fn details(progress: &MigrationProgress) -> String {
     format!("{activity}; {server_keys} keys in the old server, {instance_keys} in the instance")
 }
 
-/// Why the two sides are not equal although the process works.
+/// Describes the keys that the receiving side lacks because their copy failed, or because they were evicted.
 pub fn gap(progress: &MigrationProgress) -> Option<String> {
     let first = progress.failed.examples.first().map(|key| format!(", such as {key}"));
     match (progress.failed.count, progress.evicted) {

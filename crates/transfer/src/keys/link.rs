@@ -17,6 +17,8 @@ use crate::error::TransferError;
 const CONNECT: Duration = Duration::from_secs(5);
 /// A node may be busy with a long command of somebody else.
 const ANSWER: Duration = Duration::from_secs(60);
+/// The most arrays inside arrays in a reply to a [`Link`].
+const REPLY_DEPTH_MAX: usize = 4;
 
 /// Returns the connection, and the reply to `POLLUX CLIENT`. `ticket`: that of a migration.
 pub(crate) fn connect(
@@ -78,11 +80,12 @@ impl Link {
     ) -> Result<Link, TransferError> {
         let (connection, _) = connect(node, (cluster, access), None, &Arc::default())
             .map_err(TransferError::Refused)?;
-        Ok(Link {
-            node: format!("{} at {}", node.node, node.address),
-            connection,
-            queued: Default::default(),
-        })
+        Ok(Link::new(format!("{} at {}", node.node, node.address), connection))
+    }
+
+    fn new(node: String, mut connection: Connection) -> Link {
+        connection.data_limits.depth_max = REPLY_DEPTH_MAX;
+        Link { node, connection, queued: Default::default() }
     }
 
     /// Adds a request to the next [`exchange`](Self::exchange).
@@ -107,5 +110,33 @@ impl Link {
 
     pub(super) fn failed(&self, why: &dyn std::fmt::Display) -> TransferError {
         TransferError::Refused(format!("{}: {why}", self.node))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    /// A silent server, and a connection that has received these replies already.
+    pub(crate) fn with_replies(replies: &str) -> (TcpListener, Connection) {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (host, port) = ("127.0.0.1".to_owned(), server.local_addr().unwrap().port());
+        let login = Login { host, port, timeout: CONNECT, ..Login::default() };
+        let mut connection = login.connect(&Arc::default()).unwrap();
+        connection.unread().extend_from_slice(replies.as_bytes());
+        (server, connection)
+    }
+
+    pub(crate) fn nested(depth: usize) -> String {
+        "*1\r\n".repeat(depth) + ":1\r\n"
+    }
+
+    #[test]
+    fn replies_have_at_most_four_levels() {
+        let (_server, connection) = with_replies(&[4, 5].map(nested).concat());
+        let mut link = Link::new("node".to_owned(), connection);
+        assert_eq!([(); 2].map(|()| link.call(&[b"PING"]).is_ok()), [true, false]);
     }
 }

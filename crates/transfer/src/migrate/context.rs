@@ -47,7 +47,7 @@ impl<'o> Context<'o> {
 
     pub(super) fn report(&mut self) {
         let json = serde_json::to_string(&self.progress).expect("progress is plain data");
-        // Without the agent the input ends, and that ends the process.
+        // A failed write means that the agent has exited. Standard input is then closed too, which ends this process.
         let _ = writeln!(self.output, "{json}").and_then(|()| self.output.flush());
     }
 

@@ -12,7 +12,7 @@ use catalog::Args;
 use remote::psync::{self, Answer};
 use remote::{Connection, Info};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
-use wire::resp::response::Response;
+use wire::resp::response::{Response, ResponseLimits};
 
 use super::backlog::Position;
 use super::changes::Changes;
@@ -24,6 +24,8 @@ pub(super) const EVENTS_PATTERN: &str = "__keyevent@*__:*";
 const ACK_EVERY: Duration = Duration::from_millis(500);
 /// Redis accepts no larger request by default.
 const COMMAND_BYTES_MAX: usize = 1 << 30;
+/// Bounds on a keyspace event, which holds the name of a key.
+const EVENT: ResponseLimits = ResponseLimits { bytes_max: 64 << 20, depth_max: 1 };
 
 #[derive(Debug, Default)]
 struct Received {
@@ -240,7 +242,7 @@ impl Reader {
         let mut sent = 0;
         loop {
             let mut received = self.shared.lock();
-            while let Some(reply) = self.connection.received_reply()? {
+            while let Some(reply) = self.connection.received_reply(EVENT)? {
                 match reply {
                     Response::Array(words) => match &words[..] {
                         [_, _, Response::Bulk(channel), Response::Bulk(key)] => {

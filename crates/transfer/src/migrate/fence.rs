@@ -80,9 +80,7 @@ fn disconnect(
     name: &str,
     matches: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
-    for client in
-        connection.ask_if_allowed(&["CLIENT", "LIST"])?.unwrap_or_default().concat().lines()
-    {
+    for client in connection.list(&["CLIENT", "LIST"])?.concat().lines() {
         let field =
             |name: &str| client.split(' ').find_map(|it| it.strip_prefix(name)?.strip_prefix('='));
         if let Some(id) = field("id").filter(|_| field(name).is_some_and(&matches)) {

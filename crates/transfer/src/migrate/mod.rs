@@ -11,8 +11,9 @@
 //!
 //! Invariants
 //! - A key is copied by its present value, never by replaying a command. So copying a key twice is harmless.
-//! - A key that differs is in the backlog, is ahead of a scan, or is named by a feed after the backlog's position.
-//! - When that is in doubt, all keys are scanned again.
+//! - Every key whose value differs between the sides will be copied: the backlog lists the key, a running scan has yet to
+//!   reach the key, or a feed reports the key after the backlog's position.
+//! - When a feed may have missed a change, all keys are scanned again.
 
 mod backlog;
 mod changes;

@@ -140,7 +140,7 @@ impl Server {
     }
 }
 
-/// Puts the address before an error that does not have it.
+/// Prefixes an error message with the server's address, unless the message already contains that address.
 pub(super) fn at(address: &str) -> impl Fn(String) -> String {
     move |why| if why.contains(address) { why } else { format!("{address}: {why}") }
 }

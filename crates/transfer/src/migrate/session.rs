@@ -298,7 +298,7 @@ impl Session<'_, '_> {
         Ok(true)
     }
 
-    fn scan_page(&mut self) -> Result<(), String> {
+    fn scan_page(&mut self) -> Result<(), Halt> {
         let filter = &self.context.work.order.options.filter;
         let Copier { from, to, .. } = &mut self.copier;
         if self.backlog.scan.is_none() && self.backlog.needs_scan {

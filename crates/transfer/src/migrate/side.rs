@@ -11,7 +11,11 @@ use wire::resp::response::{Response, encode_command};
 
 use super::server::{Layout, Server, address_seen_from, at};
 
+/// The [`Side::version`] of the instance, which has all commands and formats whatever its INFO shows.
+pub(super) const INSTANCE_VERSION: u32 = u32::MAX;
 const REDIRECTS_COUNT_MAX: usize = 8;
+/// The deepest reply is that of FUNCTION LIST: libraries, a library, its functions, a function, its flags.
+const REPLY_DEPTH_MAX: usize = 5;
 /// A fenced server refuses to queue a write, but queues a script. The fence is lifted only inside the transaction.
 const CALL: &[u8] = b"return redis.call(unpack(ARGV))";
 const THROTTLE_STEP: Duration = Duration::from_millis(50);
@@ -44,7 +48,8 @@ pub(super) struct Master {
 }
 
 impl Master {
-    pub(super) fn new(address: String, slots: SlotSet, connection: Connection) -> Master {
+    pub(super) fn new(address: String, slots: SlotSet, mut connection: Connection) -> Master {
+        connection.data_limits.depth_max = REPLY_DEPTH_MAX;
         Master { address, slots, connection, info: Info::default(), db: 0, fence: None }
     }
 
@@ -279,5 +284,18 @@ fn bytes_of(reply: &Response) -> usize {
     8 + match reply {
         Response::Array(items) => items.iter().map(bytes_of).sum(),
         reply => reply.as_bytes().map_or(0, <[u8]>::len),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::link::tests::{nested, with_replies};
+
+    #[test]
+    fn replies_have_at_most_five_levels() {
+        let (_server, connection) = with_replies(&[5, 6].map(nested).concat());
+        let mut master = Master::new("old".to_owned(), SlotSet::all(), connection);
+        assert_eq!([(); 2].map(|()| master.call(&["PING"]).is_ok()), [true, false]);
     }
 }

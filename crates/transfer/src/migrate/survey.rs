@@ -265,7 +265,7 @@ fn read_settings(connection: &mut Connection, survey: &mut Survey) -> Result<(),
             }),
         );
     }
-    for line in connection.ask_if_allowed(&["ACL", "LIST"])?.unwrap_or_default() {
+    for line in connection.list(&["ACL", "LIST"])? {
         if let Some((name, rules)) = line.strip_prefix("user ").and_then(|it| it.split_once(' ')) {
             survey.users.insert(name.to_owned(), rules.to_owned());
         }

@@ -11,7 +11,7 @@ use store::{Body, Hash, Stream, Thresholds, Value};
 use wire::rdb::dump;
 use wire::stream::StreamId;
 
-use super::side::{Command, command};
+use super::side::{Command, INSTANCE_VERSION, command};
 use crate::keys::parts::{self, Fetched};
 
 /// Deadlines count as equal within this time, ms. Servers before Redis 7 tell only the time that is left.
@@ -91,7 +91,9 @@ pub(super) fn commands<'a>(
         if version < 7 {
             return Box::new(once(remove).chain(stream_commands(key, stream)).chain(expire));
         }
-        let payload = encode::dump_for_old(value, Times { now: unix_ms(), lead_ms: 0 });
+        // The old format lacks the IDs of XADD IDMP.
+        let dump = if version == INSTANCE_VERSION { encode::dump } else { encode::dump_for_old };
+        let payload = dump(value, Times { now: unix_ms(), lead_ms: 0 });
         return Box::new(
             once(command(&[b"RESTORE", key, b"0", &payload, b"REPLACE"])).chain(expire),
         );

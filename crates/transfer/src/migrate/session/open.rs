@@ -15,7 +15,7 @@ use crate::migrate::context::Context;
 use crate::migrate::copier::Copier;
 use crate::migrate::feed::Feeds;
 use crate::migrate::server::{Layout, Server, has_all_slots};
-use crate::migrate::side::{Master, Side};
+use crate::migrate::side::{INSTANCE_VERSION, Master, Side};
 use crate::migrate::{Halt, fence, libraries};
 
 const NO_MASTER: &str = "a shard of the instance has no master";
@@ -125,7 +125,9 @@ fn instance_side(
         let (connection, _) = context.connect(master, signals)?;
         Ok(Master::new(master.node.node.to_string(), master.node.slots.clone(), connection))
     };
-    Side::new(masters.iter().map(connect).collect::<Result<_, String>>()?, signals)
+    let mut side = Side::new(masters.iter().map(connect).collect::<Result<_, String>>()?, signals)?;
+    side.version = INSTANCE_VERSION;
+    Ok(side)
 }
 
 /// See [`Backlog::context`].
