@@ -44,7 +44,8 @@ pub(crate) async fn migrate(command: Migrate) -> Result<()> {
             let next = match finish {
                 true => "the migration has ended".to_owned(),
                 false => format!(
-                    "the old server follows: `pollux migrate back {name}` is open until `pollux migrate finish {name}`"
+                    "new writes will be sent to the old server until `pollux migrate finish {name}`; none has been confirmed yet.\n\
+                     `pollux migrate back {name}` depends on them: after some writes, check with `pollux migrate verify {name}`"
                 ),
             };
             let request =
