@@ -1,12 +1,13 @@
 //! Writes of all types. A redis-server that takes no part in the migration gets each acknowledged write, and is the judge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use testkit::client::{Client, Response};
-use testkit::differential::RedisServer;
+use testkit::differential::{KeyContent, RedisServer, contents};
 use testkit::random::Random;
 use testkit::wait::eventually;
 
@@ -45,6 +46,8 @@ pub(super) struct Load {
     judge: RedisServer,
     serial: AtomicU64,
     acknowledged: AtomicU64,
+    /// The writer holds this lock during each write.
+    writing: Mutex<()>,
 }
 
 /// Stops the writer even if the test panics.
@@ -59,7 +62,12 @@ impl Drop for Stop<'_> {
 impl Load {
     /// `judge` is of the old server's version, and is empty.
     pub(super) fn new(judge: RedisServer) -> Load {
-        Load { judge, serial: AtomicU64::new(1), acknowledged: AtomicU64::new(0) }
+        Load {
+            judge,
+            serial: AtomicU64::new(1),
+            acknowledged: AtomicU64::new(0),
+            writing: Mutex::new(()),
+        }
     }
 
     /// Writes to `address` before and during `work`. A refused write is left out.
@@ -71,6 +79,12 @@ impl Load {
             self.wait_for(1000);
             work()
         })
+    }
+
+    /// Runs `work` between two writes.
+    pub(super) fn paused(&self, work: impl FnOnce()) {
+        let _writing = self.writing.lock().unwrap();
+        work();
     }
 
     pub(super) fn wait_for(&self, writes: u64) {
@@ -91,12 +105,14 @@ impl Load {
                 .replace('%', &format!("{{{}}}", random.between(1, TAGS)))
                 .replace('#', &self.serial.fetch_add(1, Ordering::Relaxed).to_string())
                 .replace('?', &random.between(100, 109).to_string());
+            let writing = self.writing.lock().unwrap();
             if (has_field_deadlines || !write.starts_with("HPEXPIREAT"))
                 && is_acknowledged(&mut clients, address, &write)
             {
                 assert!(!matches!(judge.say(&write), Response::Error(_)), "{write}");
                 self.acknowledged.fetch_add(1, Ordering::Relaxed);
             }
+            drop(writing);
             thread::sleep(PACE);
         }
     }
@@ -104,8 +120,9 @@ impl Load {
     /// Asserts that these servers together have exactly the acknowledged writes.
     #[track_caller]
     pub(super) fn check(&self, addresses: &[String]) {
-        let expected = contents(&self.judge.address());
-        let found = BTreeMap::from_iter(addresses.iter().flat_map(|address| contents(address)));
+        let expected = replicated_contents(&self.judge.address());
+        let found =
+            BTreeMap::from_iter(addresses.iter().flat_map(|address| replicated_contents(address)));
         for key in expected.keys().chain(found.keys()) {
             assert_eq!(found.get(key), expected.get(key), "{key}");
         }
@@ -139,30 +156,38 @@ pub(super) fn words(reply: Response) -> Vec<String> {
     }
 }
 
-/// Reads database 0 as an application would, without DUMP.
-fn contents(address: &str) -> BTreeMap<String, Vec<String>> {
+/// Leaves out the counters of consumer groups in which even a replica of the old server differs from its master.
+/// Redis 7.0 does not replicate `entries-read`, from which `lag` is computed. A read without a result creates no consumer
+/// in Redis 7.0, and Valkey does not replicate that consumer.
+fn replicated_contents(address: &str) -> BTreeMap<String, KeyContent> {
+    let mut all = detailed_contents(address);
+    for content in all.values_mut().filter(|content| content.kind == "stream") {
+        let mut previous = "";
+        let words = content.value.split(' ').filter(|word| {
+            let name = std::mem::replace(&mut previous, word).trim_matches('"');
+            !["consumers", "entries-read", "lag"].contains(&name)
+        });
+        content.value = Vec::from_iter(words).join(" ");
+    }
+    all
+}
+
+/// The [`contents`] of a server. Keys of database 0 also get their pending entries, and the deadlines of their fields.
+pub(super) fn detailed_contents(address: &str) -> BTreeMap<String, KeyContent> {
     let mut client = Client::connect(address).unwrap();
-    let keys = words(client.say("KEYS *"));
-    let read = |key: String| {
-        let mut ask = |command: &str| words(client.say(&command.replace('%', &key)));
-        let kind = ask("TYPE %").concat();
-        let mut value = match kind.as_str() {
-            "string" => ask("GET %"),
-            "list" => ask("LRANGE % 0 -1"),
-            "set" => ask("SMEMBERS %"),
-            "zset" => ask("ZRANGE % 0 -1 WITHSCORES"),
-            "stream" => [ask("XRANGE % - +"), ask("XPENDING % g")].concat(),
-            _ => Vec::from_iter(ask("HGETALL %").chunks(2).map(|pair| {
-                let deadline = ask(&format!("HPEXPIRETIME % FIELDS 1 {}", pair[0])).concat();
-                format!("{pair:?} {}", deadline.replace("-1", ""))
+    let mut all = contents(&mut client).unwrap();
+    for (name, content) in &mut all {
+        let Some(key) = name.strip_prefix("0 ") else { continue };
+        let mut ask = |command: &str| words(client.say(&command.replace('%', key)));
+        let details = match content.kind.as_str() {
+            "stream" => ask("XPENDING % g"),
+            "hash" => Vec::from_iter(BTreeSet::from_iter(ask("HKEYS %")).iter().map(|field| {
+                // A server without this command has no deadlines of fields.
+                ask(&format!("HPEXPIRETIME % FIELDS 1 {field}")).concat().replace("-1", "")
             })),
+            _ => continue,
         };
-        if kind == "set" || kind == "hash" {
-            value.sort();
-        }
-        // MIGRATE sends the time that is left, so a resharding of Redis delays a deadline a little.
-        value.extend([kind, format!("{:.8}", ask("PEXPIRETIME %").concat())]);
-        (key, value)
-    };
-    keys.into_iter().map(read).collect()
+        content.value += &format!(" {details:?}");
+    }
+    all
 }

@@ -127,6 +127,15 @@ fn peers_valkey_moves_and_comes_back() {
     from_one_server(&cluster::running(POLLUX, &["--shards", "2"]), &old, judge);
 }
 
+/// MIGRATE sends the time that is left, which delays the deadline by the time of the transfer. So the deadline is set again.
+fn move_key(key: &str, from: &str, to: &str) {
+    let deadline = text(from, &format!("PEXPIRETIME {key}"));
+    send(from, &format!("MIGRATE {} {key} 0 60000", to.replace(':', " ")));
+    if deadline.parse::<u64>().is_ok() {
+        assert_eq!(text(to, &format!("ASKING; PEXPIREAT {key} {deadline}")), "1");
+    }
+}
+
 #[test]
 fn a_redis_cluster_is_followed_through_a_failover_and_a_resharding() {
     let Some(judge) = redis("") else { return };
@@ -163,9 +172,7 @@ fn a_redis_cluster_is_followed_through_a_failover_and_a_resharding() {
             assert_eq!(text(a, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", ids[1])), "OK");
             for count in [3, 100_000] {
                 let keys = text(a, &format!("CLUSTER GETKEYSINSLOT {slot} {count}"));
-                keys.split_whitespace().for_each(|key| {
-                    _ = send(a, &format!("MIGRATE {} {key} 0 60000", b.replace(':', " ")))
-                });
+                keys.split_whitespace().for_each(|key| load.paused(|| move_key(key, a, b)));
                 site.run_line("migrate verify default");
             }
             for node in [b, a, replica] {
