@@ -3,7 +3,7 @@
 use wire::intset::Intset;
 use wire::listpack::{Element, Listpack};
 use wire::rdb::HEADER_BYTES;
-use wire::rdb::load::{Cutter, Event, Fact, Held, Reader, Records, Seam, Value};
+use wire::rdb::load::{Cutter, Event, Fact, Held, Reader, Records, Seam, Sieve, Value};
 use wire::rdb::save::{Head, ListNode, Usage, Writer};
 use wire::resp::response::Response;
 
@@ -13,9 +13,11 @@ pub(crate) fn pack(items: &[&[u8]]) -> Listpack {
     items.iter().copied().collect()
 }
 
+/// A time after the year 3000, so that the seeds do not depend on the date.
+const DEADLINE: base::UnixMs = base::UnixMs(1 << 45);
+
 /// One value of every form, each written by `write` to a new writer.
 pub(crate) fn write_values(mut write: impl FnMut(&dyn Fn(&mut Writer, &Head<'_>))) {
-    let earliest = base::UnixMs(1_800_000_000_000);
     let elements = |writer: &mut Writer, items: &[&[u8]]| {
         items.iter().for_each(|item| writer.element(Element::Bytes(item)));
     };
@@ -45,14 +47,14 @@ pub(crate) fn write_values(mut write: impl FnMut(&dyn Fn(&mut Writer, &Head<'_>)
         elements(writer, &[b"f", b"1", b"g", b"two"]);
     });
     write(&|writer, head| {
-        let triples = pack(&[b"f", b"1", b"1800000000000", b"g", b"two", b"0"]);
-        writer.volatile_hash_listpack(head, earliest, &triples);
+        let triples = pack(&[b"f", b"1", DEADLINE.0.to_string().as_bytes(), b"g", b"two", b"0"]);
+        writer.volatile_hash_listpack(head, DEADLINE, &triples);
     });
     write(&|writer, head| {
-        writer.begin_volatile_hash(head, earliest, 2);
-        writer.deadline(earliest, Some(base::UnixMs(earliest.0 + 7)));
+        writer.begin_volatile_hash(head, DEADLINE, 2);
+        writer.deadline(DEADLINE, Some(base::UnixMs(DEADLINE.0 + 7)));
         elements(writer, &[b"f", b"1"]);
-        writer.deadline(earliest, None);
+        writer.deadline(DEADLINE, None);
         elements(writer, &[b"g", b"two"]);
     });
     write(&|writer, head| writer.zset_listpack(head, &pack(&[b"a", b"1", b"b", b"2.5"])));
@@ -71,6 +73,13 @@ pub(crate) fn run(data: &[u8]) {
     let (mut entries, mut pieces) = (Vec::new(), Vec::new());
     let is_read = read_rdb(file, chunk_bytes, &mut entries);
     let is_cut = cut_rdb(file, chunk_bytes, &mut pieces);
+    let mut sifted = Vec::new();
+    let passed = Sieve::default().pass(file, &mut sifted, |_, _, _| {});
+    if passed.is_ok() && is_read == Some(true) {
+        let mut kept = Vec::new();
+        assert_eq!(read_rdb(&sifted, chunk_bytes, &mut kept), is_read);
+        assert_eq!(kept, entries, "the sieve keeps every key of a known type");
+    }
     match (is_read, is_cut) {
         (Some(true), Some(true)) => assert_eq!(entries, pieces),
         (Some(false), Some(false)) => assert!(entries.starts_with(&pieces)),
@@ -131,8 +140,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     writer.aux("redis-ver", b"7.2.0");
     writer.select(3);
     writer.sizes(12, 1);
-    let head =
-        Head { key: b"key", expire: Some(base::UnixMs(4_102_444_800_000)), usage: Usage::Unknown };
+    let head = Head { key: b"key", expire: Some(DEADLINE), usage: Usage::Unknown };
     write_values(|write| write(&mut writer, &head));
     vec![[&[20], writer.finish().as_slice()].concat()]
 }

@@ -13,6 +13,10 @@
 //! - Between two seams stand whole records, with all that describes them.
 //! - What is passed is passed once: cutting takes time in proportion to the file however it arrives, and no memory.
 
+mod sieve;
+
+pub use sieve::Sieve;
+
 use super::super::{Crc64, HEADER_BYTES, RdbError, kind, opcode};
 use super::cursor::{Cursor, Halt};
 use super::dialect::{Dialect, ModuleValue, read_header};
@@ -41,9 +45,13 @@ enum Part {
     Each(&'static [Part]),
     /// What a module wrote, up to its end.
     Module,
+    /// An array of Redis 8: a count, the optional index of the last insert, and the elements.
+    Array,
+    /// A tag, and a string or a number.
+    ArrayValue,
 }
 
-use Part::{Bytes, Each, Length, Module, Score, Text};
+use Part::{Array, ArrayValue, Bytes, Each, Length, Module, Score, Text};
 
 const NODES: Part = Each(&[Text, Text]);
 const PENDING: Part = Each(&[Bytes(16), Bytes(8), Length]);
@@ -173,6 +181,18 @@ impl Passage {
                 let again = cursor.length()?.checked_sub(1);
                 inner = again.map(|again| Frame { parts, at: 0, again });
             }
+            Array => {
+                let again = cursor.length()?.checked_sub(1);
+                if cursor.length()? != 0 {
+                    cursor.length()?;
+                }
+                inner = again.map(|again| Frame { parts: &[Length, ArrayValue], at: 0, again });
+            }
+            ArrayValue => match cursor.length()? {
+                0 | 3 => self.string(cursor)?,
+                1 | 2 => _ = cursor.bytes(8)?,
+                _ => return Err(RdbError::Malformed("element of an array").into()),
+            },
             Module => {
                 let parts: &[Part] = match ModuleValue::read(cursor)? {
                     ModuleValue::End => &[],

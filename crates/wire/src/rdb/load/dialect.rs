@@ -6,6 +6,8 @@
 use super::super::{HEADER_BYTES, RdbError, VERSION_OF_VALKEY, kind};
 use super::cursor::{Cursor, Halt};
 
+/// The type of an array of Redis 8.8.
+pub(super) const ARRAY: u8 = 28;
 /// A longer key is not named: the bytes are damaged, rather.
 const KEY_BYTES_NAMED: usize = 64 << 10;
 
@@ -62,7 +64,7 @@ impl Dialect {
         let what = match (self, raw) {
             (_, kind::MODULE_2) => format!("a value of the module {}", module(cursor.length()?)),
             (_, kind::MODULE) => "a value of a module".to_owned(),
-            (Dialect::Redis, 28) => format!("an array of Redis 8 (type {raw})"),
+            (Dialect::Redis, ARRAY) => format!("an array of Redis 8 (type {raw})"),
             (Dialect::Valkey, 23) => format!("a path hash of Valkey 9.2 (type {raw})"),
             (Dialect::Valkey, 24) => {
                 format!("a set of Valkey 10 whose members expire (type {raw})")
