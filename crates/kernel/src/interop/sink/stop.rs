@@ -79,11 +79,13 @@ impl Follower {
             if is_of_file { ("server", "AOF-loading-client") } else { ("replica", "master") };
         tracing::warn!(
             "== CRITICAL == This {from} is sending an error to its {to}: '{}' after processing the command '{name}'",
-            error.0
+            loggable(around, error)
         );
         if !is_of_file && !WITHOUT_DATA.contains(&name) {
             let word = |at| args.get(at).map(|word| word.escape_ascii().to_string());
             let [command, key] = [0, 1].map(|at| word(at).unwrap_or_default());
+            let key =
+                if around.env.config.settings().hides_user_data { "(key hidden)" } else { &key };
             self.miss_write(around, &format!("{:.40} {key:.100}", command.to_uppercase()), error);
         }
     }
@@ -101,9 +103,17 @@ impl Follower {
             self.ask_for_image(around);
         } else if !around.env.config.settings().ignores_master_errors {
             // The rest of the text repeats the arguments, which may be secret.
-            let text = error.0.split(", with args").next().unwrap_or_default();
+            let text = loggable(around, error).split(", with args").next().unwrap_or_default();
             let why = format!("its write {write} cannot be carried out here: {text:.200}");
             self.stop_following(around, SourceStop::WriteFailed, &why);
         }
+    }
+}
+
+/// The text of an error, or only its code with `hide-user-data-from-log`.
+fn loggable<'e>(around: &Surroundings<'_>, error: &'e ErrorReply) -> &'e str {
+    match around.env.config.settings().hides_user_data {
+        true => error.0.split(' ').next().unwrap_or_default(),
+        false => &error.0,
     }
 }
