@@ -41,7 +41,8 @@ pub(crate) async fn upgrade(args: &Upgrade) -> Result<()> {
         }
         UpgradeCommand::Window { schedule, length } => {
             let window = MaintenanceWindow { schedule: schedule.clone(), seconds: *length };
-            let changed = match schedule.eq_ignore_ascii_case(NEVER) {
+            let removes = ["never", NEVER].iter().any(|it| schedule.eq_ignore_ascii_case(it));
+            let changed = match removes {
                 true => client.call(routes::REMOVE_WINDOW, &[], &()).await,
                 false => client.call(routes::SET_WINDOW, &[], &window).await,
             };

@@ -158,6 +158,7 @@ fn one_host_falls_back_keeps_its_program_and_takes_an_installed_program() {
 
     builds.install_newer();
     until("a waiting program", || site.run(&["status"]).contains("is installed on all hosts"));
+    site.run(&["upgrade", "window", "never"]);
     site.run(&["upgrade", "window", "* * * * *"]);
     let begun =
         eventually("an upgrade", || Some(status(&site)).filter(|it| !it["stage"].is_null()));
