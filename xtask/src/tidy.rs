@@ -97,7 +97,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         "cli",
         &[
             "base", "protocol", "wire", "acl", "store", "binlog", "api", "cluster", "kernel",
-            "proxy", "control", "agent", "programs", "trust", "transfer", "channel",
+            "proxy", "control", "agent", "programs", "trust", "transfer", "channel", "remote",
         ],
     ),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),

@@ -1,5 +1,6 @@
 //! Requests to take over the data of a running Redis server.
 
+use base::UnixMs;
 use protocol::message::{Source, SourceState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,26 @@ use super::instance::CreateInstance;
 pub struct ImportRequest {
     pub instance: CreateInstance,
     pub source: Source,
+}
+
+/// Body of `POST /v1/instances/{name}/restore-file`: the data of a file replaces the data of the instance.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreFile {
+    /// A server that has loaded the file, and has no writers. The server must run until the operation ends.
+    pub source: Source,
+    /// The name of the file, for the description of the operation.
+    pub file: String,
+    /// When the file was written, for the result.
+    pub at_ms: UnixMs,
+    /// The size of the file, for the result.
+    pub bytes: u64,
+    /// Restore the data although it does not fit into `maxmemory`, or onto the hosts.
+    #[serde(default)]
+    pub force: bool,
+    /// Only check.
+    #[serde(default)]
+    pub dry_run: bool,
 }
 
 /// Body of `POST /v1/instances/{name}/cutover`: the instance replaces the server that it follows. The response is sent when

@@ -93,7 +93,7 @@ pub use host::{
     Agent, CertificateRequest, ChangeHost, HostOrders, HostReport, LastExit, LeaseGrant, NodeOrder,
     NodeReport, ProcessId, ProcessState, ReportNumber, Role, Settings, TrustOrder,
 };
-pub use import::{CutoverOutcome, CutoverRequest, ImportRequest};
+pub use import::{CutoverOutcome, CutoverRequest, ImportRequest, RestoreFile};
 pub use instance::{
     ChangeInstance, CreateInstance, Edition, FailoverOutcome, FailoverRequest, HOST_BIND,
     InstanceSummary, PROXIES, PROXIES_DEFAULT, SHARDS, ValidationError, VerifyOrdered, check_bind,

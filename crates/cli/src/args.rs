@@ -630,6 +630,7 @@ mod tests {
             "--at 2026-12-21T10:00:05Z --keys user:* --db 0 --keep-new --dry-run",
             "--store s3://bucket --cluster 000000000000000000000000000000c1",
             "--from dump.rdb --as y --json",
+            "--from dump.rdb --in-place --dry-run --skip-unknown-types",
             "--undo --json",
             "--shift-expiry",
         ] {
@@ -699,7 +700,8 @@ mod tests {
             &["restore", "x", "--at", "10m ago", "--in-place", "--keys", "*"],
             &["restore", "x", "--at", "10m ago", "--db", "0"],
             &["restore", "x", "--undo", "--as", "y"],
-            &["restore", "x", "--from", "dump.rdb", "--in-place"],
+            &["restore", "x", "--from", "dump.rdb", "--in-place", "--as", "y"],
+            &["restore", "x", "--skip-unknown-types"],
             &["instance", "clone", "x"],
             &["instance", "undelete"],
             &["access", "allow", "x"],

@@ -1,13 +1,14 @@
 //! Routes for backups, restores, deleted instances, and the jobs that work on them.
 
-use super::declaration::Rule::Anyone;
+use super::declaration::Rule::{Anyone, Data};
 use super::declaration::{
     ADMINISTRATOR, Call, DATA_OPERATOR, OPERATOR, Retry, Scope, delete, get, patch, post,
 };
 use super::query;
 use crate::{
     Backup, BackupPolicy, ChangeBackupPolicy, DeletedInstance, EraseRequest, ExportBackup,
-    FindBackups, InstanceSummary, JobStatus, RestoreRequest, RestoreShard, Undelete,
+    FindBackups, InstanceSummary, JobStatus, PersonRole, RestoreFile, RestoreRequest, RestoreShard,
+    Undelete,
 };
 
 pub const BACKUP_POLICY: Call<(), BackupPolicy> = get(
@@ -39,6 +40,12 @@ pub const EXPORT_BACKUP: Call<ExportBackup, JobStatus> =
     post("/v1/backups/{id}/export", DATA_OPERATOR, "Make an RDB file of a backup");
 pub const RESTORE: Call<RestoreRequest, JobStatus> =
     post("/v1/instances/{name}/restore", OPERATOR, "Bring data back");
+/// The hosts connect to the given address.
+pub const RESTORE_FILE: Call<RestoreFile, JobStatus> = post(
+    "/v1/instances/{name}/restore-file",
+    Data(PersonRole::Administrator),
+    "Restore a file in place; the operation's result is a `Restored`",
+);
 pub const UNDO_RESTORE: Call<(), JobStatus> =
     delete("/v1/instances/{name}/restore", OPERATOR, "Undo the last restore in place")
         .query(&[query::FORCE]);

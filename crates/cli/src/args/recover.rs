@@ -15,6 +15,7 @@ use crate::moment::Moment;
                   pollux restore shop --at '1h ago' --keys 'user:*' --dry-run\n  \
                   pollux restore shop --backup shop-20261221-0300 --as audit\n  \
                   pollux restore shop --store s3://backups/pollux       the site is lost, and this is a new cluster\n  \
+                  pollux restore shop --from dump.rdb --in-place        Ctrl-C cancels this restore\n  \
                   pollux restore shop --undo\n\n\
                   Without --in-place and --keys the data goes to a new instance, and the running one is not changed. Ctrl-C ends only the \
                   waiting. With --in-place the endpoint serves the restored data, and the data before that is kept for a day (--undo).\n\
@@ -43,8 +44,11 @@ pub(crate) struct Recover {
     pub(crate) backup: Option<String>,
     /// From a dump.rdb or an appendonlydir on this machine
     #[arg(long, value_name = "FILE", group = "state",
-          conflicts_with_all = ["in_place", "keys", "dry_run", "shift_expiry", "store", "cluster"])]
+          conflicts_with_all = ["keys", "shift_expiry", "store", "cluster"])]
     pub(crate) from: Option<String>,
+    /// Leave out and list the keys of an RDB file whose type Pollux lacks: arrays, vector sets, values of modules
+    #[arg(long, requires = "from")]
+    pub(crate) skip_unknown_types: bool,
     /// As it was before the last restore in place
     #[arg(long, group = "state",
           conflicts_with_all = ["new_name", "port", "in_place", "keys", "dry_run", "shift_expiry", "store", "cluster"])]

@@ -8,7 +8,7 @@
 //! So a file may lie on any machine that the hosts of the cluster can reach.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -21,10 +21,9 @@ use base::clock;
 use cluster::import::progress::{FirstCopy, file_cutover};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::ask::ask;
 use super::connection::{DIAGNOSIS_WAIT, connect, unreachable};
 use super::loader::FileServer;
-use super::origin::{Origin, origin, password_or_variable};
+use super::origin::{Origin, open, origin, password_or_variable};
 use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
 use super::{sentinel, watch};
@@ -33,19 +32,19 @@ use crate::membership::{Membership, own_address};
 use crate::out::{Trouble, say, say_json};
 
 /// Ctrl-C and SIGTERM, also one that came while nothing waited for it.
-struct Stop {
+pub(super) struct Stop {
     interrupted: Signal,
     terminated: Signal,
 }
 
 impl Stop {
-    fn listen() -> io::Result<Stop> {
+    pub(super) fn listen() -> io::Result<Stop> {
         let interrupted = signal(SignalKind::interrupt())?;
         Ok(Stop { interrupted, terminated: signal(SignalKind::terminate())? })
     }
 
     /// The outcome of `work`, which is dropped when the command is stopped.
-    async fn or<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) async fn or<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             done = work => return done,
             _ = self.interrupted.recv() => {}
@@ -61,6 +60,8 @@ pub(super) struct Options {
     pub(super) force: bool,
     /// If the port is taken when the file is loaded, the instance gets the next free port.
     pub(super) any_port: bool,
+    /// Keys of an RDB file whose type Pollux lacks are left out.
+    pub(super) skip_unknown_types: bool,
 }
 
 /// Creates the instance and returns when it has the data.
@@ -75,6 +76,10 @@ pub(super) async fn create(
     let client = connect(dir)?;
     let mut stop = Stop::listen()?;
     match from {
+        Origin::Server(_) if options.skip_unknown_types => bail!(Trouble::usage(
+            "--skip-unknown-types needs an RDB file here",
+            "for a running server, use `pollux migrate start --skip-unknown-types`",
+        )),
         Origin::Server(source) => {
             stop.or(follow_server(&client, dir, request, source, options.force)).await
         }
@@ -122,15 +127,8 @@ async fn follow_server(
 /// The memory that the data takes in the source. 0, with a warning, if this machine cannot find that out.
 async fn data_bytes(source: Source) -> Result<u64> {
     let asked = tokio::task::spawn_blocking(move || {
-        let mut login = vec![source.user.as_str(), source.password.as_str()];
-        login.retain(|word| !word.is_empty());
-        let mut addresses = (source.host.as_str(), source.port).to_socket_addrs().ok()?;
-        let info = addresses
-            .find_map(|it| ask(&it, &login, &["INFO", "memory"], sentinel::PATIENCE).ok())?;
-        let info = String::from_utf8_lossy(info.as_bytes()?);
-        let field =
-            |name: &str| info.lines().find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok());
-        field("used_memory_dataset:").into_iter().chain(field("used_memory:")).min()
+        let info = open(source, sentinel::PATIENCE).ok()?.info().ok()?;
+        info.number("used_memory_dataset").into_iter().chain(info.number("used_memory")).min()
     });
     Ok(asked.await?.unwrap_or_else(|| {
         say("warning: the source does not tell its size, so the room on the hosts is not checked");
@@ -144,7 +142,7 @@ async fn take_file(
     dir: &Path,
     request: CreateInstance,
     path: &Path,
-    Options { force, any_port }: Options,
+    Options { force, any_port, skip_unknown_types }: Options,
     stop: &mut Stop,
 ) -> Result<()> {
     let name = request.name.clone();
@@ -154,7 +152,7 @@ async fn take_file(
     if status.instances.iter().any(|instance| instance.name == name) {
         bail!(Trouble::new(format!("instance {name} exists already"), "choose another name"));
     }
-    let server = stop.or(FileServer::start(path, reachable_ip(dir)?)).await?;
+    let server = stop.or(FileServer::start(path, reachable_ip(dir)?, skip_unknown_types)).await?;
     server.check_databases(&request)?;
     let bytes = stop.or(data_bytes(server.source())).await?;
     let request = ImportRequest { instance: request, source: server.source() };
@@ -311,7 +309,7 @@ async fn until_copied(
 }
 
 /// An address of this machine at which the cluster reaches it: the one from which it is reached.
-fn reachable_ip(dir: &Path) -> Result<IpAddr> {
+pub(super) fn reachable_ip(dir: &Path) -> Result<IpAddr> {
     let servers = Membership::of_people(dir)?.map(|host| host.config_servers).unwrap_or_default();
     let own = servers.iter().find_map(|server| own_address(server.parse().ok()?).ok());
     Ok(own.unwrap_or(Ipv4Addr::LOCALHOST.into()))

@@ -94,7 +94,11 @@ async fn create(args: args::Create) -> Result<()> {
         say(told);
     }
     if let Some(from) = &args.from {
-        let options = import::Options { force: args.force, any_port: false };
+        let options = import::Options {
+            force: args.force,
+            any_port: false,
+            skip_unknown_types: args.skip_unknown_types,
+        };
         return import::create(&args.at.dir, request, from, options).await;
     }
     let client = connect(&args.at.dir)?;

@@ -17,13 +17,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::{CreateInstance, Ending, Source};
 use kernel::alone::import::{manifests, parts, whole_of};
 use kernel::config::Config;
-use wire::resp::response::Response;
+use remote::Info;
 
-use super::ask::ask;
+use super::origin::open;
 use super::scratch::{Copier, Scratch, Wanted};
 use crate::out::{Trouble, say};
 use crate::server::OWNER_VARIABLE;
@@ -58,7 +58,11 @@ impl Drop for FileServer {
 
 impl FileServer {
     /// Returns when the file is loaded.
-    pub(super) async fn start(path: &Path, ip: IpAddr) -> Result<FileServer> {
+    pub(super) async fn start(
+        path: &Path,
+        ip: IpAddr,
+        skip_unknown_types: bool,
+    ) -> Result<FileServer> {
         let password = base::random::token::<32>()?;
         let parent = std::env::temp_dir();
         let directory = Scratch::create(&parent, &password[..16]).with_context(|| {
@@ -68,7 +72,7 @@ impl FileServer {
         let copier = wanted.copier();
         // Signals are heard meanwhile. A copy that is not completed goes with its directory.
         let copied = tokio::task::spawn_blocking(move || {
-            let provided = provide(&from, directory.path(), &copier)?;
+            let provided = provide(&from, directory.path(), &copier, skip_unknown_types)?;
             Ok::<_, anyhow::Error>((directory, provided))
         });
         let (directory, provided) =
@@ -120,7 +124,7 @@ impl FileServer {
         let said = request.params.iter().find(|(name, _)| name.eq_ignore_ascii_case("databases"));
         let wanted = said.map(|(_, count)| count.as_str()).or(default.get("databases"));
         let count: Option<u64> = wanted.and_then(|count| count.parse().ok());
-        match (highest_database(&self.ask(&["INFO", "keyspace"])?), count) {
+        match (self.info()?.databases().map(|it| u64::from(it.db)).max(), count) {
             (Some(highest), Some(count)) if highest >= count => bail!(Trouble::new(
                 format!(
                     "{} has keys in database {highest}, and the instance would have {count} databases",
@@ -145,19 +149,22 @@ impl FileServer {
                 let why = why.unwrap_or_else(|| format!("`pollux server` has ended: {status}"));
                 bail!(Trouble::new(
                     format!("{path} cannot be loaded: {why}"),
-                    "no instance was created"
+                    match why.contains("cannot be loaded: it is") {
+                        true =>
+                            "no instance was created or changed; --skip-unknown-types leaves arrays and values of modules out of an RDB file",
+                        false => "no instance was created or changed",
+                    }
                 ));
             }
             // Until it listens there is nobody to ask.
-            let info = self.ask(&["INFO", "persistence"]).unwrap_or_default();
-            let value = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
-            match value("loading:") {
+            let info = self.info().unwrap_or_default();
+            match info.field("loading") {
                 Some("0") => return Ok(()),
                 Some(_) if told_at.elapsed() >= TELL_EVERY => {
                     told_at = Instant::now();
                     say(format_args!(
                         "loading {path}: {} %",
-                        value("loading_loaded_perc:").unwrap_or("?")
+                        info.field("loading_loaded_perc").unwrap_or("?")
                     ));
                 }
                 _ => {}
@@ -174,7 +181,7 @@ impl FileServer {
                     "{} was written to while it was loaded, so data may be missing",
                     taken.path.display()
                 ),
-                "no instance was created; wait until the file is complete, or follow the server that writes it: \
+                "no instance was created or changed; wait until the file is complete, or follow the server that writes it: \
                  --from redis://HOST:PORT",
             )),
         }
@@ -188,11 +195,8 @@ impl FileServer {
         if copy.is_empty() { log } else { log.replace(&copy, &self.path.display().to_string()) }
     }
 
-    fn ask(&self, words: &[&str]) -> Result<String> {
-        match ask(&self.address, &[&self.password], words, ANSWER)? {
-            Response::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
-            other => bail!("unexpected reply {other:?}"),
-        }
+    fn info(&self) -> Result<Info> {
+        open(self.source(), ANSWER).and_then(|mut it| it.info()).map_err(|why| anyhow!(why))
     }
 }
 
@@ -200,12 +204,6 @@ impl FileServer {
 fn warnings(log: &str) -> Vec<&str> {
     let lines = log.lines().skip_while(|line| !line.contains(" * importing "));
     lines.filter_map(|line| line.split_once(" # ")).map(|(_, warning)| warning).collect()
-}
-
-/// From the answer to INFO: `db0:keys=1,expires=0,avg_ttl=0`.
-fn highest_database(keyspace: &str) -> Option<u64> {
-    let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-    keyspace.lines().filter_map(number).max()
 }
 
 /// What the server finds in its directory.
@@ -240,10 +238,22 @@ impl Taken {
 }
 
 /// Puts the data where the server looks for it. The files themselves are only read.
-fn provide(path: &Path, directory: &Path, copier: &Copier) -> Result<Provided> {
+fn provide(
+    path: &Path,
+    directory: &Path,
+    copier: &Copier,
+    skip_unknown_types: bool,
+) -> Result<Provided> {
     let mut taken = Vec::new();
     let mut take = |from: &Path, to: &Path| -> Result<()> {
         taken.push(Taken::of(from)?);
+        if skip_unknown_types {
+            ensure!(
+                to.ends_with("dump.rdb"),
+                "--skip-unknown-types needs an RDB file: the commands of an AOF may depend on the keys that are left out"
+            );
+            return copier.copy_known_types(from, to);
+        }
         copier.copy(from, to).with_context(|| {
             format!("cannot copy {} to the directory for temporary files", from.display())
         })
@@ -309,7 +319,7 @@ mod tests {
 
     fn provided(path: &Path) -> Result<(tempfile::TempDir, Provided)> {
         let scratch = tempfile::tempdir()?;
-        let provided = provide(path, scratch.path(), &Wanted::default().copier())?;
+        let provided = provide(path, scratch.path(), &Wanted::default().copier(), false)?;
         Ok((scratch, provided))
     }
 
@@ -372,10 +382,8 @@ mod tests {
     }
 
     #[test]
-    fn the_log_and_the_answers_of_the_server_are_read() {
+    fn the_warnings_of_the_import_are_found_in_the_log() {
         let log = "1:C 21 Dec # no limit\n1:C 21 Dec * importing file=a\n1:C 21 Dec # cut off\n1:M 21 Dec * ready\n";
         assert_eq!(warnings(log), ["cut off"]);
-        assert_eq!(highest_database("# Keyspace\r\ndb0:keys=1\r\ndb20:keys=1\r\n"), Some(20));
-        assert_eq!(highest_database("# Keyspace\r\n"), None);
     }
 }

@@ -3,7 +3,6 @@
 mod access;
 mod advice;
 mod alarm;
-mod ask;
 mod audit;
 mod backup;
 mod config;

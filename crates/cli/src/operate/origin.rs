@@ -1,9 +1,12 @@
-//! Parses the source of `pollux instance create --from`: a server or a file.
+//! Parses the source of `pollux instance create --from`, which is a server or a file, and connects to a server.
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use api::{Ending, Source};
+use remote::{Connection, Login};
 
 const PORT_DEFAULT: u16 = 6379;
 const PASSWORD_VARIABLE: &str = "POLLUX_SOURCE_PASSWORD";
@@ -27,6 +30,12 @@ pub(crate) fn origin(text: &str) -> Result<Origin, String> {
         Some(rest) => server(rest).map(Origin::Server),
         None => file(Path::new(text)),
     }
+}
+
+/// Connects to a source from this machine, and logs in.
+pub(super) fn open(source: Source, timeout: Duration) -> Result<Connection, String> {
+    let Source { host, port, user, password, .. } = source;
+    Login { host, port, user, password, timeout, ..Login::default() }.open(&Arc::default())
 }
 
 /// The password of an address, or else the password in the environment.

@@ -8,14 +8,16 @@ use std::{fs, io};
 use anyhow::{Context as _, Result, bail};
 use api::client::Client;
 use api::{
-    CreateInstance, Destination, HOST_BIND, KeysOutcome, KeysRequest, RestoreRequest, Restored,
-    Status, Target,
+    CreateInstance, Destination, HOST_BIND, KeysOutcome, KeysRequest, RestoreFile, RestoreRequest,
+    Restored, Status, Target, routes,
 };
 use base::text::size;
 use base::{Durability, UnixMs};
 
 use super::backup::store_name;
 use super::connection::{connect, unreachable};
+use super::loader::FileServer;
+use super::origin::origin;
 use super::settings::warn_if_closed;
 use super::{import, watch};
 use crate::args::{CloneInstance, Recover};
@@ -131,21 +133,30 @@ async fn restore_instance(
 ) -> Result<()> {
     let asked = client.restore(name, request).await;
     let restored: Restored = watch::result(client, dir, asked, json).await?;
-    if json {
-        say_json(&restored);
-        return Ok(());
-    }
-    say(restored_text(name, &restored, request));
-    if let Some(endpoint) = &restored.endpoint {
-        warn_if_closed(client, &restored.instance, endpoint).await;
-    }
+    print_restored(client, (name, json), &restored, &request.into).await;
     Ok(())
 }
 
-fn restored_text(name: &str, restored: &Restored, request: &RestoreRequest) -> String {
+/// `source`: the instance or file that the data comes from.
+async fn print_restored(
+    client: &Client,
+    (source, json): (&str, bool),
+    restored: &Restored,
+    into: &Destination,
+) {
+    if json {
+        return say_json(restored);
+    }
+    say(restored_text(source, restored, into));
+    if let Some(endpoint) = &restored.endpoint {
+        warn_if_closed(client, &restored.instance, endpoint).await;
+    }
+}
+
+fn restored_text(source: &str, restored: &Restored, into: &Destination) -> String {
     let Restored { instance, endpoint, at_ms, shards, bytes, warnings } = restored;
     let warnings: String = warnings.iter().map(|text| format!("\nwarning: {text}")).collect();
-    let data = format!("the data of {name} as of {}", Moment(*at_ms));
+    let data = format!("the data of {source} as of {}", Moment(*at_ms));
     let Some(endpoint) = endpoint else {
         let shards = if *shards == 1 { String::new() } else { format!(" of {shards} shards") };
         let size = size(*bytes as f64);
@@ -154,9 +165,9 @@ fn restored_text(name: &str, restored: &Restored, request: &RestoreRequest) -> S
         );
     };
     let text = format!("{instance} has {data}; endpoint {endpoint}{warnings}");
-    match request.into {
+    match into {
         Destination::InPlace => format!(
-            "{text}\nwhat it had before is kept for a day: `pollux restore {name} --undo` brings it back"
+            "{text}\nwhat it had before is kept for a day: `pollux restore {instance} --undo` brings it back"
         ),
         Destination::New { .. } | Destination::Keys(_) => text,
     }
@@ -225,6 +236,18 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
             "an instance takes over its data with `pollux instance create NAME --port PORT --from`",
         ));
     }
+    if args.json {
+        keep_for_json();
+    }
+    if args.in_place {
+        return file_in_place(client, dir, args, from).await;
+    }
+    if args.dry_run {
+        bail!(Trouble::usage(
+            "--dry-run checks a file only for a restore in place",
+            "add --in-place"
+        ));
+    }
     let status = client.status().await.map_err(|error| unreachable(dir, error))?;
     let Shape { edition, replicas, .. } = ShapeArgs::default().complete()?;
     let request = CreateInstance {
@@ -243,10 +266,11 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
     };
     request.validate()?;
     let name = request.name.clone();
-    if args.json {
-        keep_for_json();
-    }
-    let options = import::Options { force: args.force, any_port: args.port.is_none() };
+    let options = import::Options {
+        force: args.force,
+        any_port: args.port.is_none(),
+        skip_unknown_types: args.skip_unknown_types,
+    };
     import::create(dir, request, from, options).await?;
     if args.json {
         let made = client.instance(&name).await.map_err(|error| unreachable(dir, error))?;
@@ -261,6 +285,36 @@ async fn take_file(client: &Client, dir: &Path, args: &Recover, from: &str) -> R
             warnings: Vec::new(),
         });
     }
+    Ok(())
+}
+
+/// Serves the file until the instance has its data.
+async fn file_in_place(client: &Client, dir: &Path, args: &Recover, file: &str) -> Result<()> {
+    let Recover { ref name, force, dry_run, json, skip_unknown_types, .. } = *args;
+    origin(file).map_err(|why| Trouble::usage(format!("--from: {why}"), "see docs/backup.md"))?;
+    // Loading the file may take long, so a wrong name is reported first.
+    client.instance(name).await.map_err(|error| unreachable(dir, error))?;
+    let (path, mut stop) = (Path::new(file), import::Stop::listen()?);
+    let (at_ms, bytes) = written(path).with_context(|| file.to_owned())?;
+    let server =
+        stop.or(FileServer::start(path, import::reachable_ip(dir)?, skip_unknown_types)).await?;
+    let request = RestoreFile {
+        source: server.source(),
+        file: file.to_owned(),
+        at_ms,
+        bytes,
+        force,
+        dry_run,
+    };
+    let begun = client.call(routes::RESTORE_FILE, &[("name", name)], &request).await;
+    let id = begun.map_err(|error| unreachable(dir, error))?.id;
+    let mut ended = stop.or(watch::result_of(client, id, json)).await;
+    // The restore needs this command. An operation that has ended refuses the cancellation.
+    if ended.is_err() && client.cancel_operation(id).await.is_ok() {
+        ended = stop.or(watch::result_of(client, id, true)).await;
+    }
+    let restored: Restored = ended?;
+    print_restored(client, (file, json), &restored, &Destination::InPlace).await;
     Ok(())
 }
 
@@ -305,17 +359,6 @@ mod tests {
 
     #[test]
     fn people_hear_what_became_of_their_data() {
-        let request = |into| RestoreRequest {
-            target: Target::Newest,
-            store: None,
-            cluster: None,
-            timeline: None,
-            shard_ops: BTreeMap::new(),
-            force: false,
-            into,
-            shift_expiry: false,
-            dry_run: false,
-        };
         let mut restored = Restored {
             instance: "shop".into(),
             endpoint: Some("10.0.0.1:6379".into()),
@@ -324,11 +367,11 @@ mod tests {
             bytes: 2048,
             warnings: vec!["no list".into()],
         };
-        let text = restored_text("shop", &restored, &request(Destination::InPlace));
+        let text = restored_text("shop", &restored, &Destination::InPlace);
         assert!(text.contains("1970-01-01T00:00:00.000Z") && text.contains("--undo"), "{text}");
         assert!(text.contains("\nwarning: no list"), "{text}");
         restored.endpoint = None;
-        let text = restored_text("shop", &restored, &request(Destination::InPlace));
+        let text = restored_text("shop", &restored, &Destination::InPlace);
         assert!(text.contains("about 2 KiB would be read"), "{text}");
         let outcome = json!({"added": 1, "changed": 0, "removed": 2, "equal": 3,
                              "examples": {"added": ["a"], "changed": [], "removed": ["b", "c"]}});

@@ -5,13 +5,17 @@
 //! - It is locked (flock) while the import, or the server that reads the copy, runs.
 
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use anyhow::{Result, ensure};
 use rustix::io::{FdFlags, fcntl_setfd};
+use wire::rdb::load::Sieve;
+
+use crate::out::say;
 
 const PREFIX: &str = "pollux-import-";
 /// Copied between two looks whether the copy is still wanted.
@@ -93,17 +97,43 @@ impl Copier {
         if std::fs::hard_link(&from, to).is_ok() {
             return Ok(());
         }
-        let mut source = File::open(from)?;
+        let source = File::open(from)?;
         let mut target = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to)?;
-        self.fill(&mut source, &mut target)
+        self.fill(&source, &mut target)
     }
 
-    fn fill(&self, source: &mut File, target: &mut File) -> io::Result<()> {
+    /// Copies an RDB file without the keys whose type Pollux lacks, and prints those keys.
+    pub(super) fn copy_known_types(&self, from: &Path, to: &Path) -> Result<()> {
+        let source = File::open(from)?;
+        let mut target = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to)?;
+        let (mut sieve, mut input, mut count) = (Sieve::default(), Vec::new(), 0_u64);
+        while !sieve.is_complete() {
+            ensure!(!self.is_unwanted.load(Ordering::Relaxed), "the import was stopped");
+            ensure!(
+                (&source).take(CHUNK_BYTES).read_to_end(&mut input)? > 0,
+                "the file is cut off"
+            );
+            let mut kept = Vec::new();
+            let passed = sieve.pass(&input, &mut kept, |db, key, kind| {
+                count += 1;
+                say(format_args!("left out: \"{}\" in database {db}: {kind}", key.escape_ascii()));
+            })?;
+            input.drain(..passed);
+            target.write_all(&kept)?;
+        }
+        // The loader decides about bytes after the end, as for any other file.
+        target.write_all(&input)?;
+        self.fill(&source, &mut target)?;
+        say(format_args!("keys of unknown types that are left out: {count}"));
+        Ok(())
+    }
+
+    fn fill(&self, source: &File, target: &mut File) -> io::Result<()> {
         loop {
             if self.is_unwanted.load(Ordering::Relaxed) {
                 return Err(io::Error::other("the import was stopped"));
             }
-            if io::copy(&mut source.by_ref().take(CHUNK_BYTES), target)? == 0 {
+            if io::copy(&mut source.take(CHUNK_BYTES), target)? == 0 {
                 return Ok(());
             }
         }
@@ -132,12 +162,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
         std::fs::write(&from, "data").unwrap();
-        let (mut source, mut target) = (File::open(&from).unwrap(), File::create(&to).unwrap());
+        let (source, mut target) = (File::open(&from).unwrap(), File::create(&to).unwrap());
         let wanted = Wanted::default();
         let copier = wanted.copier();
-        copier.fill(&mut source, &mut target).unwrap();
+        copier.fill(&source, &mut target).unwrap();
         assert_eq!(std::fs::read(&to).unwrap(), b"data");
         drop(wanted);
-        copier.fill(&mut source, &mut target).unwrap_err();
+        copier.fill(&source, &mut target).unwrap_err();
     }
 }

@@ -1,22 +1,22 @@
 //! `--from` with the address of a Redis Sentinel: it holds no data, but knows the server that does.
 
-use std::net::ToSocketAddrs as _;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use api::Source;
 use wire::resp::response::Response;
 
-use super::ask::ask;
+use super::origin::open;
 use crate::out::Trouble;
 
 /// It must not delay an import that only the hosts of the cluster can do.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+const MASTERS_BYTES_MAX: usize = 1 << 20;
 
 /// Refuses a source that is a Sentinel. One that cannot be asked from here, or not without a password, is let pass.
 pub(super) async fn check(source: &Source) -> Result<()> {
-    let (host, port) = (source.host.clone(), source.port);
-    let Some(masters) = tokio::task::spawn_blocking(move || masters(&host, port)).await? else {
+    let anonymous = Source { password: String::new(), ..source.clone() };
+    let Some(masters) = tokio::task::spawn_blocking(move || masters(anonymous)).await? else {
         return Ok(());
     };
     let what =
@@ -25,10 +25,10 @@ pub(super) async fn check(source: &Source) -> Result<()> {
 }
 
 /// The answer to SENTINEL MASTERS; `None`: it is no Sentinel as far as can be told.
-fn masters(host: &str, port: u16) -> Option<Vec<Response>> {
-    let words = ["SENTINEL", "MASTERS"];
-    let mut addresses = (host, port).to_socket_addrs().ok()?;
-    match addresses.find_map(|address| ask(&address, &[], &words, PATIENCE).ok())? {
+fn masters(source: Source) -> Option<Vec<Response>> {
+    let mut connection = open(source, PATIENCE).ok()?;
+    connection.data_limits.bytes_max = MASTERS_BYTES_MAX;
+    match connection.call(&["SENTINEL", "MASTERS"]).ok()? {
         Response::Array(masters) => Some(masters),
         _ => None,
     }

@@ -9,7 +9,7 @@ use crate::alarms::model::{AlarmChange, ContactChange, InstanceAlarmChange};
 use crate::backups::model::BackupChange;
 use crate::drills::model::NetworkDrillChange;
 use crate::instances::model::SpecChange;
-use crate::operations::model::OperationCommand;
+use crate::operations::model::{OperationCommand, Phase};
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{AdministrationChange, Command};
@@ -148,6 +148,12 @@ impl Command {
                 | ShardChange::ForceScaling { .. }
                 | ShardChange::GiveUpScaling { .. },
             ) => Capability::ShardRepair.into(),
+            // This operation begins without a command that names the capability.
+            Command::Operate { change: OperationCommand::Begin(operation), with }
+                if with.is_empty() && matches!(operation.phase, Phase::CheckFile(_)) =>
+            {
+                Capabilities::from(Capability::Operations) | Capability::Migrations
+            }
             Command::Operate {
                 change:
                     OperationCommand::Begin(_)

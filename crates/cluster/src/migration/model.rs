@@ -70,6 +70,8 @@ pub enum MigrationChange {
     End {
         without_cutover: bool,
     },
+    /// The migration loads a file. After the last `Switch`, the instance replaces the instance with this name.
+    Replace(String),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

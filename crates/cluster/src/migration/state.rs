@@ -63,6 +63,7 @@ impl State {
                     migration.uses_fence = Some(fences);
                 }
             }
+            MigrationChange::Replace(ref replaced) => self.stand_in_for(name, replaced)?,
             MigrationChange::Resume => migration.goal = MigrationGoal::Follow,
             MigrationChange::Switch { keys, .. } => {
                 (migration.is_cut_over, migration.since) = (!migration.is_cut_over, (order, at));
@@ -84,6 +85,21 @@ impl State {
             _ => self.migrations.insert(name.to_owned(), Migration { order, ..migration }),
         };
         Ok(event.map(|message| self.leave_instance_event(at, EventKind::Preferred, name, message)))
+    }
+
+    /// The new instance has a port of its own, so it admits only the users and networks of the replaced instance.
+    fn stand_in_for(&mut self, name: &str, replaced: &str) -> Result<(), Rejected> {
+        let mut new = self.living(name)?.clone();
+        new.settings.users.clone_from(&self.living(replaced)?.settings.users);
+        self.begin_replacing(&new, replaced)?;
+        self.instances.insert(name.to_owned(), new);
+        self.give_access(name, self.access_of(replaced));
+        Ok(())
+    }
+
+    /// Whether the instance is still copying the file of a restore in place.
+    pub fn is_loading_file(&self, name: &str) -> bool {
+        self.replacing.contains_key(name) && self.migrations.contains_key(name)
     }
 
     pub fn migration(&self, name: &str) -> Result<&Migration, Rejected> {
@@ -142,6 +158,9 @@ impl State {
             return Some(format!("operation {} is still running: {}", other.id, other.description));
         }
         Some(match change {
+            Begin { .. } | End { .. } | MigrationChange::Set(_) if self.is_loading_file(name) => {
+                format!("instance {name} belongs to a restore: see `pollux operation list`")
+            }
             Begin { is_cut_over: true, .. } if !migration.is_cut_over => {
                 format!("{} takes the writes already", migration.server)
             }

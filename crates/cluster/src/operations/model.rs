@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    ApiError, CutoverRequest, Edition, OperationKind, RecoveryPlan, RestoreRequest, RestoreShard,
-    Restored, ScaleRequest, ShardRestored, SourceState,
+    ApiError, CutoverRequest, Destination, Edition, OperationKind, RecoveryPlan, RestoreFile,
+    RestoreRequest, RestoreShard, Restored, ScaleRequest, ShardRestored, SourceState,
 };
-use base::{ClusterId, ShardId, UnixMs};
+use base::{ClusterId, Epoch, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use crate::access::model::InstanceAccess;
 use crate::global::phase::GlobalPhase;
 use crate::migration::model::MigrationPhase;
-use crate::zones::model::ZoneSwitch;
 
 /// The most ended operations that a table keeps.
 const ENDED_COUNT_MAX: usize = 200;
@@ -162,6 +161,13 @@ pub enum Phase {
         failure: Option<String>,
     },
     Migrate(MigrationPhase),
+    /// A worker checks the data of a file that is to be restored in place.
+    CheckFile(Box<RestoreFile>),
+    /// A new instance copies that data by a migration, and then replaces the old instance. See [`Restore::attended`].
+    LoadFile {
+        result: Restored,
+        attended: UnixMs,
+    },
     /// Work that exists only in the memory of one leader.
     Work,
     Ended {
@@ -176,7 +182,10 @@ impl Phase {
         match self {
             Phase::PlanRestore { .. } | Phase::PlanShard { .. } => "looks for the data",
             Phase::WriteKeys(_) => "writes keys",
-            Phase::LoadInstance(_) | Phase::LoadShard(_) => "loads the data",
+            Phase::LoadInstance(_) | Phase::LoadShard(_) | Phase::LoadFile { .. } => {
+                "loads the data"
+            }
+            Phase::CheckFile(_) => "checks the data",
             Phase::RemoveInstance { .. } => "removes the incomplete instance",
             Phase::StopFormer { .. } | Phase::StartFormer(_) => "starts its nodes",
             Phase::QueueBackup => "waits for its turn",
@@ -198,6 +207,15 @@ impl Phase {
         }
     }
 
+    /// While a restore in place loads its data: when a leader last attended to the restore.
+    pub fn attended_in_place(&self) -> Option<UnixMs> {
+        match self {
+            Phase::LoadInstance(it) if it.request.into == Destination::InPlace => Some(it.attended),
+            Phase::LoadFile { attended, .. } => Some(*attended),
+            _ => None,
+        }
+    }
+
     /// False if a rollback would lose the only copy of data, or writes of clients.
     pub fn can_cancel(&self) -> bool {
         if let Phase::Global { phase, .. } = self {
@@ -213,6 +231,18 @@ impl Phase {
                 | Phase::Ended { .. }
         )
     }
+}
+
+/// A failover or failback of a zone.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ZoneSwitch {
+    /// The failed zones before the switch. A cancellation restores them.
+    pub before: BTreeSet<String>,
+    pub after: BTreeSet<String>,
+    /// The instances whose masters move.
+    pub instances: BTreeSet<String>,
+    /// The shards for which a user has accepted data loss, each with the epoch of its lost master.
+    pub forced: BTreeMap<ShardId, Epoch>,
 }
 
 /// A restore whose data has been found.

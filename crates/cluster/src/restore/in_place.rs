@@ -1,7 +1,7 @@
 //! An instance that takes the place of another one gets its proxies on the same hosts, so that the addresses of clients stay valid.
 //! After the exchange it gets the size that the replaced instance had last.
 
-use api::{Destination, Edition, ScaleRequest, Spec};
+use api::{Edition, ScaleRequest, Spec};
 use base::{ProxyId, Tick, UnixMs};
 
 use crate::observed::Observed;
@@ -93,7 +93,7 @@ pub fn resize(desired: &State, name: &str) -> Option<Resize> {
 /// Whether a restore in place has exchanged the instance, and is about to order its [`Resize`].
 pub fn awaits_resize(desired: &State, instance: &Instance) -> bool {
     desired.operations.running().any(|operation| {
-        matches!(&operation.phase, Phase::LoadInstance(it) if it.request.into == Destination::InPlace)
+        operation.phase.attended_in_place().is_some()
             && operation.instance.as_ref() == Some(&instance.name)
             && operation.shard.is_some_and(|shard| instance.shards.contains(&shard))
     })
@@ -102,7 +102,7 @@ pub fn awaits_resize(desired: &State, instance: &Instance) -> bool {
 /// Whether the restore that loads `new` has lapsed. Clients have written since, so `new` must not replace their instance.
 pub fn has_lapsed(desired: &State, new: &Instance, now: UnixMs) -> bool {
     desired.operations.running().any(|operation| {
-        matches!(&operation.phase, Phase::LoadInstance(it) if !is_recent(it.attended, now))
+        operation.phase.attended_in_place().is_some_and(|at| !is_recent(at, now))
             && operation.shard.is_some_and(|shard| new.shards.contains(&shard))
             && desired.replacing.contains_key(&new.name)
     })

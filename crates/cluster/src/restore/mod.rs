@@ -1,6 +1,7 @@
 //! The decisions of a restore. Pure. `crate::restore::recovery` handles the data itself.
 
 mod erasure;
+pub mod file;
 mod in_place;
 mod inheritance;
 mod keys;

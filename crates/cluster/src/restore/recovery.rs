@@ -207,6 +207,7 @@ fn is_as_safe(
     let has_enough = |shard: &Shard| copies(shard) >= shard.nodes_wanted().min(before);
     !new.deleting
         && !old.deleting
+        && !desired.is_loading_file(&new.name)
         && !restore::has_lapsed(desired, new, observed.backups.time)
         && serves(desired, observed, new, now)
         && restore::has_same_proxies(desired, observed, new, now)

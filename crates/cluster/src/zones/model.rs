@@ -1,9 +1,8 @@
-//! The commands for zones, and the record of a running failover or failback.
+//! The commands for zones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api::ZonePair;
-use base::{Epoch, ShardId};
 use serde::{Deserialize, Serialize};
 
 use crate::state::{Command, Instance};
@@ -33,18 +32,6 @@ impl Command {
             other => (other, None),
         }
     }
-}
-
-/// A failover or failback.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ZoneSwitch {
-    /// The failed zones before the switch. A cancellation restores them.
-    pub before: BTreeSet<String>,
-    pub after: BTreeSet<String>,
-    /// The instances whose masters move.
-    pub instances: BTreeSet<String>,
-    /// The shards for which a user has accepted data loss, each with the epoch of its lost master.
-    pub forced: BTreeMap<ShardId, Epoch>,
 }
 
 impl Instance {

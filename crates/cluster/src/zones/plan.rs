@@ -11,9 +11,9 @@ use crate::config_recovery::takeover::{late_copy, may_hold_writes};
 use crate::mastership::failover::{Rule, Verdict, choose};
 use crate::mastership::switchover::is_complete;
 use crate::observed::Observed;
+use crate::operations::model::ZoneSwitch;
 use crate::placement::resources::open_hosts;
 use crate::state::{Instance, Mastership, Node, Shard, State};
-use crate::zones::model::ZoneSwitch;
 
 /// The switch that moves masters to the standby zone `zone`.
 ///

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use api::{Edition, EventKind, ZonePair};
 use base::{Epoch, UnixMs};
 
-use crate::operations::model::Phase;
+use crate::operations::model::{Phase, ZoneSwitch};
 use crate::state::{Instance, Rejected, Shard, State};
-use crate::zones::model::{ZoneChange, ZoneSwitch};
+use crate::zones::model::ZoneChange;
 
 impl State {
     pub(crate) fn change_zones(

@@ -4,6 +4,7 @@ use api::{CopyOptions, MigrationGoal, NodeOrder};
 use base::Epoch;
 use cluster::migration::model::MigrationChange::{self, Begin, Drain, End, Resume, Start, Switch};
 use cluster::orders::orders;
+use cluster::restore::file::{self, FileLoad};
 use cluster::state::{Command, Rejected, State};
 
 use crate::state::{apply, world};
@@ -80,4 +81,19 @@ fn a_switch_needs_the_newest_order_and_the_present_masters() {
 #[test]
 fn an_old_state_of_the_config_servers_copies_nothing() {
     assert!(started().after_loss().migrations.is_empty());
+}
+
+#[test]
+fn a_part_of_a_file_replaces_no_instance() {
+    let (mut state, name) = (world(), "cache.restored".to_owned());
+    let load = FileLoad { endpoint: "host:7777".into(), ..FileLoad::default() };
+    for command in file::commands(&state, &state.instances["cache"], load).unwrap() {
+        apply(&mut state, command).unwrap();
+    }
+    let change = End { without_cutover: true };
+    apply(&mut state, Command::ChangeMigration { name: name.clone(), change }).unwrap_err();
+    assert!(state.is_loading_file(&name));
+    assert!(state.clone().after_loss().replacing.is_empty());
+    apply(&mut state, Command::DeleteInstance { name }).unwrap();
+    assert!(state.replacing.is_empty() && state.migrations.is_empty());
 }

@@ -9,13 +9,13 @@ use api::{
 use base::{Epoch, NodeId, ShardId, Tick, UnixMs};
 use cluster::config_recovery::model::Takeover;
 use cluster::observed::Observed;
-use cluster::operations::model::{Operation, OperationCommand, Phase};
+use cluster::operations::model::{Operation, OperationCommand, Phase, ZoneSwitch};
 use cluster::reconcile::decide;
 use cluster::resharding::model::SlotChange;
 use cluster::restore::model::ShardChange;
 use cluster::state::{Command, State};
 use cluster::status::status;
-use cluster::zones::model::{ZoneChange, ZoneSwitch};
+use cluster::zones::model::ZoneChange;
 use cluster::zones::{plan, view};
 use serde_json::json;
 

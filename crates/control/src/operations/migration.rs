@@ -9,18 +9,20 @@ use std::time::Duration;
 use api::progress::Progress;
 use api::{
     ApiError, ErrorCode, KeyList, MigrationGoal, MigrationProgress, MigrationSwitched,
-    SwitchMigration,
+    SURVEY_MS_MAX, Survey, SwitchMigration, TransferTask,
 };
 use base::{Tick, UnixMs, clock};
 use cluster::migration::model::{Migration, MigrationChange, MigrationPhase};
 use cluster::migration::view;
 use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase};
-use cluster::state::{Command, State};
+use cluster::state::{Command, Instance, State};
 
 use super::cutover::UNCONFIRMED;
 use super::runner::{Runner, conflict};
+use super::workers;
 use crate::changes::commit::commit;
+use crate::controller::Controller;
 
 const TIMEOUT_DEFAULT_MS: u64 = 30_000;
 /// An operation fails when the copying is interrupted for this long, ms. The migration itself goes on trying.
@@ -28,16 +30,51 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
+/// The worker of a host that has just started reports within this time.
+const WORKER_MAX: Duration = Duration::from_secs(10);
+pub(crate) const DATABASES: &str = "databases";
+pub(crate) const DATABASES_DEFAULT: u32 = 16;
 
 pub(crate) fn command(name: &str, change: MigrationChange) -> Command {
     Command::ChangeMigration { name: name.to_owned(), change }
+}
+
+/// Gives a [`TransferTask::Survey`] to any worker.
+pub(crate) async fn survey(
+    controller: &Controller,
+    task: TransferTask,
+) -> Result<Survey, ApiError> {
+    controller
+        .wait(WORKER_MAX, |_, observed, now| !observed.backups.workers("", now).is_empty())
+        .await?;
+    let host = workers::worker(controller, "")?;
+    let asked = workers::ask(controller, &host, task, |_, _| Ok(()));
+    let late = |_| ApiError::new(ErrorCode::Timeout, "the check has not ended in time");
+    let found = tokio::time::timeout(Duration::from_millis(SURVEY_MS_MAX), asked)
+        .await
+        .map_err(late)
+        .flatten();
+    found.map_err(|error| match error.code {
+        ErrorCode::Conflict => {
+            error.hint(format!("nothing was changed. The check ran on host {host}"))
+        }
+        _ => error,
+    })
+}
+
+/// The obstacle if the instance lacks the database `db`.
+pub(crate) fn missing_database(instance: &Instance, db: u16) -> Option<String> {
+    let count =
+        instance.params.get(DATABASES).and_then(|it| it.parse().ok()).unwrap_or(DATABASES_DEFAULT);
+    (u32::from(db) >= count)
+        .then(|| format!("database {db} has keys, and the instance has only {count} databases"))
 }
 
 pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), ApiError> {
     let name = runner.name();
     match phase {
         MigrationPhase::FirstCopy => {
-            let copied = until_reached(runner, None, None)
+            let copied = until_reached(runner, runner.name(), None, None)
                 .await
                 .and_then(|(_, it)| check_gap(&it, false).map(|_| it));
             let hint = format!("the migration goes on: see `pollux migrate status {name}`");
@@ -45,7 +82,7 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
         }
         MigrationPhase::Verify(goal) => {
             let (_, MigrationProgress { mut comparison, failed, .. }) =
-                until_reached(runner, Some(*goal), None).await?;
+                until_reached(runner, runner.name(), Some(*goal), None).await?;
             comparison.failed = failed;
             runner
                 .end(Outcome::done(comparison), vec![command(name, MigrationChange::Resume)])
@@ -54,7 +91,7 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
         MigrationPhase::Prepare(request) => {
             runner.check_recent("nothing was changed")?;
             check_gap(
-                &until_reached(runner, Some(MigrationGoal::Prepare), None).await?.1,
+                &until_reached(runner, runner.name(), Some(MigrationGoal::Prepare), None).await?.1,
                 request.force,
             )?;
             let next = MigrationPhase::Drain { request: *request, stopped: clock::unix_ms() };
@@ -74,7 +111,7 @@ pub(super) async fn run(runner: &Runner, phase: &MigrationPhase) -> Result<(), A
 async fn drain(runner: &Runner, request: SwitchMigration, stopped: UnixMs) -> Result<(), ApiError> {
     let deadline = stopped.plus_ms(request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
     let (migration, progress) =
-        until_reached(runner, Some(MigrationGoal::Drain), Some(deadline)).await?;
+        until_reached(runner, runner.name(), Some(MigrationGoal::Drain), Some(deadline)).await?;
     let gap = check_gap(&progress, request.force)?;
     let state = runner.controller.consensus.state();
     let (writes_to, keys) = match migration.is_cut_over {
@@ -109,7 +146,10 @@ async fn drain(runner: &Runner, request: SwitchMigration, stopped: UnixMs) -> Re
         .await
 }
 
-fn check_gap(progress: &MigrationProgress, force: bool) -> Result<Option<String>, ApiError> {
+pub(super) fn check_gap(
+    progress: &MigrationProgress,
+    force: bool,
+) -> Result<Option<String>, ApiError> {
     match view::gap(progress) {
         Some(gap) if !force => Err(ApiError::new(ErrorCode::NotEligible, gap)),
         gap => Ok(gap),
@@ -117,12 +157,12 @@ fn check_gap(progress: &MigrationProgress, force: bool) -> Result<Option<String>
 }
 
 /// `goal`: fail if the migration has another goal, because a former leader gave the operation up.
-async fn until_reached(
+pub(super) async fn until_reached(
     runner: &Runner,
+    name: &str,
     goal: Option<MigrationGoal>,
     deadline: Option<UnixMs>,
 ) -> Result<(Migration, MigrationProgress), ApiError> {
-    let name = runner.name();
     let reached = runner.until(|state, observed, now| {
         let migration =
             state.migrations.get(name).filter(|it| goal.is_none_or(|goal| goal == it.goal));
@@ -173,7 +213,7 @@ pub(super) async fn give_up(
 }
 
 /// Waits until the side that should take the writes has confirmed that. Returns a warning otherwise.
-async fn until_open(runner: &Runner) -> Result<Option<&'static str>, ApiError> {
+pub(super) async fn until_open(runner: &Runner) -> Result<Option<&'static str>, ApiError> {
     let (revision, mut doubt) = (runner.controller.consensus.state().revision, None);
     let waited = runner.controller.wait(OPEN_MAX, |state, observed, now| {
         doubt = why_closed(state, observed, (runner.name(), revision), now);

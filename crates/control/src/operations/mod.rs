@@ -16,6 +16,7 @@ pub(crate) mod lost_shard;
 pub(crate) mod migration;
 mod resize;
 pub(crate) mod restore;
+mod restore_file;
 mod restore_keys;
 mod restore_plan;
 mod restore_room;

@@ -45,9 +45,9 @@ const UNLED_MAX: Duration = Duration::from_secs(10);
 /// A restore is given up when a host has been in trouble for this long.
 const TROUBLE_MAX: Duration = Duration::from_secs(120);
 /// A load renews [`Restore::attended`] this often. That starts the phase again, so the time must exceed `TROUBLE_MAX`.
-const ATTEND_EVERY: Duration = Duration::from_millis(RECENT_MS / 2);
+pub(super) const ATTEND_EVERY: Duration = Duration::from_millis(RECENT_MS / 2);
 /// The longest time that hosts need to remove nodes without data.
-const REMOVED_MAX: Duration = Duration::from_secs(15);
+pub(super) const REMOVED_MAX: Duration = Duration::from_secs(15);
 /// How long a failed restore waits for the workers to list the store.
 const LISTED_MAX: Duration = Duration::from_secs(5);
 /// The search for a free port begins here if the origin's port is not known.
@@ -109,11 +109,15 @@ pub(super) async fn plan(
         return finish(runner, &restore, None).await;
     }
     if request.into == Destination::InPlace {
-        // The timeline that ends now should be restorable up to its last writes.
-        let archived = until_archived(runner, &Target::Newest, asked);
-        _ = tokio::time::timeout(REPLACED_MAX, archived).await;
+        until_replaceable(runner).await;
     }
     create(runner, &restore).await
+}
+
+/// Gives the archive time, so that the timeline that ends now can be restored up to its last writes.
+pub(super) async fn until_replaceable(runner: &Runner) {
+    let archived = until_archived(runner, &Target::Newest, runner.operation.begun);
+    _ = tokio::time::timeout(REPLACED_MAX, archived).await;
 }
 
 /// Finds the data that the request refers to. Also returns warnings for the user.
@@ -269,7 +273,12 @@ fn attend(restore: &Restore) -> Phase {
     Phase::LoadInstance(Box::new(Restore { attended: clock::unix_ms(), ..restore.clone() }))
 }
 
-fn lapsed(name: &str) -> ApiError {
+pub(super) fn is_lapsed(runner: &Runner) -> bool {
+    let state = runner.controller.consensus.state();
+    loading(runner, &state).is_some_and(|new| has_lapsed(&state, new, clock::unix_ms()))
+}
+
+pub(super) fn lapsed(name: &str) -> ApiError {
     conflict("no config server has attended to the restore for minutes".to_owned())
         .hint(format!("{name} keeps its data; ask again if you still want it"))
 }
@@ -278,18 +287,14 @@ fn lapsed(name: &str) -> ApiError {
 pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiError> {
     let (name, new) = (runner.name(), new_name(runner, restore));
     let mut joined = Joined { plan: restore.plan.clone(), hosts: restore.hosts.clone() };
-    let is_lapsed = || {
-        let state = runner.controller.consensus.state();
-        loading(runner, &state).is_some_and(|new| has_lapsed(&state, new, clock::unix_ms()))
-    };
-    if is_lapsed() {
+    if is_lapsed(runner) {
         let (restore, error) = (Box::new(restore.clone()), Some(lapsed(name)));
         let delete = vec![Command::DeleteInstance { name: new }];
         return runner.advance(Phase::RemoveInstance { restore, error }, delete).await;
     }
     let Ok(loaded) = tokio::time::timeout(ATTEND_EVERY, until_served(runner, &new)).await else {
         // This server may have been frozen. The phase then starts again, and finds that the restore has lapsed.
-        return match is_lapsed() {
+        return match is_lapsed(runner) {
             true => Ok(()),
             false => runner.advance(attend(restore), Vec::new()).await,
         };
@@ -357,10 +362,14 @@ pub(super) fn take_back(
         Destination::New { .. } => "no instance was created".to_owned(),
         Destination::InPlace | Destination::Keys(_) => format!("{} is as it was", runner.name()),
     };
-    let name = new_name(runner, restore);
+    Some((deletion(runner, state, new_name(runner, restore))?, left))
+}
+
+/// The commands that delete the loading instance `name`. `None`: that instance has replaced the old instance already.
+pub(super) fn deletion(runner: &Runner, state: &State, name: String) -> Option<Vec<Command>> {
     match loading(runner, state) {
-        None => Some((Vec::new(), left)),
-        Some(new) => (new.name == name).then(|| (vec![Command::DeleteInstance { name }], left)),
+        None => Some(Vec::new()),
+        Some(new) => (new.name == name).then(|| vec![Command::DeleteInstance { name }]),
     }
 }
 
@@ -402,7 +411,10 @@ pub(crate) fn check_not_replaced(controller: &Controller, name: &str) -> Result<
         let mut running = state.operations.running().chain(observed.work.operations.running());
         let operation = running.find(|it| {
             it.shard.and_then(|id| state.instance_of(id)).is_some_and(|new| new.name == *other)
-                && matches!(it.phase, Phase::LoadInstance(_) | Phase::StartFormer(_))
+                && matches!(
+                    it.phase,
+                    Phase::LoadInstance(_) | Phase::LoadFile { .. } | Phase::StartFormer(_)
+                )
         });
         let hint = match operation.map(|it| (it.id, it.phase.can_cancel())) {
             Some((id, true)) => format!("`pollux operation cancel {id}` ends that restore"),
@@ -474,7 +486,7 @@ pub(super) enum Loaded {
 }
 
 /// The instance that the operation has created, even if it was renamed since.
-fn loading<'a>(runner: &Runner, state: &'a State) -> Option<&'a Instance> {
+pub(super) fn loading<'a>(runner: &Runner, state: &'a State) -> Option<&'a Instance> {
     state.instance_of(runner.operation.shard?).filter(|instance| !instance.deleting)
 }
 

@@ -14,8 +14,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::runner::{Runner, conflict, is_interruption};
 use super::{
-    backup, cutover, global, lost_shard, migration, restore, restore_keys, scale, undo, upgrade,
-    watch,
+    backup, cutover, global, lost_shard, migration, restore, restore_file, restore_keys, scale,
+    undo, upgrade, watch,
 };
 use crate::controller::Controller;
 
@@ -110,6 +110,8 @@ async fn stop(runner: &mut Runner, error: ApiError) -> Result<(), ApiError> {
 async fn run_phase(runner: &Runner) -> Result<(), ApiError> {
     match &runner.operation.phase {
         Phase::PlanRestore { store, request } => restore::plan(runner, store, request).await,
+        Phase::CheckFile(request) => restore_file::check(runner, request).await,
+        Phase::LoadFile { result, .. } => restore_file::load(runner, result).await,
         Phase::WriteKeys(restore) => restore_keys::write(runner, restore).await,
         Phase::LoadInstance(restore) => restore::load(runner, restore).await,
         Phase::RemoveInstance { restore, error } => {
@@ -150,6 +152,7 @@ fn take_back(runner: &Runner, state: &State, by: &str) -> Option<(Vec<Command>, 
     match &runner.operation.phase {
         Phase::WriteKeys(_) => Some((Vec::new(), restore_keys::left(runner))),
         Phase::LoadInstance(restore) => restore::take_back(runner, state, restore),
+        Phase::LoadFile { .. } => restore_file::take_back(runner, state),
         Phase::Drain { host } => {
             let undrain = Command::DrainHost { host: host.clone(), draining: false };
             let commands = Vec::from_iter(state.is_draining(host).then_some(undrain));

@@ -6,12 +6,12 @@ use api::{ApiError, Edition, Ending, EventKind, ScaleRequest, SourceState};
 use base::Tick;
 use cluster::import::progress::{FirstCopy, file_cutover};
 use cluster::observed::Observed;
-use cluster::operations::model::{Outcome, Phase};
+use cluster::operations::model::{Outcome, Phase, ZoneSwitch};
 use cluster::resharding::scaling;
 use cluster::restore::awaits_resize;
 use cluster::state::{Command, State};
 use cluster::status::{instance_status, status};
-use cluster::zones::{self, model::ZoneSwitch};
+use cluster::zones;
 
 use super::runner::{Runner, conflict};
 

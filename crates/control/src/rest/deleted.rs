@@ -39,7 +39,9 @@ pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<DeletedInsta
 pub(super) fn has_nothing(state: &Desired, observed: &Observed, name: &str) -> bool {
     let Some(instance) = state.instances.get(name) else { return true };
     // What is restored or copied is still where it comes from.
-    let is_copy = state.sources.contains_key(name) || state.is_restoring(instance);
+    let is_copy = state.sources.contains_key(name)
+        || state.is_restoring(instance)
+        || state.is_loading_file(name);
     // What was written a moment ago is not in the state yet.
     let seen = observed.nodes.values().filter_map(|seen| seen.state.as_ref());
     let mut seen = seen.filter(|node| instance.shards.contains(&node.shard));

@@ -22,7 +22,7 @@ use crate::operations::runner;
 
 const TIMEOUT_MAX_MS: u64 = 3_600_000;
 /// A description shows this much of the name of a file.
-const FILE_BYTES_MAX: usize = 256;
+pub(super) const FILE_BYTES_MAX: usize = 256;
 
 /// These options are not in the body, because a config server of 0.2.0 refuses unknown fields there.
 #[derive(Deserialize)]

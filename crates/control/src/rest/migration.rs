@@ -1,11 +1,9 @@
 //! `/v1/instances/{name}/migration`
 
-use std::time::Duration;
-
 use api::{
     ApiError, Capability, CreateInstance, ErrorCode, FinishMigration, MigrationFinished,
-    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, SURVEY_MS_MAX,
-    StartMigration, Survey, SwitchMigration, TransferTask, Usage, VerifyMigration, routes,
+    MigrationGoal, MigrationPlan, MigrationStatus, OldServer, OperationKind, StartMigration,
+    Survey, SwitchMigration, TransferTask, Usage, VerifyMigration, routes,
 };
 use auth::{Actor, forbidden};
 use axum::body::Bytes;
@@ -27,14 +25,11 @@ use crate::changes::commit::{after_commit, commit};
 use crate::changes::facts::{no_instance, require_masters};
 use crate::changes::fit::{judge, refusal};
 use crate::changes::free;
-use crate::operations::migration::{command, notes_at_end};
-use crate::operations::workers;
+use crate::operations::migration::{
+    self, DATABASES, DATABASES_DEFAULT, command, missing_database, notes_at_end,
+};
 
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
-const DATABASES: &str = "databases";
-const DATABASES_DEFAULT: u32 = 16;
-/// The worker of a host that has just started reports within this time.
-const WORKER_MAX: Duration = Duration::from_secs(10);
 
 pub(super) fn routes(table: Table) -> Table {
     table
@@ -82,14 +77,7 @@ async fn start(
     let after = fit::after(&app.controller.consensus.state(), &commands)
         .map_err(|it| refusal(&app.controller, it))?;
     let instance = after.instances.get(&name).ok_or_else(|| no_instance(&name))?;
-    let databases =
-        instance.params.get(DATABASES).and_then(|it| it.parse().ok()).unwrap_or(DATABASES_DEFAULT);
-    if u32::from(survey.last_db) >= databases {
-        survey.obstacles.push(format!(
-            "database {} has keys, and the instance has only {databases} databases",
-            survey.last_db
-        ));
-    }
+    survey.obstacles.extend(missing_database(instance, survey.last_db));
     match survey.instance_keys {
         _ if request.no_settings => {}
         0 => commands.extend(
@@ -157,27 +145,12 @@ async fn survey(app: &App, name: &str, request: &StartMigration) -> Result<Surve
             ));
         }
     }
-    controller
-        .wait(WORKER_MAX, |_, observed, now| !observed.backups.workers("", now).is_empty())
-        .await?;
-    let host = workers::worker(controller, "")?;
     let task = TransferTask::Survey {
         server: Box::new(request.from.clone()),
         options: request.options.clone(),
         nodes,
     };
-    let asked = workers::ask(controller, &host, task, |_, _| Ok(()));
-    let late = |_| ApiError::new(ErrorCode::Timeout, "the check has not ended in time");
-    let found = tokio::time::timeout(Duration::from_millis(SURVEY_MS_MAX), asked)
-        .await
-        .map_err(late)
-        .flatten();
-    found.map_err(|error| match error.code {
-        ErrorCode::Conflict => {
-            error.hint(format!("nothing was changed. The check ran on host {host}"))
-        }
-        _ => error,
-    })
+    migration::survey(controller, task).await
 }
 
 /// The number of databases cannot be changed later.

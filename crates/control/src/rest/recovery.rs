@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use api::{
-    ApiError, CheckOutcome, Destination, ErrorCode, OperationKind, RestoreRequest, Restored,
-    Target, check_bind, is_instance_name,
+    ApiError, Capability, CheckOutcome, Destination, ErrorCode, OperationKind, RestoreFile,
+    RestoreRequest, Restored, Target, check_bind, is_instance_name,
 };
-use auth::Actor;
+use auth::{Actor, forbidden};
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
@@ -18,7 +18,9 @@ use serde::Deserialize;
 
 use super::app::App;
 use super::failure::parse;
+use super::import::FILE_BYTES_MAX;
 use super::operations::{self, JobAnswer};
+use super::settings::check_capability;
 use crate::changes::facts::no_instance;
 use crate::changes::free;
 use crate::operations::restore::home;
@@ -75,6 +77,29 @@ pub(super) async fn restore(
         }
     };
     let phase = Phase::PlanRestore { store, request: Box::new(request) };
+    operations::begin(&app, Operation::new(kind, Some(&name), text, &actor.who, phase)).await
+}
+
+pub(super) async fn restore_file(
+    State(app): State<App>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> JobAnswer {
+    if !actor.instances.is_empty() {
+        let text = "only an administrator of the whole cluster may restore a file";
+        return Err(forbidden(text.to_owned()).into());
+    }
+    let mut request: RestoreFile = parse(&body)?;
+    request.source.check().map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
+    request.file = base::text::shortened(&request.file, FILE_BYTES_MAX);
+    check_living(&app, &name)?;
+    check_capability(&app, Capability::Migrations, "the restore of a file in place")?;
+    let (kind, text) = match request.dry_run {
+        true => (OperationKind::Query, format!("plan a restore of {name}")),
+        false => (OperationKind::Restore, format!("restore {name} in place from {}", request.file)),
+    };
+    let phase = Phase::CheckFile(Box::new(request));
     operations::begin(&app, Operation::new(kind, Some(&name), text, &actor.who, phase)).await
 }
 

@@ -85,6 +85,7 @@ fn of_backups(table: Table) -> Table {
         .add(routes::EXPORT_BACKUP, backups::export)
         .add(routes::RESTORE, recovery::restore)
         .add(routes::UNDO_RESTORE, recovery::undo)
+        .add(routes::RESTORE_FILE, recovery::restore_file)
         .add(routes::RESTORE_SHARD, lost::restore)
         .add(routes::JOB, operations::show_short)
         .add(routes::OPERATIONS, operations::list)

@@ -5,9 +5,9 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::operations::model::{Operation, Phase};
+use cluster::operations::model::{Operation, Phase, ZoneSwitch};
 use cluster::state::State as Desired;
-use cluster::zones::model::{ZoneChange, ZoneSwitch};
+use cluster::zones::model::ZoneChange;
 use cluster::zones::{plan, view};
 
 use super::app::App;

@@ -66,6 +66,8 @@ impl State {
         // An instance may have taken writes since, which the source's image would remove.
         self.sources.clear();
         self.copies.clear();
+        // An instance with a part of a file must not replace another instance.
+        self.replacing.retain(|name, _| !self.migrations.contains_key(name));
         self.migrations.clear();
         for shard in self.shards.values_mut() {
             let is_deleting =

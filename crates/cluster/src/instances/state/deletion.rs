@@ -8,6 +8,9 @@ use crate::state::{DELETED_NODES_COUNT_MAX, Mastership, Rejected, State};
 impl State {
     pub(crate) fn delete_instance(&mut self, name: &str) -> Result<Option<u64>, Rejected> {
         self.check_not_shared(name)?;
+        if self.is_loading_file(name) {
+            self.migrations.remove(name);
+        }
         self.check_not_migrating(name)?;
         let instance = self
             .instances

@@ -1,5 +1,6 @@
 //! `pollux migrate` with real servers of Redis.
 
+mod files;
 mod load;
 mod refusals;
 mod sources;
