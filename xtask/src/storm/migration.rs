@@ -9,7 +9,7 @@ use super::interruptions::{self, Interruption};
 use super::operator::Operator;
 use super::values;
 
-/// With `how`, both switches are interrupted.
+/// With `how`, a comparison and both switches are interrupted.
 pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Result<()> {
     let (_redis, mut source, address) = start_source(operator)?;
     write(&mut source, 1)?;
@@ -24,7 +24,12 @@ pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Res
         Some("following"),
         None,
     )?;
+    let limit = *operator.random.pick(&[0, 100_000, 1_000_000]);
+    operator.command(&format!("migrate set {name} --bytes-per-second {limit}"))?;
     write(&mut source, 2)?;
+    verify(operator, &name, how)?;
+    let options = &operator.insist(|it| it.json(&format!("migrate status {name}")))?["options"];
+    ensure!(options["bytes_per_second"] == limit, "the limit is not {limit}: {options}");
     let expected = values::contents(&mut source)?;
     reach(operator, &name, &format!("cutover {name}"), Some("cut-over"), how)?;
     let (found, _) = operator.read(PORT)?;
@@ -40,11 +45,27 @@ pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Res
         write(&mut clients.find_map(Result::ok).context("no endpoint")?, 3)
     })?;
     let (expected, _) = operator.read(PORT)?;
+    verify(operator, &name, None)?;
     reach(operator, &name, &format!("back {name}"), Some("following"), how)?;
     compare(operator, "the old server", &values::contents(&mut source)?, &expected)?;
     operator.insist(|_| write(&mut source, 4))?;
     reach(operator, &name, &format!("finish {name} --without-cutover"), None, None)?;
     operator.insist(Operator::delete_others)
+}
+
+/// A fault may make the comparison fail, but the comparison must never find a difference.
+fn verify(operator: &mut Operator<'_>, name: &str, how: Option<Interruption>) -> Result<()> {
+    let line = format!("migrate verify {name}");
+    if let Some(how) = how {
+        interruptions::run(operator, &line, how)?;
+    }
+    operator.storm.log(format_args!("pollux {line}"));
+    let found = operator.insist(|operator| match operator.json(&line) {
+        Err(error) if !error.to_string().contains("and the old server differ") => Err(error),
+        verdict => Ok(verdict),
+    })??;
+    ensure!(found["equal"].as_u64() > Some(0), "no key was compared: {found}");
+    Ok(())
 }
 
 /// Runs `pollux migrate` until the migration has this stage. A command that has failed may still have had its effect.

@@ -1,5 +1,6 @@
 //! The operations of a storm, as a table. A new operation of Pollux gets a row here.
 
+use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
     Operation { name: "in-place", what: "a restore in place", weight: 1, run: in_place },
+    Operation { name: "file", what: "an export is restored in place", weight: 1, run: file },
     Operation { name: "keys", what: "a restore of keys", weight: 1, run: keys },
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
@@ -42,6 +44,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "another build, kept or taken back",
         weight: 1,
         run: upgrade::run,
+    },
+    Operation {
+        name: "window",
+        what: "the window for upgrades opens or goes",
+        weight: 1,
+        run: upgrade::window,
     },
     Operation {
         name: "import",
@@ -54,6 +62,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a redis-server is migrated into shards, and back",
         weight: 1,
         run: |one| migration::run(one, None),
+    },
+    Operation {
+        name: "migrate-cut",
+        what: "the same, with a killed leader or a cancellation in each step",
+        weight: 1,
+        run: |one| {
+            let how = *one.random.pick(&[Interruption::KillLeader, Interruption::Cancel]);
+            migration::run(one, Some(how))
+        },
     },
     Operation {
         name: "export",
@@ -233,19 +250,27 @@ fn version(operator: &mut Operator<'_>) -> Result<()> {
     })
 }
 
-fn export(operator: &mut Operator<'_>) -> Result<()> {
-    // One host must be able to read all shards.
-    if !operator.store.contains("shared:") {
-        operator.command(&format!("instance scale {INSTANCE} --shards 1"))?;
+/// One host must be able to read all shards.
+fn allow_export(operator: &mut Operator<'_>) -> Result<()> {
+    match operator.store.contains("shared:") {
+        true => Ok(()),
+        false => operator.command(&format!("instance scale {INSTANCE} --shards 1")),
     }
-    let id = backup(operator)?;
+}
+
+/// Each attempt gets a new file, because a failed command may still write its file.
+fn export_to(operator: &mut Operator<'_>, id: &str, dir: &Path) -> Result<PathBuf> {
     operator.storm.log(format_args!("pollux backup export {id}"));
-    let redis = operator.insist(|operator| {
-        let dir = tempfile::tempdir()?;
-        let file = dir.path().join("dump.rdb");
-        operator.run(&format!("backup export {id} {}", file.display()))?;
-        Ok(RedisServer::start_from(&file)?)
-    })?;
+    operator.insist(|operator| {
+        let file = dir.join(format!("{}.rdb", operator.random.next_u64()));
+        operator.run(&format!("backup export {id} {}", file.display())).map(|_| file)
+    })
+}
+
+fn export(operator: &mut Operator<'_>) -> Result<()> {
+    allow_export(operator)?;
+    let (id, dir) = (backup(operator)?, tempfile::tempdir()?);
+    let redis = RedisServer::start_from(&export_to(operator, &id, dir.path())?)?;
     let contents =
         operator.wait(|_| Ok(values::contents(&mut Client::connect(&redis.address())?)?))?;
     let wrong = locked(&operator.storm.ledger).judge_cut(&contents, operator.backups[&id]);
@@ -312,8 +337,21 @@ fn compare_restored(operator: &mut Operator<'_>, id: &str, port: u16) -> Result<
 }
 
 fn in_place(operator: &mut Operator<'_>) -> Result<()> {
-    undo_mistake(operator, "--in-place")?;
-    // The replaced instance would keep its disk space for a day.
+    undo_mistake(operator, |_, id| Ok(format!("--backup {id} --in-place")))?;
+    remove_replaced(operator)
+}
+
+fn file(operator: &mut Operator<'_>) -> Result<()> {
+    allow_export(operator)?;
+    let dir = tempfile::tempdir()?;
+    undo_mistake(operator, |operator, id| {
+        Ok(format!("--from {} --in-place", export_to(operator, id, dir.path())?.display()))
+    })?;
+    remove_replaced(operator)
+}
+
+/// The replaced instance would keep its disk space for a day.
+fn remove_replaced(operator: &mut Operator<'_>) -> Result<()> {
     let line = format!("instance delete {INSTANCE} --deleted --yes");
     operator.insist(|operator| match list(&operator.json("instance list --deleted")?) {
         [] => Ok(()),
@@ -322,11 +360,15 @@ fn in_place(operator: &mut Operator<'_>) -> Result<()> {
 }
 
 fn keys(operator: &mut Operator<'_>) -> Result<()> {
-    undo_mistake(operator, "--keys *")
+    undo_mistake(operator, |_, id| Ok(format!("--backup {id} --keys *")))
 }
 
 /// Makes a backup and then a mistake, and restores the backup into the running instance. The writers pause, so the ledger stays true.
-fn undo_mistake(operator: &mut Operator<'_>, how: &str) -> Result<()> {
+/// `options` returns the options of `pollux restore` for the ID of the backup.
+fn undo_mistake(
+    operator: &mut Operator<'_>,
+    options: impl FnOnce(&mut Operator<'_>, &str) -> Result<String>,
+) -> Result<()> {
     let storm = operator.storm;
     let _paused = storm.writing.write().unwrap_or_else(PoisonError::into_inner);
     let id = backup(operator)?;
@@ -342,7 +384,8 @@ fn undo_mistake(operator: &mut Operator<'_>, how: &str) -> Result<()> {
             Ok(())
         })?;
     }
-    operator.command(&format!("restore {INSTANCE} --backup {id} {how}"))?;
+    let options = options(operator, &id)?;
+    operator.command(&format!("restore {INSTANCE} {options}"))?;
     operator.counts.restores += 1;
     operator.look().map(drop)
 }

@@ -32,6 +32,20 @@ pub(super) fn run(operator: &mut Operator<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Opens the maintenance window, or removes it. No new program is installed, so an open window must begin no upgrade.
+pub(super) fn window(operator: &mut Operator<'_>) -> Result<()> {
+    let before = operator.insist(|operator| operator.json("upgrade status"))?;
+    let opens = before["window"].is_null();
+    // Tabs keep the schedule in one argument.
+    let schedule = if opens { "0\t*\t*\t*\t* --length 1h" } else { "never" };
+    operator.command(&format!("upgrade window {schedule}"))?;
+    operator.compare()?;
+    let after = operator.insist(|operator| operator.json("upgrade status"))?;
+    ensure!(after["window"].is_object() == opens, "the window has not changed: {after}");
+    ensure!(after["stage"].is_null(), "the window has begun an upgrade: {after}");
+    Ok(())
+}
+
 fn sha256_of(path: &std::path::Path) -> Result<String> {
     let output = std::process::Command::new("sha256sum").arg(path).output()?;
     Ok(String::from_utf8(output.stdout)?.chars().take(64).collect())
