@@ -1,6 +1,9 @@
 //! Checks whether a user may run a command with its keys and channels.
 
-use catalog::{Arguments, Channels, CommandSpec, Flag, KeyFlag, KeyFlags};
+use std::collections::BTreeSet;
+
+use base::number::parse_i64;
+use catalog::{Arguments, Category, Channels, CommandSpec, Flag, KeyFlag, KeyFlags};
 
 use super::selector::{KeyUse, Selector};
 use super::user::User;
@@ -10,6 +13,8 @@ use super::user::User;
 pub enum Denial {
     /// The command itself.
     Command,
+    /// A database that the command uses.
+    Database,
     /// The key at this position.
     Key { at: usize },
     /// The channel at this position.
@@ -20,7 +25,7 @@ impl Denial {
     /// The object that was denied: the command's name, a key or a channel.
     pub fn object<'a, A: Arguments + ?Sized>(self, spec: &'a CommandSpec, args: &'a A) -> &'a [u8] {
         match self {
-            Denial::Command => spec.name.as_bytes(),
+            Denial::Command | Denial::Database => spec.name.as_bytes(),
             Denial::Key { at } | Denial::Channel { at } => args.at(at),
         }
     }
@@ -32,6 +37,7 @@ impl Denial {
                 let name = String::from_utf8_lossy(user.name());
                 format!("User {name} has no permissions to run the '{}' command", spec.name)
             }
+            Denial::Database => "No permissions to access database".to_owned(),
             Denial::Key { .. } => "No permissions to access a key".to_owned(),
             Denial::Channel { .. } => "No permissions to access a channel".to_owned(),
         }
@@ -45,7 +51,7 @@ impl Denial {
         args: &A,
     ) -> Vec<u8> {
         let kind: &[u8] = match self {
-            Denial::Command => return self.text(user, spec).into_bytes(),
+            Denial::Command | Denial::Database => return self.text(user, spec).into_bytes(),
             Denial::Key { .. } => b"' key",
             Denial::Channel { .. } => b"' channel",
         };
@@ -58,6 +64,7 @@ impl Denial {
     pub fn text_in_exec(self) -> String {
         let reason = match self {
             Denial::Command => "no permission to execute the command or subcommand",
+            Denial::Database => "no permission to access the database",
             Denial::Key { .. } => "no permission to touch the specified keys",
             Denial::Channel { .. } => {
                 "no permission to access one of the channels used as arguments"
@@ -72,8 +79,10 @@ impl Denial {
 
 /// Whether `user` may run the command: one of the selectors allows it with all its keys and channels.
 /// `args` begins with the command's name and has as many words as the command accepts.
+/// `db`: the selected database. `None`: the caller checks the command again when the database is known.
 pub fn check<A: Arguments + ?Sized>(
     user: &User,
+    db: Option<u16>,
     spec: &CommandSpec,
     args: &A,
 ) -> Result<(), Denial> {
@@ -83,7 +92,7 @@ pub fn check<A: Arguments + ?Sized>(
     let mut keys = None;
     let mut worst = Denial::Command;
     for selector in user.selectors() {
-        match check_selector(selector, spec, args, &mut keys) {
+        match check_selector(selector, db, spec, args, &mut keys) {
             Ok(()) => return Ok(()),
             Err(denial) => worst = worst.max(denial),
         }
@@ -94,6 +103,7 @@ pub fn check<A: Arguments + ?Sized>(
 /// Whether one selector allows both the command and reading all keys (SORT ... BY, GET).
 pub fn may_read_every_key<A: Arguments + ?Sized>(
     user: &User,
+    db: Option<u16>,
     spec: &CommandSpec,
     args: &A,
 ) -> bool {
@@ -101,7 +111,7 @@ pub fn may_read_every_key<A: Arguments + ?Sized>(
     user.is_unrestricted()
         || user.selectors().iter().any(|selector| {
             selector.allows_every_key(KeyUse::READ)
-                && check_selector(selector, spec, args, &mut keys).is_ok()
+                && check_selector(selector, db, spec, args, &mut keys).is_ok()
         })
 }
 
@@ -110,6 +120,7 @@ type Keys = Vec<(usize, KeyUse)>;
 
 fn check_selector<A: Arguments + ?Sized>(
     selector: &Selector,
+    db: Option<u16>,
     spec: &CommandSpec,
     args: &A,
     keys: &mut Option<Keys>,
@@ -118,6 +129,9 @@ fn check_selector<A: Arguments + ?Sized>(
     let argument = (argument_at < args.count()).then(|| args.at(argument_at));
     if !spec.has(Flag::NoAuth) && !selector.allows_command(spec, argument) {
         return Err(Denial::Command);
+    }
+    if selector.databases().is_some_and(|allowed| !stays_within(allowed, db, spec, args)) {
+        return Err(Denial::Database);
     }
     if !selector.allows_all_keys() && !spec.keys.is_empty() {
         let keys = keys.get_or_insert_with(|| keys_of(spec, args));
@@ -133,6 +147,36 @@ fn check_selector<A: Arguments + ?Sized>(
         }
     }
     Ok(())
+}
+
+/// Whether the command uses only the `allowed` databases.
+fn stays_within<A: Arguments + ?Sized>(
+    allowed: &BTreeSet<i64>,
+    db: Option<u16>,
+    spec: &CommandSpec,
+    args: &A,
+) -> bool {
+    // The command itself refuses an argument that is no number.
+    let allows =
+        |at| at >= args.count() || parse_i64(args.at(at)).is_none_or(|db| allowed.contains(&db));
+    let allows_selected = db.is_none_or(|db| allowed.contains(&db.into()));
+    match spec.name {
+        "debug" | "flushall" | "monitor" | "psync" | "sync" => false,
+        // These commands reveal the names of keys.
+        "client|tracking" => {
+            !(2..args.count()).any(|at| args.at(at).eq_ignore_ascii_case(b"BCAST"))
+        }
+        "cluster|countkeysinslot" | "cluster|getkeysinslot" => allows_selected,
+        "select" => allows(1),
+        "swapdb" => allows(1) && allows(2),
+        "move" => allows_selected && allows(2),
+        "copy" => allows_selected && (3..args.count()).all(allows),
+        _ => {
+            let of_data = [Category::Keyspace, Category::Read, Category::Write];
+            let has_keys = spec.keys.iter().any(|key| !key.flags.contains(KeyFlag::NotKey));
+            allows_selected || !has_keys && !of_data.iter().any(|it| spec.categories.contains(*it))
+        }
+    }
 }
 
 /// Empty when the arguments do not say where keys are: the command replies with the error.

@@ -31,7 +31,7 @@ pub use log::{AclLog, Context, Denials, Incident, LogEntry, Reason};
 pub use password::hash_password;
 pub use rules::{Problem, RuleError, has_spaces, parse_rules};
 pub use selector::find_category;
-pub use user::User;
+pub use user::{SelectorRules, User};
 
 /// Name of the user that every connection starts as.
 pub const DEFAULT_USER: &[u8] = b"default";

@@ -22,12 +22,22 @@ pub enum Reason {
     Channel,
     /// Wrong name or password.
     Auth,
+    Database,
+    /// A certificate names no enabled user.
+    Certificate,
 }
 
 impl Reason {
     /// The reason with this name.
     pub fn parse(name: &[u8]) -> Option<Reason> {
-        let all = [Reason::Command, Reason::Key, Reason::Channel, Reason::Auth];
+        let all = [
+            Reason::Command,
+            Reason::Key,
+            Reason::Channel,
+            Reason::Auth,
+            Reason::Database,
+            Reason::Certificate,
+        ];
         all.into_iter().find(|reason| reason.name().as_bytes() == name)
     }
 
@@ -37,6 +47,8 @@ impl Reason {
             Reason::Key => "key",
             Reason::Channel => "channel",
             Reason::Auth => "auth",
+            Reason::Database => "database",
+            Reason::Certificate => "tls-cert",
         }
     }
 }
@@ -44,6 +56,7 @@ impl Reason {
 impl From<super::Denial> for Reason {
     fn from(denial: super::Denial) -> Reason {
         match denial {
+            super::Denial::Database => Reason::Database,
             super::Denial::Command => Reason::Command,
             super::Denial::Key { .. } => Reason::Key,
             super::Denial::Channel { .. } => Reason::Channel,
@@ -109,6 +122,8 @@ pub struct Denials {
     pub command: u64,
     pub key: u64,
     pub channel: u64,
+    pub database: u64,
+    pub certificate: u64,
 }
 
 /// Newest first.
@@ -134,6 +149,8 @@ impl AclLog {
         let counter = match incident.reason {
             Reason::Auth => &mut self.denials.auth,
             Reason::Command => &mut self.denials.command,
+            Reason::Database => &mut self.denials.database,
+            Reason::Certificate => &mut self.denials.certificate,
             Reason::Key => &mut self.denials.key,
             Reason::Channel => &mut self.denials.channel,
         };

@@ -12,6 +12,9 @@
 //! Invariant: applying `written` in its order to a selector that allows nothing (or everything, if
 //! `allows_unknown`) gives `commands` and `arguments`; this is how a selector is written down.
 
+use std::collections::BTreeSet;
+
+use base::number::parse_i64;
 use catalog::{COMMAND_COUNT, COMMANDS, Category, CommandId, CommandSpec, KeyFlag, KeyFlags};
 
 use super::rules::{Problem, has_spaces};
@@ -89,6 +92,8 @@ pub(super) struct Selector {
     keys: Vec<KeyPattern>,
     all_channels: bool,
     channels: Vec<Box<[u8]>>,
+    /// `None`: all databases.
+    databases: Option<BTreeSet<i64>>,
 }
 
 impl Selector {
@@ -104,6 +109,7 @@ impl Selector {
             keys: Vec::new(),
             all_channels: opens_channels,
             channels: Vec::new(),
+            databases: None,
         }
     }
 
@@ -114,8 +120,13 @@ impl Selector {
             b"resetkeys" => self.open_keys(false),
             b"allchannels" | b"&*" => self.open_channels(true),
             b"resetchannels" => self.open_channels(false),
-            // Valkey 9.1 writes this rule for each user. Here every user has all databases.
-            b"alldbs" => {}
+            b"alldbs" => self.databases = None,
+            b"resetdbs" => self.databases = Some(BTreeSet::new()),
+            [b'd', b'b', b'=', list @ ..] => {
+                let number = |text| parse_i64(text).filter(|db| *db >= 0).ok_or(Problem::Syntax);
+                self.databases =
+                    Some(list.split(|byte| *byte == b',').map(number).collect::<Result<_, _>>()?);
+            }
             b"allcommands" | b"+@all" => self.open_commands(true),
             b"nocommands" | b"-@all" => self.open_commands(false),
             [sign @ (b'+' | b'-'), b'@', category @ ..] => {
@@ -257,7 +268,7 @@ impl Selector {
 
     /// Whether every command is allowed, with all keys and channels.
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.allows_all_commands && self.all_keys && self.all_channels
+        self.allows_all_commands && self.all_keys && self.all_channels && self.databases.is_none()
     }
 
     /// Whether the command may run, with this first argument.
@@ -311,6 +322,20 @@ impl Selector {
         &self.channels
     }
 
+    pub(super) fn databases(&self) -> Option<&BTreeSet<i64>> {
+        self.databases.as_ref()
+    }
+
+    /// `db=1,2`. `None` for all databases, so that older releases and Redis can read the rules.
+    pub(super) fn database_rule(&self) -> Option<String> {
+        let numbers: Vec<String> = self.databases()?.iter().map(i64::to_string).collect();
+        Some(if numbers.is_empty() {
+            "resetdbs".into()
+        } else {
+            format!("db={}", numbers.join(","))
+        })
+    }
+
     /// `-@all +get`.
     pub(super) fn command_rules(&self) -> String {
         let mut text = String::from(if self.allows_unknown { "+@all" } else { "-@all" });
@@ -360,6 +385,10 @@ impl Selector {
         let channels = self.channel_rules();
         if !channels.is_empty() {
             out.extend_from_slice(&channels);
+            out.push(b' ');
+        }
+        if let Some(rule) = self.database_rule() {
+            out.extend_from_slice(rule.as_bytes());
             out.push(b' ');
         }
         out.extend_from_slice(self.command_rules().as_bytes());

@@ -13,7 +13,7 @@ fn described(rules: &str) -> String {
 
 fn check_commands(rules: &str, expect: &str) {
     let user = user(rules).expect(rules);
-    let (commands, ..) = user.selector_rules().next().expect("the root selector");
+    let commands = user.selector_rules().next().expect("the root selector").commands;
     assert_eq!(commands, expect, "{rules}");
 }
 
@@ -22,7 +22,7 @@ fn denial(rules: &str, line: &str) -> Option<String> {
     let spec = catalog::find(args[0]).expect(line);
     let spec = args.get(1).and_then(|word| catalog::find_subcommand(spec, word)).unwrap_or(spec);
     let user = user(rules).expect(rules);
-    let denial = check(&user, spec, args.as_slice()).err()?;
+    let denial = check(&user, Some(0), spec, args.as_slice()).err()?;
     Some(String::from_utf8_lossy(denial.object(spec, args.as_slice())).into_owned())
 }
 
@@ -136,7 +136,7 @@ fn reading_every_key() {
     let may = |rules: &str| {
         let args: [&[u8]; 2] = [b"sort", b"l"];
         let spec = catalog::find(b"sort").expect("in the catalog");
-        check::may_read_every_key(&user(rules).expect(rules), spec, &args[..])
+        check::may_read_every_key(&user(rules).expect(rules), Some(0), spec, &args[..])
     };
     assert!(may("+sort ~*") && may("(+sort ~l %R~*)") && may("allkeys allchannels +@all"));
     assert!(!may("+sort ~l") && !may("+sort ~l %W~*") && !may("~* (+sort ~l)"));

@@ -23,6 +23,16 @@ pub struct User {
     selectors: Vec<Selector>,
 }
 
+/// The rules of a selector, as ACL GETUSER shows them.
+#[derive(Debug)]
+pub struct SelectorRules {
+    pub commands: String,
+    pub keys: Vec<u8>,
+    pub channels: Vec<u8>,
+    /// `None`: all databases.
+    pub databases: Option<String>,
+}
+
 static NOBODY: LazyLock<Arc<User>> = LazyLock::new(|| Arc::new(User::new(b"", false)));
 
 impl User {
@@ -177,10 +187,13 @@ impl User {
         self.passwords.iter().map(PasswordHash::to_hex)
     }
 
-    /// Commands, keys and channels of each selector, the root selector first.
-    pub fn selector_rules(&self) -> impl ExactSizeIterator<Item = (String, Vec<u8>, Vec<u8>)> {
-        self.selectors.iter().map(|selector| {
-            (selector.command_rules(), selector.key_rules(), selector.channel_rules())
+    /// The rules of each selector, the root selector first.
+    pub fn selector_rules(&self) -> impl ExactSizeIterator<Item = SelectorRules> {
+        self.selectors.iter().map(|selector| SelectorRules {
+            commands: selector.command_rules(),
+            keys: selector.key_rules(),
+            channels: selector.channel_rules(),
+            databases: selector.database_rule(),
         })
     }
 

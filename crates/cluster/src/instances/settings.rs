@@ -271,3 +271,10 @@ fn difference(
     let changed = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
     gone.chain(changed.map(|(name, value)| (name.clone(), Some(value.clone())))).collect()
 }
+
+/// Whether an ACL rule, or a selector, limits a user to some databases. Older releases would drop such a user.
+pub fn limits_databases(rule: &str) -> bool {
+    let rule = rule.to_ascii_lowercase();
+    let mut words = rule.split_whitespace().map(|word| word.trim_matches(['(', ')']));
+    words.any(|word| word.starts_with("db=") || word == "resetdbs")
+}

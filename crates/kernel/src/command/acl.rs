@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use acl::{LogEntry, User};
+use acl::{LogEntry, SelectorRules, User};
 use base::number::format_double;
+use catalog::versions::ReplyChange;
 use catalog::{COMMANDS as CATALOG, Category};
 use protocol::message::{ChangeRequest, ChangeUser};
 use tracing::warn;
@@ -143,36 +144,72 @@ fn getuser(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         reply.null();
         return Ok(());
     };
-    reply.map(6);
+    let mut selectors = user.selector_rules();
+    let root = selectors.next().expect("a user has a root selector");
+    if !ReplyChange::UserSelectors.is_in(reply.version()) {
+        write_user_of_redis_6(reply, user, &root);
+        return Ok(());
+    }
+    reply.map(6 + usize::from(root.databases.is_some()));
+    let shows_default = ReplyChange::PayloadFlag.is_in(reply.version());
+    let flags = user.flags().filter(|flag| shows_default || *flag != "sanitize-payload");
+    write_login(reply, user, &flags.collect::<Vec<_>>());
+    write_rules(reply, &root);
+    reply.bulk(b"selectors");
+    reply.array(selectors.len());
+    for rules in selectors {
+        reply.map(3 + usize::from(rules.databases.is_some()));
+        write_rules(reply, &rules);
+    }
+    Ok(())
+}
+
+fn write_login(reply: &mut ReplyWriter<'_>, user: &User, flags: &[&str]) {
     reply.bulk(b"flags");
-    reply.set(user.flags().count());
-    user.flags().for_each(|flag| reply.bulk(flag.as_bytes()));
+    reply.set(flags.len());
+    flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"passwords");
     let hashes = user.password_hashes();
     reply.array(hashes.len());
     hashes.for_each(|hash| reply.bulk(hash.as_bytes()));
-    write_selectors(reply, user);
-    Ok(())
 }
 
-/// The rules of the root selector, and then those of the others in a list.
-fn write_selectors(reply: &mut ReplyWriter<'_>, user: &User) {
-    let rules = user.selector_rules();
-    let others = rules.len() - 1;
-    for (at, (commands, keys, channels)) in rules.enumerate() {
-        if at > 0 {
-            reply.map(3);
-        }
-        let fields: [(&str, &[u8]); 3] =
-            [("commands", commands.as_bytes()), ("keys", &keys), ("channels", &channels)];
-        for (name, value) in fields {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value);
-        }
-        if at == 0 {
-            reply.bulk(b"selectors");
-            reply.array(others);
-        }
+fn write_rules(reply: &mut ReplyWriter<'_>, rules: &SelectorRules) {
+    let fields: [(&str, &[u8]); 3] = [
+        ("commands", rules.commands.as_bytes()),
+        ("keys", &rules.keys),
+        ("channels", &rules.channels),
+    ];
+    let databases = rules.databases.as_ref().map(|rule| ("databases", rule.as_bytes()));
+    for (name, value) in fields.into_iter().chain(databases) {
+        reply.bulk(name.as_bytes());
+        reply.bulk(value);
+    }
+}
+
+/// Redis 6 shows keys and channels as lists of patterns, and has flags for `~*`, `&*` and `+@all`.
+fn write_user_of_redis_6(reply: &mut ReplyWriter<'_>, user: &User, rules: &SelectorRules) {
+    let has_channels = ReplyChange::UserChannels.is_in(reply.version());
+    let flags = [
+        (true, if user.is_enabled() { "on" } else { "off" }),
+        (rules.keys == b"~*", "allkeys"),
+        (rules.channels == b"&*" && has_channels, "allchannels"),
+        (rules.commands == "+@all", "allcommands"),
+        (user.needs_no_password(), "nopass"),
+    ];
+    let flags: Vec<&str> =
+        flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name)).collect();
+    reply.map(4 + usize::from(has_channels));
+    write_login(reply, user, &flags);
+    reply.bulk(b"commands");
+    reply.bulk(rules.commands.as_bytes());
+    let channels = has_channels.then_some(("channels", &rules.channels, b'&'));
+    for (name, rules, sign) in [("keys", &rules.keys, b'~')].into_iter().chain(channels) {
+        let rules = rules.split(|byte| *byte == b' ');
+        let patterns = rules.filter_map(|rule| rule.splitn(2, |byte| *byte == sign).nth(1));
+        reply.bulk(name.as_bytes());
+        reply.array(patterns.clone().count());
+        patterns.for_each(|pattern| reply.bulk(pattern));
     }
 }
 
@@ -232,7 +269,7 @@ fn dryrun(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if !spec.accepts(inner.len()) {
         return Err(ErrorReply::wrong_arity(spec.name).into());
     }
-    match acl::check(user, spec, &inner) {
+    match acl::check(user, Some(cx.command.session.db), spec, &inner) {
         Ok(()) => cx.command.reply.ok(),
         Err(denial) => cx.command.reply.bulk(&denial.detail(user, spec, &inner)),
     }

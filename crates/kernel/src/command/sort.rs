@@ -52,7 +52,8 @@ impl<'a> Options<'a> {
         let mut options = Options::default();
         let may_look_up = || {
             let spec = catalog::find(args.key(0)).expect("resolved by this name");
-            session.is_unrestricted || may_read_every_key(&session.user, spec, args)
+            session.is_unrestricted
+                || may_read_every_key(&session.user, Some(session.db), spec, args)
         };
         let mut at = 2;
         while at < args.len() {
