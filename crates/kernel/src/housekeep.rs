@@ -12,6 +12,7 @@ use crate::client_list;
 use crate::clock::monotonic_clock;
 use crate::limits::OutputLimit;
 use crate::node::Node;
+use crate::tls_reload::TlsReload;
 use crate::turn::Executor;
 
 /// Buffers of a client that was silent for this long (ms) are given back.
@@ -31,6 +32,7 @@ pub(crate) struct Housekeeper {
     next_place: usize,
     /// Memory of the clients before it (bytes).
     walked_bytes: u64,
+    tls_reload: TlsReload,
 }
 
 impl Housekeeper {
@@ -56,6 +58,15 @@ impl Housekeeper {
 }
 
 impl Executor {
+    pub(crate) fn reload_certificates(&mut self) {
+        let (net, settings) = (&mut self.node.front.net, self.node.env.config.settings());
+        if !net.tls_certificates().is_empty()
+            && let Some(acceptor) = self.housekeeper.tls_reload.poll(settings, monotonic_clock())
+        {
+            net.set_tls(&acceptor);
+        }
+    }
+
     /// Lets blocked XREADGROUP commands with CLAIM look again: pending entries become idle without any write.
     pub(crate) fn wake_claimers(&mut self) {
         if !self.keys.may_clean_up()

@@ -249,9 +249,7 @@ impl Executor {
                 Event::Received { token, count } => {
                     self.node.env.counters.bytes_in += count as u64;
                     self.node.env.counters.reads_processed += 1;
-                    let now = self.node.env.now;
-                    if let Some(session) = self.node.front.clients.get_mut(token) {
-                        session.active_at = now;
+                    if self.node.front.note_input(&self.node.env, token, count) {
                         if !self.deferred.is_empty() {
                             self.renew_wait(token);
                         }
@@ -677,6 +675,7 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            self.reload_certificates();
             self.node.front.failed_handshakes.tell(monotonic_clock());
             self.node.front.web_requests.tell(monotonic_clock());
             self.node.front.note_refused(&mut self.node.env);

@@ -23,6 +23,7 @@ use socket2::SockRef;
 
 use crate::address::Address;
 use crate::backend::Backend;
+use crate::certificate::CertificateInfo;
 use crate::connection::{Connection, INPUT_AHEAD_MAX};
 use crate::connector::{Stream, TlsStream};
 use crate::encrypted::Encrypted;
@@ -305,6 +306,17 @@ impl Driver {
         self.get(token)?.encrypted.as_deref()?.peer_certificate()
     }
 
+    /// The common name in the peer's certificate.
+    pub fn peer_common_name(&self, token: Token) -> Option<Vec<u8>> {
+        CertificateInfo::parse(self.peer_certificate(token)?)?.common_name
+    }
+
+    /// The certificates of the listeners for TLS, each with its role: `server`, `client` or `ca`.
+    pub fn tls_certificates(&self) -> &[(&'static str, CertificateInfo)] {
+        let acceptor = self.listeners.iter().find_map(|listener| listener.tls.as_ref());
+        acceptor.map_or(&[], |acceptor| &acceptor.certificates)
+    }
+
     pub fn is_open(&self, token: Token) -> bool {
         self.get(token).is_some()
     }
@@ -410,6 +422,11 @@ impl Driver {
     #[inline]
     pub fn output_pending(&self, token: Token) -> usize {
         self.get(token).map_or(0, |connection| connection.output.pending())
+    }
+
+    /// Bytes of output that the connection has sent.
+    pub fn sent_bytes(&self, token: Token) -> u64 {
+        self.get(token).map_or(0, |it| it.output.end() - it.output.pending() as u64)
     }
 
     /// Whether everything that was appended has left, also what TLS has taken out of the output.

@@ -38,7 +38,7 @@ pub(crate) struct Encrypted {
 
 impl Encrypted {
     pub(crate) fn new(acceptor: &TlsAcceptor) -> io::Result<Box<Encrypted>> {
-        let session = ServerConnection::new(acceptor.0.clone()).map_err(io::Error::other)?;
+        let session = ServerConnection::new(acceptor.config.clone()).map_err(io::Error::other)?;
         Ok(Encrypted::of(session.into()))
     }
 

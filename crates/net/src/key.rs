@@ -25,16 +25,12 @@ use base::text_file;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
+use crate::der::{Der, INTEGER, NAME, OCTETS, SEQUENCE};
 use crate::tls::{TlsError, unreadable};
 
 const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
 /// Rounds of the derivation: some 10 s, as the server stands still meanwhile.
 const ITERATIONS_MAX: u32 = 10_000_000;
-
-const SEQUENCE: u8 = 0x30;
-const INTEGER: u8 = 0x02;
-const OCTETS: u8 = 0x04;
-const NAME: u8 = 0x06;
 
 // Names (OIDs), as they stand in the file.
 const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05, 0x0d];
@@ -144,32 +140,6 @@ impl<'a> Sealed<'a> {
         // Once in some 256 times a wrong password leaves padding that looks right.
         let is_whole = Der(&opened).take(SEQUENCE).is_some();
         is_whole.then_some(opened)
-    }
-}
-
-/// What is left of a run of DER elements.
-struct Der<'a>(&'a [u8]);
-
-impl<'a> Der<'a> {
-    /// The content of the next element if it has this tag; else nothing is taken.
-    fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
-        let (&found, rest) = self.0.split_first()?;
-        let (&first, rest) = rest.split_first()?;
-        let (length, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            0x81..=0x84 => {
-                let (digits, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-                let digit = |length: usize, digit: &u8| length << 8 | usize::from(*digit);
-                (digits.iter().fold(0, digit), rest)
-            }
-            _ => return None,
-        };
-        if found != tag {
-            return None;
-        }
-        let (content, rest) = rest.split_at_checked(length)?;
-        self.0 = rest;
-        Some(content)
     }
 }
 

@@ -24,6 +24,7 @@ use rustls::server::{NoServerSessionStorage, ServerSessionMemoryCache, WebPkiCli
 use rustls::{RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
 use crate::authorities::{Authorities, ClientVerifier};
+use crate::certificate::CertificateInfo;
 use crate::key::{self, Password};
 
 /// Sessions that can be resumed, unless `tls-session-cache-size` says otherwise.
@@ -141,12 +142,16 @@ pub enum TlsError {
 
 /// Makes connections of a listener encrypted ones.
 #[derive(Clone, Debug)]
-pub struct TlsAcceptor(pub(crate) Arc<ServerConfig>);
+pub struct TlsAcceptor {
+    pub(crate) config: Arc<ServerConfig>,
+    /// The certificates that were loaded, each with its role: `server`, `client` or `ca`.
+    pub(crate) certificates: Arc<[(&'static str, CertificateInfo)]>,
+}
 
 /// Rules that were made elsewhere.
 impl From<Arc<ServerConfig>> for TlsAcceptor {
     fn from(config: Arc<ServerConfig>) -> TlsAcceptor {
-        TlsAcceptor(config)
+        TlsAcceptor { config, certificates: Arc::default() }
     }
 }
 
@@ -170,7 +175,16 @@ impl TlsAcceptor {
             0 => Arc::new(NoServerSessionStorage {}),
             sessions_max => ServerSessionMemoryCache::new(sessions_max),
         };
-        Ok(TlsAcceptor(Arc::new(config)))
+        let files = [
+            ("server", &options.certificate_file),
+            ("client", &options.client_certificate_file),
+            ("ca", &options.ca_file),
+        ];
+        let certificates = files.into_iter().filter_map(|(role, file)| {
+            let chain = certificates(file.as_ref()?).ok()?;
+            Some((role, CertificateInfo::parse(chain.first()?)?))
+        });
+        Ok(TlsAcceptor { config: Arc::new(config), certificates: certificates.collect() })
     }
 }
 

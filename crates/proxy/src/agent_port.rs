@@ -56,7 +56,7 @@ pub(crate) struct AgentPort {
     peers: HashMap<Token, Peer>,
     /// As many as there can be descriptors for.
     clients_max: u64,
-    /// An order whose certificates cannot be used, and when they are read again.
+    /// An order whose certificates are to be read again, and when.
     unread: Option<(ProxyOrder, Instant)>,
     /// Since when the proxy waits for the last clients.
     draining_since: Option<Instant>,
@@ -243,14 +243,9 @@ impl AgentPort {
 
     /// Makes parameters and users those of the instance. What cannot be followed is told; everything else holds.
     fn take_settings(&mut self, order: ProxyOrder) -> Result<(), ErrorReply> {
-        let (mut settings, problems) = Settings::of(&order);
+        let (settings, problems) = Settings::of(&order);
         info!(version = settings.version, listen = %settings.listen, "new settings");
-        self.unread = None;
-        if let Some(tls) = settings.tls.as_mut().filter(|tls| tls.trouble.is_some()) {
-            let former = self.hub.view();
-            tls.acceptor = former.settings.tls.as_ref().and_then(|tls| tls.acceptor.clone());
-            self.unread = Some((order, Instant::now() + CERTIFICATES_RETRY));
-        }
+        self.unread = next_reading(&settings).map(|at| (order, at));
         self.adopt(settings);
         if problems.is_empty() {
             return Ok(());
@@ -269,6 +264,10 @@ impl AgentPort {
     }
 
     fn adopt(&self, mut settings: Settings) {
+        if let Some(tls) = settings.tls.as_mut().filter(|tls| tls.trouble.is_some()) {
+            let former = self.hub.view();
+            tls.acceptor = former.settings.tls.as_ref().and_then(|tls| tls.acceptor.clone());
+        }
         if settings.maxclients > self.clients_max {
             warn!(fit = self.clients_max, "the system has too few descriptors for maxclients");
             settings.maxclients = self.clients_max;
@@ -281,11 +280,7 @@ impl AgentPort {
         let is_due = |(_, at): &mut (ProxyOrder, Instant)| *at <= Instant::now();
         let Some((order, _)) = self.unread.take_if(is_due) else { return };
         let (settings, _) = Settings::of(&order);
-        if settings.tls.as_ref().is_some_and(|tls| tls.trouble.is_some()) {
-            self.unread = Some((order, Instant::now() + CERTIFICATES_RETRY));
-            return;
-        }
-        info!("the certificates for clients can be used");
+        self.unread = next_reading(&settings).map(|at| (order, at));
         self.adopt(settings);
     }
 
@@ -300,8 +295,19 @@ impl AgentPort {
             draining: view.phase != Phase::Serving,
             error: report.trouble,
             capabilities: Capabilities::ALL,
+            used_commands: self.hub.used_commands(),
         }
     }
+}
+
+/// When the certificates are read again: soon if they cannot be used, or else by `tls-auto-reload-interval`.
+fn next_reading(settings: &Settings) -> Option<Instant> {
+    let wait = if settings.tls.as_ref()?.trouble.is_some() {
+        CERTIFICATES_RETRY
+    } else {
+        settings.tls_reload
+    };
+    (!wait.is_zero()).then(|| Instant::now() + wait)
 }
 
 /// The only argument of an order.

@@ -49,6 +49,7 @@ impl NodeContext<'_> {
                 Event::Received { token, count } => {
                     self.node.env.counters.bytes_in += count as u64;
                     self.node.env.counters.reads_processed += 1;
+                    self.node.front.note_input(&self.node.env, token, count);
                     self.note_heard(token);
                     heard.push(token);
                 }

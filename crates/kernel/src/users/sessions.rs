@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use acl::{Acl, Context, Denial, Incident, Reason, User};
 use catalog::{Args, CommandSpec};
+use net::Token;
 
 use crate::client::{ReplyMode, Session, Subscriptions};
 use crate::client_list;
@@ -64,11 +65,53 @@ impl Session {
     /// `Err` when the client may not run the command. Costs one flag for users without restrictions.
     #[inline]
     pub(crate) fn check(&self, spec: &CommandSpec, args: &Args<'_>) -> Result<(), Denial> {
-        if self.is_unrestricted { Ok(()) } else { acl::check(&self.user, spec, args) }
+        if self.is_unrestricted {
+            return Ok(());
+        }
+        let is_db_known = self.transaction.as_ref().is_none_or(|it| !it.has_select);
+        acl::check(&self.user, is_db_known.then_some(self.db), spec, args)
     }
 }
 
 impl Frontend {
+    /// Notes that bytes have come from a client. `false`: the client has no session here.
+    #[inline]
+    pub(crate) fn note_input(&mut self, env: &Environment, token: Token, bytes: usize) -> bool {
+        let Some(session) = self.clients.get_mut(token) else { return false };
+        let is_first = session.received_bytes == 0;
+        session.received_bytes += bytes as u64;
+        session.active_at = env.now;
+        if is_first
+            && !session.is_internal
+            && !session.is_master
+            && env.config.settings().logs_in_by_certificate
+        {
+            self.log_in_by_certificate(env, token);
+        }
+        true
+    }
+
+    /// A client whose certificate names no enabled user stays the default user.
+    #[cold]
+    fn log_in_by_certificate(&mut self, env: &Environment, token: Token) {
+        let Some(name) = self.net.peer_common_name(token) else { return };
+        if let Some(user) = self.acl.user(&name).filter(|user| user.is_enabled()) {
+            self.clients.get_mut(token).expect("looked up by the caller").log_in(user);
+            return self.net.set_known(token);
+        }
+        let session = self.clients.get(token).expect("looked up by the caller");
+        let client = client_list::line(session, self, env.now, false, 0).trim_ascii_end().to_vec();
+        let (reason, context) = (Reason::Certificate, Context::Toplevel);
+        self.acl.log.add(Incident {
+            reason,
+            context,
+            object: Vec::new(),
+            username: name,
+            client,
+            at: env.now,
+        });
+    }
+
     /// Counts and notes that `session` was denied a command.
     #[cold]
     pub(crate) fn note_denial(
