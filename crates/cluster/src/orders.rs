@@ -74,7 +74,9 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
 
 /// Leaves out the parameters with which the nodes of an older agent would not start. Proxies skip unknown parameters.
 pub fn for_agent(mut order: NodeOrder, agent: &api::Agent) -> NodeOrder {
-    order.params.retain(|name, _| capability_of(name).is_none_or(|it| agent.capabilities.has(it)));
+    order.params.retain(|name, value| {
+        capability_of(name, value).is_none_or(|it| agent.capabilities.has(it))
+    });
     order
 }
 

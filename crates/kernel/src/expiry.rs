@@ -59,6 +59,7 @@ impl Executor {
     /// The turn's share of the running cycle.
     pub(crate) fn expire(&mut self) {
         let is_allowed = self.node.env.is_active_expire_on
+            && !self.node.env.config.settings().import_mode
             && !self.node.env.is_loading
             && self.keys.may_clean_up();
         if !is_allowed {

@@ -3,15 +3,19 @@
 //! The log belongs to the process, so this is kept for the process as well: one node a process, but in tests.
 
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use tracing::level_filters::LevelFilter;
 
-use crate::config::LogLevel;
+use crate::config::{LogFormat, LogLevel, Settings, TimestampFormat};
 
 /// The letter behind the process id in each line, as in Redis.
 static ROLE: AtomicU8 = AtomicU8::new(b'C');
 /// Index into [`LEVELS`].
 static LEVEL: AtomicU8 = AtomicU8::new(3);
+
+static FORMAT: Mutex<(LogFormat, TimestampFormat)> =
+    Mutex::new((LogFormat::Legacy, TimestampFormat::Legacy));
 
 const LEVELS: [LevelFilter; 6] = [
     LevelFilter::OFF,
@@ -37,9 +41,15 @@ pub fn level() -> LevelFilter {
     LEVELS[usize::from(LEVEL.load(Ordering::Relaxed))]
 }
 
-/// `loglevel`, at the start and by CONFIG SET.
-pub fn set_level(level: LogLevel) {
-    let index = match level {
+pub fn format() -> (LogFormat, TimestampFormat) {
+    *FORMAT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Applies `loglevel` and the formats, at the start and by CONFIG SET.
+pub fn configure(settings: &Settings) {
+    *FORMAT.lock().unwrap_or_else(PoisonError::into_inner) =
+        (settings.log_format, settings.log_timestamps);
+    let index = match settings.loglevel {
         LogLevel::Nothing => 0,
         LogLevel::Warning => 2,
         LogLevel::Notice => 3,

@@ -36,6 +36,12 @@ impl Listeners {
                     _ => ListenError::Name { name, error },
                 }
             })?;
+            let group = &settings.unixsocket_group;
+            if !group.is_empty()
+                && let Err(error) = set_group(&path, group)
+            {
+                tracing::warn!(group, %error, "unixsocketgroup cannot be set");
+            }
             listeners.unix = Some(path);
         }
         if let Some(acceptor) = boot::check_tls(settings)? {
@@ -122,4 +128,14 @@ pub(crate) fn options(settings: &Settings) -> TcpOptions {
         is_guarded: true,
         ..TcpOptions::default()
     }
+}
+
+/// `group`: a number, or a name in /etc/group, whose lines are `name:password:number:members`.
+fn set_group(path: &Path, group: &str) -> io::Result<()> {
+    let table = std::fs::read_to_string("/etc/group").unwrap_or_default();
+    let listed = table
+        .lines()
+        .find_map(|line| line.strip_prefix(group)?.strip_prefix(':')?.split(':').nth(1));
+    let number = listed.unwrap_or(group).parse().map_err(|_| io::Error::other("no such group"))?;
+    std::os::unix::fs::lchown(path, None, Some(number))
 }

@@ -8,15 +8,18 @@
 //!   |    `- C: starting  M: master  S: replica
 //!   `- process
 //! ```
+//!
+//! `log-format` offers the two structured forms of Valkey instead.
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use kernel::config::{LogFormat, TimestampFormat};
 use kernel::journal;
+use serde_json::json;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -117,18 +120,40 @@ where
         mut to: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mark = match *event.metadata().level() {
-            Level::ERROR | Level::WARN => '#',
-            Level::INFO => '*',
-            Level::DEBUG => '-',
-            Level::TRACE => '.',
+        let (mark, level) = match *event.metadata().level() {
+            Level::ERROR | Level::WARN => ('#', "warning"),
+            Level::INFO => ('*', "notice"),
+            Level::DEBUG => ('-', "verbose"),
+            Level::TRACE => ('.', "debug"),
         };
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        write!(to, "{}:{} {} {mark} ", process::id(), journal::role(), out::day_and_time(ms))?;
+        let ((format, timestamps), ms) = (journal::format(), base::clock::unix_ms().0);
+        let time = match timestamps {
+            TimestampFormat::Legacy => out::day_and_time(ms),
+            TimestampFormat::Iso8601 => {
+                format!("{}T{}+00:00", &out::utc(ms)[..10], out::time_of_day(ms))
+            }
+            TimestampFormat::Milliseconds => ms.to_string(),
+        };
         let mut text = Text::default();
         event.record(&mut text);
-        writeln!(to, "{}{}", text.message, text.fields)
+        let (pid, letter, message) = (process::id(), journal::role(), text.message + &text.fields);
+        let role = if letter == 'S' { "replica" } else { "primary" };
+        match format {
+            LogFormat::Legacy => writeln!(to, "{pid}:{letter} {time} {mark} {message}"),
+            LogFormat::Logfmt => {
+                let message = json!(message);
+                writeln!(
+                    to,
+                    "pid={pid} role={role} timestamp={time:?} level={level} message={message}"
+                )
+            }
+            LogFormat::Json => {
+                let line = json!({
+                    "pid": pid, "role": role, "timestamp": time, "level": level, "message": message
+                });
+                writeln!(to, "{line}")
+            }
+        }
     }
 }
 

@@ -102,7 +102,7 @@ pub(crate) fn run(words: &[String]) -> Result<()> {
 
 fn serve(config: Config, sink: &Sink, supervisor: Supervisor, in_background: bool) -> Result<()> {
     let pid_file = config.get("pidfile").unwrap_or_default().to_owned();
-    kernel::journal::set_level(config.settings().loglevel);
+    kernel::journal::configure(config.settings());
     journal::start(sink.clone());
     greet(&config);
     let shown = logo(&config, sink);

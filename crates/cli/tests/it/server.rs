@@ -258,6 +258,34 @@ fn a_server_in_the_background_has_the_password_of_standard_input() {
 }
 
 #[test]
+fn the_log_can_have_the_structured_forms_of_valkey() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = Server::start(dir.path(), &["--enable-debug-command", "local"]);
+    let mut client = server.client();
+    let mut logged = |formats: &str| {
+        client.say(&format!("CONFIG SET log-format {formats}"));
+        client.say("DEBUG LOG a\"b");
+        let mut lines = (&mut server.stdout).lines().map(Result::unwrap);
+        lines.find(|line| line.contains("DEBUG LOG")).unwrap()
+    };
+    let line = logged("logfmt log-timestamp-format iso8601");
+    assert!(line.ends_with(r#"+00:00" level=notice message="DEBUG LOG: a\"b""#), "{line}");
+    let line: serde_json::Value = serde_json::from_str(&logged("json")).unwrap();
+    assert_eq!((&line["role"], &line["message"]), (&"primary".into(), &"DEBUG LOG: a\"b".into()));
+}
+
+#[test]
+fn a_replica_redirects_the_clients_that_ask_for_it() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [master, replica] = dirs.each_ref().map(|dir| Server::start(dir.path(), &[]));
+    let mut client = replica.client();
+    client.say(&format!("REPLICAOF {}", master.address().replace(':', " ")));
+    assert!(matches!(client.say("SET a 1"), Response::Error(text) if text.starts_with("READONLY")));
+    client.say("CLIENT CAPA redirect");
+    assert_eq!(client.say("SET a 1"), Response::Error(format!("REDIRECT {}", master.address())));
+}
+
+#[test]
 fn users_come_from_the_configuration_or_from_the_aclfile() {
     let dir = tempfile::tempdir().unwrap();
     let names = |client: &mut Client| match call(client, "ACL USERS") {

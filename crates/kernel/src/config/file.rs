@@ -16,7 +16,7 @@ use std::{fs, io};
 
 use base::glob;
 use base::text_file::{self, EncodingError, decode, lines};
-use protocol::parameters::{PARAMETERS, index_of, table_name};
+use protocol::parameters::{PARAMETERS, index_of};
 use wire::resp::request::split_line;
 
 use super::Config;
@@ -220,7 +220,7 @@ impl Config {
                 }
                 continue;
             }
-            let index = if name.starts_with(b"#") { None } else { index_of(table_name(name)) };
+            let index = if name.starts_with(b"#") { None } else { index_of(name) };
             match index {
                 None => push_line(&mut text, line),
                 Some(index) if !written[index] => {
@@ -231,7 +231,7 @@ impl Config {
             }
         }
         for (index, (row, value)) in self.each().enumerate() {
-            if written[index] || (value == row.default && !is_all) {
+            if written[index] || (value == row.default_in(self.settings.redis_version) && !is_all) {
                 continue;
             }
             if !is_signed {

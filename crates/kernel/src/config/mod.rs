@@ -23,11 +23,11 @@ use std::path::{Path, PathBuf};
 
 use base::glob;
 use protocol::parameters::{
-    Change, PARAMETERS, Parameter, Values, index_of, is_of_another_version, table_name,
+    Change, PARAMETERS, Parameter, Values, index_of, is_of_another_version,
 };
 pub use settings::{
-    AppendFsync, DefragSettings, FullSyncSettings, LocalAccess, LogLevel, OomScoring, OutputLimits,
-    SavePoint, Settings, ShutdownWords,
+    AppendFsync, CommandLogSettings, DefragSettings, FullSyncSettings, LocalAccess, LogFormat,
+    LogLevel, OomScoring, OutputLimits, SavePoint, Settings, ShutdownWords, TimestampFormat,
 };
 use wire::resp::reply::ErrorReply;
 
@@ -154,6 +154,13 @@ impl Config {
         for (at, directive) in directives.into_iter().enumerate() {
             next.obey(directive, &mut seen).map_err(|error| (at, error))?;
         }
+        let version = next.values.redis_version();
+        for (index, row) in PARAMETERS.iter().enumerate() {
+            let default = row.default_in(version);
+            if !seen[index] && default != row.default_in(self.settings.redis_version) {
+                default.clone_into(&mut next.values[index]);
+            }
+        }
         next.settings = Settings::read(&next.values);
         *self = next;
         Ok(())
@@ -182,7 +189,7 @@ impl Config {
             self.without_effect.push(directive.shown(&directive.words.join(" ")));
             return Ok(());
         }
-        let index = index_of(table_name(name.as_bytes())).ok_or_else(unknown)?;
+        let index = index_of(name.as_bytes()).ok_or_else(unknown)?;
         let row = &PARAMETERS[index];
         let old = &self.values[index];
         let text = match directive.words.as_slice() {

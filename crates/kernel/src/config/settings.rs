@@ -23,6 +23,7 @@ pub struct Settings {
     pub lfu_log_factor: u32,
     pub lfu_decay_minutes: u32,
     pub active_expire_effort: u32,
+    pub import_mode: bool,
     pub defrag: DefragSettings,
 
     // encodings
@@ -41,6 +42,9 @@ pub struct Settings {
     pub stream_node_max_bytes: u64,
     /// 0 is no limit.
     pub stream_node_max_entries: u64,
+    /// Seconds.
+    pub stream_idmp_duration: u32,
+    pub stream_idmp_maxsize: u32,
 
     // clients
     pub requirepass: String,
@@ -74,20 +78,29 @@ pub struct Settings {
     pub unixsocket: String,
     /// Permission bits of that path; 0: as the process makes them.
     pub unixsocket_mode: u32,
+    pub unixsocket_group: String,
     /// Go on in the background.
     pub goes_to_background: bool,
     /// For encrypted connections; 0: none are taken.
     pub tls_port: u16,
     pub tls: TlsOptions,
     pub tls_links: TlsLinks,
+    /// `tls-auth-clients-user CN`
+    pub logs_in_by_certificate: bool,
+    /// 0: never.
+    pub tls_reload_seconds: u64,
+    pub availability_zone: String,
     pub databases: u16,
 
     // housekeeping and observation
     /// Housekeeping turns a second, 1..=500.
     pub hz: u32,
-    /// Microseconds; negative switches the slow log off, 0 logs every command.
-    pub slowlog_slower_than_us: i64,
-    pub slowlog_max_len: u64,
+    pub slow_commands: CommandLogSettings,
+    pub large_requests: CommandLogSettings,
+    pub large_replies: CommandLogSettings,
+    /// Arguments that the command logs keep of a command, and bytes that they keep of an argument.
+    pub logged_args_max: usize,
+    pub logged_arg_bytes_max: usize,
     pub latency_tracking: bool,
     /// Others are served while a script runs longer; 0 or less: they wait.
     pub busy_reply_threshold_ms: i64,
@@ -105,6 +118,9 @@ pub struct Settings {
     /// Letters in the form that CONFIG GET shows.
     pub notify_keyspace_events: String,
     pub loglevel: LogLevel,
+    pub log_format: LogFormat,
+    pub log_timestamps: TimestampFormat,
+    pub hides_user_data: bool,
     pub enable_debug_command: LocalAccess,
     pub enable_protected_configs: LocalAccess,
 
@@ -333,6 +349,28 @@ pub enum LogLevel {
     Nothing,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogFormat {
+    Legacy,
+    Logfmt,
+    Json,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TimestampFormat {
+    Legacy,
+    Iso8601,
+    Milliseconds,
+}
+
+/// The bounds of the slow log, or of a log of COMMANDLOG.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CommandLogSettings {
+    /// Microseconds or bytes from which a command is logged. `None`: the log is off.
+    pub threshold: Option<u64>,
+    pub entries_max: usize,
+}
+
 impl Settings {
     /// When collections leave their compact encodings.
     pub fn thresholds(&self) -> Thresholds {
@@ -357,6 +395,7 @@ impl Settings {
             now,
             is_lfu: self.maxmemory_policy.is_lfu(),
             is_lru: self.maxmemory_policy.is_lru(),
+            is_lrm: self.maxmemory_policy.is_lrm(),
             lfu_log_factor: self.lfu_log_factor,
             lfu_decay_minutes: self.lfu_decay_minutes,
         }
@@ -365,6 +404,10 @@ impl Settings {
     #[expect(clippy::too_many_lines, reason = "a table: a line for each parameter")]
     pub(super) fn read(values: &Values) -> Settings {
         let maxmemory = values.number("maxmemory");
+        let log = |threshold, length| CommandLogSettings {
+            threshold: values.number::<i64>(threshold).try_into().ok(),
+            entries_max: values.number(length),
+        };
         Settings {
             maxmemory,
             maxmemory_policy: policy(values.text("maxmemory-policy")),
@@ -373,6 +416,7 @@ impl Settings {
             lfu_log_factor: values.number("lfu-log-factor"),
             lfu_decay_minutes: values.number("lfu-decay-time"),
             active_expire_effort: values.number("active-expire-effort"),
+            import_mode: values.is_on("import-mode"),
             defrag: DefragSettings::read(values),
             hash_max_listpack_entries: values.number("hash-max-listpack-entries"),
             hash_max_listpack_value: values.number("hash-max-listpack-value"),
@@ -385,6 +429,8 @@ impl Settings {
             list_max_listpack_size: values.number("list-max-listpack-size"),
             stream_node_max_bytes: values.number("stream-node-max-bytes"),
             stream_node_max_entries: values.number("stream-node-max-entries"),
+            stream_idmp_duration: values.number("stream-idmp-duration"),
+            stream_idmp_maxsize: values.number("stream-idmp-maxsize"),
             requirepass: values.text("requirepass").to_owned(),
             acl_pubsub_opens: values.text("acl-pubsub-default") == "allchannels",
             aclfile: values.text("aclfile").to_owned(),
@@ -404,14 +450,24 @@ impl Settings {
             tcp_backlog: values.number("tcp-backlog"),
             unixsocket: values.text("unixsocket").to_owned(),
             unixsocket_mode: octal(values.text("unixsocketperm")),
+            unixsocket_group: values.text("unixsocketgroup").to_owned(),
             goes_to_background: values.is_on("daemonize"),
             tls_port: values.number("tls-port"),
             tls: TlsOptions::of_params(Path::new(values.text("dir")), |name| values.text(name)),
             tls_links: TlsLinks::of(values),
+            logs_in_by_certificate: values.text("tls-auth-clients-user") != "off",
+            tls_reload_seconds: values.number("tls-auto-reload-interval"),
+            availability_zone: values.text("availability-zone").to_owned(),
             databases: values.number("databases"),
             hz: values.number("hz"),
-            slowlog_slower_than_us: values.number("slowlog-log-slower-than"),
-            slowlog_max_len: values.number("slowlog-max-len"),
+            slow_commands: log("slowlog-log-slower-than", "slowlog-max-len"),
+            large_requests: log(
+                "commandlog-request-larger-than",
+                "commandlog-large-request-max-len",
+            ),
+            large_replies: log("commandlog-reply-larger-than", "commandlog-large-reply-max-len"),
+            logged_args_max: values.number("slowlog-entry-max-argc"),
+            logged_arg_bytes_max: values.number("slowlog-entry-max-string-len"),
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
             lua_memory_limit: values.number("lua-memory-limit"),
@@ -422,6 +478,17 @@ impl Settings {
             tracking_table_max_keys: values.number("tracking-table-max-keys"),
             notify_keyspace_events: values.text("notify-keyspace-events").to_owned(),
             loglevel: LogLevel::read(values.text("loglevel")),
+            log_format: match values.text("log-format") {
+                "logfmt" => LogFormat::Logfmt,
+                "json" => LogFormat::Json,
+                _ => LogFormat::Legacy,
+            },
+            log_timestamps: match values.text("log-timestamp-format") {
+                "iso8601" => TimestampFormat::Iso8601,
+                "milliseconds" => TimestampFormat::Milliseconds,
+                _ => TimestampFormat::Legacy,
+            },
+            hides_user_data: values.is_on("hide-user-data-from-log"),
             enable_debug_command: LocalAccess::read(values.text("enable-debug-command")),
             enable_protected_configs: LocalAccess::read(values.text("enable-protected-configs")),
             appendfsync: match values.is_on("appendonly") {

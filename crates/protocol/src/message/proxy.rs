@@ -52,4 +52,7 @@ pub struct ProxyState {
     /// The features that the program understands. Version 0.2.0 reports none.
     #[serde(default)]
     pub capabilities: Capabilities,
+    /// The commands that clients have used and that nodes may not have seen, such as `hello`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub used_commands: Vec<String>,
 }

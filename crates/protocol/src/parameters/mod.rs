@@ -13,7 +13,7 @@ mod values;
 
 pub use instance::{check_change, check_value, elsewhere};
 pub use kind::{Kind, OutputLimit};
-pub use other_versions::{is_of_another_version, table_name};
+pub use other_versions::is_of_another_version;
 pub use table::{Change, PARAMETERS, Parameter};
 pub use values::Values;
 
@@ -37,9 +37,15 @@ pub fn known_name(name: &str) -> Option<&'static str> {
     find(name.as_bytes()).map(|row| row.name)
 }
 
-/// The capability that a process needs to know the parameter.
-pub fn capability_of(name: &str) -> Option<crate::Capability> {
-    find(name.as_bytes())?.needs
+/// The capability that a process needs to know the parameter with this value.
+pub fn capability_of(name: &str, value: &str) -> Option<crate::Capability> {
+    let row = find(name.as_bytes())?;
+    let is_newer_value = match row.name {
+        "maxmemory-policy" => value.to_ascii_lowercase().ends_with("-lrm"),
+        "notify-keyspace-events" => value.contains(['a', 'c', 'o', 'I', 'S', 'T', 'V']),
+        _ => false,
+    };
+    row.needs.or(is_newer_value.then_some(crate::Capability::RedisVersion))
 }
 
 /// Whether this is a parameter whose value is a secret.
@@ -61,7 +67,7 @@ pub fn is_without_effect(name: &str) -> bool {
 pub fn similar_name(name: &str) -> Option<&'static str> {
     /// Longer than any parameter; bounds the time of the comparisons.
     const NAME_BYTES_MAX: usize = 64;
-    if name.len() > NAME_BYTES_MAX || index_of(table_name(name.as_bytes())).is_some() {
+    if name.len() > NAME_BYTES_MAX || index_of(name.as_bytes()).is_some() {
         return None;
     }
     let name = name.trim().trim_start_matches('-').to_ascii_lowercase().replace('_', "-");

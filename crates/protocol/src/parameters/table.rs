@@ -12,6 +12,8 @@
 //!
 //! `fixed` is for what this edition does not have; `pinned` for what it always does.
 
+use base::RedisVersion;
+
 use super::kind::Kind;
 use crate::Capability;
 
@@ -19,7 +21,7 @@ use crate::Capability;
 #[derive(Clone, Copy, Debug)]
 pub struct Parameter {
     pub name: &'static str,
-    /// The older name that Redis still knows.
+    /// Another name, of an older or a newer version.
     pub alias: Option<&'static str>,
     pub kind: Kind,
     pub default: &'static str,
@@ -59,6 +61,16 @@ const fn row(name: &'static str, kind: Kind, default: &'static str) -> Parameter
 }
 
 impl Parameter {
+    /// The default for a server or an instance that begins with this `redis-version`.
+    pub fn default_in(&self, version: Option<RedisVersion>) -> &'static str {
+        match (self.name, version) {
+            ("acl-pubsub-default", Some(version)) if version < RedisVersion::new(7, 0) => {
+                "allchannels"
+            }
+            _ => self.default,
+        }
+    }
+
     /// Whether the parameter is accepted and changes nothing. Its description gives the reason.
     pub fn is_without_effect(&self) -> bool {
         self.about.starts_with("no effect: ")
@@ -151,10 +163,16 @@ const POLICIES: &[&str] = &[
     "volatile-lfu",
     "volatile-random",
     "volatile-ttl",
+    "volatile-lrm",
     "allkeys-lru",
     "allkeys-lfu",
     "allkeys-random",
+    "allkeys-lrm",
     "noeviction",
+];
+const VERSIONS: &[&str] = &[
+    "auto", "2.8", "3.0", "3.2", "4.0", "5.0", "6.0", "6.2", "7.0", "7.2", "7.4", "8.0", "8.2",
+    "8.4", "8.6",
 ];
 const SHUTDOWN_WORDS: &[&str] = &["default", "save", "nosave", "now", "force"];
 
@@ -179,17 +197,18 @@ pub const PARAMETERS: &[Parameter] = &[
     row("aof-rewrite-incremental-fsync", BOOL, "yes").about("no effect: there is no AOF"),
     row("aof-timestamp-enabled", BOOL, "no").about("no effect: there is no AOF"),
     row("aof-use-rdb-preamble", BOOL, "yes").about("no effect: there is no AOF"),
-    row("aof_rewrite_cpulist", TEXT, "").at_start().about("no effect: there is no AOF"),
+    row("aof_rewrite_cpulist", TEXT, "").at_start().alias("aof-rewrite-cpulist").about("no effect: there is no AOF"),
     row("appenddirname", Kind::Name { empty: Some("appenddirname can't be empty"), path: "appenddirname can't be a path, just a dirname" }, "appendonlydir").at_start().about("where an AOF of Redis is looked for at the first start of `pollux server`"),
     row("appendfilename", Kind::Name { empty: Some("appendfilename can't be empty"), path: "appendfilename can't be a path, just a filename" }, "appendonly.aof").at_start().about("name of an AOF of Redis that is imported at the first start of `pollux server`"),
     row("appendfsync", Kind::Choice(&["everysec", "always", "no"]), "everysec").about("when a reply may leave: `always` once its op is fsynced, `everysec` once it survives the process (`log-buffer-dir`), `no` at once, although its op may join the open batch of up to 7 more turns before it is handed to the thread that writes the log"),
     row("appendonly", BOOL, "yes").pinned().about("the binlog takes the place of the AOF and is always written, except by a `pollux server` with `appendonly no` and `save \"\"`, which writes to disk only by SAVE. `no` and `yes` also say which file counts at the start: see [which data a start loads](compatibility.md#which-data-a-start-loads)"),
     row("auto-aof-rewrite-min-size", memory(0, SIGNED_MAX), "67108864").about("a checkpoint is made when the log after the newest one has this many bytes, and `auto-aof-rewrite-percentage` is reached"),
     row("auto-aof-rewrite-percentage", NATURAL, "100").about("a checkpoint is made when the log after the newest one is this percentage of its size, and `auto-aof-rewrite-min-size`; 0: never for this reason. When clients write much, the log may get [up to 512 MiB longer](design/checkpoints.md#when-one-is-made)"),
-    row("bgsave_cpulist", TEXT, "").at_start().about("no effect: threads are not pinned"),
+    row("availability-zone", TEXT, "").needs(Capability::RedisVersion).about("shown in INFO and HELLO, for clients that prefer a server in their own zone"),
+    row("bgsave_cpulist", TEXT, "").at_start().alias("bgsave-cpulist").about("no effect: threads are not pinned"),
     row("bind", TEXT, "* -::*").about("addresses that `pollux server` listens on"),
     row("bind-source-addr", TEXT, "").about("address that the link to a master of Redis comes from; empty: the system chooses"),
-    row("bio_cpulist", TEXT, "").at_start().about("no effect: threads are not pinned"),
+    row("bio_cpulist", TEXT, "").at_start().alias("bio-cpulist").about("no effect: threads are not pinned"),
     row("busy-reply-threshold", LONG, "5000").alias("lua-time-limit").about("ms after which SCRIPT KILL can end a script, and other clients get -BUSY; 0: other clients wait"),
     row("client-bytes-per-second", memory(0, SIGNED_MAX), "0").about("Pollux only: bytes that all clients together send and get in a second. Above it the next requests wait, each for 1 s at most; 0: no bound"),
     row("client-output-buffer-limit", Kind::OutputLimits, OUTPUT_LIMITS_DEFAULT).about("unread replies at which a client is disconnected, for the classes `normal` and `pubsub`"),
@@ -214,6 +233,10 @@ pub const PARAMETERS: &[Parameter] = &[
     row("cluster-replica-no-failover", BOOL, "no").alias("cluster-slave-no-failover").about("no effect: the config servers decide who is master, by leases"),
     row("cluster-replica-validity-factor", NATURAL, "10").alias("cluster-slave-validity-factor").about("no effect: the config servers decide who is master, by leases"),
     row("cluster-require-full-coverage", BOOL, "yes").about("no effect: each shard serves its slots, whatever becomes of the others"),
+    row("commandlog-large-reply-max-len", LONG, "128").needs(Capability::RedisVersion).about("entries that `COMMANDLOG GET ... LARGE-REPLY` keeps"),
+    row("commandlog-large-request-max-len", LONG, "128").needs(Capability::RedisVersion).about("entries that `COMMANDLOG GET ... LARGE-REQUEST` keeps"),
+    row("commandlog-reply-larger-than", int(-1, i64::MAX), "1048576").needs(Capability::RedisVersion).about("COMMANDLOG notes replies of at least this many bytes; -1: none"),
+    row("commandlog-request-larger-than", int(-1, i64::MAX), "1048576").needs(Capability::RedisVersion).about("COMMANDLOG notes requests of at least this many bytes; -1: none"),
     row("crash-log-enabled", BOOL, "yes").about("no effect: a crash is logged in any case"),
     row("crash-memcheck-enabled", BOOL, "yes").about("no effect: memory is not tested"),
     row("cross-slot-transactions", BOOL, "no").about("Pollux only, [cluster edition](cluster.md#transactions-over-several-slots): whether MULTI takes keys of several slots through a proxy. Each shard then runs its commands by itself, so the whole is not atomic"),
@@ -235,9 +258,11 @@ pub const PARAMETERS: &[Parameter] = &[
     row("full-sync-streams-max", int(1, 1024), "2").about("Pollux only: how many replicas get a snapshot at the same time; the others wait in order"),
     row("hash-max-listpack-entries", LONG, "512").alias("hash-max-ziplist-entries").about("most fields of a hash in the compact encoding; larger ones take more memory and are faster to change"),
     row("hash-max-listpack-value", LONG, "64").alias("hash-max-ziplist-value").about("longest field or value of a hash in the compact encoding, bytes"),
+    row("hide-user-data-from-log", BOOL, "no").needs(Capability::RedisVersion).about("the log leaves out the key and the error text of a write that fails on a replica of Redis"),
     row("hll-sparse-max-bytes", memory(0, SIGNED_MAX), "3000").about("size above which a HyperLogLog gets the dense encoding, bytes"),
     row("hz", Kind::Clamped { min: 1, max: 500 }, "10").about("how many times a second housekeeping runs"),
     row("ignore-warnings", TEXT, "").about("no effect: there are no such warnings"),
+    row("import-mode", BOOL, "no").needs(Capability::RedisVersion).about("no search for expired keys, and no key expires for a client after `CLIENT IMPORT-SOURCE ON`"),
     row("io-threads", int(1, 128), "1").at_start().about("no effect: one thread executes; others write the log and send to replicas"),
     row("io-threads-do-reads", BOOL, "no").at_start().about("no effect: see `io-threads`"),
     row("jemalloc-bg-thread", BOOL, "yes").about("threads give freed memory back to the system some seconds later; with `no` it stays with the process while that allocates little"),
@@ -258,15 +283,17 @@ pub const PARAMETERS: &[Parameter] = &[
     row("locale-collate", TEXT, "").about("no effect: nothing here collates"),
     row("log-buffer-dir", TEXT, "auto").about("Pollux only: directory on tmpfs for the log buffer, up to 32 MiB a node. With `appendfsync everysec` replies wait for the buffer, not for the disk. `auto`: `/dev/shm`, but no buffer for the first process of a container, because `/dev/shm` ends with it. `pollux server` uses the buffer only while the disk takes longer than 100 ms, because systemd may remove its files (`RemoveIPC`). Empty, or not on tmpfs: replies wait until the log is written. Takes effect when the log is opened next (start, change of role)"),
     row("log-consumer-bytes-max", memory(0, u64::MAX), "17179869184").about("Pollux only: bytes of log that are kept for a registered consumer that lags, as the [archive](backup.md) does while its store is away (`pollux log list` names them); never more than is free on the disk. One that lags more loses its place when its segment is removed"),
+    row("log-format", Kind::Choice(&["legacy", "logfmt", "json"]), "legacy").needs(Capability::RedisVersion).about("form of the lines in the log of `pollux server`"),
     row("log-retention-bytes", memory(0, u64::MAX), "1073741824").about("Pollux only: the oldest segments of the log are removed when all together have more bytes, except those that the two newest checkpoints, a replica or a registered consumer needs. Checked when a segment (64 MiB) is full and when a checkpoint is complete"),
     row("log-retention-seconds", LONG, "604800").about("Pollux only: segments are also removed when their last write is this long ago, by the time of the file"),
+    row("log-timestamp-format", Kind::Choice(&["legacy", "iso8601", "milliseconds"]), "legacy").needs(Capability::RedisVersion).about("form of the time in the log of `pollux server`, always in UTC"),
     row("logfile", TEXT, "").at_start().about("file for the log of `pollux server`, relative to `dir`; empty: standard output. It is opened for each line, so it can be moved for rotation"),
     row("loglevel", Kind::Choice(&["debug", "verbose", "notice", "warning", "nothing"]), "notice").about("how much `pollux server` logs"),
-    row("lua-enable-deprecated-api", BOOL, "no").at_start().hidden().about("whether scripts have `setfenv`, `getfenv` and `newproxy`, with which they can change what names mean for others; shown by its whole name only"),
+    row("lua-enable-deprecated-api", BOOL, "no").at_start().hidden().alias("lua-enable-insecure-api").about("whether scripts have `setfenv`, `getfenv` and `newproxy`, with which they can change what names mean for others; shown by its whole name only"),
     row("lua-memory-limit", memory(16 << 20, SIGNED_MAX), "1073741824").about("Pollux only: bytes that the interpreter of scripts may take, and as many that of functions: a script that asks for more fails with `not enough memory`; at least 16 MiB"),
     row("mass-removal-percent", int(0, 100), "10").about("Pollux only: a command, transaction or script that removes at least 100 keys, and this share of all keys of its shard, becomes an event that names the command to [undo it](backup.md#keys-were-deleted), and so does each FLUSHALL and FLUSHDB; `0`: none"),
-    row("masterauth", TEXT, "").secret().about("password for a master of Redis (REPLICAOF of `pollux server`)"),
-    row("masteruser", TEXT, "").secret().about("user for a master of Redis; empty: the default user"),
+    row("masterauth", TEXT, "").secret().alias("primaryauth").about("password for a master of Redis (REPLICAOF of `pollux server`)"),
+    row("masteruser", TEXT, "").secret().alias("primaryuser").about("user for a master of Redis; empty: the default user"),
     row("max-new-connections-per-cycle", int(1, 1000), "10").about("no effect: at most 256 are taken from a listener per turn"),
     row("max-new-tls-connections-per-cycle", int(1, 1000), "1").about("no effect: how many connections a turn takes is bounded already"),
     row("maxclients", int(1, u32::MAX as i64), "10000").about("most connections at a time; if the system has too few descriptors, the number is lowered at the start, and refused by CONFIG SET"),
@@ -297,7 +324,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("read-replicas", BOOL, "no").about("Pollux only, cluster edition: proxies spread reads over the master and the replicas of each shard ([reads from replicas](cluster.md#reads-from-replicas))"),
     row("read-replicas-max-lag", Kind::Time { min_ms: 200, max_ms: 600_000 }, "1000").about("Pollux only: with `read-replicas`, a replica that lags more answers no reads; ms, or with a unit: `500ms`, `2s`"),
     row("read-replicas-weight-master", int(0, 100), "1").about("Pollux only: with `read-replicas`, the share of reads for the master, where each replica has 1; 0: none, as long as a replica answers"),
-    row("redis-version", Kind::Choice(&["auto", "7.2", "7.4", "8.0", "8.2", "8.4"]), "auto").needs(Capability::RedisVersion).about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
+    row("redis-version", Kind::Choice(VERSIONS), "auto").needs(Capability::RedisVersion).about("Pollux only: the [version of Redis](compatibility.md#versions) that INFO, HELLO and scripts report. `auto`: 7.4 for `pollux server`, 7.2 for an instance. New instances are set to 7.4"),
     row("repl-backlog-size", memory(1, SIGNED_MAX), "1048576").about("bytes of the stream kept for replicas of Redis that come back; replicas within an instance are served from the log"),
     row("repl-backlog-ttl", LONG, "3600").about("seconds without a replica of Redis after which the stream ends; 0: never"),
     row("repl-disable-tcp-nodelay", BOOL, "no").about("no effect: small packets are never held back"),
@@ -322,7 +349,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("sanitize-dump-payload", Kind::Choice(&["no", "yes", "clients"]), "no").about("no effect: everything that is loaded is checked"),
     row("save", Kind::SavePoints, "3600 1 300 100 60 10000").about("`seconds changes` pairs: a checkpoint is made, and `dump.rdb` renewed"),
     row("scrub-interval", NATURAL, "86400").about("Pollux only: seconds between two comparisons of a master's data with that of its replicas ([digests](design/digests.md)); 0: none by itself"),
-    row("server_cpulist", TEXT, "").at_start().about("no effect: threads are not pinned"),
+    row("server_cpulist", TEXT, "").at_start().alias("server-cpulist").about("no effect: threads are not pinned"),
     row("set-max-intset-entries", LONG, "512").about("most members of a set of integers in the compact encoding"),
     row("set-max-listpack-entries", LONG, "128").about("most members of a set in the compact encoding; larger ones take more memory and are faster to change"),
     row("set-max-listpack-value", LONG, "64").about("longest member of a set in the compact encoding, bytes"),
@@ -330,10 +357,14 @@ pub const PARAMETERS: &[Parameter] = &[
     row("shutdown-on-sigint", Kind::Choices(SHUTDOWN_WORDS), "default").about("how SIGINT ends `pollux server`: see `shutdown-on-sigterm`"),
     row("shutdown-on-sigterm", Kind::Choices(SHUTDOWN_WORDS), "default").about("how SIGTERM ends `pollux server`: `save` or `nosave` say whether `dump.rdb` is renewed, which `default` does if there is a `save` line; `now` does not wait for replicas; `force` ends it even if the data is then nowhere. The log has everything in any case"),
     row("shutdown-timeout", NATURAL, "10").about("seconds that a stop waits for replicas of Redis that lag"),
-    row("slowlog-log-slower-than", int(-1, i64::MAX), "10000").about("commands that take longer (µs) enter the slow log; 0: all, -1: none"),
-    row("slowlog-max-len", LONG, "128").about("entries that the slow log keeps"),
+    row("slowlog-entry-max-argc", int(2, I32_MAX), "32").needs(Capability::RedisVersion).about("arguments that SLOWLOG and COMMANDLOG keep of a command"),
+    row("slowlog-entry-max-string-len", int(1, i64::MAX), "128").needs(Capability::RedisVersion).about("bytes that SLOWLOG and COMMANDLOG keep of an argument"),
+    row("slowlog-log-slower-than", int(-1, i64::MAX), "10000").alias("commandlog-execution-slower-than").about("commands that take longer (µs) enter the slow log; 0: all, -1: none"),
+    row("slowlog-max-len", LONG, "128").alias("commandlog-slow-execution-max-len").about("entries that the slow log keeps"),
     row("socket-mark-id", int(0, u32::MAX as i64), "0").at_start().about("no effect: sockets are not marked"),
     row("stop-writes-on-bgsave-error", BOOL, "yes").about("no effect: every write is in the log, so a failed checkpoint loses nothing; a log that cannot be written refuses writes in any case ([disk trouble](design/disk.md))"),
+    row("stream-idmp-duration", int(1, 86400), "100").needs(Capability::RedisVersion).about("seconds for which a stream remembers the ID of an XADD with IDMP, unless XCFGSET says otherwise"),
+    row("stream-idmp-maxsize", int(1, 10000), "100").needs(Capability::RedisVersion).about("such IDs that a stream remembers for each producer, unless XCFGSET says otherwise"),
     row("stream-node-max-bytes", memory(0, SIGNED_MAX), "4096").about("bytes of entries that are packed together in a stream; 0: no limit"),
     row("stream-node-max-entries", LONG, "100").about("entries that are packed together in a stream; 0: no limit"),
     row("supervised", Kind::Choice(&["upstart", "systemd", "auto", "no"]), "no").at_start().about("which supervisor `pollux server` notifies when it is ready"),
@@ -344,6 +375,8 @@ pub const PARAMETERS: &[Parameter] = &[
     row("tcp-keepalive", NATURAL, "300").about("seconds until idle peers are probed, 0: never; a change holds for later connections"),
     row("timeout", NATURAL, "0").about("seconds after which idle clients are disconnected, except blocked clients and subscribers; 0: never"),
     row("tls-auth-clients", Kind::Choice(&["no", "yes", "optional"]), "yes").about("whether clients must show a certificate (`yes`), may (`optional`), or are not asked (`no`)"),
+    row("tls-auth-clients-user", Kind::Choice(&["CN", "off"]), "off").needs(Capability::RedisVersion).about("`CN`: a client is logged in as the user whom the common name of its certificate names"),
+    row("tls-auto-reload-interval", NATURAL, "0").needs(Capability::RedisVersion).about("seconds after which certificates and keys for clients are read again; 0: only by CONFIG SET"),
     row("tls-ca-cert-dir", TEXT, "").about("directory of authorities for the certificates of clients, masters and other servers (PEM, any file names)"),
     row("tls-ca-cert-file", TEXT, "").about("authorities for the certificates of clients, masters and other servers (PEM)"),
     row("tls-cert-file", TEXT, "").about("certificate of the node, and those that lead to its authority (PEM). Setting it, even to the same name, reads all files again; a bad file is refused and what was in use stays"),
@@ -365,6 +398,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("tls-session-caching", BOOL, "yes").about("whether TLS sessions can be resumed"),
     row("tracking-table-max-keys", LONG, "1000000").about("keys that client-side caching remembers; above it, random keys are reported as changed; 0: no bound"),
     row("unixsocket", TEXT, "").at_start().about("path of a socket that `pollux server` listens at as well; an old socket and an empty file are replaced"),
+    row("unixsocketgroup", TEXT, "").at_start().needs(Capability::RedisVersion).about("group of `unixsocket`: a number, or a name in /etc/group"),
     row("unixsocketperm", Kind::Octal { max: 0o777 }, "0").at_start().about("permission bits of `unixsocket`"),
     row("use-exit-on-panic", BOOL, "no").pinned().hidden().about("no effect: the process aborts; for tests of Redis, and shown by its whole name only"),
     row("watchdog-period", NATURAL, "0").pinned().hidden().about("no effect: no watchdog; for tests of Redis, and shown by its whole name only"),
