@@ -63,10 +63,12 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
         Routing::Refused(error) => return refused(error),
         _ if spec.group == Group::Cluster => return refused(NO_CLUSTER),
         _ if spec.name == "script|debug" => return refused(&NO_DEBUGGER.0),
-        _ if is_missing(spec) => "refused",
+        _ if is_missing(spec) || spec.name == "client|import-source" => "refused",
         _ if is_about_clients(spec) => "this proxy",
         _ if matches!(spec.name, "debug" | "role") => "first shard",
-        _ if matches!(spec.name, "client|no-evict" | "client|no-touch") => "no effect",
+        _ if matches!(spec.name, "client|capa" | "client|no-evict" | "client|no-touch") => {
+            "no effect"
+        }
         Routing::Session if takes_any_keys(spec) => "works",
         Routing::OneSlot | Routing::Session if has_many_keys(spec) => "one slot",
         // It promises all or nothing, which several shards cannot.

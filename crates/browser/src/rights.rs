@@ -79,9 +79,12 @@ fn only_shows(name: &str) -> bool {
             | "cluster|count-failure-reports"
             | "cluster|replicas"
             | "cluster|slaves"
+            | "commandlog|get"
+            | "commandlog|len"
             | "function|dump"
             | "function|list"
             | "function|stats"
+            | "hotkeys|get"
             | "info"
             | "lastsave"
             | "latency|doctor"
@@ -108,9 +111,11 @@ fn instead(name: &str) -> Option<&'static str> {
         "asking"
         | "auth"
         | "client|caching"
+        | "client|capa"
         | "client|getname"
         | "client|getredir"
         | "client|id"
+        | "client|import-source"
         | "client|info"
         | "client|no-evict"
         | "client|no-touch"
@@ -166,67 +171,68 @@ mod tests {
         (
             "viewer",
             "acl acl|cat acl|genpass acl|help acl|whoami bitcount bitfield_ro bitpos client \
-             client|help client|list cluster cluster|count-failure-reports \
+             client|help client|list cluster clusterscan cluster|count-failure-reports \
              cluster|countkeysinslot cluster|getkeysinslot cluster|help cluster|info \
              cluster|keyslot cluster|links cluster|myid cluster|myshardid cluster|nodes \
-             cluster|replicas cluster|shards cluster|slaves cluster|slot-stats cluster|slots command command|count \
+             cluster|replicas cluster|shards cluster|slaves cluster|slot-stats cluster|slots \
+             command commandlog commandlog|get commandlog|help commandlog|len command|count \
              command|docs command|getkeys command|getkeysandflags command|help command|info \
              command|list config config|help dbsize digest dump echo exists expiretime function \
              function|dump function|help function|list function|stats geodist geohash geopos \
              georadius_ro georadiusbymember_ro geosearch get getbit getrange hexists hexpiretime \
-             hget hgetall hkeys hlen hmget hpexpiretime hpttl hrandfield hscan hstrlen httl hvals \
-             info lastsave latency latency|doctor latency|graph latency|help latency|histogram \
-             latency|history latency|latest lcs lindex llen lolwut lpos lrange memory \
-             memory|doctor memory|help memory|malloc-stats memory|stats memory|usage mget module \
-             module|help module|list object object|encoding object|freq object|help \
-             object|idletime object|refcount pexpiretime pfcount ping pttl pubsub pubsub|channels \
-             pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels pubsub|shardnumsub \
-             randomkey role scan scard script script|exists script|help sdiff sinter sintercard \
-             sismember slowlog slowlog|get slowlog|help slowlog|len smembers smismember sort_ro \
-             srandmember sscan strlen substr sunion time touch ttl type xgroup xgroup|help xinfo \
-             xinfo|consumers xinfo|groups xinfo|help xinfo|stream xlen xpending xrange xread \
-             xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange \
-             zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank \
-             zscan zscore zunion",
+             hget hgetall hkeys hlen hmget hotkeys hotkeys|get hotkeys|help hpexpiretime hpttl \
+             hrandfield hscan hstrlen httl hvals info lastsave latency latency|doctor \
+             latency|graph latency|help latency|histogram latency|history latency|latest lcs \
+             lindex llen lolwut lpos lrange memory memory|doctor memory|help memory|malloc-stats \
+             memory|stats memory|usage mget module module|help module|list object object|encoding \
+             object|freq object|help object|idletime object|refcount pexpiretime pfcount ping pttl \
+             pubsub pubsub|channels pubsub|help pubsub|numpat pubsub|numsub pubsub|shardchannels \
+             pubsub|shardnumsub randomkey role scan scard script script|exists script|help sdiff \
+             sinter sintercard sismember slowlog slowlog|get slowlog|help slowlog|len smembers \
+             smismember sort_ro srandmember sscan strlen substr sunion time touch ttl type xgroup \
+             xgroup|help xinfo xinfo|consumers xinfo|groups xinfo|help xinfo|stream xlen xpending \
+             xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore \
+             zrandmember zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex \
+             zrevrangebyscore zrevrank zscan zscore zunion",
         ),
         (
             "operator",
             "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin \
-             config|get copy decr decrby del delex delifeq \
-             eval eval_ro evalsha evalsha_ro expire expireat fcall \
-             fcall_ro function|delete function|kill function|load function|restore geoadd \
-             georadius georadiusbymember geosearchstore getdel getex getset hdel hexpire hexpireat \
-             hgetdel hgetex hincrby hincrbyfloat \
-             hmset hpersist hpexpire hpexpireat hset hsetex hsetnx incr incrby \
-             incrbyfloat increx linsert lmove lmpop lpop lpush lpushx lrem lset ltrim memory|purge move \
-             mset msetex msetnx persist pexpire pexpireat pfadd pfmerge psetex publish rename renamenx \
-             restore rpop rpoplpush rpush rpushx sadd script|flush script|kill script|load \
-             sdiffstore set setbit setex setnx setrange sinterstore smove sort spop spublish srem \
-             sunionstore unlink xack xackdel xadd xautoclaim xclaim xdel xdelex xgroup|create \
-             xgroup|createconsumer xgroup|delconsumer xgroup|destroy xgroup|setid xnack xreadgroup \
-             xsetid xtrim zadd zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore \
-             zrem zremrangebylex zremrangebyrank zremrangebyscore zunionstore",
+             config|get copy decr decrby del delex delifeq eval eval_ro evalsha evalsha_ro expire \
+             expireat fcall fcall_ro function|delete function|kill function|load function|restore \
+             geoadd georadius georadiusbymember geosearchstore getdel getex getset hdel hexpire \
+             hexpireat hgetdel hgetex hincrby hincrbyfloat hmset hpersist hpexpire hpexpireat hset \
+             hsetex hsetnx incr incrby incrbyfloat increx linsert lmove lmpop lpop lpush lpushx \
+             lrem lset ltrim memory|purge move mset msetex msetnx persist pexpire pexpireat pfadd \
+             pfmerge psetex publish rename renamenx restore rpop rpoplpush rpush rpushx sadd \
+             script|flush script|kill script|load script|show sdiffstore set setbit setex setnx \
+             setrange sinterstore smove sort spop spublish srem sunionstore unlink xack xackdel \
+             xadd xautoclaim xcfgset xclaim xdel xdelex xgroup|create xgroup|createconsumer \
+             xgroup|delconsumer xgroup|destroy xgroup|setid xidmprecord xnack xreadgroup xsetid \
+             xtrim zadd zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem \
+             zremrangebylex zremrangebyrank zremrangebyscore zunionstore",
         ),
         (
             "administrator",
             "acl|deluser acl|dryrun acl|getuser acl|list acl|load acl|log acl|save acl|setuser \
              acl|users bgrewriteaof bgsave client|kill client|unblock client|unpause \
-             config|resetstat config|rewrite config|set latency|reset save slowlog|reset",
+             commandlog|reset config|resetstat config|rewrite config|set hotkeys|reset \
+             hotkeys|start hotkeys|stop latency|reset save slowlog|reset",
         ),
         ("confirmed operator", "flushall flushdb function|flush swapdb"),
         ("confirmed administrator", "client|pause"),
         (
             "nobody",
-            "asking auth client|caching client|getname client|getredir client|id client|info \
-             client|no-evict client|no-touch client|reply client|setinfo client|setname \
-             client|tracking client|trackinginfo cluster|addslots cluster|addslotsrange \
-             cluster|bumpepoch cluster|delslots cluster|delslotsrange cluster|failover \
-             cluster|flushslots cluster|forget cluster|meet cluster|replicate cluster|reset \
-             cluster|saveconfig cluster|set-config-epoch cluster|setslot debug discard exec \
-             failover hello keys migrate module|load module|loadex module|unload monitor multi \
-             pfdebug pfselftest psubscribe psync punsubscribe quit readonly readwrite replconf \
-             replicaof reset restore-asking script|debug select shutdown slaveof ssubscribe \
-             subscribe sunsubscribe sync unsubscribe unwatch wait waitaof watch",
+            "asking auth client|caching client|capa client|getname client|getredir client|id \
+             client|import-source client|info client|no-evict client|no-touch client|reply \
+             client|setinfo client|setname client|tracking client|trackinginfo cluster|addslots \
+             cluster|addslotsrange cluster|bumpepoch cluster|delslots cluster|delslotsrange \
+             cluster|failover cluster|flushslots cluster|forget cluster|meet cluster|replicate \
+             cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot debug \
+             discard exec failover hello keys migrate module|load module|loadex module|unload \
+             monitor multi pfdebug pfselftest psubscribe psync punsubscribe quit readonly \
+             readwrite replconf replicaof reset restore-asking script|debug select shutdown \
+             slaveof ssubscribe subscribe sunsubscribe sync unsubscribe unwatch wait waitaof watch",
         ),
     ];
 

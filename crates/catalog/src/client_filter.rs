@@ -32,6 +32,7 @@ pub struct ClientFacts<'a> {
     pub library_name: &'a [u8],
     pub library_version: &'a [u8],
     pub flags: &'a [u8],
+    pub follows_redirects: bool,
     pub db: u16,
     pub age_seconds: u64,
     pub idle_seconds: u64,
@@ -62,6 +63,7 @@ enum Condition {
     LibraryName(Vec<u8>),
     LibraryVersion(Vec<u8>),
     Flags(Vec<u8>),
+    FollowsRedirects,
     Db(i64),
     AgeSecondsMin(u64),
     IdleSecondsMin(u64),
@@ -134,6 +136,8 @@ impl Condition {
                 )
             }
             b"flags" => return Err(quoting("Unknown flags in", value)),
+            b"capa" if value == b"r" => Condition::FollowsRedirects,
+            b"capa" => return Err(quoting("Unknown capa in", value)),
             b"db" => Condition::Db(integer("DB", value)?),
             b"maxage" => Condition::AgeSecondsMin(seconds("maxage", value)?),
             b"idle" => Condition::IdleSecondsMin(seconds("idle", value)?),
@@ -156,11 +160,17 @@ impl Condition {
             Condition::LibraryName(name) => client.library_name == name,
             Condition::LibraryVersion(version) => client.library_version == version,
             Condition::Flags(letters) => letters.iter().all(|letter| client.flags.contains(letter)),
+            Condition::FollowsRedirects => client.follows_redirects,
             Condition::Db(db) => i64::from(client.db) == *db,
             Condition::AgeSecondsMin(seconds) => client.age_seconds >= *seconds,
             Condition::IdleSecondsMin(seconds) => client.idle_seconds >= *seconds,
         }
     }
+}
+
+/// Whether CLIENT CAPA announces REDIRECT. Other capabilities are ignored.
+pub fn asks_for_redirects(args: &Args<'_>) -> bool {
+    (2..args.len()).any(|at| args.is(at, "REDIRECT"))
 }
 
 /// The numbers from argument `at` on, sorted.
@@ -216,6 +226,7 @@ mod tests {
             library_name: b"py",
             library_version: b"8",
             flags: b"Pt",
+            follows_redirects: false,
             db: 2,
             age_seconds: 60,
             idle_seconds: 5,

@@ -103,6 +103,8 @@ fn by_name(name: &str) -> Option<Routing> {
         "acl|log" | "bgrewriteaof" | "bgsave" | "lastsave" | "save" | "scan" | "swapdb" => {
             Routing::AllShards
         }
+        "script|show" => Routing::AllShards,
+        _ if name.starts_with("hotkeys|") => Routing::AllShards,
         "publish" => Routing::OneSlot,
         // Subscribers are wherever their connection is.
         "pubsub|channels"

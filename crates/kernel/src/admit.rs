@@ -8,6 +8,7 @@ use wire::resp::reply::{ErrorReply, Protocol};
 
 use crate::client::Session;
 use crate::clock::monotonic_clock;
+use crate::environment::Environment;
 use crate::holds::Holds;
 use crate::keyspace::Keyspace;
 use crate::migrations::Migrations;
@@ -351,4 +352,15 @@ pub(crate) fn refuse_write(node: &Node) -> Option<ErrorReply> {
 pub(crate) fn refuse_subscriber(spec: &CommandSpec, session: &Session) -> Option<ErrorReply> {
     let is_listening = session.protocol == Protocol::Resp2 && session.is_subscribed();
     is_listening.then(|| catalog::refuse_subscriber(spec)).flatten()
+}
+
+/// Replaces the READONLY of a replica by the address of its master, if the client has asked for redirects.
+#[cold]
+pub(crate) fn to_master(env: &Environment, session: &Session, error: ErrorReply) -> ErrorReply {
+    match env.config.settings().replicaof.split_once(' ') {
+        Some((host, port)) if session.follows_redirects && error == READ_ONLY => {
+            format!("REDIRECT {host}:{port}").into()
+        }
+        _ => error,
+    }
 }

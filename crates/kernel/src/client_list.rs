@@ -32,6 +32,7 @@ pub(crate) fn is_selected(
         library_name: &session.library_name,
         library_version: &session.library_version,
         flags: &flags(session, is_broken),
+        follows_redirects: session.follows_redirects,
         db: session.db,
         age_seconds: now.0.saturating_sub(session.connected_at.0) / 1000,
         idle_seconds: now.0.saturating_sub(session.active_at.0) / 1000,
@@ -120,6 +121,12 @@ pub(crate) fn line(
     put("resp", if session.protocol == Protocol::Resp3 { b"3" } else { b"2" });
     put("lib-name", &session.library_name);
     put("lib-ver", &session.library_version);
+    put("watch", &number(session.watched.len()));
+    put("capa", if session.follows_redirects { b"r" } else { b"" });
+    put("io-thread", b"0");
+    put("tot-net-in", session.received_bytes.to_string().as_bytes());
+    put("tot-net-out", net.sent_bytes(session.token).to_string().as_bytes());
+    put("tot-cmds", session.commands.to_string().as_bytes());
     line.push(b'\n');
     line
 }
@@ -157,6 +164,7 @@ fn flags(session: &Session, is_broken: bool) -> Vec<u8> {
         (session.reads_replica, b'r'),
         (session.no_evict, b'e'),
         (session.no_touch, b'T'),
+        (session.is_import_source, b'I'),
     ];
     let flags: Vec<u8> = states.iter().filter(|(is, _)| *is).map(|(_, letter)| *letter).collect();
     if flags.is_empty() { b"N".to_vec() } else { flags }

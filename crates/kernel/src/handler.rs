@@ -3,11 +3,13 @@
 use catalog::{Args, CommandSpec, Flag};
 use wire::resp::reply::ReplyWriter;
 
+use crate::accounting::{Caller, log_call, measure};
 use crate::client::Session;
 use crate::input::Input;
 use crate::keyspace::Keyspace;
 use crate::monitor::Shown;
 use crate::node::Node;
+use crate::stats::Ended;
 use crate::stop::CmdResult;
 use crate::tracking::Current;
 
@@ -60,6 +62,14 @@ impl NodeContext<'_> {
                 Current::running(self.command.session),
                 self.command.keys,
             );
+        }
+    }
+
+    /// Records a command inside a transaction or script.
+    #[inline]
+    pub(crate) fn account(&mut self, spec: &'static CommandSpec, args: &Args<'_>, ended: Ended) {
+        if let Some(took) = measure(self.node, self.command.keys, spec, args, ended) {
+            log_call(self.node, &Caller::of(self.command.session), spec, args, took);
         }
     }
 

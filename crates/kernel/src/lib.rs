@@ -17,6 +17,7 @@
 //! - The executor never waits for a disk or a peer; only replies do.
 
 mod access;
+mod accounting;
 mod admit;
 pub mod alone;
 mod barrier;
@@ -60,8 +61,9 @@ pub mod node;
 mod oom;
 mod pacer;
 pub mod persist;
+pub mod process;
 pub mod pubsub;
-pub mod queued;
+mod queued;
 mod refusals;
 mod regions;
 mod removals;
@@ -74,6 +76,7 @@ pub mod stats;
 pub mod stop;
 pub mod stopper;
 mod surroundings;
+mod tls_reload;
 mod top_keys;
 pub mod tracking;
 pub mod turn;

@@ -69,12 +69,12 @@ pub struct Limits {
     /// Periodic work a second (`hz`).
     pub hz: u32,
     pub databases: u16,
-    /// Commands slower than this go to the slow log; `None`: none do.
-    pub slowlog_slower_than: Option<Duration>,
     /// What is slower than this is an event of the latency monitor; `None`: it is off.
     pub latency_threshold: Option<Duration>,
-    /// The shorter of the two, so that a command costs one comparison.
+    /// The shorter of this threshold and that of the slow log, so that a command costs one comparison.
     pub noteworthy: Duration,
+    /// The lower threshold of the logs of large requests and replies.
+    pub noteworthy_bytes: usize,
     /// `min-replicas-to-write` asks for replicas.
     pub wants_replicas: bool,
     /// The distribution of execution times is kept (`latency-tracking`).
@@ -96,12 +96,12 @@ impl Limits {
     /// The bounds that the configuration gives.
     pub fn of(settings: &Settings) -> Limits {
         let bytes = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
-        let slowlog_slower_than =
-            u64::try_from(settings.slowlog_slower_than_us).ok().map(Duration::from_micros);
+        let slowlog_slower_than = settings.slow_commands.threshold.map(Duration::from_micros);
         let latency_threshold = Some(settings.latency_monitor_threshold_ms)
             .filter(|ms| *ms > 0)
             .map(Duration::from_millis);
         let noteworthy = slowlog_slower_than.into_iter().chain(latency_threshold).min();
+        let large = [settings.large_requests.threshold, settings.large_replies.threshold];
         Limits {
             client_time: CLIENT_TIME_MAX,
             maxclients: settings.maxclients as usize,
@@ -116,9 +116,9 @@ impl Limits {
             maxmemory: settings.maxmemory,
             hz: settings.hz,
             databases: settings.databases,
-            slowlog_slower_than,
             latency_threshold,
             noteworthy: noteworthy.unwrap_or(Duration::MAX),
+            noteworthy_bytes: large.into_iter().flatten().min().map_or(usize::MAX, bytes),
             wants_replicas: settings.min_replicas_to_write > 0
                 && settings.min_replicas_max_lag_seconds > 0,
             latency_tracking: settings.latency_tracking,

@@ -103,7 +103,7 @@ fn lasting(cx: &NodeContext<'_>) -> [Figure; 5] {
     let node = &*cx.node;
     let lived = monotonic_clock().0.saturating_sub(node.metrics.began.0);
     [
-        ("slow_commands", node.env.slowlog.total()),
+        ("slow_commands", node.env.command_logs.slow.total()),
         ("authentication_failures", node.front.acl.log.denials().auth),
         ("ops", cx.command.keys.logged_ops()),
         ("executor_busy_us", lived.saturating_sub(node.env.counters.waited_ns) / 1000),

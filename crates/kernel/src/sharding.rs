@@ -107,6 +107,10 @@ impl Subject {
         if let Some(slot) = slot_of_scan(spec, args) {
             self.note(slot, own);
         }
+        // Any node can start the scan.
+        if spec.name == "clusterscan" && args.key(1) != b"0" {
+            self.note(Slot::of(args.key(1)), own);
+        }
         if matches!(spec.name, "sort" | "sort_ro") {
             let denied = catalog::pattern_slots(args, |slot| self.note(slot, own));
             self.denied = self.denied.take().or(denied);

@@ -1,21 +1,21 @@
-//! The slow log: the commands that ran longest lately, newest first, cut to a bounded size.
+//! The slow log, and the logs of large requests and replies: newest first, and cut to a bounded size.
 
 use std::collections::VecDeque;
 
 use catalog::{Args, CommandSpec};
 
-/// Arguments kept of a command, and bytes kept of an argument.
-const ARGS_COUNT_MAX: usize = 32;
-const ARG_BYTES_MAX: usize = 128;
+use crate::config::{CommandLogSettings, Settings};
+
 const REDACTED: &[u8] = b"(redacted)";
 
-/// One slow command.
+/// One logged command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// Grows by one an entry; not reset by SLOWLOG RESET.
     pub id: u64,
     pub unix_seconds: u64,
-    pub micros: u64,
+    /// Microseconds or bytes.
+    pub cost: u64,
     /// Cut to size; secrets are replaced.
     pub args: Vec<Vec<u8>>,
     /// `ip:port` of the client.
@@ -25,29 +25,44 @@ pub struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub struct Slowlog {
+pub(crate) struct CommandLogs {
+    pub(crate) slow: CommandLog,
+    pub(crate) large_requests: CommandLog,
+    pub(crate) large_replies: CommandLog,
+}
+
+impl CommandLogs {
+    pub(crate) fn configure(&mut self, settings: &Settings) {
+        self.slow.configure(settings.slow_commands);
+        self.large_requests.configure(settings.large_requests);
+        self.large_replies.configure(settings.large_replies);
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct CommandLog {
+    settings: CommandLogSettings,
     /// Newest first.
     entries: VecDeque<Entry>,
     next_id: u64,
 }
 
-impl Slowlog {
-    /// Whether a command that ran so long belongs in the log; `slower_than_us` as configured.
-    #[inline]
-    pub fn is_slow(micros: u64, slower_than_us: i64) -> bool {
-        u64::try_from(slower_than_us).is_ok_and(|bound| micros >= bound)
+impl CommandLog {
+    fn configure(&mut self, settings: CommandLogSettings) {
+        self.settings = settings;
+        self.entries.truncate(settings.entries_max);
     }
 
-    /// Adds an entry and drops the oldest ones above `entries_max`.
-    pub fn push(&mut self, entry: Entry, entries_max: u64) {
+    /// Whether a command with this cost belongs in the log.
+    pub fn takes(&self, cost: u64) -> bool {
+        self.settings.threshold.is_some_and(|threshold| cost >= threshold)
+    }
+
+    /// Adds an entry, and drops the oldest entry of a full log.
+    pub fn push(&mut self, entry: Entry) {
         self.entries.push_front(Entry { id: self.next_id, ..entry });
         self.next_id += 1;
-        self.shrink(entries_max);
-    }
-
-    /// Drops the oldest entries above `entries_max`.
-    pub fn shrink(&mut self, entries_max: u64) {
-        self.entries.truncate(usize::try_from(entries_max).unwrap_or(usize::MAX));
+        self.entries.truncate(self.settings.entries_max);
     }
 
     /// The newest `count` entries; `None` is all.
@@ -55,7 +70,7 @@ impl Slowlog {
         self.entries.iter().take(count.unwrap_or(usize::MAX))
     }
 
-    /// Commands that were slow since the process began.
+    /// Commands that were logged since the process began.
     pub fn total(&self) -> u64 {
         self.next_id
     }
@@ -73,24 +88,25 @@ impl Slowlog {
     }
 }
 
-/// The arguments as an entry keeps them: at most 32, at most 128 bytes each, and no passwords.
-pub fn trimmed(spec: &CommandSpec, args: &Args<'_>) -> Vec<Vec<u8>> {
-    let count = args.len().min(ARGS_COUNT_MAX);
+/// The arguments as an entry keeps them: cut to size, and without passwords.
+pub fn trimmed(spec: &CommandSpec, args: &Args<'_>, settings: &Settings) -> Vec<Vec<u8>> {
+    let (count_max, bytes_max) = (settings.logged_args_max, settings.logged_arg_bytes_max);
+    let count = args.len().min(count_max);
     (0..count)
         .map(|at| {
-            if at + 1 == ARGS_COUNT_MAX && args.len() > ARGS_COUNT_MAX {
-                let rest = args.len() - ARGS_COUNT_MAX + 1;
+            if at + 1 == count_max && args.len() > count_max {
+                let rest = args.len() - count_max + 1;
                 return format!("... ({rest} more arguments)").into_bytes();
             }
             if is_secret(spec, args, at) {
                 return REDACTED.to_vec();
             }
             let arg = &args[at];
-            if arg.len() <= ARG_BYTES_MAX {
+            if arg.len() <= bytes_max {
                 return arg.to_vec();
             }
-            let mut cut = arg[..ARG_BYTES_MAX].to_vec();
-            let rest = arg.len() - ARG_BYTES_MAX;
+            let mut cut = arg[..bytes_max].to_vec();
+            let rest = arg.len() - bytes_max;
             cut.extend_from_slice(format!("... ({rest} more bytes)").as_bytes());
             cut
         })
@@ -134,7 +150,7 @@ mod tests {
             .get(1)
             .and_then(|word| catalog::find_subcommand(spec, word.as_bytes()))
             .unwrap_or(spec);
-        let kept = trimmed(spec, &args).join(&b' ');
+        let kept = trimmed(spec, &args, crate::config::Config::default().settings()).join(&b' ');
         assert_eq!(String::from_utf8_lossy(&kept), expect, "{line}");
     }
 
@@ -160,18 +176,19 @@ mod tests {
         let entry = Entry {
             id: 0,
             unix_seconds: 1,
-            micros: 2,
+            cost: 2,
             args: vec![b"get".to_vec()],
             address: "127.0.0.1:1".to_owned(),
             client_name: Vec::new(),
         };
-        let mut log = Slowlog::default();
-        (0..5).for_each(|_| log.push(entry.clone(), 3));
+        let mut log = CommandLog::default();
+        log.configure(CommandLogSettings { threshold: Some(10), entries_max: 3 });
+        (0..5).for_each(|_| log.push(entry.clone()));
         assert_eq!(log.newest(None).map(|entry| entry.id).collect::<Vec<_>>(), [4, 3, 2]);
         assert_eq!(log.newest(Some(1)).count(), 1);
         log.clear();
-        log.push(entry, 3);
+        log.push(entry);
         assert_eq!(log.newest(None).next().map(|entry| entry.id), Some(5));
-        assert!(Slowlog::is_slow(10, 10) && !Slowlog::is_slow(9, 10) && !Slowlog::is_slow(9, -1));
+        assert!(log.takes(10) && !log.takes(9) && !CommandLog::default().takes(9));
     }
 }

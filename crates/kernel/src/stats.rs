@@ -92,7 +92,25 @@ pub struct Stats {
     pub turns: u64,
     /// Largest memory in use that was sampled, bytes.
     pub memory_peak_bytes: u64,
+    pub(crate) memory_peak_at: Tick,
+    pub(crate) slow: SlowCommands,
     rates: Rates,
+}
+
+/// The commands that have entered the slow log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SlowCommands {
+    pub(crate) count: u64,
+    pub(crate) micros_total: u64,
+    pub(crate) micros_max: u64,
+}
+
+impl SlowCommands {
+    pub(crate) fn add(&mut self, micros: u64) {
+        self.count += 1;
+        self.micros_total += micros;
+        self.micros_max = self.micros_max.max(micros);
+    }
 }
 
 /// The counters of all commands, indexed by `CommandId`.
@@ -171,14 +189,17 @@ impl Stats {
     /// CONFIG RESETSTAT: everything that is shown counts from 0 again, but for the peak of memory.
     pub fn reset(&mut self) {
         // Others go by how much longer the executor has waited since they last looked.
-        let Stats { memory_peak_bytes, waited_ns, .. } = *self;
+        let Stats { memory_peak_bytes, memory_peak_at, waited_ns, .. } = *self;
         let latencies = std::mem::take(&mut self.latencies);
-        *self = Stats { memory_peak_bytes, waited_ns, latencies, ..Stats::default() };
+        *self =
+            Stats { memory_peak_bytes, memory_peak_at, waited_ns, latencies, ..Stats::default() };
     }
 
     /// Call about every 100 ms: takes the samples behind the `instantaneous_*` fields and the peak of memory.
     pub fn sample(&mut self, now: Tick, memory_bytes: u64) {
-        self.memory_peak_bytes = self.memory_peak_bytes.max(memory_bytes);
+        if memory_bytes > self.memory_peak_bytes {
+            (self.memory_peak_bytes, self.memory_peak_at) = (memory_bytes, now);
+        }
         let totals = [
             self.commands,
             self.bytes_in,

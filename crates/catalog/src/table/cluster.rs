@@ -1,7 +1,7 @@
 //! table: the commands of the group "cluster".
 
-use crate::row::{block, integer, one_of, row, string, token};
-use crate::spec::{Category as C, CommandSpec, Flag as F};
+use crate::row::{ONE, at, block, integer, one_of, pattern, row, string, token};
+use crate::spec::{Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
 pub(super) const ROWS: &[CommandSpec] = &[
     row("asking", 1, &[F::Fast], &[C::Connection]).docs(
@@ -212,6 +212,17 @@ pub(super) const ROWS: &[CommandSpec] = &[
             ("7.0.0", "Added additional networking metadata field."),
         ])
         .deprecated("7.0.0", "`CLUSTER SHARDS`"),
+    row("clusterscan", -2, &[F::Readonly], &[C::Keyspace])
+        .keys(&[at(1, ONE, &[K::NotKey])])
+        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
+        .docs("9.1.0", "O(N) for N visited keys.", "Scans the keys of all shards.")
+        .arguments(&[
+            string("cursor"),
+            pattern("pattern").token("MATCH").optional(),
+            integer("count").token("COUNT").optional(),
+            string("type").token("TYPE").optional(),
+            integer("slot").token("SLOT").optional(),
+        ]),
     row("readonly", 1, &[F::Loading, F::Stale, F::Fast], &[C::Connection]).docs(
         "3.0.0",
         "O(1)",

@@ -29,6 +29,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Instructs the server whether to track the keys in the next request.",
         )
         .arguments(&[one_of("mode", &[token("yes", "YES"), token("no", "NO")])]),
+    row("client|capa", -3, &[F::Noscript, F::Loading, F::Stale, F::AllowBusy], &[C::Connection])
+        .docs("8.0.0", "O(1)", "Announces features of the client, such as REDIRECT.")
+        .arguments(&[string("capability").multiple()]),
     row("client|getname", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection]).docs(
         "2.6.9",
         "O(1)",
@@ -50,6 +53,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         "O(1)",
         "Returns the unique client ID of the connection.",
     ),
+    row("client|import-source", 3, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
+        .docs("8.1.0", "O(1)", "Lets the client use expired keys, in import mode.")
+        .arguments(&[one_of("enabled", &[token("on", "ON"), token("off", "OFF")])]),
     row("client|info", 2, &[F::Noscript, F::Loading, F::Stale], &[C::Connection])
         .tips(&["nondeterministic_output"])
         .docs("6.2.0", "O(1)", "Returns information about the connection."),

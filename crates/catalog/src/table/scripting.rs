@@ -213,4 +213,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
             "Loads a server-side Lua script to the script cache.",
         )
         .arguments(&[string("script")]),
+    row("script|show", 3, &[F::Noscript, F::Stale], &[C::Scripting])
+        .docs("8.0.0", "O(1)", "Shows the text of a cached script.")
+        .arguments(&[string("sha1")]),
 ];

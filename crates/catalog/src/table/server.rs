@@ -4,6 +4,15 @@ use super::generic::{RESTORE_ARGUMENTS, RESTORE_COMPLEXITY, RESTORE_HISTORY};
 use crate::row::{ONE, at, block, integer, key, one_of, pattern, row, string, token};
 use crate::spec::{Argument, Category as C, CommandSpec, Flag as F, KeyFlag as K};
 
+const LOG_TYPE: Argument = one_of(
+    "type",
+    &[
+        token("slow", "SLOW"),
+        token("large-request", "LARGE-REQUEST"),
+        token("large-reply", "LARGE-REPLY"),
+    ],
+);
+
 const MASTER_ARGUMENTS: &[Argument] = &[one_of(
     "args",
     &[
@@ -199,6 +208,28 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .token("FILTERBY")
         .optional()]),
+    row("commandlog", -2, &[], &[]).docs(
+        "8.1.0",
+        "Depends on subcommand.",
+        "The logs of slow commands, large requests and large replies.",
+    ),
+    row("commandlog|get", 4, &[F::Admin, F::Loading, F::Stale], &[])
+        .tips(&["request_policy:all_nodes", "nondeterministic_output"])
+        .docs("8.1.0", "O(N) for N entries.", "Shows the newest entries of a log.")
+        .arguments(&[integer("count"), LOG_TYPE]),
+    row("commandlog|help", 2, &[F::Loading, F::Stale], &[]).docs(
+        "8.1.0",
+        "O(1)",
+        "Lists the subcommands.",
+    ),
+    row("commandlog|len", 3, &[F::Admin, F::Loading, F::Stale], &[])
+        .tips(&["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"])
+        .docs("8.1.0", "O(1)", "Counts the entries of a log.")
+        .arguments(&[LOG_TYPE]),
+    row("commandlog|reset", 3, &[F::Admin, F::Loading, F::Stale], &[])
+        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+        .docs("8.1.0", "O(N) for N entries.", "Empties a log.")
+        .arguments(&[LOG_TYPE]),
     row("config", -2, &[], &[]).docs(
         "2.0.0",
         "Depends on subcommand.",
@@ -269,6 +300,45 @@ pub(super) const ROWS: &[CommandSpec] = &[
         )
         .history(FLUSH_HISTORY)
         .arguments(FLUSH_ARGUMENTS),
+    row("hotkeys", -2, &[], &[]).docs(
+        "8.6.0",
+        "Depends on subcommand.",
+        "Records which keys take the most time and traffic.",
+    ),
+    row("hotkeys|get", 2, &[F::Admin, F::Noscript], &[])
+        .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
+        .docs("8.6.0", "O(1)", "Shows the results of the current or the last recording."),
+    row("hotkeys|help", 2, &[F::Loading, F::Stale], &[]).docs(
+        "8.6.0",
+        "O(1)",
+        "Lists the subcommands.",
+    ),
+    row("hotkeys|reset", 2, &[F::Admin, F::Noscript], &[]).tips(&["request_policy:special"]).docs(
+        "8.6.0",
+        "O(1)",
+        "Forgets the last recording.",
+    ),
+    row("hotkeys|start", -2, &[F::Admin, F::Noscript], &[])
+        .tips(&["request_policy:special"])
+        .docs("8.6.0", "O(1)", "Begins a recording.")
+        .arguments(&[
+            block(
+                "metrics",
+                &[integer("count"), token("cpu", "CPU").optional(), token("net", "NET").optional()],
+            )
+            .token("METRICS"),
+            integer("k").token("COUNT").optional(),
+            integer("seconds").token("DURATION").optional(),
+            integer("ratio").token("SAMPLE").optional(),
+            block("slots", &[integer("count"), integer("slot").multiple()])
+                .token("SLOTS")
+                .optional(),
+        ]),
+    row("hotkeys|stop", 2, &[F::Admin, F::Noscript], &[]).tips(&["request_policy:special"]).docs(
+        "8.6.0",
+        "O(1)",
+        "Ends the recording, and keeps its results.",
+    ),
     row("info", -1, &[F::Loading, F::Stale], &[C::Dangerous])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .docs("1.0.0", "O(1)", "Returns information and statistics about the server.")
@@ -440,6 +510,8 @@ pub(super) const ROWS: &[CommandSpec] = &[
         token("now", "NOW").since("7.0.0").optional(),
         token("force", "FORCE").since("7.0.0").optional(),
         token("abort", "ABORT").since("7.0.0").optional(),
+        token("safe", "SAFE").since("9.0.0").optional(),
+        token("failover", "FAILOVER").since("9.0.0").optional(),
     ]),
     row("slaveof", 3, &[F::Admin, F::Noscript, F::Stale, F::NoAsyncLoading], &[])
         .docs(

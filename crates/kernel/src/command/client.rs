@@ -1,7 +1,7 @@
 //! CLIENT: who is connected, and what is done to connections.
 
 use catalog::check_name;
-use catalog::client_filter::ClientFilter;
+use catalog::client_filter::{ClientFilter, asks_for_redirects};
 use net::Token;
 use wire::resp::reply::ErrorReply;
 
@@ -11,8 +11,10 @@ use crate::client_list::{is_selected, line};
 use crate::holds::Pause;
 
 pub(crate) const COMMANDS: &[Binding] = &[
+    ("client|capa", Handler::Data(capa)),
     ("client|getname", Handler::Data(getname)),
     ("client|id", Handler::Data(id)),
+    ("client|import-source", Handler::Node(import_source)),
     ("client|info", Handler::Node(info)),
     ("client|kill", Handler::Node(kill)),
     ("client|list", Handler::Node(list)),
@@ -89,6 +91,22 @@ fn no_evict(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn no_touch(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.session.no_touch = on_or_off(args)?;
     cx.reply.ok();
+    Ok(())
+}
+
+fn capa(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
+    cx.session.follows_redirects |= asks_for_redirects(args);
+    cx.reply.ok();
+    Ok(())
+}
+
+fn import_source(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let is_on = on_or_off(args)?;
+    if is_on && !cx.node.env.config.settings().import_mode {
+        return Err(error("ERR Server is not in import mode"));
+    }
+    cx.command.session.is_import_source = is_on;
+    cx.command.reply.ok();
     Ok(())
 }
 

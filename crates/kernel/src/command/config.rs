@@ -161,6 +161,10 @@ pub(crate) fn enact(
     if !changed.is_empty() {
         cx.node.configure(cx.command.keys);
     }
+    if changed.contains(&"import-mode") {
+        let sessions = cx.node.front.clients.iter_mut().chain([&mut *cx.command.session]);
+        sessions.for_each(|session| session.is_import_source = false);
+    }
     if changed.contains(&"requirepass") {
         let mut user = User::clone(cx.node.front.acl.default_user());
         user.set_password(cx.node.env.config.settings().requirepass.as_bytes());

@@ -33,6 +33,7 @@ mod function;
 mod geo;
 mod hash;
 pub mod help;
+mod hotkeys;
 mod hyperloglog;
 mod instance;
 pub(crate) mod internal;

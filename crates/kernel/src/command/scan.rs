@@ -1,11 +1,15 @@
 //! What SCAN, HSCAN, SSCAN and ZSCAN have in common: cursor, MATCH and COUNT.
 
+use std::fmt::Display;
+
 use base::glob;
 use base::number::parse_cursor;
 use wire::listpack::{Element, TextBuffer};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{Args, Stop};
+
+pub(crate) const INVALID_CURSOR: ErrorReply = ErrorReply::new("ERR invalid cursor");
 
 const COUNT_DEFAULT: usize = 10;
 /// Calls of the table per element asked for, so that a sparse table cannot hold up the executor
@@ -33,11 +37,20 @@ impl<'a> Scan<'a> {
         args: &Args<'a>,
         at: usize,
         names_only: Option<&str>,
+        takes: impl FnMut(usize) -> bool,
+    ) -> Result<Scan<'a>, Stop> {
+        Scan::parse_options(cursor(args.key(at))?, args, at + 1, names_only, takes)
+    }
+
+    /// The same for the arguments after the cursor.
+    pub(crate) fn parse_options(
+        cursor: u64,
+        args: &Args<'a>,
+        mut at: usize,
+        names_only: Option<&str>,
         mut takes: impl FnMut(usize) -> bool,
     ) -> Result<Scan<'a>, Stop> {
-        let cursor = cursor(args.key(at))?;
         let mut scan = Scan { cursor, pattern: None, count: COUNT_DEFAULT, is_names_only: false };
-        let mut at = at + 1;
         while at < args.len() {
             if names_only.is_some_and(|option| args.is(at, option)) {
                 (scan.is_names_only, at) = (true, at + 1);
@@ -86,7 +99,7 @@ impl<'a> Scan<'a> {
 
 /// A cursor as any earlier reply gave it, or not: any number is one.
 pub(crate) fn cursor(text: &[u8]) -> Result<u64, Stop> {
-    parse_cursor(text).ok_or(Stop::Error(ErrorReply::new("ERR invalid cursor")))
+    parse_cursor(text).ok_or(Stop::Error(INVALID_CURSOR))
 }
 
 /// The elements of a scan's reply, whose number is not known before the end.
@@ -109,7 +122,7 @@ impl Body {
     }
 
     /// Writes the whole reply.
-    pub(crate) fn finish(self, reply: &mut ReplyWriter<'_>, cursor: u64) {
+    pub(crate) fn finish(self, reply: &mut ReplyWriter<'_>, cursor: impl Display) {
         reply.array(2);
         reply.bulk(cursor.to_string().as_bytes());
         reply.array(self.count);

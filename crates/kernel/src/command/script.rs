@@ -17,6 +17,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("script|flush", Handler::Node(flush)),
     ("script|kill", Handler::Node(kill)),
     ("script|load", Handler::Node(load)),
+    ("script|show", Handler::Node(show)),
 ];
 
 const NO_SCRIPT: ErrorReply = ErrorReply::new("NOSCRIPT No matching script. Please use EVAL.");
@@ -112,5 +113,12 @@ fn debug(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     catalog::debug_scripts(args, &mut cx.session.wants_debugger)?;
     cx.reply.ok();
+    Ok(())
+}
+
+fn show(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let found = cx.node.scripts.cache.text(args.key(2));
+    let (text, _) = found.ok_or(ErrorReply::new("NOSCRIPT No matching script."))?;
+    cx.command.reply.bulk(text);
     Ok(())
 }

@@ -162,7 +162,7 @@ fn save(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
 /// process, after a wait for replicas of Redis unless NOW is said.
 fn shutdown(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let has = |word: &str| (1..args.len()).any(|at| args.is(at, word));
-    let known = ["NOSAVE", "SAVE", "NOW", "FORCE", "ABORT"];
+    let known = ["NOSAVE", "SAVE", "NOW", "FORCE", "ABORT", "SAFE", "FAILOVER"];
     let is_known = |at: usize| known.iter().any(|word| args.is(at, word));
     if !(1..args.len()).all(is_known)
         || (has("NOSAVE") && has("SAVE"))
@@ -181,6 +181,13 @@ fn shutdown(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         && !has("NOSAVE")
     {
         return Err(script::busy(running.kind).into());
+    }
+    let is_master = cx.node.replication.as_ref().is_some_and(|it| it.is_master());
+    if is_master && has("SAFE") && !has("FORCE") {
+        return Err(error("ERR This node is a master. First run: pollux instance failover NAME"));
+    }
+    if has("FAILOVER") && cx.node.replication.is_none() {
+        return Err(error("ERR SHUTDOWN FAILOVER is only supported in cluster mode."));
     }
     let ending = ShutdownWords::new(has);
     cx.node.departure.options = ending;
@@ -217,7 +224,7 @@ fn lolwut(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     if args.len() >= 3 && args.is(1, "VERSION") {
         (2..args.len()).try_for_each(|at| args.int(at).map(|_| ()))?;
     }
-    let (redis, own) = (cx.node.redis_version(), env!("CARGO_PKG_VERSION"));
+    let (redis, own) = (cx.node.env.redis_version, env!("CARGO_PKG_VERSION"));
     let text = format!("{GEMINI}Redis ver. {redis} (Pollux {own})\n");
     cx.command.reply.verbatim("txt", text.as_bytes());
     Ok(())

@@ -25,6 +25,7 @@ const FILES: &[&[Binding]] = &[
     super::function::COMMANDS,
     super::hash::COMMANDS,
     super::help::COMMANDS,
+    super::hotkeys::COMMANDS,
     super::hyperloglog::COMMANDS,
     super::keys::COMMANDS,
     super::latency::COMMANDS,

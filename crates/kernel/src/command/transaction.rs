@@ -16,7 +16,7 @@ use crate::clock::wall_clock_micros;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
 use crate::unserved::Unserved;
-use crate::{execute, instance};
+use crate::{accounting, instance};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("multi", Handler::Data(multi)),
@@ -114,7 +114,7 @@ fn deny_queued(cx: &mut NodeContext<'_>, command: &Queued, denial: Denial) {
     let (spec, args) = (command.spec, command.args());
     node.front.note_denial(&node.env, session, session.context(), denial, spec, &args);
     let error = ErrorReply::from(format!("NOPERM {}", denial.text_in_exec()));
-    execute::count_error(cx.node, &error);
+    accounting::count_error(cx.node, &error);
     cx.command.reply.error(&error);
 }
 
@@ -142,20 +142,15 @@ fn run_queued(cx: &mut NodeContext<'_>, command: &Queued) {
     cx.command.keys.end_call(is_quoted, &args);
     cx.show(Shown::After, command.spec, &args);
     let ended = if matches!(result, Err(Stop::Error(_))) { Ended::Failed } else { Ended::Replied };
-    let took = execute::count_call(cx.node, command.spec, ended);
     cx.node.top_keys.replied = cx.command.reply.buffer().len().saturating_sub(before);
-    cx.node.top_keys.count(cx.command.keys, command.spec, &args);
-    if took >= cx.node.env.limits.noteworthy {
-        let caller = execute::Caller::of(cx.command.session);
-        execute::note_slow(cx.node, caller, command.spec, &args, took);
-    }
+    cx.account(command.spec, &args, ended);
     cx.tell_news();
     cx.remember_read(command.spec, &args);
     match result {
         Ok(()) => {}
         Err(Stop::Error(error)) => {
             cx.command.reply.buffer().truncate(before);
-            execute::count_error(cx.node, &error);
+            accounting::count_error(cx.node, &error);
             if cx.command.session.is_master {
                 let is_of_file = cx.command.session.plays_file;
                 let (parts, mut around) = cx.node.split(cx.command.keys);

@@ -1,4 +1,4 @@
-//! Walks through the keys of a database: SCAN, KEYS, RANDOMKEY.
+//! Walks through the keys of a database: SCAN, CLUSTERSCAN, KEYS, RANDOMKEY.
 //!
 //! Due keys are passed over; RANDOMKEY removes those that it draws. SCAN removes those that it met when the step is done: a walk is no place to change the table
 //! that is walked.
@@ -7,16 +7,20 @@
 //! serve, and returns the cursor of that slot. So they skip no slot, even if their routes are old. For all other clients SCAN visits the
 //! keys of this node, and then returns 0. Their cursors are short, so that they fit a double.
 
+use std::sync::LazyLock;
+
 use base::{Slot, UnixMs, glob};
-use catalog::routing::{ACROSS_SHARDS, full_cursor, short_cursor};
+use catalog::routing::{ACROSS_SHARDS, NO_CLUSTER, full_cursor, short_cursor};
 use store::Entry;
 use wire::listpack::Element;
+use wire::resp::reply::ErrorReply;
 
-use super::scan::{Body, Scan};
-use super::{Args, Binding, CmdResult, CommandContext, Handler};
+use super::scan::{Body, INVALID_CURSOR, Scan, cursor};
+use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("scan", Handler::Data(scan)),
+    ("clusterscan", Handler::Node(clusterscan)),
     ("keys", Handler::Data(keys)),
     ("randomkey", Handler::Data(randomkey)),
 ];
@@ -42,9 +46,71 @@ fn scan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     if !is_across {
         scan.cursor = full_cursor(scan.cursor);
     }
-    let (keys, now) = (&*cx.keys, cx.keys.now());
-    // Who asks goes on at another shard from there.
-    let end = if is_across { keys.first_unseen(scan.cursor) } else { None };
+    // The caller continues at another shard from this slot.
+    let end = if is_across { cx.keys.first_unseen(scan.cursor) } else { None };
+    let (body, cursor) = walk(cx, &scan, kind, end);
+    body.finish(&mut cx.reply, if is_across { cursor } else { short_cursor(cursor) });
+    Ok(())
+}
+
+/// `CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]`. A cursor is `0-{tag}-position`. The
+/// hash tag leads cluster clients to the shard at which the scan continues.
+fn clusterscan(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    if cx.node.sharding.is_none() || cx.command.session.is_proxied {
+        return Err(ErrorReply::new(NO_CLUSTER).into());
+    }
+    let (cx, text) = (&mut cx.command, args.key(1));
+    let position = cursor(text.rsplit(|byte| *byte == b'-').next().unwrap_or_default())?;
+    let (mut kind, mut only) = (None, None);
+    let scan = Scan::parse_options(position, args, 2, None, |at| {
+        if args.is(at, "type") {
+            kind = Some(args.key(at + 1));
+            return true;
+        }
+        only = args.int(at + 1).ok().and_then(|number| Slot::new(number.try_into().ok()?));
+        args.is(at, "slot") && only.is_some()
+    })?;
+    if text == b"0" {
+        let first = tagged(only.map_or(0, Slot::cursor));
+        Body::new(cx.reply.protocol()).finish(&mut cx.reply, first);
+        return Ok(());
+    }
+    let slot = Slot::of(text);
+    if Slot::of_cursor(position) != Some(slot) || only.is_some_and(|only| only != slot) {
+        return Err(INVALID_CURSOR.into());
+    }
+    let end = match only {
+        Some(only) => Slot::new(only.get() + 1),
+        None => cx.keys.first_unseen(position),
+    };
+    let (body, next) = walk(cx, &scan, kind, end);
+    let is_done = next == 0 || only.is_some() && Slot::of_cursor(next) != only;
+    body.finish(&mut cx.reply, if is_done { "0".to_owned() } else { tagged(next) });
+    Ok(())
+}
+
+/// The cursor of CLUSTERSCAN for a position.
+fn tagged(position: u64) -> String {
+    /// For each slot, a number whose digits hash to the slot. The numbers below 2^17 reach all slots.
+    static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+        let mut tags = vec![0; Slot::COUNT];
+        for tag in 0..1_u32 << 17 {
+            tags[Slot::of(itoa::Buffer::new().format(tag).as_bytes()).index()] = tag;
+        }
+        tags
+    });
+    let slot = Slot::of_cursor(position).expect("a walk stays within the slots");
+    format!("0-{{{}}}-{position}", TAGS[slot.index()])
+}
+
+/// Visits some keys before the slot `end`. Returns the matching keys and the next cursor.
+fn walk(
+    cx: &mut CommandContext<'_>,
+    scan: &Scan<'_>,
+    kind: Option<&[u8]>,
+    end: Option<Slot>,
+) -> (Body, u64) {
+    let (keys, now) = (&*cx.keys, cx.keys.expiry_now());
     let is_wanted = |entry: &Entry| {
         let is_kind = |kind: &[u8]| kind.eq_ignore_ascii_case(entry.kind().name().as_bytes());
         kind.is_none_or(is_kind) && scan.takes(Element::Bytes(entry.key()))
@@ -68,14 +134,12 @@ fn scan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         // A step that does not change the short cursor must not be the last one: the scan would stand still.
         (next, if short_cursor(next) > short_cursor(scan.cursor) { visited } else { 0 })
     });
-    let cursor = if cursor == 0 { end.map_or(0, Slot::cursor) } else { cursor };
-    body.finish(&mut cx.reply, if is_across { cursor } else { short_cursor(cursor) });
     due.iter().for_each(|key| cx.keys.settle(key));
-    Ok(())
+    (body, if cursor == 0 { end.map_or(0, Slot::cursor) } else { cursor })
 }
 
 fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    let (pattern, now) = (args.key(1), cx.keys.now());
+    let (pattern, now) = (args.key(1), cx.keys.expiry_now());
     let is_wanted = |entry: &&Entry| {
         is_alive(entry, now) && (pattern == b"*" || glob::matches(pattern, entry.key(), false))
     };
@@ -89,7 +153,7 @@ fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 
 /// Due keys that are drawn are removed. A database that seems full of them is answered like an empty one.
 fn randomkey(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
-    let (number, now) = (cx.keys.db(), cx.keys.now());
+    let (number, now) = (cx.keys.db(), cx.keys.expiry_now());
     for _ in 0..DRAWS_MAX {
         let Some(entry) = cx.keys.draw_seen(number) else { break };
         if is_alive(entry, now) {
@@ -101,4 +165,16 @@ fn randomkey(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     }
     cx.reply.null();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_tagged_cursor_hashes_to_its_slot() {
+        for slot in (0..=u16::MAX).map_while(Slot::new) {
+            assert_eq!(Slot::of(tagged(slot.cursor() + 7).as_bytes()), slot);
+        }
+    }
 }

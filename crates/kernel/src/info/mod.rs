@@ -9,7 +9,7 @@
 //! A field of something that this program does not have (forks, Lua, modules) is there with the value of
 //! a Redis that does not use it.
 
-mod process;
+mod memory;
 mod refresh;
 
 use std::collections::BTreeMap;
@@ -17,11 +17,9 @@ use std::fmt::{self, Display, Write};
 
 use base::number::format_bytes;
 use catalog::CommandSpec;
+pub(crate) use memory::MemoryReport;
 use store::Store;
-use store::libraries::Libraries;
-use store::memory::Usage;
 
-use crate::client::Session;
 use crate::clock::awake_clock;
 use crate::disk::room_name;
 use crate::facts::ReplicaFacts;
@@ -29,121 +27,67 @@ use crate::handler::NodeContext;
 use crate::interop::failover::Failover;
 use crate::keyspace::Keyspace;
 use crate::persist::checkpoint::{SaveKind, Saving};
-use crate::script::Scripts;
+use crate::process;
 use crate::stats::{CommandStats, Stats};
 use crate::stop::Awaited;
-use crate::{client_list, eviction};
 
-/// The sections in the order in which they are shown.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Section {
-    Server,
-    Clients,
-    Memory,
-    Persistence,
-    Stats,
-    Replication,
-    Cpu,
-    Modules,
-    Commandstats,
-    Errorstats,
-    Latencystats,
-    Cluster,
-    Keyspace,
-    Pollux,
-}
+/// A title, and the function that writes the fields.
+type Section = (&'static str, fn(&mut Fields, &NodeContext<'_>));
 
-impl Section {
-    const ALL: [Section; 14] = [
-        Section::Server,
-        Section::Clients,
-        Section::Memory,
-        Section::Persistence,
-        Section::Stats,
-        Section::Replication,
-        Section::Cpu,
-        Section::Modules,
-        Section::Commandstats,
-        Section::Errorstats,
-        Section::Latencystats,
-        Section::Cluster,
-        Section::Keyspace,
-        Section::Pollux,
-    ];
+/// In the order in which they are shown.
+const SECTIONS: &[Section] = &[
+    ("Server", server),
+    ("TLS", tls),
+    ("Clients", clients),
+    ("Memory", memory::write),
+    ("Persistence", persistence),
+    ("Threads", threads),
+    ("Stats", stats),
+    ("Replication", replication),
+    ("CPU", |out, _| cpu(out)),
+    ("Hotkeys", hotkeys),
+    ("Modules", |_, _| {}),
+    ("Commandstats", |out, cx| commandstats(out, &cx.node.env.counters)),
+    ("Errorstats", |out, cx| errorstats(out, &cx.node.env.counters)),
+    ("Latencystats", |out, cx| {
+        let env = &cx.node.env;
+        latencystats(out, &env.counters, &env.config.settings().latency_percentiles);
+    }),
+    ("Cluster", |out, cx| out.field("cluster_enabled", u8::from(cx.node.sharding.is_some()))),
+    ("Scripting Engines", engines),
+    ("Keyspace", |out, cx| keyspace(out, cx.command.keys, cx.node.env.now.0)),
+    ("Keysizes", keysizes),
+    ("Pollux", pollux),
+];
 
-    fn title(self) -> &'static str {
-        match self {
-            Section::Server => "Server",
-            Section::Clients => "Clients",
-            Section::Memory => "Memory",
-            Section::Persistence => "Persistence",
-            Section::Stats => "Stats",
-            Section::Replication => "Replication",
-            Section::Cpu => "CPU",
-            Section::Modules => "Modules",
-            Section::Commandstats => "Commandstats",
-            Section::Errorstats => "Errorstats",
-            Section::Latencystats => "Latencystats",
-            Section::Cluster => "Cluster",
-            Section::Keyspace => "Keyspace",
-            Section::Pollux => "Pollux",
-        }
-    }
-
-    /// Shown when no section is asked for.
-    fn is_default(self) -> bool {
-        !matches!(self, Section::Commandstats | Section::Latencystats)
-    }
-
-    fn is_named(self, name: &[u8]) -> bool {
-        self.title().as_bytes().eq_ignore_ascii_case(name)
-    }
-}
+/// The sections that `INFO` alone leaves out. Older tools take a line of Keysizes, `db0_...`, for a database.
+const ON_REQUEST: [&str; 5] =
+    ["Threads", "Commandstats", "Latencystats", "Scripting Engines", "Keysizes"];
 
 /// The sections that the names stand for (`default`, `all`, `everything` and sections, in any case); unknown
 /// names stand for none.
 fn wanted(names: &[&[u8]]) -> Vec<Section> {
     let has = |word: &str| names.iter().any(|name| name.eq_ignore_ascii_case(word.as_bytes()));
-    let is_wanted = |section: &Section| {
+    let is_wanted = |(title, _): &Section| {
         has("everything")
-            || (has("all") && *section != Section::Modules)
-            || ((names.is_empty() || has("default")) && section.is_default())
-            || names.iter().any(|name| section.is_named(name))
+            || (has("all") && *title != "Modules")
+            || ((names.is_empty() || has("default")) && !ON_REQUEST.contains(title))
+            || has(&title.replace(' ', ""))
     };
-    Section::ALL.into_iter().filter(is_wanted).collect()
+    SECTIONS.iter().copied().filter(is_wanted).collect()
 }
 
 /// The reply to `INFO name ...`.
 pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> String {
     let mut out = Fields::default();
-    for section in wanted(names) {
-        out.section(section.title());
-        match section {
-            Section::Server => server(&mut out, cx),
-            Section::Clients => clients(&mut out, cx),
-            Section::Memory => memory(&mut out, cx),
-            Section::Persistence => persistence(&mut out, cx),
-            Section::Stats => stats(&mut out, cx),
-            Section::Replication => replication(&mut out, cx),
-            Section::Cpu => cpu(&mut out),
-            Section::Modules => {}
-            Section::Commandstats => commandstats(&mut out, &cx.node.env.counters),
-            Section::Errorstats => errorstats(&mut out, &cx.node.env.counters),
-            Section::Latencystats => {
-                let percentiles = &cx.node.env.config.settings().latency_percentiles;
-                latencystats(&mut out, &cx.node.env.counters, percentiles);
-            }
-            Section::Cluster => {
-                out.field("cluster_enabled", u8::from(cx.node.sharding.is_some()));
-            }
-            Section::Keyspace => keyspace(&mut out, cx.command.keys, cx.node.env.now.0),
-            Section::Pollux => pollux(&mut out, cx),
-        }
+    for (title, write) in wanted(names) {
+        out.section(title);
+        write(&mut out, cx);
     }
     // The proxy waits for a node that is loading or not yet master, so this field is sent whichever sections were requested.
     let is_master = cx.node.replication.as_ref().is_none_or(|it| it.is_master());
     if cx.command.session.is_proxied && (cx.node.env.is_loading || !is_master) {
-        out.section(Section::Persistence.title());
+        out.section("Persistence");
         out.field("loading", 1);
     }
     out.text
@@ -191,7 +135,8 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     let system_now = node.env.clock.times().system_now().0;
     let uptime_seconds = system_now.saturating_sub(node.env.facts.started_at.0) / 1000;
     let executable = std::env::current_exe().unwrap_or_default();
-    out.field("redis_version", node.redis_version());
+    out.field("redis_version", cx.command.reply.version());
+    out.field("server_name", "pollux");
     out.field("redis_git_sha1", "00000000");
     out.field("redis_git_dirty", 0);
     out.field("redis_build_id", "0000000000000000");
@@ -216,6 +161,7 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     let config_file = node.env.config.file().map(|path| path.display().to_string());
     out.field("config_file", config_file.unwrap_or_default());
     out.field("io_threads_active", 0);
+    out.field("availability_zone", settings.availability_zone.escape_debug());
     if let Some(left_ms) = node.departure.left_ms() {
         out.field("shutdown_in_milliseconds", left_ms);
     }
@@ -258,135 +204,57 @@ fn clients(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("total_blocking_keys", blocking_keys.len());
     let on_nokey = blocking_keys.values().filter(|is_for_group| **is_for_group).count();
     out.field("total_blocking_keys_on_nokey", on_nokey);
+    let keys = &*cx.command.keys;
+    let watched = (0..keys.databases()).map(|db| keys.interest.watched_keys(db).count());
+    out.field("total_watched_keys", watched.sum::<usize>());
+    paused(out, cx);
 }
 
-/// Memory of the node by what it is for (bytes).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct MemoryReport {
-    pub(crate) used: u64,
-    pub(crate) peak: u64,
-    pub(crate) resident: u64,
-    pub(crate) allocator: Usage,
-    pub(crate) clients: u64,
-    /// What replicas of Redis are still to be sent, beyond the backlog that is kept for those that come back.
-    pub(crate) replicas: u64,
-    /// Memory for which no key is evicted: that, and what is left of it once the replicas are gone, the log's tail, and what a
-    /// snapshot takes.
-    pub(crate) not_counted: u64,
-    /// The newest ops, kept for replicas and for the log's threads.
-    pub(crate) log_tail: u64,
-    /// In use before there was any data.
-    pub(crate) startup: u64,
-    /// What is in use without being data: at startup, tables of the databases, clients, the log's tail, a snapshot.
-    pub(crate) overhead: u64,
-    pub(crate) keys: u64,
-}
-
-impl MemoryReport {
-    pub(crate) fn of(cx: &NodeContext<'_>) -> MemoryReport {
-        let store = cx.command.keys.store();
-        let resident = process::resident_bytes();
-        // A program without the counting allocator knows only what the system says.
-        let used = Some(store::memory::used_bytes()).filter(|used| *used > 0).unwrap_or(resident);
-        let bytes =
-            |session: &Session| client_list::memory_bytes(session, &cx.node.front.net) as u64;
-        let clients = cx.sessions().filter(|session| !session.is_replica()).map(bytes).sum();
-        let outputs = cx.sessions().filter(|session| session.is_replica()).map(bytes).sum::<u64>();
-        let backlog = eviction::backlog_beyond_bound(&cx.node.env, cx.command.keys);
-        let replicas = if outputs > 0 { outputs + backlog } else { 0 };
-        let log_tail = eviction::log_tail_bytes(cx.command.keys);
-        let tables: u64 = (0..store.databases()).map(|db| store.db(db).table_bytes() as u64).sum();
-        MemoryReport {
-            used,
-            peak: cx.node.env.counters.memory_peak_bytes.max(used),
-            resident,
-            allocator: Usage::now().unwrap_or(Usage { allocated: used, active: resident }),
-            startup: cx.node.env.facts.startup_bytes.min(used),
-            clients,
-            replicas,
-            not_counted: log_tail
-                + eviction::not_counted_without_log(&cx.node.env, &cx.node.front, cx.command.keys),
-            log_tail,
-            overhead: cx.node.env.facts.startup_bytes.min(used)
-                + clients
-                + replicas
-                + log_tail
-                + store.bytes_kept_for_snapshot() as u64
-                + tables,
-            keys: store.len() as u64,
+fn paused(out: &mut Fields, cx: &NodeContext<'_>) {
+    let holds = &cx.node.env.holds;
+    let (reason, actions) = match holds.pause {
+        Some(pause) => ("client_pause", if pause.is_all { "all" } else { "write" }),
+        None if holds.is_departing => ("shutdown_in_progress", "write"),
+        None if holds.is_failing_over || holds.fence_until.is_some() => {
+            ("failover_in_progress", "write")
         }
-    }
-
-    pub(crate) fn dataset(&self) -> u64 {
-        self.used.saturating_sub(self.overhead)
-    }
-}
-
-/// What scripts take: their interpreters, and what the node knows of them.
-fn scripts(out: &mut Fields, scripts: &Scripts, libraries: &Libraries) {
-    let vm_eval = scripts.vm_bytes() as u64;
-    let vm_functions = scripts.functions.vm_bytes() as u64;
-    let code: usize = libraries.iter().map(|(name, code)| name.len() + code.len()).sum();
-    let (eval, functions) =
-        (scripts.cache.bytes() as u64, (scripts.functions.bytes() + code) as u64);
-    out.bytes("used_memory_lua", vm_eval);
-    out.field("used_memory_vm_eval", vm_eval);
-    out.field("used_memory_scripts_eval", eval);
-    out.field("number_of_cached_scripts", scripts.cache.len());
-    out.field("number_of_functions", scripts.functions.len());
-    out.field("number_of_libraries", libraries.len());
-    out.field("used_memory_vm_functions", vm_functions);
-    out.bytes("used_memory_vm_total", vm_eval + vm_functions);
-    out.field("used_memory_functions", functions);
-    out.bytes("used_memory_scripts", eval + functions);
-}
-
-fn memory(out: &mut Fields, cx: &NodeContext<'_>) {
-    let report = MemoryReport::of(cx);
-    let settings = cx.node.env.config.settings();
-    let dataset = report.dataset();
-    let per_cent = |part, whole| format!("{:.2}%", 100.0 * ratio(part, whole));
-    out.bytes("used_memory", report.used);
-    out.bytes("used_memory_rss", report.resident);
-    out.bytes("used_memory_peak", report.peak);
-    out.field("used_memory_peak_perc", per_cent(report.used, report.peak));
-    out.field("used_memory_overhead", report.overhead);
-    out.field("used_memory_startup", report.startup);
-    out.field("used_memory_dataset", dataset);
-    out.field("used_memory_dataset_perc", per_cent(dataset, report.used - report.startup));
-    out.field("allocator_allocated", report.allocator.allocated);
-    out.field("allocator_active", report.allocator.active);
-    out.field("allocator_resident", report.resident);
-    out.bytes("total_system_memory", process::system_bytes());
-    scripts(out, &cx.node.scripts, cx.command.keys.store().libraries());
-    out.bytes("maxmemory", settings.maxmemory);
-    out.field("maxmemory_policy", settings.maxmemory_policy.name());
-    let fragmentation = format!("{:.2}", ratio(report.resident, report.used));
-    let fragmented = report.resident.saturating_sub(report.used);
-    let Usage { allocated, active } = report.allocator;
-    out.field("allocator_frag_ratio", format!("{:.2}", ratio(active, allocated)));
-    out.field("allocator_frag_bytes", report.allocator.wasted());
-    out.field("allocator_rss_ratio", format!("{:.2}", ratio(report.resident, active)));
-    out.field("allocator_rss_bytes", report.resident.saturating_sub(active));
-    out.field("rss_overhead_ratio", "1.00");
-    out.field("rss_overhead_bytes", 0);
-    out.field("mem_fragmentation_ratio", fragmentation);
-    out.field("mem_fragmentation_bytes", fragmented);
-    out.field("mem_not_counted_for_evict", report.not_counted);
-    // The log's tail is what the replicas of an instance are served from.
-    let backlog = match cx.command.keys.stream().backlog() {
-        Some(backlog) => backlog.allocated,
-        None => report.log_tail,
+        None => ("none", "none"),
     };
-    out.field("mem_replication_backlog", backlog);
-    out.field("mem_total_replication_buffers", backlog);
-    out.field("mem_clients_slaves", report.replicas);
-    out.field("mem_clients_normal", report.clients);
-    out.zeros(&["mem_cluster_links", "mem_aof_buffer"]);
-    out.field("mem_allocator", "jemalloc");
-    out.field("active_defrag_running", cx.node.defrag.percent());
-    out.field("lazyfree_pending_objects", cx.command.keys.store().graveyard().pending());
-    out.field("lazyfreed_objects", cx.command.keys.store().graveyard().freed());
+    out.field("paused_reason", reason);
+    out.field("paused_actions", actions);
+    let left_ms = holds.pause.map_or(0, |pause| pause.until.0.saturating_sub(cx.node.env.now.0));
+    out.field("paused_timeout_milliseconds", left_ms);
+}
+
+fn tls(out: &mut Fields, cx: &NodeContext<'_>) {
+    for (role, certificate) in cx.node.front.net.tls_certificates() {
+        let left = certificate.expires_at.saturating_sub(cx.node.env.clock.unix_seconds());
+        out.field(&format!("tls_{role}_cert_serial"), &certificate.serial);
+        out.field(&format!("tls_{role}_cert_expires_in_seconds"), left);
+    }
+}
+
+fn threads(out: &mut Fields, cx: &NodeContext<'_>) {
+    let Stats { reads_processed: reads, writes_processed: writes, .. } = cx.node.env.counters;
+    let clients = cx.node.front.clients.count();
+    out.field("io_thread_0", format_args!("clients={clients},reads={reads},writes={writes}"));
+}
+
+fn hotkeys(out: &mut Fields, cx: &NodeContext<'_>) {
+    if let Some(recording) = &cx.node.top_keys.recording {
+        out.field("hotkeys-tracking-active", u8::from(recording.is_active()));
+    }
+}
+
+fn engines(out: &mut Fields, cx: &NodeContext<'_>) {
+    let bytes = cx.node.scripts.vm_bytes() + cx.node.scripts.functions.vm_bytes();
+    out.field("engines_count", 1);
+    out.field("engines_total_used_memory", bytes);
+    out.field("engine_0", format_args!("name=LUA,module=built-in,used_memory={bytes}"));
+}
+
+fn keysizes(out: &mut Fields, cx: &NodeContext<'_>) {
+    cx.node.top_keys.size_lines().iter().for_each(|line| out.line(format_args!("{line}")));
 }
 
 fn persistence(out: &mut Fields, cx: &NodeContext<'_>) {
@@ -469,6 +337,7 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("sync_partial_err", stats.sync_partial_refused);
     out.field("expired_keys", tally.expired);
     out.field("expired_subkeys", tally.expired_fields);
+    out.field("expired_fields", tally.expired_fields);
     out.field("evicted_scripts", cx.node.scripts.cache.evicted);
     out.field("expired_stale_perc", format_args!("{:.2}", stats.expired_stale_percent));
     out.field("expired_time_cap_reached_count", stats.expired_time_cap_reached);
@@ -504,11 +373,22 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("eventloop_cycles", stats.turns);
     out.field("eventloop_duration_sum", stats.command_ns_total() / 1000);
     out.field("eventloop_duration_cmd_sum", stats.command_ns_total() / 1000);
-    let denials = cx.node.front.acl.log.denials();
+    incidents(out, cx);
+}
+
+/// The counters of the slow log and of the ACL log.
+fn incidents(out: &mut Fields, cx: &NodeContext<'_>) {
+    let (slow, denials) = (cx.node.env.counters.slow, cx.node.front.acl.log.denials());
+    let ms = |micros: u64| format!("{:.2}", ratio(micros, 1000));
+    out.field("slowlog_commands_count", slow.count);
+    out.field("slowlog_commands_time_ms_max", ms(slow.micros_max));
+    out.field("slowlog_commands_time_ms_sum", ms(slow.micros_total));
     out.field("acl_access_denied_auth", denials.auth);
     out.field("acl_access_denied_cmd", denials.command);
     out.field("acl_access_denied_key", denials.key);
     out.field("acl_access_denied_channel", denials.channel);
+    out.field("acl_access_denied_db", denials.database);
+    out.field("acl_access_denied_tls_cert", denials.certificate);
 }
 
 fn replication(out: &mut Fields, cx: &NodeContext<'_>) {
@@ -724,21 +604,22 @@ mod tests {
 
     fn check(names: &[&str], expect: &str) {
         let names: Vec<&[u8]> = names.iter().map(|name| name.as_bytes()).collect();
-        let titles: Vec<&str> = wanted(&names).into_iter().map(Section::title).collect();
+        let titles: Vec<&str> = wanted(&names).into_iter().map(|(title, _)| title).collect();
         assert_eq!(titles.join(" "), expect);
     }
 
     #[test]
     fn sections_by_name() {
-        let all = "Server Clients Memory Persistence Stats Replication CPU Modules Commandstats \
-                   Errorstats Latencystats Cluster Keyspace Pollux";
-        let default = all.replace("Commandstats ", "").replace("Latencystats ", "");
-        check(&[], &default);
-        check(&["default"], &default);
+        let all = "Server TLS Clients Memory Persistence Threads Stats Replication CPU Hotkeys Modules \
+                   Commandstats Errorstats Latencystats Cluster Scripting Engines Keyspace Keysizes Pollux";
+        let default = "Server TLS Clients Memory Persistence Stats Replication CPU Hotkeys Modules \
+                       Errorstats Cluster Keyspace Pollux";
+        check(&[], default);
+        check(&["default"], default);
         check(&["everything"], all);
         check(&["ALL"], &all.replace("Modules ", ""));
         check(&["keyspace", "cpu", "nothing"], "CPU Keyspace");
-        check(&["default", "commandstats"], &all.replace("Latencystats ", ""));
+        check(&["default", "commandstats"], &default.replace("Modules", "Modules Commandstats"));
         check(&["nothing"], "");
     }
 

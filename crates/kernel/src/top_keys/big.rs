@@ -16,6 +16,7 @@ use base::UnixMs;
 use protocol::message::BigKey;
 use store::{Db, Entry, Place, Value};
 
+use super::sizes::KeySizes;
 use super::{KEYS_TOLD_MAX, name};
 use crate::clock::awake_clock;
 use crate::keyspace::Keyspace;
@@ -146,6 +147,9 @@ pub(super) struct BigKeys {
     begun_at: UnixMs,
     begun: Version,
     walked: Option<Version>,
+    /// The sizes that the current walk has counted, and those of the last complete walk.
+    counted: KeySizes,
+    pub(super) sizes: KeySizes,
 }
 
 impl Default for BigKeys {
@@ -158,6 +162,8 @@ impl Default for BigKeys {
             begun_at: UnixMs(0),
             begun: (0, 0),
             walked: None,
+            counted: KeySizes::default(),
+            sizes: KeySizes::default(),
         }
     }
 }
@@ -190,6 +196,7 @@ impl BigKeys {
             for _ in 0..BUCKETS_PER_LOOK {
                 if self.step(keys) {
                     self.walked = Some(self.begun);
+                    self.sizes = std::mem::take(&mut self.counted);
                     return;
                 }
             }
@@ -213,7 +220,10 @@ impl BigKeys {
     /// Visits some keys; whether those were the last.
     fn step(&mut self, keys: &Keyspace) -> bool {
         let (db, cursor) = (self.db, self.cursor);
-        self.cursor = keys.scan_seen(db, cursor, |entry| self.offer(db, entry));
+        self.cursor = keys.scan_seen(db, cursor, |entry| {
+            self.offer(db, entry);
+            self.counted.add(db, entry.value());
+        });
         if self.cursor == 0 {
             self.db = (db + 1) % keys.databases();
         }

@@ -107,6 +107,16 @@ impl HotKeys {
         self.top(|entry| entry.bytes)
     }
 
+    /// The names with the highest sums of `ops`, for a table that does not fade.
+    pub(super) fn ranking(&self, count: usize) -> Vec<(&[u8], f64)> {
+        let used = self.entries.iter().zip(&self.names).filter(|(entry, _)| entry.heat > 0.0);
+        let mut found: Vec<_> =
+            used.map(|(entry, name)| (&name[..entry.name_length], entry.ops)).collect();
+        found.sort_unstable_by(|a, b| b.1.total_cmp(&a.1));
+        found.truncate(count);
+        found
+    }
+
     /// Those with most of something, the first one has most.
     fn top(&self, measure: fn(&Entry) -> f64) -> Vec<HotKey> {
         let measure = |at: &usize| measure(&self.entries[*at]);

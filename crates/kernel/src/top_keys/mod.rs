@@ -7,14 +7,16 @@
 //! ```
 //!
 //! Invariants
-//! - All of this takes less than a hundredth of the executor. A command that is not looked at costs a subtraction, and in
+//! - Without a recording of HOTKEYS, all of this takes less than a hundredth of the executor. A command that is not looked at costs a subtraction, and in
 //!   each beat (`BEAT_MS`) there is a bound on samples, on measured values, and on the time of the walk.
 //! - Nothing is allocated or freed while commands run.
 
 mod big;
 mod hot;
 mod name;
+pub(crate) mod recording;
 mod sampler;
+mod sizes;
 
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ use big::BigKeys;
 use catalog::{Args, CommandSpec, Group, KeyFlag};
 use hot::{HotKeys, Used};
 use protocol::message;
+use recording::Recording;
 use sampler::Sampler;
 
 use crate::environment::Environment;
@@ -49,6 +52,8 @@ pub(crate) struct TopKeys {
     sampler: Sampler,
     hot: HotKeys,
     big: BigKeys,
+    /// The current or last recording of HOTKEYS.
+    pub(crate) recording: Option<Box<Recording>>,
     /// Bytes that the newest command has replied.
     pub(crate) replied: usize,
     /// Values measured in this beat.
@@ -57,13 +62,14 @@ pub(crate) struct TopKeys {
 }
 
 impl TopKeys {
-    /// A command has run, and has replied so many bytes as `replied` says.
+    /// Counts a command whose reply had `replied` bytes. Returns the bytes of request and reply together.
     #[inline]
-    pub(crate) fn count(&mut self, keys: &Keyspace, spec: &CommandSpec, args: &Args<'_>) {
+    pub(crate) fn count(&mut self, keys: &Keyspace, spec: &CommandSpec, args: &Args<'_>) -> usize {
         let bytes = args.buffer_bytes() + self.replied;
         if !spec.keys.is_empty() && self.sampler.count(bytes) {
             self.look(keys, spec, args, bytes);
         }
+        bytes
     }
 
     /// Notes what a command has used.
@@ -114,10 +120,18 @@ impl TopKeys {
     fn beat(&mut self, keys: &Keyspace, now: UnixMs, work: (u64, u64)) {
         let passed_ms = now.0.abs_diff(self.beat_at.0);
         (self.beat_at, self.measured) = (now, 0);
+        if let Some(recording) = &mut self.recording {
+            recording.stop_if_due();
+        }
         self.sampler.adapt(work);
         self.hot.fade(passed_ms);
         let share = u32::try_from(passed_ms.min(BEAT_MS_MAX)).expect("it is small");
         self.big.walk(keys, now, WALK_PER_MS * share);
+    }
+
+    /// The lines of INFO keysizes, from the last complete walk.
+    pub(crate) fn size_lines(&self) -> Vec<String> {
+        self.big.sizes.lines()
     }
 
     /// The lists as they are now. Keys that were removed are in no list of large ones.

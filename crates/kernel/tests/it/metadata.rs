@@ -88,6 +88,7 @@ const CHANGES: &[Change] = &[
         commands: &["cluster|shards", "cluster|slots"],
         reason: "7.2.5: answered while data is loaded",
     },
+    Change { field: "subcommands", commands: &["script"], reason: "Valkey: SCRIPT SHOW" },
     Change {
         field: "subcommands",
         commands: &["client", "cluster"],

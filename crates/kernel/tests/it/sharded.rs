@@ -238,6 +238,25 @@ fn a_scan_over_all_shards_stops_where_slots_of_others_begin() {
     let from_elsewhere = format!("SCAN {} COUNT 100", cursor(5101));
     assert_eq!(call(&mut client, &from_elsewhere), scanned("0", &["foo"]));
     check(&mut client, &[("SCAN 0 ACROSS SHARDS", "ERR syntax error")]);
+
+    // The cursor of CLUSTERSCAN leads to the shard at which the scan continues.
+    let mut step = |line: String| {
+        let Response::Array(parts) = call(&mut client, &line) else { panic!("{line}") };
+        (parts[0].as_bytes().unwrap().escape_ascii().to_string(), parts[1].clone())
+    };
+    let (first, _) = step("CLUSTERSCAN 0 SLOT 866".into());
+    let found = step(format!("CLUSTERSCAN {first} SLOT 866 COUNT 100"));
+    assert_eq!(found, ("0".into(), Response::Array(vec![bulk("hello")])));
+    let (first, _) = step("CLUSTERSCAN 0".into());
+    let (next, keys) = step(format!("CLUSTERSCAN {first} COUNT 100"));
+    assert_eq!(keys, Response::Array(vec![bulk("hello"), bulk("bar")]));
+    check(
+        &mut client,
+        &[
+            (&format!("CLUSTERSCAN {next}"), &moved),
+            ("CLUSTERSCAN 0-{bar}-1", "ERR invalid cursor"),
+        ],
+    );
 }
 
 #[test]

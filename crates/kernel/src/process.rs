@@ -9,18 +9,18 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// CPU time in seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(super) struct CpuTime {
-    pub(super) user: f64,
-    pub(super) system: f64,
+pub(crate) struct CpuTime {
+    pub(crate) user: f64,
+    pub(crate) system: f64,
 }
 
 /// CPU time of all threads; zero where there is no /proc.
-pub(super) fn cpu() -> CpuTime {
+pub(crate) fn cpu() -> CpuTime {
     cpu_of("/proc/self/stat")
 }
 
 /// CPU time of the calling thread.
-pub(super) fn cpu_of_thread() -> CpuTime {
+pub(crate) fn cpu_of_thread() -> CpuTime {
     cpu_of("/proc/thread-self/stat")
 }
 
@@ -36,12 +36,12 @@ fn read_cpu(stat: &str) -> Option<CpuTime> {
 }
 
 /// Memory of the process that is in RAM, bytes.
-pub(super) fn resident_bytes() -> u64 {
+pub(crate) fn resident_bytes() -> u64 {
     bytes_of("/proc/self/status", "VmRSS:")
 }
 
 /// RAM of the machine, bytes.
-pub(super) fn system_bytes() -> u64 {
+pub(crate) fn system_bytes() -> u64 {
     bytes_of("/proc/meminfo", "MemTotal:")
 }
 
@@ -51,7 +51,7 @@ fn bytes_of(path: &str, field: &str) -> u64 {
 }
 
 /// `Linux 6.1.0 x86_64`
-pub(super) fn system_name() -> String {
+pub(crate) fn system_name() -> String {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
 }
