@@ -87,7 +87,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn settle_fields<'a>(&mut self, key: &[u8], fields: impl Iterator<Item = &'a [u8]>) {
         if self.store.db(self.db).volatile_hashes_len() > 0 {
-            let now = self.now;
+            let now = self.expiry_now();
             let due = self.volatile_hash(key).map(|hash| {
                 let is_due = |field: &&[u8]| hash.deadline(field).is_some_and(|at| at <= now);
                 fields.filter(is_due).collect()
@@ -99,7 +99,7 @@ impl Keyspace {
     /// Removes all fields of a hash that are due, where that is this node's to do.
     pub(crate) fn settle_all_fields(&mut self, key: &[u8]) {
         if self.store.db(self.db).volatile_hashes_len() > 0 {
-            let now = self.now;
+            let now = self.expiry_now();
             let due = self.volatile_hash(key).map(|hash| hash.due(now).map(<[u8]>::to_vec));
             let due = self.temporary(due.into_iter().flatten().collect::<Vec<Vec<u8>>>());
             in_parts(

@@ -53,7 +53,7 @@ impl Keyspace {
     /// Reads a hash, of which due fields are invisible: counted and touched.
     #[inline]
     pub fn hash(&mut self, key: &[u8]) -> Result<Option<Visible<'_>>, Stop> {
-        let now = self.now;
+        let now = self.expiry_now();
         match self.value(key) {
             None => Ok(None),
             Some(Value::Hash(hash)) => Ok(Some(hash.at(now))),
@@ -64,8 +64,7 @@ impl Keyspace {
     /// Looks at a hash, neither counted nor touched.
     #[inline]
     pub fn peek_hash(&mut self, key: &[u8]) -> Result<Option<Visible<'_>>, Stop> {
-        // As with keys, no field is due for a command of the master: see `is_past`.
-        let now = if self.sees_due { UnixMs(0) } else { self.now };
+        let now = self.expiry_now();
         match self.peek_value(key) {
             None => Ok(None),
             Some(Value::Hash(hash)) => Ok(Some(hash.at(now))),
@@ -119,7 +118,7 @@ impl Keyspace {
     /// The whole entry for a client that asks about the key, not for its value (EXISTS, TYPE, TTL): counted, not
     /// touched.
     pub fn look(&mut self, key: &[u8]) -> Option<&Entry> {
-        let (db, now, place) = (self.db, self.now, Place::of(key));
+        let (db, now, place) = (self.db, self.expiry_now(), Place::of(key));
         self.is_visible(db, place, key);
         let is_alive = |entry: &&Entry| entry.expiry().is_none_or(|expiry| expiry > now);
         let entry = self.store.db(db).get_at(place, key).filter(is_alive);
@@ -181,6 +180,12 @@ impl Keyspace {
             self.delete_due(db, key);
         }
         !is_due
+    }
+
+    /// The time with which the running command compares deadlines: see [`Keyspace::is_past`].
+    #[inline]
+    pub(crate) fn expiry_now(&self) -> UnixMs {
+        if self.sees_due { UnixMs(0) } else { self.now }
     }
 
     /// Whether a key of this expiry is gone for the running command. For a command of the master nothing is: the

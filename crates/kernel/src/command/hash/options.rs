@@ -23,7 +23,8 @@ pub(super) fn deadline(time: i64, unit: Unit, keys: &Keyspace, name: &str) -> Re
     let ms = unit.shard_ms(time, keys.times()).filter(|ms| *ms <= DEADLINE_MS_MAX);
     // Valkey accepts later deadlines, and a refusal would end the replication.
     let ms = ms.or(keys.sees_due.then_some(DEADLINE_MS_MAX));
-    Ok(UnixMs(u64::try_from(ms.ok_or_else(|| invalid_time(name))?).unwrap_or(0)))
+    // In an RDB file, 0 stands for a field without a deadline.
+    Ok(UnixMs(ms.ok_or_else(|| invalid_time(name))?.max(1).unsigned_abs()))
 }
 
 /// The fields of a command without options.
