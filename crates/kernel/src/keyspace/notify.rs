@@ -106,6 +106,9 @@ impl Wanted {
     }
 }
 
+/// A longer key has no channels for single fields, because the name of each such channel repeats the key.
+const FIELD_CHANNEL_KEY_BYTES_MAX: usize = 1024;
+
 /// One event that is to be told.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Notice {
@@ -144,7 +147,7 @@ impl Notice {
             send("subkeyevent", &[event], &[&counted(key)[..], &fields].join(&b'|'));
         }
         // A line feed in the key would make the name of the channel ambiguous.
-        if by_field && !key.contains(&b'\n') {
+        if by_field && key.len() <= FIELD_CHANNEL_KEY_BYTES_MAX && !key.contains(&b'\n') {
             self.fields
                 .iter()
                 .for_each(|field| send("subkeyspaceitem", &[key, b"\n", field], event));

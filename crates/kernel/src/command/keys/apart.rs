@@ -24,11 +24,16 @@ pub(super) fn copy(
 ) -> Result<(), ErrorReply> {
     let db = keys.db();
     let mut effects: Vec<Vec<u8>> = Vec::new();
+    let mut total = 0;
     if let Some(entry) = keys.visible(db, from) {
         unfold(to, entry.value(), entry.expiry(), |effect| {
-            let mut bytes = Vec::new();
-            effect.encode(&mut bytes);
-            effects.push(bytes);
+            // Each effect repeats the key, so all effects together can be much larger than the value.
+            if keys.admits(&effect) && keys.check_room([total].into_iter()).is_ok() {
+                let mut bytes = Vec::new();
+                effect.encode(&mut bytes);
+                total += bytes.len();
+                effects.push(bytes);
+            }
         });
     }
     keys.check_room(effects.iter().map(Vec::len))?;
