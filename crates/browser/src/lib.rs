@@ -41,7 +41,7 @@ pub use keys::{Search, find};
 pub use pace::RequestKind;
 pub use prefixes::find_prefixes;
 pub use removal::{check as check_removal, remove};
-pub use report::{clients, close_client, slow_commands};
+pub use report::{clients, close_client, slow_commands, version_differences};
 pub use sample::sample_collections;
 pub use server::ConfigServer;
 pub use slots::large_slots;

@@ -1,10 +1,10 @@
 //! The clients of an instance's nodes, and their slow commands.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
-use base::NodeId;
+use base::{NodeId, RedisVersion};
 use wire::resp::response::Response;
 
 use crate::client::{InstanceClient, SendOptions};
@@ -34,6 +34,28 @@ async fn of_all_nodes(
         Some(error) => Err(error),
         None => Ok(found),
     }
+}
+
+/// Describes how another version changes the commands that the nodes have counted, and those that proxies have `used`.
+pub async fn version_differences(
+    client: &InstanceClient,
+    from: RedisVersion,
+    to: RedisVersion,
+    mut used: BTreeSet<String>,
+) -> Result<Vec<String>, ApiError> {
+    let received = of_all_nodes(client, &[b"INFO", b"commandstats"]).await?;
+    for (_, info) in &received {
+        let name = |line: &str| Some(line.strip_prefix("cmdstat_")?.split_once(':')?.0.to_owned());
+        // The connection of this check has sent CLIENT NO-TOUCH.
+        used.extend(text(info).lines().filter_map(name).filter(|name| name != "client|no-touch"));
+    }
+    let used: Vec<_> = used.iter().filter_map(|name| catalog::find_full(name.as_bytes())).collect();
+    let mut found = catalog::versions::differences(from, to, &used);
+    let silent = client.nodes()?.into_iter().filter(|node| received.iter().all(|it| it.0 != *node));
+    found.extend(
+        silent.map(|node| format!("{node} does not answer, so its clients were not checked")),
+    );
+    Ok(found)
 }
 
 fn check_limit(limit: usize) -> Result<(), ApiError> {

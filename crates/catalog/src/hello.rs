@@ -1,7 +1,7 @@
 //! The arguments of HELLO, and what a connection may be called.
 
 use base::number::parse_i64;
-use wire::resp::reply::{ErrorReply, Protocol};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::Args;
 
@@ -49,6 +49,40 @@ impl<'a> Hello<'a> {
             }
         }
         Ok(hello)
+    }
+}
+
+/// The reply to HELLO.
+#[derive(Clone, Copy, Debug)]
+pub struct HelloReply<'a> {
+    pub client_id: u64,
+    pub mode: &'a str,
+    pub role: &'a str,
+    /// `availability-zone`; left out if empty.
+    pub zone: &'a str,
+}
+
+impl HelloReply<'_> {
+    pub fn write(&self, reply: &mut ReplyWriter<'_>) {
+        let text = |reply: &mut ReplyWriter<'_>, name: &str, value: &str| {
+            reply.bulk(name.as_bytes());
+            reply.bulk(value.as_bytes());
+        };
+        let version = reply.version().to_string();
+        reply.map(if self.zone.is_empty() { 7 } else { 8 });
+        text(reply, "server", "redis");
+        text(reply, "version", &version);
+        reply.bulk(b"proto");
+        reply.integer(if reply.protocol() == Protocol::Resp3 { 3 } else { 2 });
+        reply.bulk(b"id");
+        reply.integer(self.client_id.cast_signed());
+        text(reply, "mode", self.mode);
+        text(reply, "role", self.role);
+        reply.bulk(b"modules");
+        reply.array(0);
+        if !self.zone.is_empty() {
+            text(reply, "availability_zone", self.zone);
+        }
     }
 }
 

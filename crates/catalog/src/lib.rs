@@ -28,12 +28,13 @@ mod syntax;
 mod table;
 pub mod tracking;
 mod unknown;
+pub mod versions;
 mod wait;
 
 pub use args::Args;
 pub use channels::{Channels, channels};
 pub use find::{find, find_full, find_subcommand};
-pub use hello::{Hello, check_name};
+pub use hello::{Hello, HelloReply, check_name};
 pub use keys::{Arguments, KeysError, keys};
 pub use patterns::pattern_slots;
 pub use spec::{

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use acl::User;
-use base::{Epoch, Position, UnixMs};
+use base::{Epoch, Position, RedisVersion, UnixMs};
 use catalog::CommandSpec;
 use catalog::tracking::Tracked;
 use hashbrown::HashMap;
@@ -65,6 +65,11 @@ pub struct Session {
     pub last_command: Option<&'static CommandSpec>,
     /// Commands executed for this client.
     pub commands: u64,
+    pub(crate) received_bytes: u64,
+    /// CLIENT CAPA REDIRECT: a replica answers a write with the address of its master.
+    pub(crate) follows_redirects: bool,
+    /// CLIENT IMPORT-SOURCE: no key expires for this client's commands.
+    pub(crate) is_import_source: bool,
     pub reply_mode: ReplyMode,
     /// SCRIPT DEBUG: the scripts that follow are to be debugged, which leaves no changes.
     pub(crate) wants_debugger: bool,
@@ -108,6 +113,13 @@ pub struct Session {
 }
 
 impl Session {
+    /// The version that this client sees. A master, the console and a migration depend on the baseline.
+    #[inline]
+    pub(crate) fn version(&self, configured: RedisVersion) -> RedisVersion {
+        let is_own = || self.is_master || self.introduced.is_some() && !self.is_proxied;
+        if configured.is_legacy() && is_own() { RedisVersion::BASELINE } else { configured }
+    }
+
     pub fn is_subscribed(&self) -> bool {
         self.subscriptions.count() + self.subscriptions.shard_channels.len() > 0
     }
@@ -202,6 +214,8 @@ pub struct Transaction {
     pub bytes: usize,
     /// A command was refused while queueing: EXEC will abort.
     pub is_doomed: bool,
+    /// The queue has a SELECT, so only EXEC knows the database of the later commands.
+    pub(crate) has_select: bool,
 }
 
 impl Transaction {
@@ -210,6 +224,7 @@ impl Transaction {
         let bytes = self.bytes + command.bytes();
         let has_room = bytes <= bytes_max;
         if has_room {
+            self.has_select |= command.spec.name == "select";
             self.bytes = bytes;
             self.queue.push(command);
         }
@@ -467,6 +482,9 @@ impl Clients {
             wants_debugger: false,
             no_evict: false,
             no_touch: false,
+            received_bytes: 0,
+            follows_redirects: false,
+            is_import_source: false,
             reads_replica: false,
             read_terms: None,
             has_missed: false,
@@ -610,7 +628,7 @@ impl Keyspace {
     pub(crate) fn serve(&mut self, session: &Session) {
         self.select(session.db);
         self.no_touch = session.no_touch;
-        self.sees_due = session.is_master;
+        self.sees_due = session.is_master | session.is_import_source;
     }
 
     /// Lets go of commands that will not run.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use base::{NodeId, Tick, UnixMs};
+use base::{NodeId, RedisVersion, Tick, UnixMs};
 
 use crate::clock::{Clock, wall_clock};
 use crate::config::Config;
@@ -12,7 +12,7 @@ use crate::holds::Holds;
 use crate::latency::LatencyMonitor;
 use crate::limits::Limits;
 use crate::oom::OomScore;
-use crate::slowlog::Slowlog;
+use crate::slowlog::CommandLogs;
 use crate::stats::Stats;
 
 /// The conditions under which a node runs, and what the node measures. Knows no client and no role.
@@ -20,6 +20,8 @@ use crate::stats::Stats;
 pub struct Environment {
     pub config: Config,
     pub limits: Limits,
+    /// The version that clients see.
+    pub(crate) redis_version: RedisVersion,
     pub(crate) clock: Clock,
     /// Wall time of the turn.
     pub now: UnixMs,
@@ -38,7 +40,7 @@ pub struct Environment {
     pub(crate) disk: DiskWatch,
     pub(crate) oom: OomScore,
     pub counters: Stats,
-    pub slowlog: Slowlog,
+    pub(crate) command_logs: CommandLogs,
     pub latency: LatencyMonitor,
     pub facts: Facts,
 }
@@ -48,6 +50,7 @@ impl Environment {
         Environment {
             config: Config::default(),
             limits,
+            redis_version: RedisVersion::DEFAULT,
             clock: Clock::default(),
             now: UnixMs(0),
             tick: Tick(0),
@@ -59,7 +62,7 @@ impl Environment {
             disk: DiskWatch::default(),
             oom: OomScore::default(),
             counters: Stats::default(),
-            slowlog: Slowlog::default(),
+            command_logs: CommandLogs::default(),
             latency: LatencyMonitor::default(),
             // Last, because `Facts::new` measures the memory in use.
             facts: Facts::new(wall_clock()),

@@ -4,15 +4,14 @@
 //!   resolved? -> admitted? -> run -> group closed -> ready keys served -> requests carried out
 //! ```
 
-use std::time::Duration;
-
 use acl::Denial;
 use base::Slot;
-use catalog::{CommandSpec, Flag};
+use catalog::{CommandSpec, Flag, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use crate::admit::{Admission, AdmissionContext};
+use crate::accounting::{Caller, count_call, count_error, log_call, measure};
+use crate::admit::{Admission, AdmissionContext, to_master};
 use crate::client::{Blocked, ReplyMode, Session};
 use crate::clock::monotonic_clock;
 use crate::command::table::{self, Resolved};
@@ -29,7 +28,6 @@ use crate::queued::may_replicate;
 use crate::stats::Ended;
 use crate::tracking::Current;
 use crate::unserved::Unserved;
-use crate::{latency, slowlog};
 
 /// What is queued is a request that goes on, and is bounded like one.
 pub(crate) const TRANSACTION_TOO_LARGE: ErrorReply =
@@ -117,11 +115,19 @@ impl ExecutionContext<'_> {
         if session.is_replica() && !matches!(spec.name, "replconf" | "psync" | "sync") {
             return self.dismiss_replica(token, spec);
         }
+        let version = session.version(self.node.env.redis_version);
+        // A proxy has checked its client's command, and may send newer commands in its place.
+        if !versions::exists(spec, version) && !session.is_proxied {
+            return self.refuse(token, None, args, &versions::missing(spec, args, version));
+        }
         match admission.admit(spec, args, session, self.keys) {
             Admission::Run => self.run(token, spec, handler, args),
             Admission::Hold => After::Held,
             Admission::HoldForKey => After::HeldForKey,
-            Admission::Refuse(error) => self.refuse(token, Some(spec), args, &error),
+            Admission::Refuse(error) => {
+                let error = to_master(&self.node.env, session, error);
+                self.refuse(token, Some(spec), args, &error)
+            }
             Admission::Redirect(error) => self.redirect(token, spec, args, &error),
             Admission::Dismiss(error) => {
                 session.has_ended = true;
@@ -240,6 +246,7 @@ impl ExecutionContext<'_> {
             Ok(()) => self.account(token, spec, args, Ended::Replied),
             Err(Stop::Error(error)) => {
                 self.account(token, spec, args, Ended::Failed);
+                let error = self.in_client_version(token, error);
                 count_error(self.node, &error);
                 self.note_master_error(token, spec.name, args, &error);
                 self.answer(token, |reply| reply.error(&error));
@@ -275,15 +282,19 @@ impl ExecutionContext<'_> {
         }
     }
 
+    #[cold]
+    fn in_client_version(&self, token: Token, error: ErrorReply) -> ErrorReply {
+        let Some(session) = self.node.front.clients.get(token) else { return error };
+        versions::error_in(session.version(self.node.env.redis_version), error)
+    }
+
     /// Counts a call and its time; one that took too long is noted.
     #[inline]
     fn account(&mut self, token: Token, spec: &'static CommandSpec, args: &Args<'_>, ended: Ended) {
-        let took = count_call(self.node, spec, ended);
-        self.node.top_keys.count(self.keys, spec, args);
-        if took >= self.node.env.limits.noteworthy
+        if let Some(took) = measure(self.node, self.keys, spec, args, ended)
             && let Some(caller) = self.node.front.clients.get(token).map(Caller::of)
         {
-            note_slow(self.node, caller, spec, args, took);
+            log_call(self.node, &caller, spec, args, took);
         }
     }
 
@@ -385,7 +396,8 @@ impl ExecutionContext<'_> {
         };
         let before = buffer.len();
         self.keys.serve(session);
-        let reply = ReplyWriter::new(buffer, session.protocol);
+        let reply = ReplyWriter::new(buffer, session.protocol)
+            .with_version(session.version(self.node.env.redis_version));
         let mut command = CommandContext { keys: self.keys, reply, session };
         let result = run(&mut command, args);
         self.node.top_keys.replied = buffer.len().saturating_sub(before);
@@ -409,7 +421,8 @@ impl ExecutionContext<'_> {
         let pending = self.node.front.net.output(token).map_or(0, |output| output.chunk().len());
         self.scratch.clear();
         self.keys.serve(&session);
-        let reply = ReplyWriter::new(self.scratch, session.protocol);
+        let reply = ReplyWriter::new(self.scratch, session.protocol)
+            .with_version(session.version(self.node.env.redis_version));
         let command = CommandContext { keys: self.keys, reply, session: &mut session };
         let result = run(&mut NodeContext { command, node: self.node, later: self.later }, args);
         self.node.top_keys.replied = self.scratch.len();
@@ -702,61 +715,5 @@ pub(crate) fn deny(
 fn end_skip(session: &mut Session) {
     if session.reply_mode == ReplyMode::Skip {
         session.reply_mode = ReplyMode::On;
-    }
-}
-
-/// Counts a call of a command that has just ended, and returns the time that it took: since the one
-/// before it ended, so that each command costs one look at the clock.
-#[inline]
-pub(crate) fn count_call(node: &mut Node, spec: &CommandSpec, ended: Ended) -> Duration {
-    let tick = monotonic_clock();
-    let took = tick.since(node.env.tick);
-    node.env.tick = tick;
-    let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-    node.env.counters.record(spec.id, ns, ended, node.env.limits.latency_tracking);
-    took
-}
-
-/// Who is named in the slow log.
-pub(crate) struct Caller {
-    address: String,
-    name: Vec<u8>,
-}
-
-impl Caller {
-    pub(crate) fn of(session: &Session) -> Caller {
-        Caller { address: session.peer.to_string(), name: session.name.clone() }
-    }
-}
-
-/// Adds a slow command to the slow log and to the latency monitor, whichever it is slow for.
-#[cold]
-pub(crate) fn note_slow(
-    node: &mut Node,
-    caller: Caller,
-    spec: &'static CommandSpec,
-    args: &Args<'_>,
-    took: Duration,
-) {
-    let event = if spec.has(Flag::Fast) { latency::FAST_COMMAND } else { latency::COMMAND };
-    node.env.note_latency(event, took);
-    let is_slow = node.env.limits.slowlog_slower_than.is_some_and(|bound| took >= bound);
-    if is_slow && !spec.has(Flag::SkipSlowlog) {
-        let entry = slowlog::Entry {
-            id: 0,
-            unix_seconds: node.env.clock.unix_seconds(),
-            micros: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-            args: slowlog::trimmed(spec, args),
-            address: caller.address,
-            client_name: caller.name,
-        };
-        node.env.slowlog.push(entry, node.env.config.settings().slowlog_max_len);
-    }
-}
-
-/// Counts an error reply, unless the command says that it was.
-pub(crate) fn count_error(node: &mut Node, error: &ErrorReply) {
-    if !std::mem::take(&mut node.is_error_counted) {
-        node.env.counters.error(&error.0);
     }
 }

@@ -34,7 +34,7 @@ use crate::frontend::Frontend;
 use crate::instance::InstanceSettings;
 use crate::interop::follower::Follower;
 use crate::journal;
-use crate::keyspace::{Keyspace, Wanted};
+use crate::keyspace::Keyspace;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::moves::Moves;
@@ -163,18 +163,15 @@ impl Node {
         }
     }
 
-    /// The version that clients see. An instance that is older than the parameter keeps its version.
-    pub(crate) fn redis_version(&self) -> RedisVersion {
-        let auto =
-            if self.replication.is_some() { RedisVersion::BASELINE } else { RedisVersion::DEFAULT };
-        self.env.config.settings().redis_version.unwrap_or(auto)
-    }
-
     /// Makes what the executor, its sockets, the data and the log read at every step equal to the
     /// configuration.
     pub fn configure(&mut self, keys: &mut Keyspace) {
         let settings = self.env.config.settings();
-        self.env.slowlog.shrink(settings.slowlog_max_len);
+        // An instance that is older than the parameter keeps its version.
+        let auto =
+            if self.replication.is_some() { RedisVersion::BASELINE } else { RedisVersion::DEFAULT };
+        self.env.redis_version = settings.redis_version.unwrap_or(auto);
+        self.env.command_logs.configure(settings);
         self.front
             .net
             .set_keepalive(Duration::from_secs(u64::from(settings.tcp_keepalive_seconds)));
@@ -189,7 +186,7 @@ impl Node {
         self.scripts.configure(SandboxOptions {
             memory_bytes_max: usize::try_from(settings.lua_memory_limit).unwrap_or(usize::MAX),
             offers_deprecated: settings.process.lua_offers_deprecated,
-            version: self.redis_version(),
+            version: self.env.redis_version,
         });
         self.front.clients.measure_anew();
         let gives_back = self.env.config.get("jemalloc-bg-thread") == Some("yes");
@@ -197,14 +194,14 @@ impl Node {
             tracing::warn!("the allocator has no threads: freed memory may stay with this process");
         }
         self.front.acl.configure(settings.acl_pubsub_opens, settings.acllog_max_len);
-        journal::set_level(settings.loglevel);
+        journal::configure(settings);
         let stream = keys.stream_mut();
         stream.unlinks_expired = settings.lazyfree_lazy_expire;
         stream.unlinks_evicted = settings.lazyfree_lazy_eviction;
         let store = keys.store_mut();
         store.set_thresholds(settings.thresholds());
         store.set_access(settings.access(self.env.now));
-        keys.set_wanted(Wanted::parse(&settings.notify_keyspace_events));
+        keys.configure(settings, self.replication.is_some());
     }
 
     /// Whether data is read from disk, or comes from a master while other data is served.

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 #[cfg(test)]
 use std::time::Duration;
@@ -21,7 +21,7 @@ use base::metric::Figures;
 use base::routes::Routes;
 use base::{NodeId, ProxyId};
 use catalog::client_filter::ClientFilter;
-use catalog::{CommandSpec, Flag};
+use catalog::{COMMANDS, CommandSpec, Flag};
 use net::{Admission, Token, Wake};
 
 use crate::metrics::Counts;
@@ -155,6 +155,8 @@ pub(crate) struct Hub {
     /// The worker and the connection of each client, by its CLIENT ID.
     places: Mutex<HashMap<u64, (usize, Token)>>,
     scripts: Mutex<Scripts>,
+    /// See [`Hub::note_use`]. Indexed by the id of a command.
+    used: Vec<AtomicBool>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -171,11 +173,28 @@ impl Hub {
             newest: Mutex::new(Arc::new(view)),
             workers: (0..THREADS_MAX).map(|_| OnceLock::new()).collect(),
             clients: AtomicU64::new(0),
+            used: COMMANDS.iter().map(|_| AtomicBool::new(false)).collect(),
             last_client_id: AtomicU64::new(0),
             reads: Mutex::default(),
             places: Mutex::default(),
             scripts: Mutex::default(),
         }
+    }
+
+    /// Notes a command that the statistics of the nodes may lack, because the proxy answers or rewrites the command.
+    #[inline]
+    pub(crate) fn note_use(&self, spec: &CommandSpec) {
+        let flag = &self.used[spec.id.index()];
+        // Reading first keeps the cache line shared between the workers.
+        if !flag.load(Ordering::Relaxed) {
+            flag.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn used_commands(&self) -> Vec<String> {
+        let used =
+            COMMANDS.iter().filter(|spec| self.used[spec.id.index()].load(Ordering::Relaxed));
+        used.map(|spec| spec.name.to_owned()).collect()
     }
 
     /// Makes client ids unique among all proxies. Several proxies share one address, and CLIENT KILL with an id must not close

@@ -42,6 +42,11 @@ pub(crate) struct Settings {
     pub(crate) is_protected: bool,
     pub(crate) databases: u16,
     pub(crate) redis_version: RedisVersion,
+    pub(crate) availability_zone: String,
+    /// `tls-auth-clients-user CN`
+    pub(crate) logs_in_by_certificate: bool,
+    /// `tls-auto-reload-interval`; zero: never.
+    pub(crate) tls_reload: Duration,
     /// `proto-max-bulk-len`
     pub(crate) bulk_bytes_max: usize,
     /// `client-query-buffer-limit`
@@ -135,6 +140,9 @@ impl Settings {
             is_protected: values.is_on("protected-mode"),
             databases: values.number("databases"),
             redis_version: values.redis_version().unwrap_or(RedisVersion::BASELINE),
+            availability_zone: values.text("availability-zone").to_owned(),
+            logs_in_by_certificate: values.text("tls-auth-clients-user") != "off",
+            tls_reload: Duration::from_secs(values.number("tls-auto-reload-interval")),
             bulk_bytes_max: values.number("proto-max-bulk-len"),
             request_bytes_max: values.number("client-query-buffer-limit"),
             replies,

@@ -237,7 +237,7 @@ pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
 }
 
 fn version(operator: &mut Operator<'_>) -> Result<()> {
-    let version = *operator.random.pick(&["7.2", "7.4", "8.0", "8.4"]);
+    let version = *operator.random.pick(&["7.0", "7.2", "7.4", "8.0", "8.6"]);
     operator.command(&format!("instance set {INSTANCE} --redis-version {version}"))?;
     operator.wait(|operator| {
         let mut clients = operator.storm.endpoints.iter().map(|address| Client::connect(address));

@@ -186,7 +186,7 @@ pub(crate) struct Set {
     /// `on`: proxies of the cluster edition let replicas answer reads. Each client reads its own writes
     #[arg(long, value_name = "on|off", value_parser = on_or_off, group = "change")]
     pub(crate) read_replicas: Option<bool>,
-    /// The version of Redis that clients see: 7.2, 7.4, 8.0, 8.2 or 8.4. Data and connections stay
+    /// The version of Redis that clients see, from 2.8 to 8.6. Data and connections stay
     #[arg(long, value_name = "VERSION", group = "change")]
     pub(crate) redis_version: Option<String>,
     /// Another specification of the same edition: see `pollux spec list`. The size changes while clients work; `none`: no limits
@@ -345,6 +345,9 @@ pub(crate) struct Create {
     /// Start with this data: a dump.rdb, an appendonlydir, or a running server, which the instance then follows
     #[arg(long, value_name = "FILE | redis://[USER:PASSWORD@]HOST:PORT")]
     pub(crate) from: Option<String>,
+    /// Leave out and list the keys of an RDB file whose type Pollux lacks: arrays, vector sets, values of modules
+    #[arg(long, requires = "from")]
+    pub(crate) skip_unknown_types: bool,
     /// Import the data although it does not fit into maxmemory or onto the hosts. Keys may be evicted, or writes refused
     #[arg(long, requires = "from")]
     pub(crate) force: bool,
@@ -382,7 +385,7 @@ pub(crate) struct NewInstance {
     /// `on`: proxies of the cluster edition let replicas answer reads. Each client reads its own writes
     #[arg(long, value_name = "on|off", value_parser = on_or_off)]
     pub(crate) read_replicas: Option<bool>,
-    /// The version of Redis that clients see: 7.2, 7.4, 8.0, 8.2 or 8.4 [default: 7.4]
+    /// The version of Redis that clients see, from 2.8 to 8.6 [default: 7.4]
     #[arg(long, value_name = "VERSION")]
     pub(crate) redis_version: Option<String>,
 }

@@ -9,7 +9,7 @@ use api::client::Client;
 use api::progress::Progress;
 use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
 use base::Durability;
-use protocol::parameters::is_without_effect;
+use protocol::parameters::{REDIS_VERSION, is_without_effect};
 
 use super::connection::{connect, unreachable};
 use super::{access, settings, watch};
@@ -63,10 +63,11 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
     Ok(())
 }
 
-/// Asks the user at a terminal before a lower `maxmemory` evicts keys or stops writes. Scripts are not asked.
+/// Asks the user at a terminal before a lower `maxmemory` evicts keys or stops writes, or another version changes replies.
+/// Scripts are not asked.
 async fn confirm(client: &Client, args: &args::Set, request: &ChangeInstance) -> Result<()> {
-    let mut names = request.set.keys();
-    let is_risky = names.any(|name| name.to_ascii_lowercase().starts_with("maxmemory"));
+    let mut names = request.set.keys().chain(&request.unset).map(|name| name.to_ascii_lowercase());
+    let is_risky = names.any(|name| name.starts_with("maxmemory") || name == REDIS_VERSION);
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     if !is_risky || !is_terminal || args.force || args.dry_run {
         return Ok(());

@@ -21,7 +21,7 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
-use protocol::parameters::REDIS_VERSION;
+use protocol::parameters::{PARAMETERS, REDIS_VERSION};
 use serde::Deserialize;
 
 use super::app::App;
@@ -91,10 +91,14 @@ pub(super) async fn creation(
         request.validate().map_err(|error| ApiError::new(ErrorCode::Invalid, error.to_string()))?;
     let mut params = settings::first_params(&request.params)
         .map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
-    params.keys().try_for_each(|name| changing::check_known(app, name))?;
+    params.iter().try_for_each(|(name, value)| changing::check_known(app, name, value))?;
     // During an upgrade, a new instance is like the existing instances.
-    if changing::check_known(app, REDIS_VERSION).is_ok() {
-        params.entry(REDIS_VERSION.into()).or_insert_with(|| RedisVersion::DEFAULT.release());
+    let default = RedisVersion::DEFAULT.release();
+    if changing::check_known(app, REDIS_VERSION, &default).is_ok() {
+        let version = RedisVersion::parse(params.entry(REDIS_VERSION.into()).or_insert(default));
+        for row in PARAMETERS.iter().filter(|row| row.default_in(version) != row.default) {
+            params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
+        }
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;

@@ -6,12 +6,14 @@ use std::time::Duration;
 use api::{ApiError, Capability, ChangeInstance, ErrorCode, InstanceSettings, ParameterInfo};
 use axum::Json;
 use axum::extract::{Path, State};
+use base::RedisVersion;
+use browser::{InstanceClient, RequestKind};
 use cluster::capabilities::first_lacking;
 use cluster::instances::settings::{self, Wanted};
 use cluster::mastership::vip;
 use cluster::observed::Observed;
 use cluster::state::{Command, Rejected, State as Desired};
-use protocol::parameters::{capability_of, known_name};
+use protocol::parameters::{REDIS_VERSION, capability_of, known_name};
 
 use super::app::App;
 use super::conversion;
@@ -26,7 +28,9 @@ use crate::consensus::ProposeError;
 const ATTEMPTS_MAX: usize = 20;
 /// How long a change waits for nodes that have not applied it yet. Clients, and a CONFIG SET at a node, give up after 10 s.
 pub(super) const FOLLOW_TIMEOUT: Duration = Duration::from_secs(7);
-/// The same for a request that changes nothing. Its client may have waited for a first attempt.
+/// How long the nodes may take to report the commands of their clients.
+const USAGE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Like `FOLLOW_TIMEOUT`, for a request that changes nothing. Its client may have waited for a first attempt.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a master may take to open an endpoint.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,15 +84,20 @@ fn plan(app: &App, name: &str, request: &ChangeInstance) -> Result<Option<Comman
         free::check_endpoint(&app.controller, name, &endpoint, &port)?;
     }
     if let Some(Command::ChangeSettings { params, .. }) = &command {
-        let mut set = params.iter().filter(|(_, value)| value.is_some());
-        set.try_for_each(|(name, _)| check_known(app, name))?;
+        let mut set = params.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+        set.try_for_each(|(name, value)| check_known(app, name, value))?;
+    }
+    let mut rules = wanted.users.iter().flat_map(|user| user.rules.iter().flatten());
+    if rules.any(|rule| settings::limits_databases(rule)) {
+        check_capability(app, Capability::RedisVersion, "rules for databases")?;
     }
     Ok(command)
 }
 
 /// Refuses a parameter that a process lacks. The parameter would also be in the way of a roll-back.
-pub(super) fn check_known(app: &App, name: &str) -> Result<(), ApiError> {
-    capability_of(name).map_or(Ok(()), |capability| check_capability(app, capability, name))
+pub(super) fn check_known(app: &App, name: &str, value: &str) -> Result<(), ApiError> {
+    let Some(capability) = capability_of(name, value) else { return Ok(()) };
+    check_capability(app, capability, &format!("{name} {value}"))
 }
 
 pub(super) fn check_capability(
@@ -116,7 +125,9 @@ pub(super) async fn check(
         let Command::ChangeSettings { params, .. } = command else { return false };
         params.keys().any(|name| name.starts_with("maxmemory"))
     };
-    let mut commands = Vec::from_iter(plan(app, name, request)?.filter(is_about_memory));
+    let planned = plan(app, name, request)?;
+    let differences = check_version(app, name, planned.as_ref()).await?;
+    let mut commands = Vec::from_iter(planned.filter(is_about_memory));
     commands.extend(specs::commands(app, name, request)?);
     // Another endpoint may be what allows the edition: then the edition is checked after the endpoint has changed.
     let mut names = request.set.keys().chain(&request.unset);
@@ -125,7 +136,36 @@ pub(super) async fn check(
         commands.extend(conversion::plan(app, name, request).await?);
     }
     let findings = fit::check(&app.controller, name, &commands, Some(&app.browser)).await?;
-    fit::judge(findings, request.force || request.spec.is_none())
+    Ok([fit::judge(findings, request.force || request.spec.is_none())?, differences].concat())
+}
+
+/// Describes how a change of `redis-version` affects the commands that clients have used.
+async fn check_version(
+    app: &App,
+    name: &str,
+    planned: Option<&Command>,
+) -> Result<Vec<String>, ApiError> {
+    let Some(Command::ChangeSettings { params, .. }) = planned else { return Ok(Vec::new()) };
+    let Some(next) = params.get(REDIS_VERSION) else { return Ok(Vec::new()) };
+    let version = |text: Option<&String>| {
+        text.and_then(|text| RedisVersion::parse(text)).unwrap_or(RedisVersion::BASELINE)
+    };
+    let (from, used) = app.controller.with(|state, observed, _| {
+        let current = state.instances.get(name).and_then(|it| it.params.get(REDIS_VERSION));
+        let proxies =
+            state.proxies_of(name).filter_map(|it| observed.proxies.get(&it.id)?.state.as_ref());
+        (version(current), proxies.flat_map(|proxy| proxy.used_commands.clone()).collect())
+    })?;
+    let asked = async {
+        let client = InstanceClient::begin(&app.browser, name, RequestKind::Read).await?;
+        browser::version_differences(&client, from, version(next.as_ref()), used).await
+    };
+    let why = match tokio::time::timeout(USAGE_TIMEOUT, asked).await {
+        Ok(Ok(differences)) => return Ok(differences),
+        Ok(Err(error)) => error.message,
+        Err(_) => "the nodes do not answer".to_owned(),
+    };
+    Ok(vec![format!("the commands of clients were not checked: {why}")])
 }
 
 /// Commits what is new in parameters and users. The event names the `effects`, which a client of CONFIG SET is not told.

@@ -2,7 +2,7 @@
 
 use acl::DEFAULT_USER;
 use base::access::Refusal;
-use catalog::Hello;
+use catalog::{Hello, HelloReply};
 use wire::resp::reply::{ErrorReply, Protocol};
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext};
@@ -92,32 +92,19 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.command.session.protocol = protocol;
         cx.command.reply.set_protocol(protocol);
     }
-    let is_replica = cx.command.keys.is_replica();
-    let (mode, version) = (cx.node.mode(), cx.node.redis_version().to_string());
-    let id = i64::try_from(cx.command.session.id.0).unwrap_or(i64::MAX);
-    let reply = &mut cx.command.reply;
-    reply.map(7);
-    for (key, value) in [("server", "redis"), ("version", &version)] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
-    reply.bulk(b"proto");
-    reply.integer(if reply.protocol() == Protocol::Resp3 { 3 } else { 2 });
-    reply.bulk(b"id");
-    reply.integer(id);
-    let role = if is_replica { "replica" } else { "master" };
-    for (key, value) in [("mode", mode), ("role", role)] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
-    reply.bulk(b"modules");
-    reply.array(0);
+    let answer = HelloReply {
+        client_id: cx.command.session.id.0,
+        mode: cx.node.mode(),
+        role: if cx.command.keys.is_replica() { "replica" } else { "master" },
+        zone: &cx.node.env.config.settings().availability_zone,
+    };
+    answer.write(&mut cx.command.reply);
     Ok(())
 }
 
 fn select(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let db = u16::try_from(args.int32(1)?).ok().filter(|db| *db < cx.node.env.limits.databases);
-    let db = db.ok_or(ErrorReply::new("ERR DB index is out of range"))?;
+    let db = db.ok_or(ErrorReply::DB_OUT_OF_RANGE)?;
     cx.command.session.db = db;
     cx.command.keys.select(db);
     cx.command.reply.ok();
@@ -150,6 +137,7 @@ pub(super) fn start_anew(cx: &mut NodeContext<'_>) {
     session.no_evict = false;
     session.wants_debugger = false;
     session.no_touch = false;
+    session.is_import_source = false;
     session.reads_replica = false;
     session.read_terms = None;
     session.has_missed = false;

@@ -1,5 +1,7 @@
 //! COMMAND: what the commands are, read from the catalog. Only those that are executed here are shown.
 
+use base::RedisVersion;
+use catalog::versions::{self, ReplyChange};
 use catalog::{
     Argument, Begin, Category, CommandSpec, Find, Flag, KeyFlag, KeyFlags, KeySpec, KeysError,
 };
@@ -17,22 +19,28 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("command|list", Handler::Data(list)),
 ];
 
-/// Commands that are known here; containers but not their subcommands.
-fn known() -> impl Iterator<Item = &'static CommandSpec> {
-    catalog::COMMANDS.iter().filter(|spec| spec.container().is_none() && table::is_known(spec))
+fn is_known(spec: &CommandSpec, version: RedisVersion) -> bool {
+    table::is_known(spec) && versions::exists(spec, version)
 }
 
-fn known_subcommands(spec: &CommandSpec) -> Vec<&'static CommandSpec> {
-    spec.subcommands().iter().filter(|spec| table::is_known(spec)).collect()
+/// Commands that are known here; containers but not their subcommands.
+fn known(version: RedisVersion) -> impl Iterator<Item = &'static CommandSpec> {
+    catalog::COMMANDS
+        .iter()
+        .filter(move |spec| spec.container().is_none() && is_known(spec, version))
+}
+
+fn known_subcommands(spec: &CommandSpec, version: RedisVersion) -> Vec<&'static CommandSpec> {
+    spec.subcommands().iter().filter(|spec| is_known(spec, version)).collect()
 }
 
 /// By full name (`config|get`).
-fn find_known(name: &[u8]) -> Option<&'static CommandSpec> {
-    catalog::find_full(name).filter(|spec| table::is_known(spec))
+fn find_known(name: &[u8], version: RedisVersion) -> Option<&'static CommandSpec> {
+    catalog::find_full(name).filter(|spec| is_known(spec, version))
 }
 
 fn command(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
-    let all: Vec<&CommandSpec> = known().collect();
+    let all: Vec<&CommandSpec> = known(cx.reply.version()).collect();
     cx.reply.array(all.len());
     for spec in all {
         write_info(&mut cx.reply, spec);
@@ -41,7 +49,7 @@ fn command(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
 }
 
 fn count(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
-    cx.reply.count(known().count());
+    cx.reply.count(known(cx.reply.version()).count());
     Ok(())
 }
 
@@ -51,7 +59,7 @@ fn info(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     }
     cx.reply.array(args.len() - 2);
     for name in args.iter_from(2) {
-        match find_known(name) {
+        match find_known(name, cx.reply.version()) {
             Some(spec) => write_info(&mut cx.reply, spec),
             None => cx.reply.null(),
         }
@@ -60,8 +68,12 @@ fn info(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 }
 
 fn write_info(reply: &mut ReplyWriter<'_>, spec: &CommandSpec) {
-    let (first, last, step) = spec.range;
-    reply.array(10);
+    let has_categories = ReplyChange::CommandCategories.is_in(reply.version());
+    let has_key_specs = ReplyChange::CommandKeySpecs.is_in(reply.version());
+    // Before subcommands were listed, a container had their key position, which cluster clients route by.
+    let keyed = spec.subcommands().iter().find(|it| !has_key_specs && !it.keys.is_empty());
+    let (first, last, step) = keyed.unwrap_or(spec).range;
+    reply.array(if has_key_specs { 10 } else { 6 + usize::from(has_categories) });
     reply.bulk(spec.name.as_bytes());
     reply.integer(i64::from(spec.arity));
     reply.set(spec.flags.iter().count());
@@ -69,15 +81,21 @@ fn write_info(reply: &mut ReplyWriter<'_>, spec: &CommandSpec) {
     for position in [first, last, step] {
         reply.integer(i64::from(position));
     }
+    if !has_categories {
+        return;
+    }
     reply.set(spec.categories.iter().count());
     for name in spec.categories.iter().map(Category::name) {
         reply.simple(&format!("@{name}"));
+    }
+    if !has_key_specs {
+        return;
     }
     reply.set(spec.tips.len());
     spec.tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
     reply.set(spec.keys.len());
     spec.keys.iter().for_each(|key| write_key_spec(reply, key));
-    let subcommands = known_subcommands(spec);
+    let subcommands = known_subcommands(spec, reply.version());
     if spec.is_container() {
         reply.array(subcommands.len());
     } else {
@@ -145,9 +163,9 @@ fn write_key_flags(reply: &mut ReplyWriter<'_>, flags: KeyFlags) {
 
 fn docs(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let wanted: Vec<&CommandSpec> = if args.len() == 2 {
-        known().collect()
+        known(cx.reply.version()).collect()
     } else {
-        args.iter_from(2).filter_map(find_known).collect()
+        args.iter_from(2).filter_map(|name| find_known(name, cx.reply.version())).collect()
     };
     cx.reply.map(wanted.len());
     for spec in wanted {
@@ -159,7 +177,7 @@ fn docs(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 /// The name and the map that belongs to it.
 fn write_docs(reply: &mut ReplyWriter<'_>, spec: &CommandSpec) {
     let docs = &spec.docs;
-    let subcommands = known_subcommands(spec);
+    let subcommands = known_subcommands(spec, reply.version());
     let fields = 3
         + usize::from(!docs.complexity.is_empty())
         + usize::from(docs.is_system || docs.deprecated.is_some())
@@ -278,8 +296,10 @@ fn list(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
         }
         _ => return Err(ErrorReply::SYNTAX.into()),
     };
-    let listed: Vec<&CommandSpec> =
-        catalog::COMMANDS.iter().filter(|spec| table::is_known(spec) && is_wanted(spec)).collect();
+    let listed: Vec<&CommandSpec> = catalog::COMMANDS
+        .iter()
+        .filter(|spec| is_known(spec, cx.reply.version()) && is_wanted(spec))
+        .collect();
     cx.reply.array(listed.len());
     for spec in listed {
         cx.reply.bulk(spec.name.as_bytes());

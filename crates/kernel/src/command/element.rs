@@ -1,6 +1,6 @@
 //! Writing what the values hold: elements of collections and scores.
 
-use base::number::format_double;
+use catalog::versions::score_in;
 use wire::listpack::Element;
 use wire::resp::reply::{Protocol, ReplyWriter};
 
@@ -23,7 +23,7 @@ pub(crate) fn element_or_null(reply: &mut ReplyWriter<'_>, found: Option<Element
 
 /// A score, as a double.
 pub(crate) fn score(reply: &mut ReplyWriter<'_>, score: f64) {
-    reply.double_text(&format_double(score));
+    reply.double_text(&score_in(reply.version(), score));
 }
 
 /// The header of `count` pairs: in RESP3 an array of arrays of two, in RESP2 one flat array. Before each pair

@@ -1,6 +1,7 @@
 //! `<container> HELP`, written from the catalog: one entry for each subcommand that is executed here.
 
-use catalog::{CommandSpec, Syntax};
+use base::RedisVersion;
+use catalog::{CommandSpec, Syntax, versions};
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, table};
 
@@ -8,8 +9,10 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("acl|help", Handler::Data(help)),
     ("client|help", Handler::Data(help)),
     ("command|help", Handler::Data(help)),
+    ("commandlog|help", Handler::Data(help)),
     ("config|help", Handler::Data(help)),
     ("function|help", Handler::Data(help)),
+    ("hotkeys|help", Handler::Data(help)),
     ("latency|help", Handler::Data(help)),
     ("memory|help", Handler::Data(help)),
     ("module|help", Handler::Data(help)),
@@ -24,7 +27,7 @@ pub(crate) const COMMANDS: &[Binding] = &[
 /// Replies with the HELP text of the container command in `args`.
 pub(crate) fn help(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let container = catalog::find(args.key(0)).expect("resolved by this name");
-    let lines = lines(container);
+    let lines = lines(container, cx.reply.version());
     cx.reply.array(lines.len());
     for line in &lines {
         cx.reply.simple(line);
@@ -32,11 +35,12 @@ pub(crate) fn help(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-fn lines(container: &CommandSpec) -> Vec<String> {
+fn lines(container: &CommandSpec, version: RedisVersion) -> Vec<String> {
     let name = container.name.to_ascii_uppercase();
     let mut lines =
         vec![format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:")];
-    let is_bound = |spec: &&CommandSpec| table::handler(spec.id).is_some();
+    let is_bound =
+        |spec: &&CommandSpec| table::handler(spec.id).is_some() && versions::exists(spec, version);
     let is_help = |spec: &CommandSpec| spec.short_name() == "help";
     for spec in container.subcommands().iter().filter(is_bound).filter(|spec| !is_help(spec)) {
         let syntax = format!("{} {}", spec.short_name().to_ascii_uppercase(), Syntax(spec));

@@ -414,7 +414,7 @@ fn serve(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
     };
     let db: u16 = word(words, 1, "database")?;
     if db >= cx.node.env.limits.databases {
-        return Err(ErrorReply::new("ERR DB index is out of range"));
+        return Err(ErrorReply::DB_OUT_OF_RANGE);
     }
     let protocol = match words[2] {
         b"2" => Protocol::Resp2,

@@ -1,5 +1,7 @@
 //! OBJECT: what the store knows about one key. None of it counts as a use of the key.
 
+use base::RedisVersion;
+use catalog::versions::ReplyChange;
 use store::{Entry, StringRef, Value};
 use wire::resp::reply::ErrorReply;
 
@@ -23,10 +25,24 @@ const NO_IDLE_TIME: ErrorReply = ErrorReply::new(
 
 fn encoding(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     match cx.keys.peek_value(args.key(2)) {
-        Some(value) => cx.reply.bulk(value.encoding().as_bytes()),
+        Some(value) => cx.reply.bulk(encoding_in(cx.reply.version(), value).as_bytes()),
         None => cx.reply.null(),
     }
     Ok(())
+}
+
+/// The name that the version has for the value's encoding.
+fn encoding_in(version: RedisVersion, value: Value<'_>) -> &'static str {
+    let lacks = |change: ReplyChange| !change.is_in(version);
+    match (value, value.encoding()) {
+        (Value::List(_), "listpack") if lacks(ReplyChange::Quicklists) => "ziplist",
+        (Value::List(_), _) if lacks(ReplyChange::Quicklists) => "linkedlist",
+        (Value::List(_), _) if lacks(ReplyChange::SmallListsAndSets) => "quicklist",
+        (Value::Set(_), "listpack") if lacks(ReplyChange::SmallListsAndSets) => "hashtable",
+        (_, "listpack" | "listpackex") if lacks(ReplyChange::Listpacks) => "ziplist",
+        (_, "embstr") if lacks(ReplyChange::EmbeddedStrings) => "raw",
+        (_, name) => name,
+    }
 }
 
 fn freq(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {

@@ -9,7 +9,8 @@ mod range;
 use std::ops::Range;
 
 pub(super) use add::{add, only};
-use base::number::{format_double, format_double_17};
+use base::number::format_double_17;
+use catalog::versions::score_in;
 use interval::Interval;
 pub(super) use range::{Members, replace};
 use store::Zset;
@@ -210,7 +211,11 @@ fn zscan(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
                     return;
                 }
                 // A bulk string in both protocols: what a listpack holds, and a skiplist's scores in 17 digits.
-                let text = if is_listpack { format_double(score) } else { format_double_17(score) };
+                let text = if is_listpack {
+                    score_in(cx.reply.version(), score)
+                } else {
+                    format_double_17(score)
+                };
                 body.add(|reply| reply.bulk(&text));
             }
         });

@@ -13,20 +13,22 @@ use std::time::Duration;
 
 use acl::Context;
 use base::{Slot, Tick};
+use catalog::versions::{self, ReplyChange};
 use catalog::{CommandSpec, Flag};
 use lua::{Answer, Failure, FunctionRef, Host, LogLevel, Refused, Registration, Sandbox, Words};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::Span;
+use wire::resp::response::{self, Response, ResponseLimits};
 
 use super::flags::{ScriptFlag, ScriptFlags};
 use super::{Kind, Running, log};
+use crate::accounting;
 use crate::admit::{self, MASTER_DOWN, OUT_OF_MEMORY, READ_ONLY};
 use crate::clock::{awake_clock, monotonic_clock, wall_clock_micros};
 use crate::command::table::{self, Resolved};
 use crate::command::{
     Args, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply,
 };
-use crate::execute;
 use crate::queued::may_replicate;
 use crate::stats::Ended;
 use crate::unserved::Unserved;
@@ -37,6 +39,10 @@ const PATIENCE: Duration = Duration::from_millis(1);
 /// Room with which the reply of a script begins: most need no more.
 const REPLY_BYTES: usize = 256;
 
+/// The commands whose replies Redis 4.0 and older sort for scripts.
+const SORTED: [&str; 7] = ["hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"];
+
+const UNKNOWN: ErrorReply = ErrorReply::new("ERR Unknown Redis command called from script");
 const NO_CLUSTER: ErrorReply =
     ErrorReply::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
 
@@ -115,7 +121,7 @@ fn answer(cx: &mut NodeContext<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdR
         return Err(ErrorReply::from(text.trim_end_matches("\r\n").to_owned()).into());
     }
     for error in errors {
-        execute::count_error(cx.node, error);
+        accounting::count_error(cx.node, error);
     }
     cx.command.reply.buffer().extend_from_slice(reply);
     Ok(())
@@ -131,7 +137,13 @@ fn fail(cx: &mut NodeContext<'_>, call: &Call<'_>, failure: Failure) -> CmdResul
     }
     let mut text = message.unwrap_or_else(|| "ERR unknown error".to_owned());
     if let Some((source, line)) = failure.place {
-        text.push_str(&format!(" script: {name}, on {source}:{line}."));
+        text = if ReplyChange::ScriptErrors.is_in(cx.command.reply.version()) {
+            format!("{text} script: {name}, on {source}:{line}.")
+        } else {
+            // Only the error of a command had a code.
+            let cause = text.strip_prefix("ERR ").filter(|_| !failure.is_counted).unwrap_or(&text);
+            format!("ERR Error running script (call to f_{name}): {source}:{line}: {cause}")
+        };
     }
     let error = ErrorReply::from(text);
     cx.node.is_error_counted = failure.is_counted;
@@ -179,6 +191,9 @@ impl Run<'_, '_> {
 
     /// Why a known command may not run here; its code first, or a text that gets ERR.
     fn refuse(&mut self, spec: &'static CommandSpec, args: &Args<'_>) -> Option<ErrorReply> {
+        if !versions::exists(spec, self.cx.command.reply.version()) {
+            return Some(UNKNOWN);
+        }
         // A second script cannot run inside of one, whatever DEBUG SET-DISABLE-DENY-SCRIPTS says.
         let is_script = matches!(spec.name.trim_end_matches("_ro"), "eval" | "evalsha" | "fcall")
             || spec.name.starts_with("script|")
@@ -260,14 +275,14 @@ impl Run<'_, '_> {
         args: &Args<'_>,
         reply: &mut Vec<u8>,
     ) {
-        let protocol = self.protocol();
+        let (protocol, version) = (self.protocol(), self.cx.command.reply.version());
         let cx = &mut *self.cx;
         cx.command.keys.select(cx.command.session.db);
         let is_quoted = cx.command.keys.begin_call(spec, args);
         let result = {
             let command = CommandContext {
                 keys: &mut *cx.command.keys,
-                reply: ReplyWriter::new(reply, protocol),
+                reply: ReplyWriter::new(reply, protocol).with_version(version),
                 session: &mut *cx.command.session,
             };
             call_handler(
@@ -283,12 +298,10 @@ impl Run<'_, '_> {
         cx.node.front.show_scripted(&mut cx.node.env, cx.command.session.db, spec, args);
         let is_error = matches!(result, Err(Stop::Error(_)));
         let ended = if is_error { Ended::Failed } else { Ended::Replied };
-        let took = execute::count_call(cx.node, spec, ended);
         cx.node.top_keys.replied = reply.len();
-        cx.node.top_keys.count(cx.command.keys, spec, args);
-        if took >= cx.node.env.limits.noteworthy {
-            let caller = execute::Caller::of(cx.command.session);
-            execute::note_slow(cx.node, caller, spec, args, took);
+        cx.account(spec, args, ended);
+        if !ReplyChange::UnsortedInScripts.is_in(version) && SORTED.contains(&spec.name) {
+            sort_reply(reply);
         }
         let Err(stop) = result else { return };
         reply.clear();
@@ -310,11 +323,22 @@ impl Run<'_, '_> {
 
 /// Counts the error of a command. The script may pass over it, or wrap it; what is missing of a master's data stays missing.
 fn count_error(cx: &mut NodeContext<'_>, error: &ErrorReply) {
-    execute::count_error(cx.node, error);
+    accounting::count_error(cx.node, error);
     if cx.command.session.is_upstream() {
         let (parts, mut around) = cx.node.split(cx.command.keys);
         parts.follower.note_script_error(&mut around, error);
     }
+}
+
+/// Sorts a reply that is an array of strings.
+#[cold]
+fn sort_reply(reply: &mut Vec<u8>) {
+    let limits = ResponseLimits { bytes_max: reply.len(), depth_max: 1 };
+    let Ok(Some((Response::Array(items), _))) = response::decode(reply, &limits) else { return };
+    let mut texts: Vec<&[u8]> = items.iter().filter_map(Response::as_bytes).collect();
+    texts.sort_unstable();
+    reply.clear();
+    response::encode_command(reply, &texts);
 }
 
 fn call_handler(mut cx: NodeContext<'_>, handler: Handler, args: &Args<'_>) -> CmdResult {
@@ -375,9 +399,7 @@ impl Host for Run<'_, '_> {
                 let text = "ERR Wrong number of args calling Redis command from script";
                 Err((Some(spec), ErrorReply::new(text)))
             }
-            Resolved::UnknownCommand | Resolved::UnknownSubcommand { .. } => {
-                Err((None, ErrorReply::new("ERR Unknown Redis command called from script")))
-            }
+            Resolved::UnknownCommand | Resolved::UnknownSubcommand { .. } => Err((None, UNKNOWN)),
         };
         self.spans = spans;
         outcome.map_err(|(spec, refusal)| {

@@ -141,6 +141,10 @@ pub(crate) struct Session {
     /// When the last bytes came, on the clock of the worker.
     pub(crate) active_ms: u64,
     pub(crate) last_command: Option<&'static CommandSpec>,
+    pub(crate) commands: u64,
+    pub(crate) received_bytes: u64,
+    /// CLIENT CAPA REDIRECT. Only CLIENT LIST shows it: a proxy never redirects.
+    pub(crate) follows_redirects: bool,
 }
 
 /// CLIENT REPLY.
@@ -190,6 +194,9 @@ impl Session {
             connected_at,
             active_ms,
             last_command: None,
+            commands: 0,
+            received_bytes: 0,
+            follows_redirects: false,
         }
     }
 
@@ -200,12 +207,28 @@ impl Session {
         self.is_authenticated = true;
     }
 
-    /// Returns to the state of a fresh connection, but keeps the name and version of the client library.
+    pub(crate) fn check(
+        &self,
+        spec: &CommandSpec,
+        args: &catalog::Args<'_>,
+    ) -> Result<(), acl::Denial> {
+        acl::check(&self.user, Some(self.db), spec, args)
+    }
+
+    /// Returns to the state of a fresh connection, but keeps the counters and the facts about the client library.
     pub(crate) fn reset(&mut self, acl: &Acl) {
         let fresh = Session::new(acl, self.connected_at, self.active_ms);
         let library_name = mem::take(&mut self.library_name);
         let library_version = mem::take(&mut self.library_version);
-        *self = Session { library_name, library_version, ..fresh };
+        let Session { commands, received_bytes, follows_redirects, .. } = *self;
+        *self = Session {
+            library_name,
+            library_version,
+            commands,
+            received_bytes,
+            follows_redirects,
+            ..fresh
+        };
     }
 }
 

@@ -90,7 +90,8 @@ pub(super) fn client_line(relay: &Relay, client: &Client) -> Vec<u8> {
         "id={} addr={} laddr={} fd={} name={} age={age} idle={idle} flags={} db={} sub={channels} \
          psub={patterns} ssub={shard_channels} multi={queued} qbuf={received} qbuf-free={} argv-mem=0 \
          multi-mem={queued_bytes} rbs={output} rbp={output} obl={} oll={} omem={beyond} tot-mem={} events={} \
-         cmd={command} user={} redir={redirect} resp={protocol} lib-name={} lib-ver={}\n",
+         cmd={command} user={} redir={redirect} resp={protocol} lib-name={} lib-ver={} watch={} capa={} \
+         io-thread={} tot-net-in={} tot-net-out={} tot-cmds={}\n",
         client.id,
         client.peer,
         client.local,
@@ -106,6 +107,12 @@ pub(super) fn client_line(relay: &Relay, client: &Client) -> Vec<u8> {
         text(session.user.name()),
         text(&session.library_name),
         text(&session.library_version),
+        u8::from(client.watch.is_some()),
+        if session.follows_redirects { "r" } else { "" },
+        relay.env.number,
+        session.received_bytes,
+        relay.net.sent_bytes(client.token),
+        session.commands,
     );
     line.into_bytes()
 }
@@ -129,6 +136,7 @@ fn is_selected(relay: &Relay, filter: &ClientFilter, client: &Client) -> bool {
         library_name: &session.library_name,
         library_version: &session.library_version,
         flags: client.flags(relay.links.has_monitor(&client.links)).as_bytes(),
+        follows_redirects: session.follows_redirects,
         db: session.db,
         age_seconds,
         idle_seconds,

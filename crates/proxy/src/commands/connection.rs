@@ -3,10 +3,11 @@
 use std::mem;
 use std::sync::Arc;
 
-use acl::DEFAULT_USER;
+use acl::{DEFAULT_USER, Reason, User};
 use base::access::Refusal;
+use catalog::client_filter::asks_for_redirects;
 use catalog::tracking::Tracked;
-use catalog::{Args, CommandSpec, Flag, Hello, check_name};
+use catalog::{Args, CommandSpec, Flag, Hello, HelloReply, check_name, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
@@ -32,7 +33,7 @@ pub(super) fn perform_here(
 ) {
     let Some(client) = relay.clients.get(token) else { return };
     if !spec.has(Flag::NoAuth)
-        && let Err(denial) = acl::check(&client.session.user, spec, &request.args)
+        && let Err(denial) = client.session.check(spec, &request.args)
     {
         let error = denials::deny(relay, token, spec, &request.args, denial);
         return relay.answer(token, |reply| reply.error(&error));
@@ -65,7 +66,7 @@ pub(super) fn perform_session(
     request: &Request<'_>,
 ) {
     let Some(client) = relay.clients.get(token) else { return };
-    if let Err(denial) = acl::check(&client.session.user, spec, &request.args) {
+    if let Err(denial) = client.session.check(spec, &request.args) {
         let error = denials::deny(relay, token, spec, &request.args, denial);
         relay.clients.doom_transaction(token);
         if spec.name != "exec" {
@@ -123,7 +124,8 @@ fn answer_here(relay: &mut Relay, token: Token, spec: &'static CommandSpec, args
     let (to, protocol) = (client.begin(), client.session.protocol);
     let mut text = mem::take(&mut relay.scratch);
     text.clear();
-    let mut reply = ReplyWriter::new(&mut text, protocol);
+    let mut reply =
+        ReplyWriter::new(&mut text, protocol).with_version(relay.env.view.settings.redis_version);
     let answered = match spec.name {
         "ping" => ping(client, args, &mut reply),
         "echo" => {
@@ -148,7 +150,7 @@ fn answer_here(relay: &mut Relay, token: Token, spec: &'static CommandSpec, args
     };
     if let Err(error) = answered {
         reply.buffer().clear();
-        reply.error(&error);
+        reply.error(&versions::error_in(reply.version(), error));
     }
     relay.deliver(to, &text);
     relay.scratch = text;
@@ -190,12 +192,26 @@ fn log_in(
         }
         return Err(ErrorReply::WRONG_PASSWORD);
     };
+    assume(relay, token, &user);
+    Ok(())
+}
+
+/// A client whose certificate names no enabled user stays the default user.
+#[cold]
+pub(crate) fn log_in_by_certificate(relay: &mut Relay, token: Token) {
+    let Some(name) = relay.net.peer_common_name(token) else { return };
+    match relay.env.view.settings.acl.user(&name).filter(|user| user.is_enabled()).cloned() {
+        Some(user) => assume(relay, token, &user),
+        None => denials::note_incident(relay, token, Reason::Certificate, b"", &name),
+    }
+}
+
+fn assume(relay: &mut Relay, token: Token, user: &Arc<User>) {
     relay.net.set_known(token);
     if let Some(client) = relay.clients.get_mut(token) {
-        client.session.log_in(&user);
+        client.session.log_in(user);
     }
     session::update_profile(relay, token);
-    Ok(())
 }
 
 fn hello(
@@ -219,24 +235,9 @@ fn hello(
         client.session.protocol = protocol;
         reply.set_protocol(protocol);
     }
-    let id = i64::try_from(client.id).unwrap_or(i64::MAX);
+    let zone = &relay.env.view.settings.availability_zone;
+    HelloReply { client_id: client.id, mode: "standalone", role: "master", zone }.write(reply);
     session::update_profile(relay, token);
-    let version = relay.env.view.settings.redis_version.to_string();
-    reply.map(7);
-    for (key, value) in [("server", "redis"), ("version", &version)] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
-    reply.bulk(b"proto");
-    reply.integer(if reply.protocol() == Protocol::Resp3 { 3 } else { 2 });
-    reply.bulk(b"id");
-    reply.integer(id);
-    for (key, value) in [("mode", "standalone"), ("role", "master")] {
-        reply.bulk(key.as_bytes());
-        reply.bulk(value.as_bytes());
-    }
-    reply.bulk(b"modules");
-    reply.array(0);
     Ok(())
 }
 
@@ -248,7 +249,7 @@ fn select(
 ) -> Answered {
     let databases = relay.env.view.settings.databases;
     let db = u16::try_from(args.int32(1)?).ok().filter(|db| *db < databases);
-    let db = db.ok_or(ErrorReply::new("ERR DB index is out of range"))?;
+    let db = db.ok_or(ErrorReply::DB_OUT_OF_RANGE)?;
     if let Some(client) = relay.clients.get_mut(token) {
         client.session.db = db;
     }
@@ -334,6 +335,7 @@ fn describe(
             check_name(args.key(2))?;
             session.name = args.key(2).to_vec();
         }
+        "client|capa" => session.follows_redirects |= asks_for_redirects(args),
         "client|setinfo" => set_info(client, args)?,
         "client|no-evict" => session.no_evict = on_or_off(args)?,
         "client|no-touch" => session.no_touch = on_or_off(args)?,

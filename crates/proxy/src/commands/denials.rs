@@ -39,7 +39,13 @@ pub(super) fn note_failed_login(relay: &mut Relay, token: Token, user: &[u8], ar
     note_incident(relay, token, Reason::Auth, args.key(0), user);
 }
 
-fn note_incident(relay: &mut Relay, token: Token, reason: Reason, object: &[u8], user: &[u8]) {
+pub(super) fn note_incident(
+    relay: &mut Relay,
+    token: Token,
+    reason: Reason,
+    object: &[u8],
+    user: &[u8],
+) {
     let Some(client) = relay.clients.get(token) else { return };
     let (profile, place) = (client.profile, relay.router.map.any());
     let link = relay.profiles.link(profile, place);

@@ -1,7 +1,7 @@
 //! Decides for one request of a client whether it may run now, and which module runs it.
 
 use base::Slot;
-use catalog::{CommandSpec, Flag, Group};
+use catalog::{CommandSpec, Flag, Group, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
@@ -21,8 +21,14 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
         Ok(spec) => spec,
         Err(error) => return perform_unknown(relay, token, request, &error),
     };
+    let version = relay.env.view.settings.redis_version;
+    if !versions::exists(spec, version) {
+        let error = versions::missing(spec, &request.args, version);
+        return perform_unknown(relay, token, request, &error);
+    }
     let Some(client) = relay.clients.get_mut(token) else { return };
     client.session.last_command = Some(spec);
+    client.session.commands += 1;
     let is_plain = client.is_plain() && relay.env.pause.is_none();
     if spec.group == Group::Scripting && !scripting::prepare(relay, token, spec, request) {
         return;
@@ -51,6 +57,7 @@ fn perform_other(
     dispatch: Dispatch,
     request: &Request<'_>,
 ) {
+    relay.env.hub.note_use(spec);
     let error = match dispatch {
         Dispatch::Here => return connection::perform_here(relay, token, spec, request),
         Dispatch::Session => return connection::perform_session(relay, token, spec, request),

@@ -81,7 +81,7 @@ pub(super) fn to_several(
 ) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     // Each shard would check only its own part, so some parts of a forbidden command could run.
-    if let Err(denial) = acl::check(&client.session.user, spec, &request.args) {
+    if let Err(denial) = client.session.check(spec, &request.args) {
         let error = denials::deny(relay, token, spec, &request.args, denial);
         return relay.answer(token, |reply| reply.error(&error));
     }

@@ -16,3 +16,5 @@ mod scripting;
 mod session;
 pub(crate) mod tracking;
 mod transaction;
+
+pub(crate) use connection::log_in_by_certificate;

@@ -31,7 +31,7 @@ pub(super) fn prepare(
     let Some(client) = relay.clients.get_mut(token) else { return false };
     let has_searched = mem::replace(&mut client.flow.search, Search::None) == Search::Done;
     let (session, args) = (&client.session, &request.args);
-    if !session.is_authenticated || acl::check(&session.user, spec, args).is_err() {
+    if !session.is_authenticated || session.check(spec, args).is_err() {
         return true;
     }
     match spec.name {

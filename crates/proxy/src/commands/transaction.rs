@@ -42,7 +42,7 @@ pub(super) fn enqueue(
     request: &Request<'_>,
 ) {
     let Some(client) = relay.clients.get(token) else { return };
-    let checked = match acl::check(&client.session.user, spec, &request.args) {
+    let checked = match client.session.check(spec, &request.args) {
         Ok(()) => check_queued(relay, token, spec, request),
         Err(denial) => Err(denials::deny(relay, token, spec, &request.args, denial)),
     };

@@ -36,6 +36,7 @@ impl Relay {
         let protocol = self.profiles.protocol(profile);
         match split::begin(spec, &request.args, &self.router.map, protocol) {
             Ok((mut split, mut parts)) => {
+                split.version = self.env.view.settings.redis_version;
                 split.may_lag = self.replicas.may_answer(spec);
                 if spec.name == "info" {
                     split.add_page(self.own_info(&request.args));

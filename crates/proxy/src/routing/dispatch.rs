@@ -50,7 +50,7 @@ fn dispatch(spec: &CommandSpec) -> Dispatch {
     });
     match routing(spec) {
         Routing::Refused(text) => Dispatch::Refused(text),
-        _ if spec.name.starts_with("cluster|") => Dispatch::NoCluster,
+        _ if spec.name.starts_with("cluster|") || spec.name == "clusterscan" => Dispatch::NoCluster,
         // A channel belongs to the shard of its hash, where its subscribers are.
         _ if matches!(spec.name, "publish" | "spublish") => Dispatch::Key(1),
         Routing::OneSlot => only_key.map_or(Dispatch::Keys, Dispatch::Key),

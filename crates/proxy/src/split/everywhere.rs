@@ -28,18 +28,23 @@ pub(super) fn begin(
         "memory|stats" => Combiner::MemoryStats,
         "keys" => Combiner::Merge(Merge::Join),
         "pubsub|channels" | "pubsub|shardchannels" => Combiner::Merge(Merge::Distinct),
-        "dbsize" | "latency|reset" | "slowlog|len" => Combiner::Merge(Merge::Sum),
+        "commandlog|len" | "dbsize" | "latency|reset" | "slowlog|len" => {
+            Combiner::Merge(Merge::Sum)
+        }
         "pubsub|numsub" | "pubsub|shardnumsub" => Combiner::Merge(Merge::Subscribers),
         // Clients listen to a pattern at every shard.
         "pubsub|numpat" => Combiner::Merge(Merge::Greatest),
         // A script that one shard has comes to the others when they need it.
         "script|exists" => Combiner::Merge(Merge::Greatest),
         "lastsave" | "wait" | "waitaof" => Combiner::Merge(Merge::Least),
-        "function|kill" | "script|kill" => Combiner::Merge(Merge::OneSuccess),
+        "function|kill" | "script|kill" | "script|show" => Combiner::Merge(Merge::OneSuccess),
         "acl|log" if args.get(2).is_none_or(|word| !word.eq_ignore_ascii_case(b"RESET")) => {
             Combiner::Report(Report::Denials { count: entries(args) })
         }
-        "slowlog|get" => Combiner::Report(Report::SlowCommands { count: entries(args) }),
+        "hotkeys|get" => Combiner::Report(Report::Recordings),
+        "commandlog|get" | "slowlog|get" => {
+            Combiner::Report(Report::SlowCommands { count: entries(args) })
+        }
         "function|stats" => Combiner::Report(Report::Running),
         "latency|histogram" => Combiner::Report(Report::Histograms),
         "latency|history" => Combiner::Report(Report::History),

@@ -16,6 +16,9 @@ const GREATEST: &[&str] = &[
     "uptime_in_days",
     "server_time_usec",
     "maxclients",
+    "paused_timeout_milliseconds",
+    "used_memory_peak_time",
+    "slowlog_commands_time_ms_max",
     "client_recent_max_input_buffer",
     "client_recent_max_output_buffer",
     "total_system_memory",
@@ -129,7 +132,9 @@ fn join(section: &str, name: &str, values: &[&str]) -> String {
         _ if LEAST.contains(&name) => f64::min,
         _ if name.ends_with("_ratio") || name.ends_with("_perc") => f64::max,
         "Clients" | "Memory" | "Persistence" | "Stats" | "CPU" => add,
-        "Commandstats" | "Errorstats" | "Keyspace" => return join_pairs(values, add),
+        "Commandstats" | "Errorstats" | "Keyspace" | "Keysizes" | "Threads" => {
+            return join_pairs(values, add);
+        }
         "Latencystats" => return join_pairs(values, f64::max),
         // OpIDs and epochs of different shards have nothing to do with each other; what is wrong anywhere is to be seen.
         "Pollux" => f64::max,

@@ -30,7 +30,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
-use base::Slot;
+use base::{RedisVersion, Slot};
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec};
 use merge::Merge;
@@ -111,6 +111,7 @@ pub(crate) enum Next {
 pub(crate) struct SplitCommand {
     /// Replicas may carry out its parts.
     pub(crate) may_lag: bool,
+    pub(crate) version: RedisVersion,
     protocol: Protocol,
     combiner: Combiner,
 }
@@ -159,7 +160,10 @@ pub(crate) fn begin(
     } else {
         everywhere::begin(spec, args, shards, protocol)?
     };
-    Ok((SplitCommand { may_lag: false, protocol, combiner }, parts))
+    Ok((
+        SplitCommand { may_lag: false, version: RedisVersion::BASELINE, protocol, combiner },
+        parts,
+    ))
 }
 
 /// The whole command for one shard.
@@ -198,8 +202,8 @@ impl SplitCommand {
             return Next::Reply(replies.into_iter().next().unwrap_or_default());
         }
         let mut out = Vec::new();
-        let answered = combiner.answer(&replies, &mut ReplyWriter::new(&mut out, self.protocol));
-        match answered {
+        let mut reply = ReplyWriter::new(&mut out, self.protocol).with_version(self.version);
+        match combiner.answer(&replies, &mut reply) {
             Ok(None) => {}
             Ok(Some((combiner, parts))) => {
                 self.combiner = combiner;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
+use super::is_nothing;
+use super::merge::Merge;
 use super::raw::{Piece, Raw, UNEXPECTED, check_all};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,6 +17,8 @@ pub(super) enum Report {
     Denials { count: usize },
     /// FUNCTION STATS: of the shard where a function runs.
     Running,
+    /// HOTKEYS GET: an entry for each shard that has a recording.
+    Recordings,
     /// LATENCY LATEST
     Latest,
     /// LATENCY HISTORY
@@ -35,6 +39,7 @@ impl Report {
             Report::SlowCommands { count } => slow_commands(replies, reply, count),
             Report::Denials { count } => denials(replies, reply, count),
             Report::Running => running(replies, reply),
+            Report::Recordings => recordings(replies, reply),
             Report::Latest => latest(replies, reply),
             Report::History => history(replies, reply),
             Report::Histograms => histograms(replies, reply),
@@ -116,6 +121,15 @@ fn running(replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Result<(), Error
     let told = replies.iter().find(is_busy).or(replies.first()).ok_or(UNEXPECTED)?;
     reply.buffer().extend_from_slice(told);
     Ok(())
+}
+
+fn recordings(replies: &[Vec<u8>], reply: &mut ReplyWriter<'_>) -> Result<(), ErrorReply> {
+    let present: Vec<Vec<u8>> = replies.iter().filter(|it| !is_nothing(it)).cloned().collect();
+    if present.is_empty() {
+        reply.null();
+        return Ok(());
+    }
+    Merge::Join.write(&present, reply)
 }
 
 /// Events `[name, unix seconds, ms, longest ms]`.

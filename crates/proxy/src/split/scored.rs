@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use base::number::{format_double, parse_double};
 use catalog::Args;
 use catalog::combine::{Aggregate, Takes, Weighting, intersection_limit, zero_if_nan};
+use catalog::versions::score_in;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::algebra::{Answer, Combine, Target};
@@ -182,7 +183,7 @@ fn write_with_scores(reply: &mut ReplyWriter<'_>, members: &[(f64, &[u8])]) {
             reply.array(2);
         }
         reply.bulk(member);
-        reply.double_text(&format_double(*score));
+        reply.double_text(&score_in(reply.version(), *score));
     }
 }
 

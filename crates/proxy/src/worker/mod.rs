@@ -129,6 +129,11 @@ impl Worker {
         self.relay.counts.bytes_in += count as u64;
         if let Some(client) = self.relay.clients.get_mut(token) {
             client.session.active_ms = self.relay.env.now_ms;
+            let is_first = client.session.received_bytes == 0;
+            client.session.received_bytes += count as u64;
+            if is_first && self.relay.env.view.settings.logs_in_by_certificate {
+                crate::commands::log_in_by_certificate(&mut self.relay, token);
+            }
             self.relay.clients.list(token);
         }
     }

@@ -245,7 +245,8 @@ fn check_use(master: &mut Master, warnings: &mut Vec<String>) -> Result<(), Stri
     if fence::Setting::read(connection)?.is_err() {
         warnings.push("the server refuses CONFIG: its settings are not taken over, and the cutover needs --writers-stopped".to_owned());
     }
-    if master.info.major_version() >= 7
+    // Pollux may have functions although it shows an older version.
+    if (master.info.major_version() >= 7 || master.info.field("pollux_version").is_some())
         && matches!(connection.call(&["FUNCTION", "LIST"])?, Response::Error(_))
     {
         warnings.push(

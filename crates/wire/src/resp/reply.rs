@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use base::RedisVersion;
 use base::access::Refusal;
 
 /// Protocol version of a connection; chosen with HELLO.
@@ -32,6 +33,7 @@ impl ErrorReply {
     pub const NOT_A_FLOAT: ErrorReply = ErrorReply::new("ERR value is not a valid float");
     pub const NO_SUCH_KEY: ErrorReply = ErrorReply::new("ERR no such key");
     pub const INDEX_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR index out of range");
+    pub const DB_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR DB index is out of range");
     pub const NOT_LOGGED_IN: ErrorReply = ErrorReply::new("NOAUTH Authentication required.");
     pub const WRONG_PASSWORD: ErrorReply =
         ErrorReply::new("WRONGPASS invalid username-password pair or user is disabled.");
@@ -93,12 +95,25 @@ pub fn refusal_line(why: Refusal) -> Vec<u8> {
 pub struct ReplyWriter<'a> {
     out: &'a mut Vec<u8>,
     protocol: Protocol,
+    version: RedisVersion,
 }
 
 impl<'a> ReplyWriter<'a> {
     #[inline]
     pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> ReplyWriter<'a> {
-        ReplyWriter { out, protocol }
+        ReplyWriter { out, protocol, version: RedisVersion::BASELINE }
+    }
+
+    #[inline]
+    #[must_use]
+    pub fn with_version(self, version: RedisVersion) -> ReplyWriter<'a> {
+        ReplyWriter { version, ..self }
+    }
+
+    /// The release of Redis whose replies the client expects.
+    #[inline]
+    pub fn version(&self) -> RedisVersion {
+        self.version
     }
 
     pub fn protocol(&self) -> Protocol {

@@ -33,6 +33,7 @@ mod takeover;
 mod trust;
 mod upgrade;
 mod verify;
+mod versions;
 mod vip;
 mod zones;
 

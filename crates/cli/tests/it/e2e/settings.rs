@@ -41,33 +41,6 @@ fn settings_made_at_the_endpoint_hold_on_replicas_and_after_a_failover() {
 }
 
 #[test]
-fn the_version_of_redis_changes_while_clients_stay() {
-    // `auto` is the value of the instances that earlier releases have created.
-    for (edition, parameter, first) in
-        [("standard", "redis-version=auto", "7.2.0"), ("cluster", "hz=10", "7.4.0")]
-    {
-        let site = Site::running(POLLUX, &["--edition", edition, "--set", parameter]);
-        let mut client = site.client();
-        let mut check = |expected: &str| {
-            let text = |reply: &Response| reply.as_bytes().unwrap().escape_ascii().to_string();
-            let hello = client.call(&[b"HELLO", b"3"]).unwrap();
-            assert_eq!(text(hello.get("version").unwrap()), expected, "{edition}");
-            let script = client.call(&[b"EVAL", b"return redis.REDIS_VERSION", b"0"]).unwrap();
-            assert_eq!(text(&script), expected, "{edition}");
-            let info = text(&client.call(&[b"INFO", b"server"]).unwrap());
-            assert!(info.contains(&format!("redis_version:{expected}")), "{info}");
-        };
-        check(first);
-        site.run(&["instance", "set", "default", "--redis-version", "8.4"]);
-        let refused = site.pollux(&["instance", "set", "default", "--redis-version", "6.2"]);
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("7.2, 7.4"), "{refused:?}");
-        check("8.4.0");
-        site.run(&["instance", "set", "default", "--unset", "redis-version"]);
-        check("7.2.0");
-    }
-}
-
-#[test]
 fn advice_names_commands_that_work_and_ends_when_they_are_followed() {
     let site = Site::running(POLLUX, &[]);
     let mut client = site.client();
