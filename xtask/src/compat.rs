@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use testkit::client::{Client, Response};
 use testkit::differential::{
-    Difference, Duel, Gap, RedisServer, Report, Script, ThroughProxy, left_out,
+    Difference, Duel, Gap, Peer, RedisServer, Report, Script, ThroughProxy, left_out,
 };
 
 use crate::servers::{Binary, scratch, start_pollux_anywhere};
@@ -22,7 +22,8 @@ const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// Send random commands to Pollux and redis-server, and compare
 ///
 /// Compares the replies, the keyspaces, and the keyspace of Pollux after a kill and a restart. Fails at a difference, and prints
-/// the shortest script that shows the difference. REDIS_SERVER names another program than redis-server.
+/// the shortest script that shows the difference. REDIS_SERVER names another program than redis-server. With Redis 8.8 or
+/// Valkey 9.1, their newer commands are compared too.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The first seed [default: from the clock]
@@ -85,6 +86,7 @@ fn play_through_proxy(bin: &Path, options: &Options) -> Result<()> {
 /// Seeds until enough commands were said or something differs.
 fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     let redis = RedisServer::start().context("starting redis-server")?;
+    let peer = Peer::at(&redis.address())?;
     let mut pollux = start_pollux_anywhere(bin, scratch)?;
     let started = Instant::now();
     let (mut sum, mut seed, mut restarts) = (Report::default(), options.seed, 0);
@@ -92,7 +94,7 @@ fn play(bin: &Path, scratch: &Path, options: &Options) -> Result<()> {
     println!("first seed: {seed}");
     while !options.is_over(started, sum.commands) {
         let duel = Duel { redis: redis.address(), pollux: format!("127.0.0.1:{}", pollux.port) };
-        let script = Script::generate(seed, options.steps);
+        let script = Script::generate_for(peer, seed, options.steps);
         let report = duel.run(&script).with_context(|| format!("seed {seed}"))?;
         if options.keeps_going {
             report.differences.iter().for_each(|found| println!("{found}\n"));

@@ -1,9 +1,10 @@
 //! Pollux beside the current releases of Redis and Valkey: their newer commands, their images, and their stream of writes.
 
 use testkit::client::{Client, Response};
-use testkit::differential::Peer;
+use testkit::differential::{Duel, Peer, Script};
 use testkit::wait::until;
 
+use crate::idempotence::{copy, send};
 use crate::interop::{ask, assert_equal, come_to_rest, connect, replicaof, write_some};
 use crate::save::with_node;
 use crate::server::Server;
@@ -119,4 +120,48 @@ fn their_payloads_are_restored() {
         assert_eq!(copied, "+OK\r\n", "{peer:?}");
         assert_equal_details(&mut theirs, &mut ours);
     }
+}
+
+#[test]
+fn all_commands_get_the_same_replies() {
+    for peer in Peer::ALL {
+        let (server, pollux) =
+            (peer.start().unwrap(), Server::start_with(&[("enable-debug-command", "local")]));
+        let duel = Duel { redis: server.address(), pollux: pollux.address().to_owned() };
+        for seed in 1..4 {
+            let found =
+                duel.run(&Script::generate_for(Some(peer), seed, STEPS)).unwrap().differences;
+            assert!(found.is_empty(), "{peer:?}: {}", found[0]);
+        }
+    }
+}
+
+#[test]
+fn messages_of_producers_come_from_redis_and_go_back() {
+    let (server, dir) = (Peer::Redis.start().unwrap(), tempfile::tempdir().unwrap());
+    let mut redis = connect(&server.address());
+    let loaded = send(&mut redis, "loaded");
+    let auto = "XADD sent IDMPAUTO p * a 1";
+    ask(&mut redis, auto);
+    with_node(dir.path(), |address, pollux| {
+        replicaof(pollux, &server.address());
+        come_to_rest(&mut redis, pollux);
+        let followed = send(&mut redis, "followed");
+        // Redis passes this repetition on, and Pollux lacks its fingerprint.
+        ask(&mut redis, auto);
+        come_to_rest(&mut redis, pollux);
+        assert_eq!(ask(pollux, "XINFO STREAM sent"), ask(&mut redis, "XINFO STREAM sent"));
+        ask(pollux, "REPLICAOF NO ONE");
+        assert_eq!([&send(pollux, "loaded"), &send(pollux, "followed")], [&loaded, &followed]);
+
+        let dumped = send(pollux, "dumped");
+        copy(pollux, &mut redis);
+        assert_eq!(send(&mut redis, "dumped"), dumped);
+        replicaof(&mut redis, address);
+        come_to_rest(pollux, &mut redis);
+        let returned = send(pollux, "returned");
+        come_to_rest(pollux, &mut redis);
+        ask(&mut redis, "REPLICAOF NO ONE");
+        assert_eq!(send(&mut redis, "returned"), returned);
+    });
 }

@@ -1,14 +1,38 @@
 //! Making two replies comparable: byte for byte where Redis promises bytes, as a set where it promises no order, in shape
 //! where it promises chance.
 
+use super::differences::peers;
 use super::frame::Frame;
 
-/// Releases differ; what Pollux promises is 7.2.
+/// The release that Pollux is compared with.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Release {
     /// Scores in 17 digits instead of fewer, fewer encodings.
     V70,
     V72,
+    Redis8,
+    Valkey9,
+}
+
+impl Release {
+    /// From the reply to INFO.
+    pub(super) fn of(info: &str) -> Release {
+        let signs = [
+            ("valkey_version:", Release::Valkey9),
+            ("redis_version:8.", Release::Redis8),
+            ("redis_version:7.0.", Release::V70),
+        ];
+        signs.into_iter().find(|(sign, _)| info.contains(sign)).map_or(Release::V72, |it| it.1)
+    }
+
+    /// The `redis-version` of Pollux beside this release.
+    pub(super) fn version(self) -> &'static [u8] {
+        match self {
+            Release::V70 | Release::V72 => b"7.2",
+            Release::Valkey9 => b"8.0",
+            Release::Redis8 => b"8.6",
+        }
+    }
 }
 
 /// What a command's reply promises.
@@ -141,7 +165,7 @@ fn same_but_ages(release: Release, redis: &Frame, pollux: &Frame) -> bool {
     };
     let comparable = |items: &[Frame]| match release {
         Release::V70 => without_new_ages(items),
-        Release::V72 => items.to_vec(),
+        Release::V72 | Release::Redis8 | Release::Valkey9 => items.to_vec(),
     };
     let (left, right) = (comparable(left), comparable(right));
     let is_age = |at: usize| match left.as_slice() {
@@ -149,6 +173,9 @@ fn same_but_ages(release: Release, redis: &Frame, pollux: &Frame) -> bool {
             at + 2 == left.len()
         }
         _ => at > 0 && left[at - 1].text().is_some_and(|name| AGES.contains(&name)),
+    };
+    let may_differ = |at: usize| {
+        at > 0 && left[at - 1].text().is_some_and(|name| peers::is_other_field(release, name))
     };
     a == b
         && left.len() == right.len()
@@ -160,7 +187,7 @@ fn same_but_ages(release: Release, redis: &Frame, pollux: &Frame) -> bool {
                 }
                 _ => false,
             },
-            false => same_but_ages(release, left, right),
+            false => may_differ(at) || same_but_ages(release, left, right),
         })
 }
 
@@ -179,6 +206,7 @@ fn is_better(release: Release, redis: &Frame, pollux: &Frame) -> bool {
         (Some(b"listpack"), Some(b"skiplist"))
         | (Some(b"intset"), Some(b"listpack" | b"hashtable")) => release == Release::V70,
         (Some(b"hashtable" | b"skiplist" | b"quicklist"), Some(b"listpack")) => true,
+        (Some(peer), Some(pollux)) => peers::is_other_encoding(release, peer, pollux),
         _ => false,
     }
 }

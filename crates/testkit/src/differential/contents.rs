@@ -31,7 +31,11 @@ pub struct KeyContent {
 pub fn contents(client: &mut Client) -> io::Result<BTreeMap<String, KeyContent>> {
     let mut all = BTreeMap::new();
     for db in 0..DATABASES {
-        ask(client, &[b"SELECT", db.to_string().as_bytes()])?;
+        match ask(client, &[b"SELECT", db.to_string().as_bytes()]) {
+            // A node of a Redis Cluster has one database.
+            Err(error) if error.to_string().contains("cluster mode") => break,
+            selected => _ = selected?,
+        }
         let keys = ask(client, &[b"KEYS", b"*"])?;
         let keys = keys.items().unwrap_or_default().iter().filter_map(Frame::text);
         for batch in keys.collect::<Vec<&[u8]>>().chunks(BATCH) {

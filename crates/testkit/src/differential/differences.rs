@@ -1,6 +1,8 @@
 //! table: where Pollux answers other than the redis-server that it is compared with, and what is not compared; each with its
 //! reason.
 
+pub(super) mod peers;
+
 use super::compare::Release;
 
 /// A reply that may differ.
@@ -107,6 +109,14 @@ pub(super) const KNOWN: &[Known] = &[
         redis: "-",
         pollux: "\\x00",
         reason: "Redis ends the client's words in an error at a NUL",
+        leaves_other_data: false,
+    },
+    Known {
+        command: "CONFIG SET",
+        release: None,
+        redis: "allkeys-random, noeviction",
+        pollux: "allkeys-random, allkeys-lrm, noeviction",
+        reason: "the error also lists the eviction policies of Redis 8",
         leaves_other_data: false,
     },
     Known {
@@ -462,14 +472,18 @@ pub(super) const UNSAID: &[(&str, &str, &str)] = &[
     ("set", "IFDNE", NEWER),
     ("set", "IFEQ", NEWER),
     ("set", "IFNE", NEWER),
+    ("shutdown", "FAILOVER", "ends the server"),
     ("shutdown", "FORCE", "ends the server"),
     ("shutdown", "NOSAVE", "ends the server"),
     ("shutdown", "NOW", "ends the server"),
+    ("shutdown", "SAFE", "ends the server"),
     ("shutdown", "SAVE", "ends the server"),
     ("sort_ro", "ALPHA", "texts are compared by the collation of the machine"),
     ("xadd", "*", "the id is that of the server's clock"),
     ("xadd", "ACKED", NEWER),
     ("xadd", "DELREF", NEWER),
+    ("xadd", "IDMP", NEWER),
+    ("xadd", "IDMPAUTO", NEWER),
     ("xadd", "KEEPREF", NEWER),
     ("xreadgroup", "CLAIM", NEWER),
     ("xtrim", "ACKED", NEWER),
@@ -515,7 +529,14 @@ pub(super) const REFUSED: &[(&str, &str)] = &[
 pub const EXEMPT: &[(&str, &str)] = &[
     ("bgrewriteaof", "starts work on files"),
     ("bgsave", "starts work on files"),
+    ("client|capa", "only in Valkey"),
+    ("client|import-source", "only in Valkey"),
     ("cluster|slot-stats", "since 8.2"),
+    ("clusterscan", "only in Valkey"),
+    ("commandlog|get", "only in Valkey"),
+    ("commandlog|help", "only in Valkey"),
+    ("commandlog|len", "only in Valkey"),
+    ("commandlog|reset", "only in Valkey"),
     ("config|rewrite", "writes a file"),
     ("debug", "looks inside, and inside is another program; but PROTOCOL is compared"),
     ("delex", "since 8.4"),
@@ -527,6 +548,11 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("hexpiretime", "since 7.4"),
     ("hgetdel", "since 8.0"),
     ("hgetex", "since 8.0"),
+    ("hotkeys|get", "since 8.6"),
+    ("hotkeys|help", "since 8.6"),
+    ("hotkeys|reset", "since 8.6"),
+    ("hotkeys|start", "since 8.6"),
+    ("hotkeys|stop", "since 8.6"),
     ("hpersist", "since 7.4"),
     ("hpexpire", "since 7.4"),
     ("hpexpireat", "since 7.4"),
@@ -542,8 +568,11 @@ pub const EXEMPT: &[(&str, &str)] = &[
     ("psync", "the connection becomes a link of replication"),
     ("replconf", "the connection becomes a link of replication"),
     ("save", "writes a file"),
+    ("script|show", "only in Valkey"),
     ("sync", "the connection becomes a link of replication"),
     ("xackdel", "since 8.2"),
+    ("xcfgset", "since 8.6"),
     ("xdelex", "since 8.2"),
+    ("xidmprecord", "since 8.6"),
     ("xnack", "since 8.8"),
 ];

@@ -108,12 +108,17 @@ impl Duel {
                 unlike = stage.compare_keyspace(Scope::Everything, &mut report).map_err(place)?;
             }
             let Some(unlike) = unlike else { continue };
+            let (release, replies) =
+                (stage.release(), (unlike.redis.clone(), unlike.pollux.clone()));
             let found = difference(script.seed, at, since, step, unlike);
-            let release = stage.release();
-            let known = differences::known(release, &found.name, &found.redis, &found.pollux);
-            let is_over = known.is_none_or(|known| known.leaves_other_data);
+            let of_peer =
+                differences::peers::accepted(release, &found.name, &replies.0, &replies.1);
+            let known = differences::known(release, &found.name, &found.redis, &found.pollux)
+                .map(|it| (it.reason, it.leaves_other_data))
+                .or(of_peer.map(|it| (it.reason, it.leaves_other_data)));
+            let is_over = known.is_none_or(|(_, leaves_other_data)| leaves_other_data);
             match known {
-                Some(known) => *report.known.entry(known.reason).or_default() += 1,
+                Some((reason, _)) => *report.known.entry(reason).or_default() += 1,
                 None => report.differences.push(found),
             }
             if is_over {

@@ -20,11 +20,12 @@ use wire::rdb::load::{ListNode, Value};
 use wire::rdb::{crc64, dump};
 
 use super::compare::{self, Promise, Release};
+use super::differences::peers;
 use super::frame::Frame;
 use super::keyspace::{Asked, Compared, Unlike};
 
-/// Where the payloads are restored.
-const OWN: &[u8] = b"copy:own";
+/// Where the payloads are restored. The names are equally long, because the encodings of Redis 8 depend on that.
+const OWN: &[u8] = b"copy:owned";
 const OTHER: &[u8] = b"copy:other";
 
 /// Bytes of version and checksum.
@@ -33,7 +34,8 @@ const SEAL_BYTES: usize = 10;
 const TYPES_ZSET: [u8; 2] = [5, TYPE_ZSET_LISTPACK];
 const TYPE_ZSET_LISTPACK: u8 = 17;
 const TYPE_SET_LISTPACK: u8 = 20;
-const TYPES_STREAM: [u8; 2] = [19, 21];
+const TYPES_STREAM: [u8; 3] = [19, 21, 26];
+const TYPES_HASH_WITH_DEADLINES: [u8; 2] = [24, 25];
 /// Sets as listpacks, and streams that know when consumers were active.
 const TYPES_SINCE_7_2: [u8; 2] = [TYPE_SET_LISTPACK, TYPES_STREAM[1]];
 
@@ -55,13 +57,22 @@ pub(super) fn compare(
         compared.payloads += 1;
     }
     // Pollux reads what any release has written.
-    let is_legible = asked.release != Release::V70 || !TYPES_SINCE_7_2.contains(&of_pollux[0]);
+    let is_legible = is_legible(asked.release, of_pollux);
     let to_redis =
         if is_legible { sealed(of_pollux, version(of_redis)) } else { of_redis.to_vec() };
     compared.exchanged += 1 + usize::from(is_legible);
     let answer = restored(asked, key, (of_redis, &to_redis), (of_pollux, of_redis), is_alike)?;
     asked.both(&[b"DEL", OWN, OTHER])?;
     Ok(answer)
+}
+
+/// Whether the release knows the type of a payload of Pollux.
+pub(super) fn is_legible(release: Release, payload: &[u8]) -> bool {
+    match release {
+        Release::V70 => !TYPES_SINCE_7_2.contains(&payload[0]),
+        Release::Valkey9 => !TYPES_HASH_WITH_DEADLINES.contains(&payload[0]),
+        Release::V72 | Release::Redis8 => true,
+    }
 }
 
 /// What each server makes of its own payload and of the other's.
@@ -89,7 +100,9 @@ fn restored(
     // A small sorted set that is restored may lose the sign of a zero, and 7.0 counts scores in another way.
     let (is_stream, is_zset) =
         (TYPES_STREAM.contains(&to_pollux.0[0]), TYPES_ZSET.contains(&to_redis.0[0]));
-    if !is_zset && (digests.0 != digests.1 || !is_one(&digests.0)) {
+    let is_equal = digests.0 == digests.1
+        || peers::is_other_digest(asked.release, to_pollux.0) && is_one(&digests.1);
+    if !is_zset && (!is_equal || !is_one(&digests.0)) {
         return Ok(Err(asked.unlike(&question, digests.0, digests.1)));
     }
     // What the other's encoding becomes is that of the own one, if they were the same; but a small set is a table again

@@ -2,8 +2,10 @@
 
 use std::io;
 
+use super::compare::Release;
 use super::grammar::Grammar;
 use super::redis::RedisServer;
+use crate::client::Client;
 use crate::random::Random;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,7 +35,7 @@ const OF_BOTH: &[&str] = &[
 /// The digest is that of `abc`.
 const OF_REDIS: &[&str] = &[
     "SET (k|l) (1|abc) [NX] (IFNE abc|IFDEQ 78af5f94892f3950|IFDNE 78AF5F94892F3950) [GET]",
-    "SET (k|l) (1|abc) (IFEQ 1|IFDEQ 78af5f94892f3950) XX",
+    "SET (k|l) (1|abc) (IFEQ 1|IFNE 1|IFDEQ 78af5f94892f3950) (XX|NX)",
     "SET k {value}",
     "DELEX (k|l|h) [IFEQ 1|IFNE 1|IFDEQ 78af5f94892f3950|IFDNE (78af5f94892f3950|1)|x 1|x]",
     "SET n (0|3|9223372036854775807|inf) KEEPTTL",
@@ -69,6 +71,15 @@ const OF_STREAMS: &[&str] = &[
     "XRANGE x - 9",
 ];
 
+/// Of Redis. The first ID of the stream `y` lies in the future, so that both servers choose the same IDs, and no message expires.
+const OF_PRODUCERS: &[&str] = &[
+    "XADD y 9000000000000-0 f v",
+    "XADD y NOMKSTREAM IDMP (p|q) (a|b|c|d) [MAXLEN 3] (*|*|*|1-1) f (v|w)",
+    "XADD y NOMKSTREAM IDMPAUTO (p|q) * (f v|g w) [f v|g w]",
+    "XCFGSET (y|k) [IDMP-DURATION (100|100|999|0)] [IDMP-MAXSIZE (2|100|x)]",
+    "XIDMPRECORD y r (a|b) (9000000000000-0|9000000000000-1|x)",
+];
+
 const OF_VALKEY: &[&str] = &[
     "DELIFEQ (k|l|h) (1|ab)",
     "HSETEX (h|i) (NX|XX) [FNX|FXX] [EXAT 4000000000] FIELDS 1 (a|b) 1",
@@ -92,12 +103,26 @@ impl Peer {
         RedisServer::start_program(&std::env::var(variable).map_err(missing)?)
     }
 
+    pub(super) fn grammars(self) -> Vec<&'static str> {
+        match self {
+            Peer::Redis => [OF_BOTH, OF_REDIS, OF_STREAMS, OF_PRODUCERS].concat(),
+            Peer::Valkey => [OF_BOTH, OF_VALKEY].concat(),
+        }
+    }
+
+    /// `None`: the server at this address is Redis 7.
+    pub fn at(address: &str) -> io::Result<Option<Peer>> {
+        let info = Client::connect(address)?.call(&[b"INFO", b"server"])?;
+        Ok(match Release::of(&String::from_utf8_lossy(info.as_bytes().unwrap_or_default())) {
+            Release::Redis8 => Some(Peer::Redis),
+            Release::Valkey9 => Some(Peer::Valkey),
+            Release::V70 | Release::V72 => None,
+        })
+    }
+
     /// Random commands that this server has. They give deadlines to the fields `a`, `b` and `c` of the hashes `h` and `i`.
     pub fn newer_commands(self, seed: u64, count: usize) -> Vec<Vec<Vec<u8>>> {
-        let own =
-            if self == Peer::Redis { [OF_REDIS, OF_STREAMS].concat() } else { OF_VALKEY.to_vec() };
-        let grammars: Vec<Grammar> =
-            OF_BOTH.iter().chain(&own).copied().map(Grammar::parse).collect();
+        let grammars: Vec<Grammar> = self.grammars().into_iter().map(Grammar::parse).collect();
         let mut random = Random::new(seed);
         (0..count).map(|_| random.pick(&grammars).generate(&mut random)).collect()
     }

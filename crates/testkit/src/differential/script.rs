@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::commands::{GRAMMARS, SUBSCRIBER_GRAMMARS};
 use super::grammar::Grammar;
+use super::peers::Peer;
 use super::values::{KEYS, spoil};
 use crate::random::Random;
 
@@ -108,14 +109,24 @@ impl Script {
     }
 
     pub fn generate(seed: u64, length: usize) -> Script {
+        Script::generate_for(None, seed, length)
+    }
+
+    /// A script that also has the newer commands and events of a peer.
+    pub fn generate_for(peer: Option<Peer>, seed: u64, length: usize) -> Script {
         let mut random = Random::new(seed);
         let parse = |lines: &[&'static str]| -> Vec<Grammar> {
             lines.iter().map(|line| Grammar::parse(line)).collect()
         };
-        let (grammars, of_subscriber) = (parse(GRAMMARS), parse(SUBSCRIBER_GRAMMARS));
+        let (mut grammars, mut of_subscriber) = (parse(GRAMMARS), parse(SUBSCRIBER_GRAMMARS));
+        grammars.extend(parse(&peer.map(Peer::grammars).unwrap_or_default()));
         let exec = Grammar::parse("EXEC");
-        let settings =
+        let mut settings: Vec<_> =
             SETTINGS.iter().map(|(name, values)| (*name, *random.pick(values))).collect();
+        if peer == Some(Peer::Redis) && random.chance(50) {
+            settings.push(("notify-keyspace-events", *random.pick(&["EAnocSTIV", "KocShT"])));
+            of_subscriber.extend(parse(&["PSUBSCRIBE __*key*"; 3]));
+        }
         let resp3 = std::array::from_fn(|_| random.chance(50));
         // Commands that still go into the open transaction of each client, as far as is known here.
         let mut left: [Option<usize>; CLIENTS] = [None; CLIENTS];

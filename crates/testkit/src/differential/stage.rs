@@ -14,10 +14,11 @@ use std::io;
 
 use super::compare::{self, Promise, Release};
 use super::coverage::{Said, command_name};
-use super::differences;
+use super::differences::{self, peers};
 use super::duel::{Duel, Report};
 use super::frame::Frame;
 use super::keyspace::{self, Scope};
+use super::payload;
 use super::script::{CLIENTS, SUBSCRIBER, Script, Step};
 use super::values::client_of;
 use crate::client::Client;
@@ -148,7 +149,7 @@ impl<'a> Stage<'a> {
         let mut control = Actor::new(duel, false)?;
         let info = control.redis.call(&[b"INFO", b"server"])?;
         let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
-        let release = if info.contains("redis_version:7.0.") { Release::V70 } else { Release::V72 };
+        let release = Release::of(&info);
         Ok(Stage {
             duel,
             release,
@@ -167,6 +168,8 @@ impl<'a> Stage<'a> {
         if script.seed % 2 == 1 {
             stage.control.both(&[b"HELLO", b"3"])?;
         }
+        // Redis refuses the parameter.
+        stage.control.both(&[b"CONFIG", b"SET", b"redis-version", stage.release.version()])?;
         stage.control.both(&[b"FLUSHALL"])?;
         stage.tells_events = script.tells_events();
         stage.remove_users()?;
@@ -245,6 +248,7 @@ impl<'a> Stage<'a> {
         let is_unfit = actor.is_queueing()
             && (compare::is_unfit_for_transactions(&name) || !consumers.is_empty())
             || differences::is_open(&name, &step.args)
+            || peers::is_unsent(self.release, &name, &step.args, actor.is_queueing())
             || step.client != SUBSCRIBER && differences::is_tracking(&name, &step.args)
             || actor.parked.is_none() && actor.is_order_open(&name, &step.args)?;
         if is_unfit || differences::is_newer(self.release, &name, &step.args) {
@@ -267,6 +271,7 @@ impl<'a> Stage<'a> {
             name.as_str(),
             "QUIT" | "RESET" | "SELECT" | "SWAPDB" | "MULTI" | "MEMORY USAGE"
         );
+        let is_simple = is_simple && !peers::avoids_due_keys(self.release, &name);
         let expired = step.expired.as_ref().filter(|_| is_simple && !actor.is_queueing());
         if let Some(key) = expired {
             // So late that no server finds it passed already when it is busy.
@@ -544,6 +549,15 @@ fn track_queue(actor: &mut Actor, said: Said, reply: &Frame) {
     }
 }
 
+/// Whether two replies inside EXEC are equal, or differ in a listed way.
+fn is_same_inside(release: Release, said: &Said, redis: &Frame, pollux: &Frame) -> bool {
+    let (theirs, ours) = (redis.to_string(), pollux.to_string());
+    compare::equal(release, compare::promise(&said.name), redis, pollux)
+        || differences::known(release, &said.name, &theirs, &ours).is_some()
+        || peers::accepted(release, &said.name, &theirs, &ours)
+            .is_some_and(|it| !it.leaves_other_data)
+}
+
 /// The first difference between two replies to EXEC.
 fn unlike_inside(
     release: Release,
@@ -553,7 +567,7 @@ fn unlike_inside(
 ) -> Option<Unlike> {
     let pairs = queued.iter().zip(redis.items()?.iter().zip(pollux.items()?));
     let is_unlike = |(said, (redis, pollux)): &(&Said, (&Frame, &Frame))| {
-        !compare::equal(release, compare::promise(&said.name), redis, pollux)
+        !is_same_inside(release, said, redis, pollux)
     };
     let (said, (redis, pollux)) = pairs.into_iter().find(is_unlike)?;
     let question = vec![format!("{} (inside)", said.name).into_bytes()];
@@ -570,9 +584,7 @@ fn same(
 ) -> io::Result<bool> {
     if let Some(queued) = &actor.queued {
         let equal = |((said, redis), pollux): ((&Said, &Frame), &Frame)| {
-            let (theirs, ours) = (redis.to_string(), pollux.to_string());
-            compare::equal(release, compare::promise(&said.name), redis, pollux)
-                || differences::known(release, &said.name, &theirs, &ours).is_some()
+            is_same_inside(release, said, redis, pollux)
         };
         return Ok(match (name, redis.items(), pollux.items()) {
             ("EXEC", Some(a), Some(b)) => {
@@ -631,7 +643,9 @@ fn exchange(
     (redis, pollux): (&Frame, &Frame),
 ) -> io::Result<bool> {
     let (Some(of_redis), Some(of_pollux)) = (redis.text(), pollux.text()) else { return Ok(true) };
-    let is_common = release == Release::V70 || TYPES_OF_TABLES.contains(&of_pollux[0]);
+    let is_common = release == Release::V70
+        || TYPES_OF_TABLES.contains(&of_pollux[0])
+        || !payload::is_legible(release, of_pollux);
     let to_redis = if is_common { of_redis } else { of_pollux };
     let restore = |payload| -> [&[u8]; 5] { [b"RESTORE", key, b"0", payload, b"REPLACE"] };
     actor.send(&restore(to_redis), &restore(of_redis))?;
