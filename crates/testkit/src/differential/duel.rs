@@ -111,11 +111,12 @@ impl Duel {
             let (release, replies) =
                 (stage.release(), (unlike.redis.clone(), unlike.pollux.clone()));
             let found = difference(script.seed, at, since, step, unlike);
-            let of_peer =
-                differences::peers::accepted(release, &found.name, &replies.0, &replies.1);
-            let known = differences::known(release, &found.name, &found.redis, &found.pollux)
+            let name = found.name.trim_end_matches(" (INSIDE)");
+            let of_peer = differences::peers::accepted(release, name, &replies.0, &replies.1);
+            let of_redis_7 = differences::known(release, name, &found.redis, &found.pollux);
+            let known = of_peer
                 .map(|it| (it.reason, it.leaves_other_data))
-                .or(of_peer.map(|it| (it.reason, it.leaves_other_data)));
+                .or(of_redis_7.map(|it| (it.reason, it.leaves_other_data)));
             let is_over = known.is_none_or(|(_, leaves_other_data)| leaves_other_data);
             match known {
                 Some((reason, _)) => *report.known.entry(reason).or_default() += 1,

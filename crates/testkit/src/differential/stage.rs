@@ -549,11 +549,12 @@ fn track_queue(actor: &mut Actor, said: Said, reply: &Frame) {
     }
 }
 
-/// Whether two replies inside EXEC are equal, or differ in a listed way.
+/// Whether two replies inside EXEC are equal, or differ in a listed way that leaves the same data.
 fn is_same_inside(release: Release, said: &Said, redis: &Frame, pollux: &Frame) -> bool {
     let (theirs, ours) = (redis.to_string(), pollux.to_string());
     compare::equal(release, compare::promise(&said.name), redis, pollux)
-        || differences::known(release, &said.name, &theirs, &ours).is_some()
+        || differences::known(release, &said.name, &theirs, &ours)
+            .is_some_and(|it| !it.leaves_other_data)
         || peers::accepted(release, &said.name, &theirs, &ours)
             .is_some_and(|it| !it.leaves_other_data)
 }

@@ -83,13 +83,13 @@ const ACCEPTED: &[Accepted] = &[
     ),
     row(
         REDIS,
-        "HEXPIREAT,MSETEX",
+        "HEXPIREAT,HGETEX,HSETEX,MSETEX,XNACK",
         SameErrorCode,
-        "errors about a wrong number of fields or keys have other texts",
+        "errors about a wrong number of fields, keys or IDs have other texts",
     ),
     row(
         REDIS,
-        "BITCOUNT,CLIENT LIST",
+        "BITCOUNT,CLIENT KILL,CLIENT LIST",
         Contain("-ERR syntax error", ""),
         "Pollux also has the syntax of Valkey",
     ),
@@ -186,6 +186,27 @@ const ACCEPTED: &[Accepted] = &[
         Contain("\"msetex\"", "\"delifeq\" \"digest\""),
         "Pollux has the string commands of both peers",
     ),
+    row(
+        VALKEY,
+        "HGETEX",
+        Contain("[", "-ERR unknown argument"),
+        "Valkey takes a key named FIELDS for the keyword too",
+    )
+    .with_other_data(),
+    row(
+        BOTH,
+        "BLPOP,BRPOP,BLMPOP,BLMOVE,BRPOPLPUSH,BZPOPMIN,BZPOPMAX,BZMPOP",
+        Contain("(waits)", "(is served)"),
+        "the peers do not wake a client when a stored result replaces a value of another type",
+    )
+    .with_other_data(),
+    row(
+        BOTH,
+        "SORT,SORT_RO",
+        Contain("-ERR One or more scores", ""),
+        "the peers refuse a weight that begins with a NUL",
+    )
+    .with_other_data(),
 ];
 
 /// The words of a reply, with each number in this format.
@@ -211,7 +232,6 @@ pub(in crate::differential) fn accepted(
     peer: &str,
     pollux: &str,
 ) -> Option<&'static Accepted> {
-    let command = command.trim_end_matches(" (INSIDE)");
     ACCEPTED.iter().find(|row| {
         row.releases.contains(&release)
             && row.commands.split(',').any(|name| name == "*" || name == command)
