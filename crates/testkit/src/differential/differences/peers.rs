@@ -110,7 +110,7 @@ const ACCEPTED: &[Accepted] = &[
         VALKEY,
         "ACL LIST,ACL GETUSER",
         EqualAfter(|text| text.replace(" \"databases\" \"alldbs\"", "").replace("alldbs ", "")),
-        "users of Pollux are not limited to databases",
+        "Pollux shows no rule for a user with all databases",
     ),
     row(
         VALKEY,
