@@ -56,9 +56,9 @@ fn leads(app: &App) -> bool {
     app.controller.with(|_, _, _| ()).is_ok()
 }
 
-/// Refuses a person or a program with a token unless this server certainly leads: cut off from the others, it would not hear that a session
-/// or token was withdrawn.
-pub(super) async fn check_leads(app: &App) -> Result<(), ApiError> {
+/// Fails unless this server certainly leads. A leader that is cut off misses the changes of its successor.
+/// `claim`: the fact that depends on those changes, for the error.
+pub(super) async fn check_leads(app: &App, claim: &str) -> Result<(), ApiError> {
     let deadline = Instant::now() + CONFIRM;
     loop {
         // If another one leads by now, whoever has forwarded the request goes there.
@@ -67,7 +67,9 @@ pub(super) async fn check_leads(app: &App) -> Result<(), ApiError> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let text = "this config server does not reach most of the others, so it cannot know whether the session or token still holds";
+            let text = format!(
+                "this config server does not reach most of the others, so it cannot know whether {claim}"
+            );
             return Err(ApiError::new(ErrorCode::NoLeader, text).hint(
                 "ask another config server; this one still shows states, figures and events",
             ));

@@ -85,7 +85,7 @@ pub(super) async fn guard(
     };
     if !actor.has_secret && route.is_some_and(Route::needs_rights) {
         // After the look at their rights: nobody else led until then, and could withdraw them.
-        forward::check_leads(&app).await?;
+        forward::check_leads(&app, "the session or token still holds").await?;
     }
     if app.signer.is_some()
         && let Err(error) = check_name(caller.name.as_ref(), request.uri().path())

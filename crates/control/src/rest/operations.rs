@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::app::App;
 use super::failure::{Failure, parse};
+use super::forward::check_leads;
 use super::hosts::{check_machine, machine_of};
 use crate::operations::runner::{self, Runner};
 
@@ -49,7 +50,13 @@ fn is_visible(actor: &Actor, operation: &Operation) -> bool {
     actor.instances.is_empty() || (is_allowed && operation.by == actor.who)
 }
 
-fn status(app: &App, actor: &Actor, id: u64) -> Result<OperationStatus, ApiError> {
+async fn status(app: &App, actor: &Actor, id: u64) -> Result<OperationStatus, ApiError> {
+    if app
+        .controller
+        .with(|state, observed, _| find(&state.operations, &observed.work, id).is_err())?
+    {
+        check_leads(app, &format!("operation {id} exists")).await?;
+    }
     app.controller.with(|state, observed, _| {
         let operation = find(&state.operations, &observed.work, id);
         if !operation.as_ref().map_or(actor.instances.is_empty(), |it| is_visible(actor, it)) {
@@ -93,7 +100,7 @@ pub(super) async fn show(
     Path(id): Path<u64>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Json<OperationStatus>, Failure> {
-    Ok(Json(status(&app, &actor, id)?))
+    Ok(Json(status(&app, &actor, id).await?))
 }
 
 pub(super) async fn show_short(
@@ -101,7 +108,7 @@ pub(super) async fn show_short(
     Path(id): Path<u64>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Json<JobStatus>, Failure> {
-    Ok(Json(status(&app, &actor, id)?.into()))
+    Ok(Json(status(&app, &actor, id).await?.into()))
 }
 
 pub(super) async fn cancel(
@@ -109,7 +116,7 @@ pub(super) async fn cancel(
     Path(id): Path<u64>,
     Extension(actor): Extension<Actor>,
 ) -> Result<Json<OperationStatus>, Failure> {
-    let OperationStatus { kind, state, ended_ms, .. } = status(&app, &actor, id)?;
+    let OperationStatus { kind, state, ended_ms, .. } = status(&app, &actor, id).await?;
     let needed = kind.role();
     if actor.role < Some(needed) {
         return Err(forbidden(format!("only the role {needed} may cancel operation {id}")).into());
@@ -119,7 +126,7 @@ pub(super) async fn cancel(
         return Err(ApiError::new(ErrorCode::Conflict, text).into());
     }
     runner::cancel(&app.controller, id, &actor.who).await?;
-    Ok(Json(status(&app, &actor, id)?))
+    Ok(Json(status(&app, &actor, id).await?))
 }
 
 /// The report of a host's worker: archives, backups and tasks.

@@ -502,6 +502,9 @@ async fn a_leader_that_is_cut_off_shows_states_and_nothing_that_needs_rights() {
     for refused in [audit, change.expect("an answer")] {
         assert_eq!(refusal(refused).await, ErrorCode::NoLeader);
     }
+    // Also with the cluster's secret: another leader may have begun this operation.
+    let refused = all.operation(999_999).await.expect_err("no answer");
+    assert_ne!(refused.code(), Some(ErrorCode::NotFound), "{refused}");
     for path in ["/v1/session", "/v1/status", "/v1/events"] {
         assert_eq!(ann.get(path).await.status().as_u16(), 200, "{path}");
     }
