@@ -100,6 +100,9 @@ impl AloneError {
             AloneError::Listen(ListenError::Tls(_)) => {
                 "see to the files named by tls-cert-file, tls-key-file and tls-ca-cert-file, and to tls-auth-clients"
             }
+            AloneError::Listen(ListenError::Group { .. }) => {
+                "name a group that this user belongs to"
+            }
             AloneError::Listen(_) => "name addresses of this machine with --bind",
             AloneError::Rename { .. } => "see to the `rename-command` lines of the configuration",
             AloneError::Users(_) => {

@@ -33,6 +33,8 @@ pub enum ListenError {
     Address { address: SocketAddr, error: io::Error },
     #[error("'{name}' is not an address of this machine: {error}")]
     Name { name: String, error: io::Error },
+    #[error("unixsocketgroup '{group}' cannot be set: {error}")]
+    Group { group: String, error: io::Error },
     /// There is no TLS at `tls-port`.
     #[error("TLS: {0}")]
     Tls(#[from] TlsError),

@@ -36,13 +36,10 @@ impl Listeners {
                     _ => ListenError::Name { name, error },
                 }
             })?;
-            let group = &settings.unixsocket_group;
-            if !group.is_empty()
-                && let Err(error) = set_group(&path, group)
-            {
-                tracing::warn!(group, %error, "unixsocketgroup cannot be set");
+            let (path, group) = (listeners.unix.insert(path), settings.unixsocket_group.clone());
+            if !group.is_empty() {
+                set_group(path, &group).map_err(|error| ListenError::Group { group, error })?;
             }
-            listeners.unix = Some(path);
         }
         if let Some(acceptor) = boot::check_tls(settings)? {
             listeners.tls =

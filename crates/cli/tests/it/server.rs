@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use testkit::certificates::Authority;
 use testkit::client::Client;
+use testkit::differential::RedisServer;
 use testkit::wait::eventually;
 use wire::resp::response::Response;
 
@@ -451,4 +453,69 @@ fn a_password_is_not_in_the_process_list() {
     let arguments = fs::read(format!("/proc/{}/cmdline", server.pid())).unwrap();
     let arguments = String::from_utf8_lossy(&arguments).into_owned();
     assert!(arguments.contains("77") && !arguments.contains("s3cret"), "{arguments}");
+}
+
+#[test]
+fn shutdown_safe_ends_a_server_that_belongs_to_no_instance() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = Server::start(dir.path(), &[]);
+    server.client().call(&[b"SHUTDOWN", b"SAFE"]).expect_err("the connection ends");
+    assert!(server.child.wait().unwrap().success());
+}
+
+#[test]
+fn the_socket_gets_its_group_or_the_start_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let (socket, own) = (dir.path().join("socket"), dir.path().metadata().unwrap());
+    let options = |group| ["--unixsocket", socket.to_str().unwrap(), "--unixsocketgroup", group];
+    // Only root may choose any group.
+    let number = if own.uid() == 0 { 4321 } else { own.gid() };
+    let (digits, name) =
+        (number.to_string(), Command::new("id").arg("-gn").output().unwrap().stdout);
+    for (group, expected) in
+        [(&*digits, number), (str::from_utf8(&name).unwrap().trim(), own.gid())]
+    {
+        let port = testkit::ports::free_address().port().to_string();
+        let _server =
+            Server::start(dir.path(), &[&options(group)[..], &["--port", &port]].concat());
+        assert_eq!(socket.metadata().unwrap().gid(), expected, "{group}");
+    }
+    let mut command = Command::new(POLLUX);
+    command.args(["server", "--port", "0", "--dir"]).arg(dir.path()).args(options("no-such-group"));
+    let output = command.output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("'no-such-group' cannot be set"), "{error}");
+}
+
+#[test]
+fn the_log_can_hide_the_data_of_a_failed_write() {
+    // Replicas receive the new name, which Pollux does not know.
+    let redis =
+        RedisServer::start_with(&["--rename-command", "SET", "PUT"].map(str::to_owned)).unwrap();
+    let address = redis.address();
+    let (mut master, (host, port)) =
+        (Client::connect(&address).unwrap(), address.split_once(':').unwrap());
+    master.say("CONFIG SET repl-diskless-sync-delay 0");
+    for hides in ["no", "yes"] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut server = Server::start(
+            dir.path(),
+            &["--hide-user-data-from-log", hides, "--replicaof", host, port],
+        );
+        let mut client = server.client();
+        let mut until_link = |state: &str| {
+            let line = format!("master_link_status:{state}");
+            eventually(&line, || {
+                let info = client.say("INFO replication");
+                String::from_utf8_lossy(info.as_bytes()?).contains(&line).then_some(())
+            });
+        };
+        until_link("up");
+        master.say("PUT private-key private-value");
+        until_link("down");
+        client.send_command(&[b"SHUTDOWN", b"NOSAVE"]).unwrap();
+        let log = std::io::read_to_string(&mut server.stdout).unwrap();
+        assert!(log.contains("CRITICAL") && log.contains("cannot be carried out"), "{log}");
+        assert_eq!(log.contains("private-"), hides == "no", "{log}");
+    }
 }

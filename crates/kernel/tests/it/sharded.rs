@@ -14,8 +14,9 @@ use testkit::client::Client;
 use testkit::wait::until;
 use wire::resp::response::{Response, encode_command};
 
+use crate::interop::ask;
 use crate::laggards::Laggard;
-use crate::shard::{Agent, CLUSTER, Node, call, free_endpoint, hello, text};
+use crate::shard::{Agent, CLUSTER, Node, call, free_endpoint, hello, one_node, text};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -112,6 +113,28 @@ fn a_node_answers_for_the_slots_of_its_shard() {
     assert!(heard.starts_with("ERR Script attempted to access a non local key"), "{heard}");
     let heard = eval("#!lua flags=no-cluster\nreturn 1");
     assert!(heard.starts_with("ERR Can not run script on cluster"), "{heard}");
+}
+
+#[test]
+fn hotkeys_records_only_the_selected_slots() {
+    let (_dir, _node, mut agent) = one_node();
+    let here = free_endpoint();
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let mut client = agent.make_master(1, here, LONG_MS);
+    check(
+        &mut client,
+        &[
+            ("HOTKEYS START METRICS 1 NET SLOTS 1 12182", "ERR slot 12182 not handled"),
+            ("HOTKEYS START METRICS 1 NET SLOTS 1 16384", "ERR Invalid or out of range slot"),
+            ("HOTKEYS START METRICS 1 NET SLOTS 2 1", "ERR SLOTS count does not match"),
+            ("HOTKEYS START METRICS 1 NET SLOTS 3 5061 7 5062 COUNT 5", "OK"),
+            ("SET bar 1", "OK"),
+            ("SET hello 1", "OK"),
+        ],
+    );
+    let report = ask(&mut client, "HOTKEYS GET").replace("\r\n", " ");
+    assert!(report.contains(" selected-slots *2 *1 :7 *2 :5061 :5062 "), "{report}");
+    assert!(report.contains(" by-net-bytes *2 $3 bar :"), "{report}");
 }
 
 #[test]

@@ -56,6 +56,29 @@ fn has(client: &mut Client, key: &str, value: &str) -> bool {
 }
 
 #[test]
+fn info_shows_the_serial_and_the_remaining_time_of_each_certificate() {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("one"));
+    let (ca, ours) = (authority.write(dir.path(), "one"), authority.issue(dir.path(), "pollux"));
+    let (port, plain) = (free_port().to_string(), free_port().to_string());
+    with_node_of(dir.path(), &with_plain(&plain, settings(&port, &ours, &ca)), |_, client| {
+        // The certificates of tests expire on 4096-01-01.
+        let expected = 67_090_118_400 - base::clock::unix_ms().0 / 1000;
+        let [of_server, of_ca] = ["server", "ca"].map(|role| {
+            let left = field(client, "tls", &format!("tls_{role}_cert_expires_in_seconds"));
+            assert!(expected.abs_diff(left.parse().unwrap()) < 600, "{role}: {left}");
+            let serial = field(client, "tls", &format!("tls_{role}_cert_serial"));
+            assert!(
+                serial.len() > 30 && serial.bytes().all(|it| it.is_ascii_hexdigit()),
+                "{serial}"
+            );
+            serial
+        });
+        assert_ne!(of_server, of_ca);
+        assert!(!ask(client, "INFO tls").contains("tls_client_"));
+    });
+}
+
+#[test]
 fn pollux_follows_a_real_server() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new("one");
