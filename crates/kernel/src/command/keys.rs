@@ -26,7 +26,6 @@ pub(crate) const COMMANDS: &[Binding] = &[
 ];
 
 const SAME_OBJECT: ErrorReply = ErrorReply::new("ERR source and destination objects are the same");
-const DB_OUT_OF_RANGE: ErrorReply = ErrorReply::new("ERR DB index is out of range");
 
 /// DEL and UNLINK: the store frees what is large in the background for both.
 fn del(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
@@ -169,7 +168,7 @@ fn existing(cx: &CommandContext<'_>, number: i32) -> Result<u16, Stop> {
     u16::try_from(number)
         .ok()
         .filter(|&db| db < cx.keys.databases())
-        .ok_or(Stop::Error(DB_OUT_OF_RANGE))
+        .ok_or(Stop::Error(ErrorReply::DB_OUT_OF_RANGE))
 }
 
 fn dbsize(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {

@@ -9,7 +9,7 @@ use crate::handler::NodeContext;
 use crate::script::Scripts;
 use crate::{client_list, eviction, process};
 
-/// Memory of the node by what it is for (bytes).
+/// The memory of the node by purpose (bytes).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryReport {
     pub(crate) used: u64,
@@ -17,16 +17,15 @@ pub(crate) struct MemoryReport {
     pub(crate) resident: u64,
     pub(crate) allocator: Usage,
     pub(crate) clients: u64,
-    /// What replicas of Redis are still to be sent, beyond the backlog that is kept for those that come back.
+    /// Unsent output for replicas of Redis, beyond the backlog that is kept for returning replicas.
     pub(crate) replicas: u64,
-    /// Memory for which no key is evicted: that, and what is left of it once the replicas are gone, the log's tail, and what a
-    /// snapshot takes.
+    /// Memory for which no key is evicted: the output for present and former replicas, the log's tail, and a snapshot.
     pub(crate) not_counted: u64,
     /// The newest ops, kept for replicas and for the log's threads.
     pub(crate) log_tail: u64,
     /// In use before there was any data.
     pub(crate) startup: u64,
-    /// What is in use without being data: at startup, tables of the databases, clients, the log's tail, a snapshot.
+    /// Memory that holds no data: that of the startup, tables of the databases, clients, the log's tail, a snapshot.
     pub(crate) overhead: u64,
     pub(crate) keys: u64,
 }
@@ -71,7 +70,7 @@ impl MemoryReport {
     }
 }
 
-/// What scripts take: their interpreters, and what the node knows of them.
+/// The memory of scripts: their interpreters, and their cached code.
 fn scripts(out: &mut Fields, scripts: &Scripts, libraries: &Libraries) {
     let vm_eval = scripts.vm_bytes() as u64;
     let vm_functions = scripts.functions.vm_bytes() as u64;
