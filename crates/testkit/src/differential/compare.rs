@@ -175,7 +175,8 @@ fn same_but_ages(release: Release, redis: &Frame, pollux: &Frame) -> bool {
         _ => at > 0 && left[at - 1].text().is_some_and(|name| AGES.contains(&name)),
     };
     let may_differ = |at: usize| {
-        at > 0 && left[at - 1].text().is_some_and(|name| peers::is_other_field(release, name))
+        at > 0
+            && left[at - 1].text().is_some_and(|name| peers::is_other_field(release, name, &left))
     };
     a == b
         && left.len() == right.len()

@@ -3,6 +3,7 @@
 use Test::{Contain, EqualAfter, SameErrorCode};
 
 use crate::differential::compare::Release;
+use crate::differential::frame::Frame;
 use crate::differential::payload;
 
 const REDIS: &[Release] = &[Release::Redis8];
@@ -189,8 +190,15 @@ const ACCEPTED: &[Accepted] = &[
     row(
         VALKEY,
         "HGETEX",
-        Contain("[", "-ERR unknown argument"),
-        "Valkey takes a key named FIELDS for the keyword too",
+        Contain("[", "-NOPERM No permissions to access a key"),
+        "Valkey lets a user who may only read a key change the deadlines of its fields",
+    )
+    .with_other_data(),
+    row(
+        BOTH,
+        "PFADD",
+        Contain("-INVALIDOBJ", ":"),
+        "the peers keep a part of an earlier PFADD that failed on a damaged sketch",
     )
     .with_other_data(),
     row(
@@ -257,6 +265,10 @@ pub(in crate::differential) fn is_unsent(
     match (release, command) {
         // Valkey aborts the transaction.
         (Release::Valkey9, "MULTI" | "WATCH" | "CLIENT REPLY") => is_queued,
+        // Valkey takes a key named FIELDS for the keyword too. Redis does not.
+        (Release::Valkey9, "HGETEX" | "HSETEX") => {
+            args.get(1).is_some_and(|key| key.eq_ignore_ascii_case(b"FIELDS"))
+        }
         // With a negative offset, Valkey returns members of a large sorted set. Redis returns none.
         (Release::Valkey9, _) if command.starts_with("ZR") => args
             .windows(2)
@@ -308,7 +320,26 @@ pub(in crate::differential) fn is_other_encoding(
     }
 }
 
-/// Whether this field of XINFO may differ: Valkey counts trimmed entries in the lag of a group.
-pub(in crate::differential) fn is_other_field(release: Release, name: &[u8]) -> bool {
-    release == Release::Valkey9 && name == b"lag"
+/// Whether this field of XINFO may differ. `fields`: the names and values in the peer's reply.
+pub(in crate::differential) fn is_other_field(
+    release: Release,
+    name: &[u8],
+    fields: &[Frame],
+) -> bool {
+    let id = |name: &[u8]| -> Option<(u64, u64)> {
+        let value = fields.chunks(2).find(|pair| pair[0].text() == Some(name))?.get(1)?;
+        let (ms, sequence) = str::from_utf8(value.text()?).ok()?.split_once('-')?;
+        ms.parse().ok().zip(sequence.parse().ok())
+    };
+    match name {
+        // Valkey counts trimmed entries in the lag of a group.
+        b"lag" => release == Release::Valkey9,
+        // The peers keep an empty first node if its last entry was deleted, and MINID has trimmed the other entries.
+        b"radix-tree-keys" | b"radix-tree-nodes" if BOTH.contains(&release) => {
+            let (deleted, first) = (id(b"max-deleted-entry-id"), id(b"recorded-first-entry-id"));
+            let zero = Some((0, 0));
+            deleted > zero && (first == zero || deleted < first)
+        }
+        _ => false,
+    }
 }
