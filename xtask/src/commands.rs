@@ -62,7 +62,7 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
     let text = match routing(spec) {
         Routing::Refused(error) => return refused(error),
         _ if spec.group == Group::Cluster => return refused(NO_CLUSTER),
-        _ if spec.name == "script|debug" => return refused(&NO_DEBUGGER.0),
+        _ if spec.name == "script|debug" => return refused(&NO_DEBUGGER.text()),
         _ if is_missing(spec) || spec.name == "client|import-source" => "refused",
         _ if is_about_clients(spec) => "this proxy",
         _ if matches!(spec.name, "debug" | "role") => "first shard",

@@ -45,11 +45,14 @@ reply_changes! {
     StreamCounters = 7, 0, "the number of fields", "xinfo|groups xinfo|stream";
     AutoclaimDeleted = 7, 0, "the number of fields", "xautoclaim";
     ShortScores = 7, 2, "the digits of scores", WITH_SCORES;
+    ShortScriptNumbers = 7, 2, "the digits of numbers that scripts pass to commands", "eval eval_ro evalsha evalsha_ro fcall fcall_ro";
     PayloadFlag = 7, 2, "the flags of users", "acl|getuser";
     SmallListsAndSets = 7, 2, "the names of encodings", "object|encoding";
     ConsumerActivity = 7, 2, "the number of fields", "xinfo|consumers xinfo|stream";
     BitRangeErrors = 7, 4, "the reply to a wrong range", "bitcount bitpos";
     TrimmedLag = 7, 4, "the lag of groups in trimmed streams", "xinfo|groups xinfo|stream";
+    // This change came with Valkey 8.0.
+    OptionalBitEnd = 8, 0, "the reply to a start without an end", "bitcount";
     EntriesReadCut = 8, 6, "the bound of ENTRIESREAD", "xgroup|create xgroup|setid";
     StreamIdmpFields = 8, 6, "the number of fields", "xinfo|stream";
     // These two came with 8.8, for which the highest offered version stands in.
@@ -95,7 +98,7 @@ pub fn error_in(version: RedisVersion, error: ErrorReply) -> ErrorReply {
         (ReplyChange::LoginErrors, "ERR Client sent AUTH, but no password is set")
     } else if error == ErrorReply::DB_OUT_OF_RANGE {
         (ReplyChange::DbIndexError, "ERR invalid DB index")
-    } else if error.0.starts_with("BUSYKEY ") {
+    } else if error.as_bytes().starts_with(b"BUSYKEY ") {
         (ReplyChange::BusyKeyError, "ERR Target key name is busy.")
     } else {
         return error;
@@ -153,6 +156,15 @@ mod tests {
             for spec in specs(commands) {
                 assert!(FIRST_RELEASES[spec.id.index()] < *since, "{}", spec.name);
             }
+        }
+    }
+
+    #[test]
+    fn the_changes_of_scripts_and_bitcount_are_named() {
+        let [from, to] = [RedisVersion::new(8, 0), RedisVersion::new(6, 2)];
+        let found = differences(from, to, &specs("eval bitcount"));
+        for topic in ["errors of scripts", "numbers that scripts pass", "a start without an end"] {
+            assert!(found.iter().any(|text| text.contains(topic)), "{topic}: {found:?}");
         }
     }
 

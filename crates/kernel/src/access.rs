@@ -141,7 +141,12 @@ impl Frontend {
         let now = monotonic_clock();
         match refused.newest {
             Some((peer, why)) => {
-                self.refused.note_many(refused.count, peer, ErrorReply::refused(why).0.into(), now);
+                self.refused.note_many(
+                    refused.count,
+                    peer,
+                    ErrorReply::refused(why).text().into(),
+                    now,
+                );
             }
             None => {
                 self.refused.tell(now);

@@ -30,8 +30,8 @@ pub(crate) fn measure(
     if took >= limits.noteworthy || bytes >= limits.noteworthy_bytes { Some(took) } else { None }
 }
 
-/// Counts a call of a command that has just ended, and returns the time that it took: since the one
-/// before it ended, so that each command costs one look at the clock.
+/// Counts a call of a command that has just ended, and returns the time that it took: since the previous
+/// command ended, so that each command reads the clock once.
 #[inline]
 pub(crate) fn count_call(node: &mut Node, spec: &CommandSpec, ended: Ended) -> Duration {
     let tick = monotonic_clock();
@@ -91,9 +91,9 @@ pub(crate) fn log_call(
     }
 }
 
-/// Counts an error reply, unless the command says that it was.
+/// Counts an error reply, unless a script has counted the error already.
 pub(crate) fn count_error(node: &mut Node, error: &ErrorReply) {
     if !std::mem::take(&mut node.is_error_counted) {
-        node.env.counters.error(&error.0);
+        node.env.counters.error(error.as_bytes());
     }
 }

@@ -536,7 +536,8 @@ impl ExecutionContext<'_> {
     ) -> After {
         self.node.front.show_command_of(&mut self.node.env, Shown::After, token, spec, args);
         self.end_transaction(token);
-        let reason = reason.0.strip_prefix("ERR ").unwrap_or(&reason.0);
+        let reason = reason.text();
+        let reason = reason.strip_prefix("ERR ").unwrap_or(&reason);
         let text = format!("EXECABORT Transaction discarded because of: {reason}");
         let error = ErrorReply::from(text);
         count_error(self.node, &error);

@@ -82,7 +82,7 @@ fn resettable(cx: &NodeContext<'_>) -> [Figure; RESETTABLE] {
         (Class::Write.commands(), write),
         (Class::Other.commands(), other),
         ("errors", stats.error_replies),
-        ("memory_refusals", stats.errors().find(|(code, _)| *code == "OOM").map_or(0, |it| it.1)),
+        ("memory_refusals", stats.errors().find(|(code, _)| *code == b"OOM").map_or(0, |it| it.1)),
         ("hits", tally.hits),
         ("misses", tally.misses),
         ("keys_expired", tally.expired),

@@ -23,7 +23,7 @@ pub(crate) use waits::{ClientWait, Counts, Latencies, Waits};
 
 /// Error codes counted apart; further ones are summed up under [`ERROR_CODES_REST`].
 const ERROR_CODES_MAX: usize = 128;
-const ERROR_CODES_REST: &str = "OTHER";
+const ERROR_CODES_REST: &[u8] = b"OTHER";
 /// Longest code that is taken for one.
 const ERROR_CODE_BYTES_MAX: usize = 64;
 
@@ -55,7 +55,7 @@ pub struct Stats {
     by_command: ByCommand,
     /// Since the process began, CONFIG RESETSTAT or not.
     pub(crate) latencies: Latencies,
-    errors: BTreeMap<String, u64>,
+    errors: BTreeMap<Vec<u8>, u64>,
     /// Connections of clients that were let in.
     pub accepted_connections: u64,
     /// Connections refused because of `maxclients`.
@@ -143,9 +143,9 @@ impl Stats {
     }
 
     /// Counts an error reply by its code, the first word of `text`.
-    pub fn error(&mut self, text: &str) {
+    pub fn error(&mut self, text: &[u8]) {
         self.error_replies += 1;
-        let code = text.split(' ').next().unwrap_or_default();
+        let code = text.split(|byte| b" \r\n".contains(byte)).next().unwrap_or_default();
         let code = if code.len() > ERROR_CODE_BYTES_MAX { ERROR_CODES_REST } else { code };
         if let Some(count) = self.errors.get_mut(code) {
             *count += 1;
@@ -182,8 +182,8 @@ impl Stats {
     }
 
     /// Codes and counts of error replies, by code.
-    pub fn errors(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.errors.iter().map(|(code, &count)| (code.as_str(), count))
+    pub fn errors(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        self.errors.iter().map(|(code, &count)| (code.as_slice(), count))
     }
 
     /// CONFIG RESETSTAT: everything that is shown counts from 0 again, but for the peak of memory.
@@ -441,9 +441,9 @@ mod tests {
     fn invented_error_codes_are_bounded() {
         let mut stats = Stats::default();
         for i in 0..1000 {
-            stats.error(&format!("E{i} text"));
+            stats.error(format!("E{i} text").as_bytes());
         }
-        stats.error(&"x".repeat(1000));
+        stats.error(&[b'x'; 1000]);
         assert!(stats.errors().count() <= ERROR_CODES_MAX + 1);
         assert_eq!(stats.errors().map(|(_, count)| count).sum::<u64>(), 1001);
         assert_eq!(stats.error_replies, 1001);

@@ -6,7 +6,7 @@ use base::RedisVersion;
 use sha1::{Digest, Sha1};
 
 use crate::convert;
-use crate::host::{LogLevel, Refused, Registration, Words};
+use crate::host::{Dialect, LogLevel, Refused, Registration, Words};
 use crate::library::put_functions;
 use crate::sandbox::{FunctionRef, Purpose};
 use crate::stack::{Function, Kind, Raise, Stack};
@@ -172,7 +172,7 @@ fn take_words(stack: &mut Stack<'_>, words: &mut Words) -> Result<(), &'static s
                 words.push(word);
             }
             Kind::Number => {
-                push_number(words, stack.number(position).expect("it is a number"), stack.version())
+                push_number(words, stack.number(position).expect("it is a number"), stack.dialect())
             }
             _ => return Err("Lua redis lib command arguments must be strings or integers"),
         }
@@ -181,13 +181,13 @@ fn take_words(stack: &mut Stack<'_>, words: &mut Words) -> Result<(), &'static s
 }
 
 /// Integers in full, as commands know no exponent in them; others as scores are written.
-fn push_number(words: &mut Words, number: f64, version: RedisVersion) {
+fn push_number(words: &mut Words, number: f64, dialect: Dialect) {
     let integer = number as i64;
     if number.abs() <= INTEGER_MAX && integer as f64 == number {
         words.push(itoa::Buffer::new().format(integer).as_bytes());
     } else if number.is_nan() && number.is_sign_negative() {
         words.push(b"-nan");
-    } else if version < RedisVersion::new(7, 2) {
+    } else if !dialect.has_short_numbers {
         words.push(&base::number::format_double_17(number));
     } else {
         words.push(&base::number::format_double(number));
@@ -263,8 +263,7 @@ fn error_reply(stack: &mut Stack<'_>) -> Result<u32, Raise> {
     if stack.top() != 1 || stack.kind(1) != Kind::String {
         return give(stack, "wrong number or type of arguments");
     }
-    if stack.version() < RedisVersion::new(7, 0) {
-        // These versions add no error code.
+    if !stack.dialect().adds_error_code {
         stack.push_table(0, 1)?;
         stack.push_copy(1)?;
         stack.set_field(-2, "err")?;

@@ -290,7 +290,7 @@ impl Writer<'_, '_> {
         stack.get_field(-1, "ignore_error_stats_update")?;
         let is_counted = stack.kind(-1) == Kind::Boolean && stack.boolean(-1);
         stack.pop(1);
-        let error = ErrorReply::from(one_line(message));
+        let error = ErrorReply::from_bytes(message.to_vec());
         self.reply.error(&error);
         if !is_counted {
             self.errors.push(error);

@@ -14,10 +14,8 @@ use std::ffi::c_void;
 use std::fmt;
 use std::ptr::{self, NonNull};
 
-use base::RedisVersion;
-
 use crate::cjson;
-use crate::host::{Host, Words};
+use crate::host::{Dialect, Host, Words};
 
 /// What `malloc` of C promises.
 const ALIGN: usize = 16;
@@ -33,7 +31,7 @@ pub(crate) struct Heap {
     pub(crate) is_killed: Cell<bool>,
     pub(crate) scratch: Cell<Scratch>,
     pub(crate) json: Cell<cjson::Settings>,
-    pub(crate) version: Cell<RedisVersion>,
+    pub(crate) dialect: Cell<Dialect>,
 }
 
 /// Words and reply of the running command: kept, so that each call does without taking memory.
@@ -60,7 +58,7 @@ impl Heap {
             is_killed: Cell::new(false),
             scratch: Cell::default(),
             json: Cell::default(),
-            version: Cell::new(RedisVersion::DEFAULT),
+            dialect: Cell::default(),
         }
     }
 

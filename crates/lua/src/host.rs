@@ -1,5 +1,25 @@
 //! What a running script asks of the program around it.
 
+/// The version of Redis that scripts see, and the rules that depend on the version.
+#[derive(Clone, Copy, Debug)]
+pub struct Dialect {
+    pub version: base::RedisVersion,
+    /// A number that a script passes to a command has as few digits as possible, instead of 17.
+    pub has_short_numbers: bool,
+    /// `redis.error_reply` adds the code ERR to a text without a code.
+    pub adds_error_code: bool,
+}
+
+impl Default for Dialect {
+    fn default() -> Dialect {
+        Dialect {
+            version: base::RedisVersion::DEFAULT,
+            has_short_numbers: true,
+            adds_error_code: true,
+        }
+    }
+}
+
 /// The words of a command that a script gives to `redis.call`.
 #[derive(Debug, Default)]
 pub struct Words {

@@ -35,5 +35,5 @@ mod stack;
 mod structs;
 
 pub use api::sha1_hex;
-pub use host::{Host, LogLevel, Refused, Registration, Words};
+pub use host::{Dialect, Host, LogLevel, Refused, Registration, Words};
 pub use sandbox::{Answer, Failure, FunctionRef, Purpose, Sandbox};

@@ -15,11 +15,9 @@
 use std::ffi::{CString, c_int};
 use std::ptr::NonNull;
 
-use base::RedisVersion;
-
 use crate::ffi::{self, State};
 use crate::heap::{self, Heap};
-use crate::host::Host;
+use crate::host::{Dialect, Host};
 use crate::library;
 use crate::stack::{Kind, Raise, Stack, hook};
 
@@ -153,9 +151,10 @@ impl Sandbox {
         self.heap().set_bound(bytes);
     }
 
-    /// Sets `redis.REDIS_VERSION`, also for the scripts that are compiled already.
-    pub fn set_version(&mut self, version: RedisVersion) {
-        if self.heap().version.replace(version) == version {
+    /// Sets the dialect and `redis.REDIS_VERSION`, also for the scripts that are compiled already.
+    pub fn set_dialect(&mut self, dialect: Dialect) {
+        let version = dialect.version;
+        if self.heap().dialect.replace(dialect).version == version {
             return;
         }
         // Scripts may have filled the heap.

@@ -18,7 +18,7 @@ use std::ptr::{self, NonNull};
 use crate::cjson;
 use crate::ffi::{self, Debug as DebugInfo, State};
 use crate::heap::{Heap, Scratch};
-use crate::host::Host;
+use crate::host::{Dialect, Host};
 
 /// A function that scripts can call: the number of results that it leaves on top, or why it failed.
 pub(crate) type Function = fn(&mut Stack<'_>) -> Result<u32, Raise>;
@@ -314,9 +314,8 @@ impl<'s> Stack<'s> {
         Ok(())
     }
 
-    /// The version of Redis that scripts see.
-    pub(crate) fn version(&self) -> base::RedisVersion {
-        self.heap.version.get()
+    pub(crate) fn dialect(&self) -> Dialect {
+        self.heap.dialect.get()
     }
 
     /// How JSON is read and written here.

@@ -378,7 +378,7 @@ mod tests {
             let mut hello = hello(Peer::Agent);
             change(&mut hello);
             let refused = identity().check(&hello).unwrap_err();
-            assert_eq!(refused.0, expect);
+            assert_eq!(refused.text(), expect);
         };
         check(|hello| hello.secret = b"guess".to_vec(), "IDENTITY secret differs");
         check(

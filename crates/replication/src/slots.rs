@@ -266,7 +266,9 @@ impl Worker {
         let asked_at = Instant::now();
         let (answer, lacks_digests) = match connection.ask(&request.words()) {
             // Version 0.2.0 does not know COMPARE.
-            Err(LinkError::Refused(why)) if request.compares && why == ErrorReply::SYNTAX.0 => {
+            Err(LinkError::Refused(why))
+                if request.compares && why == ErrorReply::SYNTAX.text() =>
+            {
                 let plain = SlotsRequest { compares: false, ..request.clone() };
                 (connection.ask(&plain.words())?, true)
             }

@@ -570,7 +570,7 @@ fn perform(
 ) -> Result<(), AloneError> {
     let resolved = table::resolve(args);
     if let Some(error) = table::unresolved(&resolved, args) {
-        return Err(wrong(path, &error.0));
+        return Err(wrong(path, &error));
     }
     let Resolved::Known { spec, .. } = resolved else { unreachable!("looked at above") };
     if !is_of_data(spec) {

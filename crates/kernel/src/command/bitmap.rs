@@ -14,7 +14,6 @@ mod operate;
 
 use std::ops::Range;
 
-use base::RedisVersion;
 use base::number::parse_i64;
 use catalog::versions::ReplyChange;
 use store::StringRef;
@@ -128,8 +127,7 @@ fn bit_range(start: i64, end: i64, counts_bits: bool, bytes: &[u8]) -> Range<usi
 }
 
 fn bitcount(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
-    // Valkey 8.0 has made the end optional.
-    let is_end_optional = cx.reply.version() >= RedisVersion::new(8, 0);
+    let is_end_optional = ReplyChange::OptionalBitEnd.is_in(cx.reply.version());
     if args.len() > 2 && ReplyChange::BitRangeErrors.is_in(cx.reply.version()) {
         count_in(b"", args, is_end_optional)?;
         if args.len() == 5 {

@@ -26,7 +26,7 @@ pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(),
         cx.node.env.config.take_from(&next, names);
         let said: &[&str] = if names.is_empty() { &["tls-cert-file"] } else { names };
         if let Err(Stop::Error(error)) = enact(cx, before, names, said) {
-            problems.push(error.0.into_owned());
+            problems.push(error.to_string());
         }
     }
     if cx.node.env.config.settings().aclfile.is_empty() || !told.users.is_empty() {

@@ -226,7 +226,7 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     let hello = match checked {
         Ok(hello) => hello,
         Err(refusal) => {
-            tracing::warn!(peer = %cx.command.session.peer, why = %refusal.0, "a stranger was refused");
+            tracing::warn!(peer = %cx.command.session.peer, why = %refusal, "a stranger was refused");
             cx.command.session.close_after_reply = true;
             return Err(refusal.into());
         }

@@ -31,7 +31,7 @@ fn error(text: &'static str) -> Stop {
 fn info(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     cx.node.refresh_facts(cx.command.keys);
     let text = info::text(cx, &args.from(1));
-    cx.command.reply.verbatim("txt", text.as_bytes());
+    cx.command.reply.verbatim("txt", &text);
     Ok(())
 }
 

@@ -13,7 +13,8 @@ mod memory;
 mod refresh;
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Display};
+use std::io::Write as _;
 
 use base::number::format_bytes;
 use catalog::CommandSpec;
@@ -78,7 +79,7 @@ fn wanted(names: &[&[u8]]) -> Vec<Section> {
 }
 
 /// The reply to `INFO name ...`.
-pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> String {
+pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> Vec<u8> {
     let mut out = Fields::default();
     for (title, write) in wanted(names) {
         out.section(title);
@@ -96,13 +97,14 @@ pub(crate) fn text(cx: &NodeContext<'_>, names: &[&[u8]]) -> String {
 /// The reply under construction.
 #[derive(Default)]
 struct Fields {
-    text: String,
+    /// UTF-8, except for the error codes of scripts.
+    text: Vec<u8>,
 }
 
 impl Fields {
     fn section(&mut self, title: &str) {
         if !self.text.is_empty() {
-            self.text.push_str("\r\n");
+            self.text.extend_from_slice(b"\r\n");
         }
         self.line(format_args!("# {title}"));
     }
@@ -116,7 +118,7 @@ impl Fields {
     }
 
     fn line(&mut self, line: fmt::Arguments<'_>) {
-        write!(self.text, "{line}\r\n").expect("a String takes any text");
+        write!(self.text, "{line}\r\n").expect("a Vec takes any text");
     }
 
     /// `name` in bytes and `name_human`.
@@ -542,7 +544,8 @@ fn commandstats(out: &mut Fields, stats: &Stats) {
 
 fn errorstats(out: &mut Fields, stats: &Stats) {
     for (code, count) in stats.errors() {
-        out.line(format_args!("errorstat_{code}:count={count}"));
+        out.text.extend([b"errorstat_", code].concat());
+        out.line(format_args!(":count={count}"));
     }
 }
 
@@ -629,13 +632,13 @@ mod tests {
         let get = catalog::find(b"get").expect("in the catalog").id;
         stats.record(get, 1500, crate::stats::Ended::Replied, true);
         stats.record(get, 2500, crate::stats::Ended::Failed, true);
-        stats.error("WRONGTYPE x");
+        stats.error(b"WRONGTYPE x");
         let mut out = Fields::default();
         commandstats(&mut out, &stats);
         errorstats(&mut out, &stats);
         latencystats(&mut out, &stats, &[50.0, 99.9]);
         assert_eq!(
-            out.text,
+            String::from_utf8(out.text).unwrap(),
             "cmdstat_get:calls=2,usec=4,usec_per_call=2.00,rejected_calls=0,failed_calls=1\r\n\
              errorstat_WRONGTYPE:count=1\r\n\
              latency_percentiles_usec_get:p50=1.503,p99.9=2.527\r\n"

@@ -230,7 +230,7 @@ impl Moves {
         // Registered before the answer is decided, so that the log which that promises stays.
         let consumer = log.register_consumer(request.position.opid);
         let answered = self.answer_slots(&around.env.clock, keys, request);
-        let (answer, given) = answered.map_err(|error| io::Error::other(error.0))?;
+        let (answer, given) = answered.map_err(io::Error::other)?;
         let queue = role.and_then(Replication::snapshot_queue);
         let queue = queue.ok_or(io::ErrorKind::NotConnected)?;
         let Detached { stream, output: mut greeting, .. } = around.front.net.detach(token)?;

@@ -167,7 +167,9 @@ mod tests {
         let mut sandbox = Sandbox::new(Purpose::Scripts, 64 << 20);
         let mut cache = Cache::default();
         let error = cache.add(&mut sandbox, b"return (", false).unwrap_err();
-        assert!(error.0.starts_with("ERR Error compiling script (new function): user_script:1:"));
+        assert!(
+            error.text().starts_with("ERR Error compiling script (new function): user_script:1:")
+        );
         assert!(cache.is_empty() && cache.bytes() == 0);
     }
 }

@@ -102,7 +102,7 @@ mod tests {
             });
             match (found, expect) {
                 (Ok(found), Ok((names, length))) => assert_eq!(found, (names.to_vec(), length)),
-                (Err(error), Err(text)) => assert_eq!(error.0, text),
+                (Err(error), Err(text)) => assert_eq!(error.text(), text),
                 (found, expect) => panic!("{code}: {found:?}, not {expect:?}"),
             }
         };

@@ -20,7 +20,8 @@ use std::ops::Deref as _;
 
 use base::{Awake, RedisVersion};
 use catalog::Args;
-use lua::{LogLevel, Purpose, Sandbox};
+use catalog::versions::ReplyChange;
+use lua::{Dialect, LogLevel, Purpose, Sandbox};
 use net::Token;
 use store::Graveyard;
 use wire::resp::reply::ErrorReply;
@@ -190,7 +191,11 @@ fn take_or_make(
         Box::new(if options.offers_deprecated { sandbox } else { sandbox.without_deprecated() })
     });
     sandbox.set_memory_max(options.memory_bytes_max);
-    sandbox.set_version(options.version);
+    sandbox.set_dialect(Dialect {
+        version: options.version,
+        has_short_numbers: ReplyChange::ShortScriptNumbers.is_in(options.version),
+        adds_error_code: ReplyChange::ScriptErrors.is_in(options.version),
+    });
     sandbox
 }
 

@@ -117,8 +117,8 @@ pub(crate) fn run(
 fn answer(cx: &mut NodeContext<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdResult {
     if let Some(text) = reply.strip_prefix(b"-") {
         cx.node.is_error_counted = errors.is_empty();
-        let text = String::from_utf8_lossy(text);
-        return Err(ErrorReply::from(text.trim_end_matches("\r\n").to_owned()).into());
+        let text = text.strip_suffix(b"\r\n").unwrap_or(text);
+        return Err(ErrorReply::from_bytes(text.to_vec()).into());
     }
     for error in errors {
         accounting::count_error(cx.node, error);
@@ -129,23 +129,24 @@ fn answer(cx: &mut NodeContext<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdR
 
 /// Tells what ended the script.
 fn fail(cx: &mut NodeContext<'_>, call: &Call<'_>, failure: Failure) -> CmdResult {
-    let message = failure.message.map(|text| String::from_utf8_lossy(&text).into_owned());
     let name = call.name;
     if failure.is_bare {
-        let message: String = message.unwrap_or_default().chars().take(100).collect();
-        return Err(ErrorReply::from(format!("ERR Error running script {name}, {message}")).into());
+        let mut text = format!("ERR Error running script {name}, ").into_bytes();
+        text.extend(failure.message.iter().flatten().take(100));
+        return Err(ErrorReply::from_bytes(text).into());
     }
-    let mut text = message.unwrap_or_else(|| "ERR unknown error".to_owned());
+    let mut text = failure.message.unwrap_or_else(|| b"ERR unknown error".to_vec());
     if let Some((source, line)) = failure.place {
-        text = if ReplyChange::ScriptErrors.is_in(cx.command.reply.version()) {
-            format!("{text} script: {name}, on {source}:{line}.")
+        if ReplyChange::ScriptErrors.is_in(cx.command.reply.version()) {
+            text.extend(format!(" script: {name}, on {source}:{line}.").bytes());
         } else {
             // Only the error of a command had a code.
-            let cause = text.strip_prefix("ERR ").filter(|_| !failure.is_counted).unwrap_or(&text);
-            format!("ERR Error running script (call to f_{name}): {source}:{line}: {cause}")
-        };
+            let cause = text.strip_prefix(b"ERR ").filter(|_| !failure.is_counted).unwrap_or(&text);
+            let place = format!("ERR Error running script (call to f_{name}): {source}:{line}: ");
+            text = [place.as_bytes(), cause].concat();
+        }
     }
-    let error = ErrorReply::from(text);
+    let error = ErrorReply::from_bytes(text);
     cx.node.is_error_counted = failure.is_counted;
     Err(error.into())
 }
@@ -407,7 +408,7 @@ impl Host for Run<'_, '_> {
                 self.cx.node.env.counters.reject(spec.id);
             }
             count_error(self.cx, &refusal);
-            Refused::Error(format!("-{}", refusal.0))
+            Refused::Error(format!("-{refusal}"))
         })
     }
 

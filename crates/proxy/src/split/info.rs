@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use base::number::format_bytes;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
-use super::raw::{Raw, UNEXPECTED};
+use super::raw::Raw;
 
 /// Numbers that are not added up: the greatest one counts.
 const GREATEST: &[&str] = &[
@@ -60,9 +60,11 @@ pub(super) fn write(
     page: &str,
     reply: &mut ReplyWriter<'_>,
 ) -> Result<(), ErrorReply> {
+    // The error code of a script may have any bytes.
+    let texts = replies.iter().map(|bytes| Raw(bytes).text().map(String::from_utf8_lossy));
+    let texts = texts.collect::<Result<Vec<_>, _>>()?;
     let mut pages = Pages::default();
-    for bytes in replies {
-        let text = std::str::from_utf8(Raw(bytes).text()?).map_err(|_| UNEXPECTED)?;
+    for text in &texts {
         pages.add(text);
     }
     pages.add(page);

@@ -17,12 +17,26 @@ pub enum Protocol {
 }
 
 /// The client's mistake, in Redis' exact words, code first: `ERR syntax error`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ErrorReply(pub Cow<'static, str>);
+/// The error of a script may have bytes that are not UTF-8.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ErrorReply(Cow<'static, [u8]>);
 
 impl ErrorReply {
     pub const fn new(text: &'static str) -> ErrorReply {
-        ErrorReply(Cow::Borrowed(text))
+        ErrorReply(Cow::Borrowed(text.as_bytes()))
+    }
+
+    pub fn from_bytes(bytes: Vec<u8>) -> ErrorReply {
+        ErrorReply(Cow::Owned(bytes))
+    }
+
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The error as text. Bytes that are not UTF-8 are replaced.
+    pub fn text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.0)
     }
 
     pub const SYNTAX: ErrorReply = ErrorReply::new("ERR syntax error");
@@ -71,13 +85,19 @@ impl ErrorReply {
 
 impl From<String> for ErrorReply {
     fn from(text: String) -> ErrorReply {
-        ErrorReply(Cow::Owned(text))
+        ErrorReply::from_bytes(text.into_bytes())
     }
 }
 
 impl fmt::Display for ErrorReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.text())
+    }
+}
+
+impl fmt::Debug for ErrorReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ErrorReply").field(&self.text()).finish()
     }
 }
 
@@ -142,7 +162,7 @@ impl<'a> ReplyWriter<'a> {
     /// Line breaks inside the text become spaces, as they would end the reply.
     pub fn error(&mut self, error: &ErrorReply) {
         self.out.push(b'-');
-        self.out.extend(error.0.bytes().map(|b| if matches!(b, b'\r' | b'\n') { b' ' } else { b }));
+        self.out.extend(error.0.iter().map(|&b| if matches!(b, b'\r' | b'\n') { b' ' } else { b }));
         self.out.extend_from_slice(b"\r\n");
     }
 

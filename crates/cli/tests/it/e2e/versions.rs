@@ -185,3 +185,31 @@ fn a_certificate_logs_its_user_in_and_new_files_are_read() {
         until("the second authority is trusted", || user_of(&renewed) == "app\n");
     }
 }
+
+#[test]
+fn shutdown_safe_ends_a_master_only_with_force() {
+    let site = Site::running(POLLUX, &[]);
+    let mut client = site.client();
+    check(&mut client, &[("SHUTDOWN SAFE", "ERR This node is a master"), ("SET k v", "OK")]);
+    client.call(&[b"SHUTDOWN", b"SAFE", b"FORCE"]).expect_err("the connection ends");
+}
+
+#[test]
+fn the_error_of_a_script_keeps_bytes_that_are_not_utf8() {
+    for (edition, code) in [("standard", r"\xffBAD"), ("cluster", r"\xef\xbf\xbdBAD")] {
+        let site = Site::running(POLLUX, &["--edition", edition]);
+        let mut client = site.client();
+        let mut ask =
+            |words: &[&[u8]]| client.call_raw(words).unwrap().1.escape_ascii().to_string();
+        for (script, expected) in [
+            (r"return redis.error_reply('\255BAD a\254')", r"-\xffBAD a\xfe\r\n"),
+            (r"return {{err = '\255BAD\r\nb'}}", r"*1\r\n-\xffBAD  b\r\n"),
+            (r"error({err = '\255BAD\nc'})", r"-\xffBAD c script: "),
+        ] {
+            let reply = ask(&[b"EVAL", script.as_bytes(), b"1", b"k"]);
+            assert!(reply.starts_with(expected), "{edition}: {reply}");
+        }
+        let info = ask(&[b"INFO", b"errorstats"]);
+        assert!(info.contains(&format!(r"\nerrorstat_{code}:count=3\r")), "{edition}: {info}");
+    }
+}

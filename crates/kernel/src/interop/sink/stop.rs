@@ -92,7 +92,7 @@ impl Follower {
 
     /// A command in a script of the master has failed. The script may expect that, unless the master would not have had this error.
     pub(crate) fn note_script_error(&mut self, around: &mut Surroundings<'_>, error: &ErrorReply) {
-        if *error == TOO_LARGE || error.0.contains("Unknown Redis command") {
+        if *error == TOO_LARGE || error.text().contains("Unknown Redis command") {
             self.miss_write(around, "of a script", error);
         }
     }
@@ -103,7 +103,8 @@ impl Follower {
             self.ask_for_image(around);
         } else if !around.env.config.settings().ignores_master_errors {
             // The rest of the text repeats the arguments, which may be secret.
-            let text = loggable(around, error).split(", with args").next().unwrap_or_default();
+            let text = loggable(around, error);
+            let text = text.split(", with args").next().unwrap_or_default();
             let why = format!("its write {write} cannot be carried out here: {text:.200}");
             self.stop_following(around, SourceStop::WriteFailed, &why);
         }
@@ -111,9 +112,9 @@ impl Follower {
 }
 
 /// The text of an error, or only its code with `hide-user-data-from-log`.
-fn loggable<'e>(around: &Surroundings<'_>, error: &'e ErrorReply) -> &'e str {
+fn loggable(around: &Surroundings<'_>, error: &ErrorReply) -> String {
     match around.env.config.settings().hides_user_data {
-        true => error.0.split(' ').next().unwrap_or_default(),
-        false => &error.0,
+        true => error.text().split(' ').next().unwrap_or_default().to_owned(),
+        false => error.to_string(),
     }
 }

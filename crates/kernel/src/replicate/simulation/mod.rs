@@ -264,7 +264,7 @@ impl World {
             false => Order::Replica { epoch, master: NodeId(number), address: address(number) },
         };
         let refused = self.hosts[at].hear(order).unwrap_err();
-        assert!(refused.0.starts_with("STALE"), "{refused:?}");
+        assert!(refused.text().starts_with("STALE"), "{refused:?}");
     }
 
     /// Somebody asks for the log who belongs to another cluster, or another shard, or has no right to.

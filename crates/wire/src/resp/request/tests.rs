@@ -60,7 +60,7 @@ fn check_error(input: &[u8], limits: &RequestLimits, text: &str) {
     for reads in [vec![input], bytewise] {
         let (_, error) = feed(&reads, limits);
         let error = error.unwrap_or_else(|| panic!("no error, wanted {text}"));
-        assert_eq!(ErrorReply::from(error).0, format!("ERR Protocol error: {text}"));
+        assert_eq!(ErrorReply::from(error).text(), format!("ERR Protocol error: {text}"));
     }
 }
 
