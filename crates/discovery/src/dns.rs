@@ -16,6 +16,7 @@
 //! answer each other in a loop.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +64,8 @@ struct Records<'a> {
     doubt: Option<Freshness>,
     /// `None`: the leader has not said lately which regions are healthy.
     globals: Option<Arc<[GlobalStatus]>>,
+    /// A random number that selects the first of several addresses. Most clients connect to the first address.
+    rotation: usize,
 }
 
 /// What the UDP socket and all TCP connections share.
@@ -176,7 +179,10 @@ impl Responder {
             Some(self.freshness.borrow().clone()).filter(|freshness| freshness.age().is_none());
         let knows_any = doubt.as_ref().is_none_or(|freshness| !freshness.serving.is_empty());
         let (here, globals) = (self.here.to_string(), self.globals.borrow().fresh());
-        let records = Records { zone, state: &state, servers: &servers, here, doubt, globals };
+        // A counter would fall into step with clients that ask for A and AAAA in turn.
+        let rotation = RandomState::new().hash_one(()) as usize;
+        let records =
+            Records { zone, state: &state, servers: &servers, here, doubt, globals, rotation };
         reply(bytes, knows_any.then_some(&records), zone, is_udp)
     }
 }
@@ -302,7 +308,7 @@ impl Records<'_> {
                 let master = self.master(instance)?;
                 let addresses =
                     readable(&master).filter_map(|replica| replica.address.ip.parse().ok());
-                Some(of_kind(kind, addresses))
+                Some(self.rotated(of_kind(kind, addresses)))
             }
             [node, instance] => {
                 let master = self.master(instance)?;
@@ -313,10 +319,17 @@ impl Records<'_> {
             [instance] => {
                 let master = self.master(instance)?;
                 let addresses = master.addresses().iter().filter(|_| master.node.is_some());
-                Some(of_kind(kind, addresses.filter_map(|address| address.ip.parse().ok())))
+                let addresses = addresses.filter_map(|address| address.ip.parse().ok());
+                Some(self.rotated(of_kind(kind, addresses)))
             }
             _ => None,
         }
+    }
+
+    fn rotated(&self, mut records: Vec<RData>) -> Vec<RData> {
+        let first = self.rotation.checked_rem(records.len()).unwrap_or(0);
+        records.rotate_left(first);
+        records
     }
 
     fn master(&self, instance: &str) -> Option<Master> {
@@ -452,6 +465,19 @@ mod tests {
     }
 
     #[test]
+    fn each_proxy_can_come_first() {
+        let (state, zone) = (state_with_proxies(), Name::from_ascii("db.example.").unwrap());
+        let question = Query::query(Name::from_ascii("shop.db.example.").unwrap(), RecordType::A);
+        let (zone, state, servers) = (&zone, &state, &BTreeMap::new());
+        let [even, odd] = [4, 7].map(|rotation| {
+            let (here, doubt, globals) = (String::new(), None, None);
+            let records = Records { zone, state, servers, here, doubt, globals, rotation };
+            records.look_up(&question).unwrap()
+        });
+        assert_eq!(odd, [even[1].clone(), even[0].clone()]);
+    }
+
+    #[test]
     fn names_are_answered_by_what_they_stand_for() {
         let (state, zone) = (state_with_proxies(), Name::from_ascii("db.example.").unwrap());
         let servers = BTreeMap::from([(1, "10.0.0.9:7379".to_owned())]);
@@ -462,6 +488,7 @@ mod tests {
             here: "10.0.0.9".into(),
             doubt: None,
             globals: None,
+            rotation: 0,
         };
         let check = |name: &str, kind: RecordType, expect: &str| {
             let mut query = Message::query();
@@ -540,6 +567,7 @@ mod tests {
                 here,
                 doubt,
                 globals: None,
+                rotation: 0,
             };
             let mut query = Message::query();
             query.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
@@ -560,6 +588,7 @@ mod tests {
             here: "10.0.0.9".into(),
             doubt: None,
             globals: None,
+            rotation: 0,
         };
         let mut seeds = Vec::new();
         for name in ["cache.db.example.", "_redis._tcp.replicas.cache.db.example.", "db.example."] {

@@ -49,6 +49,15 @@ impl Master {
         }
     }
 
+    /// Sets `address` to the proxy for the client at this address.
+    #[must_use]
+    pub(crate) fn for_client(mut self, client: IpAddr) -> Master {
+        if let Some(proxy) = choose_proxy(&self.proxies, client) {
+            self.address = proxy.clone();
+        }
+        self
+    }
+
     /// The name of the master in Sentinel's messages.
     pub(crate) fn title(&self) -> String {
         format!("master {} {}", self.name, self.address)
@@ -76,6 +85,17 @@ impl Replica {
     pub(crate) fn title(&self, master: &Master) -> String {
         format!("slave {} {} @ {} {}", self.name(), self.address, master.name, master.address)
     }
+}
+
+/// Spreads clients over the proxies by rendezvous hashing. Sentinel clients drop their connections when the master's address
+/// changes, so a client must get the same answer each time and from each config server.
+pub(crate) fn choose_proxy(proxies: &[Address], client: IpAddr) -> Option<&Address> {
+    // A fixed function, because config servers of different versions must agree.
+    let mix = |hash: u64, byte: u8| {
+        let product = (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        product ^ (product >> 32)
+    };
+    proxies.iter().max_by_key(|proxy| format!("{} {proxy}", plain(client)).bytes().fold(0, mix))
 }
 
 /// All instances, by name. `here` is the address at which the client reached this server.
@@ -188,6 +208,19 @@ fn down_since(state: &State, shard: &Shard) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_are_spread_and_keep_their_proxy_when_another_proxy_leaves() {
+        let proxies = [1, 2, 3].map(|host| Address { ip: format!("10.0.0.{host}"), port: 6379 });
+        let mut counts = [0; 3];
+        for client in (0..240).map(|host| IpAddr::from([10, 0, 1, host])) {
+            let chosen = choose_proxy(&proxies, client);
+            let at = proxies.iter().position(|proxy| Some(proxy) == chosen).expect("a proxy");
+            counts[at] += 1;
+            assert!(at == 0 || choose_proxy(&proxies[1..], client) == chosen, "{client}");
+        }
+        assert!(counts.iter().all(|count| (55..=105).contains(count)), "{counts:?}");
+    }
 
     #[test]
     fn an_address_is_one_that_the_client_can_reach() {

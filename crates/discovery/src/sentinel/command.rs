@@ -173,7 +173,7 @@ async fn run(
         }
         "info" => {
             // No verbatim text in RESP3, as from a Sentinel.
-            reply.bulk(query::info(sentinel, &session.here, &args[1..]).as_bytes());
+            reply.bulk(query::info(sentinel, session, &args[1..]).as_bytes());
         }
         "client" => return client(session, sentinel, args, &mut reply),
         "command" => return reference::command(args, &mut reply),

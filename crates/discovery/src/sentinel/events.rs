@@ -3,12 +3,13 @@
 //! Every config server applies the same log, so all servers publish the same messages in the same order.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use api::{Event, EventKind};
 use base::NodeId;
 use cluster::state::State;
 
-use crate::view::{Address, Master, Replica, endpoint, masters};
+use crate::view::{Address, Master, Replica, choose_proxy, endpoint, masters};
 
 /// A placeholder for the address at which the subscriber reached this server.
 pub(super) const HERE: &str = "\0";
@@ -17,16 +18,24 @@ pub(super) const HERE: &str = "\0";
 pub(super) struct Message {
     pub(super) channel: &'static str,
     text: String,
+    /// The addresses of an instance before and after a change of its proxies. The subscriber's old and new address follow the text.
+    switch: Option<[Vec<Address>; 2]>,
 }
 
 impl Message {
     pub(super) fn new(channel: &'static str, text: impl Into<String>) -> Message {
-        Message { channel, text: text.into() }
+        Message { channel, text: text.into(), switch: None }
     }
 
-    /// The text for a subscriber that reached this server at `here`.
-    pub(super) fn text(&self, here: &str) -> String {
-        self.text.replace(HERE, here)
+    /// The text for the subscriber at `client` that reached this server at `here`. `None`: the subscriber is not affected.
+    pub(super) fn text(&self, here: &str, client: IpAddr) -> Option<String> {
+        let Some([old, new]) = &self.switch else { return Some(self.text.replace(HERE, here)) };
+        let choose = |addresses: &[Address]| {
+            let resolve = |at: &Address| Address { ip: at.ip.replace(HERE, here), port: at.port };
+            choose_proxy(&addresses.iter().map(resolve).collect::<Vec<_>>(), client).cloned()
+        };
+        let (old, new) = (choose(old)?, choose(new)?);
+        (old != new).then(|| format!("{} {old} {new}", self.text))
     }
 }
 
@@ -49,9 +58,9 @@ pub(super) fn messages_between(old: &State, new: &State, quorum: usize) -> Vec<M
             None => instance.publish("+monitor", format!("{} quorum {quorum}", master.title())),
         }
         if !master.proxies.is_empty() {
-            let known = known.filter(|known| !master.proxies.contains(&known.address));
-            if let Some(Master { name, address, .. }) = known {
-                instance.publish("+switch-master", format!("{name} {address} {}", master.address));
+            if let Some(known) = known.filter(|known| known.addresses() != master.proxies) {
+                let switch = Some([known.addresses().to_vec(), master.proxies.clone()]);
+                all.push(Message { switch, ..Message::new("+switch-master", known.name) });
             }
             continue;
         }
@@ -217,6 +226,24 @@ impl InstanceEvents<'_> {
         };
         for gone in known.iter().filter(is_gone).collect::<Vec<_>>() {
             self.publish("+sdown", gone.title(self.master));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_clients_of_a_lost_proxy_are_switched() {
+        let [lost, kept] = [1, 2].map(|host| Address { ip: format!("10.0.0.{host}"), port: 1 });
+        let old = vec![lost.clone(), kept.clone()];
+        let switch = Some([old.clone(), vec![kept]]);
+        let message = Message { switch, ..Message::new("+switch-master", "shop") };
+        for client in (0..20).map(|host| IpAddr::from([10, 0, 1, host])) {
+            let is_affected = choose_proxy(&old, client) == Some(&lost);
+            let expected = is_affected.then_some("shop 10.0.0.1 1 10.0.0.2 1");
+            assert_eq!(message.text("", client).as_deref(), expected);
         }
     }
 }

@@ -99,7 +99,7 @@ pub(super) async fn execute(
     let request = Request { session, sentinel, freshness: sentinel.freshness() };
     match *subcommand {
         "masters" => {
-            let masters = masters(&sentinel.state(), &session.here);
+            let masters = masters_for(sentinel, session);
             reply.array(masters.len());
             masters.iter().for_each(|master| request.master(master, reply));
         }
@@ -133,7 +133,7 @@ pub(super) async fn execute(
         "myid" => reply.bulk(sentinel.server_id(sentinel.own_id).as_bytes()),
         // There is nothing to reset: each reply is built from the current state.
         "reset" => {
-            let masters = masters(&sentinel.state(), &session.here);
+            let masters = masters_for(sentinel, session);
             reply.count(masters.iter().filter(|m| is_asked_for(&args[2..], &m.name)).count());
         }
         "config" => config(args, reply)?,
@@ -157,6 +157,12 @@ pub(super) async fn execute(
     Ok(())
 }
 
+/// All instances, each with the address for this client.
+fn masters_for(sentinel: &Sentinel, session: &Session) -> Vec<Master> {
+    let masters = masters(&sentinel.state(), &session.here).into_iter();
+    masters.map(|master| master.for_client(session.peer.ip())).collect()
+}
+
 /// One request, with the freshness of the state at its start.
 struct Request<'a> {
     session: &'a Session,
@@ -167,7 +173,8 @@ struct Request<'a> {
 impl Request<'_> {
     fn named(&self, name: &[u8]) -> Result<Master, ErrorReply> {
         let name = std::str::from_utf8(name).map_err(|_| NO_SUCH_MASTER)?;
-        master(&self.sentinel.state(), name, &self.session.here).ok_or(NO_SUCH_MASTER)
+        let master = master(&self.sentinel.state(), name, &self.session.here);
+        Ok(master.ok_or(NO_SUCH_MASTER)?.for_client(self.session.peer.ip()))
     }
 
     fn is_up(&self, master: &Master) -> bool {
@@ -288,7 +295,7 @@ impl Request<'_> {
         let numbers = (parse_i64(args[3]), parse_i64(args[4]));
         let (Some(port), Some(_)) = numbers else { return Err(ErrorReply::NOT_AN_INTEGER) };
         let ip = text(args[2]);
-        let masters = masters(&self.sentinel.state(), &self.session.here);
+        let masters = masters_for(self.sentinel, self.session);
         let at =
             |master: &&Master| master.address.ip == ip && i64::from(master.address.port) == port;
         let is_down = self.freshness.age().is_some()
@@ -385,8 +392,8 @@ fn config(args: &[&[u8]], reply: &mut ReplyWriter<'_>) -> Result<(), ErrorReply>
 }
 
 /// The requested sections of INFO, or all sections if none is named.
-pub(super) fn info(sentinel: &Sentinel, here: &str, asked: &[&[u8]]) -> String {
-    type Section = fn(&Sentinel, &str) -> String;
+pub(super) fn info(sentinel: &Sentinel, session: &Session, asked: &[&[u8]]) -> String {
+    type Section = fn(&Sentinel, &Session) -> String;
     let sections: [(&str, Section); 4] = [
         ("Server", server_info),
         ("Clients", |sentinel, _| {
@@ -411,13 +418,13 @@ pub(super) fn info(sentinel: &Sentinel, here: &str, asked: &[&[u8]]) -> String {
         let is_asked = asked.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
         if wants_all || is_asked {
             let gap = if text.is_empty() { "" } else { "\r\n" };
-            let _ = write!(text, "{gap}# {name}\r\n{}", section(sentinel, here));
+            let _ = write!(text, "{gap}# {name}\r\n{}", section(sentinel, session));
         }
     }
     text
 }
 
-fn server_info(sentinel: &Sentinel, _: &str) -> String {
+fn server_info(sentinel: &Sentinel, _: &Session) -> String {
     let port =
         sentinel.options.addresses.get(&sentinel.own_id).map_or(0, std::net::SocketAddr::port);
     let uptime = sentinel.begun.elapsed().as_secs();
@@ -434,8 +441,8 @@ fn server_info(sentinel: &Sentinel, _: &str) -> String {
 }
 
 /// One line for each instance, as exporters expect. TILT is Sentinel's word for a server that distrusts its own state.
-fn sentinel_info(sentinel: &Sentinel, here: &str) -> String {
-    let (freshness, masters) = (sentinel.freshness(), masters(&sentinel.state(), here));
+fn sentinel_info(sentinel: &Sentinel, session: &Session) -> String {
+    let (freshness, masters) = (sentinel.freshness(), masters_for(sentinel, session));
     let lost = freshness.lost_for().map(|lost: Duration| lost.as_secs());
     let since = lost.map_or("-1".to_owned(), |seconds| seconds.to_string());
     let mut text = format!(

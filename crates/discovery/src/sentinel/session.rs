@@ -240,13 +240,14 @@ impl Session {
     }
 
     fn pass_on(&self, message: &Message, output: &mut Vec<u8>) {
+        let Some(text) = message.text(&self.here, self.peer.ip()) else { return };
         let channel = message.channel.as_bytes();
         let mut reply = ReplyWriter::new(output, self.protocol);
         if self.channels.contains(channel) {
             reply.push(3);
             reply.bulk(b"message");
             reply.bulk(channel);
-            reply.bulk(message.text(&self.here).as_bytes());
+            reply.bulk(text.as_bytes());
         }
         let patterns = self.patterns.iter();
         for pattern in patterns.filter(|pattern| glob::matches(pattern, channel, false)) {
@@ -254,7 +255,7 @@ impl Session {
             reply.bulk(b"pmessage");
             reply.bulk(pattern);
             reply.bulk(channel);
-            reply.bulk(message.text(&self.here).as_bytes());
+            reply.bulk(text.as_bytes());
         }
     }
 }
