@@ -1,13 +1,14 @@
-//! The clients of an instance's nodes, and their slow commands.
+//! The clients of an instance's nodes and proxies, and their slow commands.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 
-use api::{ApiError, Bytes, ClientInfo, CloseClient, ErrorCode, SlowCommand};
+use api::{ApiError, Bytes, ClientInfo, CloseClient, Edition, ErrorCode, SlowCommand};
 use base::{NodeId, RedisVersion};
+use protocol::proxied::{AT_PROXIES, proxy_of_client};
 use wire::resp::response::Response;
 
-use crate::client::{InstanceClient, SendOptions};
+use crate::client::{InstanceClient, NodeReplies, SendOptions};
 use crate::link::Batch;
 use crate::reply::{number, text};
 use crate::target::{Access, Selector};
@@ -33,6 +34,38 @@ async fn of_all_nodes(
     match trouble.filter(|_| found.is_empty()) {
         Some(error) => Err(error),
         None => Ok(found),
+    }
+}
+
+/// Runs a subcommand of CLIENT at all proxies, and returns their answers, one on each line. The request goes through the first
+/// node at which proxies have joined. Older nodes reply with an error, and other nodes with null.
+async fn of_all_proxies(
+    client: &InstanceClient,
+    words: &[&[u8]],
+    access: Access,
+) -> Result<String, ApiError> {
+    if client.edition()? != Edition::Cluster {
+        return Ok(String::new());
+    }
+    let options = SendOptions { bytes_max: CLIENTS_BYTES_MAX, ..SendOptions::new(0, access) };
+    let batch = Batch::of(&[words, &[AT_PROXIES.as_bytes()]].concat());
+    let mut nodes = client.nodes()?;
+    nodes.sort_unstable();
+    for node in nodes {
+        let reply =
+            client.send(Selector::Node(node), options, &batch).await.map(NodeReplies::first);
+        if let Ok(list @ (Response::Bulk(_) | Response::Array(_))) = reply {
+            return Ok(lines_of(&list));
+        }
+    }
+    Ok(String::new())
+}
+
+/// A list that is too long arrives truncated.
+fn lines_of(list: &Response) -> String {
+    match list {
+        Response::Array(parts) => parts.first().map(text).unwrap_or_default(),
+        list => text(list),
     }
 }
 
@@ -99,34 +132,32 @@ fn slow(node: NodeId, log: &Response) -> Vec<SlowCommand> {
     entries.iter().filter_map(command).collect()
 }
 
-/// The clients of all nodes, newest first.
+/// The clients of all nodes and proxies, newest first.
 pub async fn clients(client: &InstanceClient, limit: usize) -> Result<Vec<ClientInfo>, ApiError> {
     check_limit(limit)?;
     let received = of_all_nodes(client, &[b"CLIENT", b"LIST"]).await?;
     let mut all = Vec::new();
     for (node, list) in &received {
-        // A list that is too long arrives truncated.
-        let lines = match list {
-            Response::Array(parts) => parts.first().map(text).unwrap_or_default(),
-            list => text(list),
-        };
-        all.extend(lines.lines().filter_map(|line| parse_client(*node, line)));
+        all.extend(lines_of(list).lines().filter_map(|line| parse_client(Some(*node), line)));
     }
+    let proxied = of_all_proxies(client, &[b"CLIENT", b"LIST"], Access::Read).await?;
+    all.extend(proxied.lines().filter_map(|line| parse_client(None, line)));
     all.sort_by_key(|client| client.age_seconds);
     all.truncate(limit);
     Ok(all)
 }
 
-/// A line of CLIENT LIST: `id=7 addr=10.0.0.9:4711 name= ...`.
-fn parse_client(node: NodeId, line: &str) -> Option<ClientInfo> {
+/// A line of CLIENT LIST: `id=7 addr=10.0.0.9:4711 name= ...`. Without a `node`, the line comes from a proxy.
+fn parse_client(node: Option<NodeId>, line: &str) -> Option<ClientInfo> {
     let fields: HashMap<&str, &str> =
         line.split(' ').filter_map(|field| field.split_once('=')).collect();
     let text = |name: &str| (*fields.get(name).unwrap_or(&"")).to_owned();
     let number =
         |name: &str| -> u64 { fields.get(name).and_then(|value| value.parse().ok()).unwrap_or(0) };
+    let id = fields.get("id")?.parse().ok()?;
     Some(ClientInfo {
-        node: node.to_string(),
-        id: fields.get("id")?.parse().ok()?,
+        node: node.map_or_else(|| proxy_of_client(id).to_string(), |node| node.to_string()),
+        id,
         address: text("addr"),
         name: text("name"),
         user: text("user"),
@@ -141,26 +172,21 @@ fn parse_client(node: NodeId, line: &str) -> Option<ClientInfo> {
 
 /// Ends the connection of a client.
 pub async fn close_client(client: &InstanceClient, request: &CloseClient) -> Result<(), ApiError> {
-    if request.node.starts_with("proxy-") {
-        let text = "only clients of nodes can be closed here";
-        return Err(ApiError::new(ErrorCode::Invalid, text)
-            .hint("connect to the endpoint with redis-cli, and use CLIENT KILL there"));
-    }
-    let node: NodeId = request
-        .node
-        .parse()
-        .map_err(|_| ApiError::new(ErrorCode::Invalid, "node: a name like node-3"))?;
-    let id = request.id.to_string();
-    let kill = Batch::of(&[b"CLIENT", b"KILL", b"ID", id.as_bytes()]);
-    let received =
-        client.send(Selector::Node(node), SendOptions::new(0, Access::Write), &kill).await?;
-    match received.first() {
-        Response::Integer(1..) => Ok(()),
-        _ => {
-            let text = format!("{node} has no client {id} (any more)");
-            Err(ApiError::new(ErrorCode::NotFound, text))
-        }
-    }
+    let (name, id) = (&request.node, request.id.to_string());
+    let kill: [&[u8]; 4] = [b"CLIENT", b"KILL", b"ID", id.as_bytes()];
+    let is_closed = if name.starts_with("proxy-") {
+        *name == proxy_of_client(request.id).to_string()
+            && of_all_proxies(client, &kill, Access::Write).await?.lines().any(|count| count == "1")
+    } else {
+        let invalid = |_| ApiError::new(ErrorCode::Invalid, "node: a name like node-3");
+        let node = Selector::Node(name.parse().map_err(invalid)?);
+        let received =
+            client.send(node, SendOptions::new(0, Access::Write), &Batch::of(&kill)).await?;
+        matches!(received.first(), Response::Integer(1..))
+    };
+    let missing =
+        || ApiError::new(ErrorCode::NotFound, format!("{name} has no client {id} (any more)"));
+    is_closed.then_some(()).ok_or_else(missing)
 }
 
 #[cfg(test)]
@@ -171,7 +197,7 @@ mod tests {
     fn lines_of_clients_are_read() {
         let line = "id=7 addr=10.0.0.9:4711 laddr=10.0.0.1:6379 fd=8 name=cart age=90 idle=3 flags=N db=2 cmd=client|list \
                     user=default tot-mem=2048 resp=2 lib-name=redis-py lib-ver=5.0.1";
-        let found = parse_client(NodeId(3), line).unwrap();
+        let found = parse_client(Some(NodeId(3)), line).unwrap();
         assert_eq!((found.node.as_str(), found.id, found.db), ("node-3", 7, 2));
         assert_eq!((found.address.as_str(), found.name.as_str()), ("10.0.0.9:4711", "cart"));
         assert_eq!((found.age_seconds, found.idle_seconds, found.memory_bytes), (90, 3, 2048));
@@ -179,8 +205,8 @@ mod tests {
             (found.command.as_str(), found.library.as_str()),
             ("client list", "redis-py 5.0.1")
         );
-        assert_eq!(parse_client(NodeId(3), ""), None);
-        assert_eq!(parse_client(NodeId(3), "id=1").unwrap().library, "");
+        assert_eq!(parse_client(Some(NodeId(3)), ""), None);
+        assert_eq!(parse_client(Some(NodeId(3)), "id=1").unwrap().library, "");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use catalog::{Args, CommandSpec, Flag};
+use net::Token;
 use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
@@ -46,11 +47,18 @@ pub(crate) fn count_call(node: &mut Node, spec: &CommandSpec, ended: Ended) -> D
 pub(crate) struct Caller {
     address: String,
     name: Vec<u8>,
+    token: Token,
+    command: u64,
 }
 
 impl Caller {
     pub(crate) fn of(session: &Session) -> Caller {
-        Caller { address: session.peer.to_string(), name: session.name.clone() }
+        Caller {
+            address: session.peer.to_string(),
+            name: session.name.clone(),
+            token: session.token,
+            command: session.commands,
+        }
     }
 }
 
@@ -86,6 +94,7 @@ pub(crate) fn log_call(
                 args: slowlog::trimmed(spec, args, settings),
                 address: caller.address.clone(),
                 client_name: caller.name.clone(),
+                ticket: node.front.ask_caller(caller.token, caller.command),
             });
         }
     }

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Invariants
-//! - A client is in the queues of exactly the keys of its `Session::blocked`.
+//! - A client is in the queues of exactly the keys of its `Session::blocked`. For peeks, see [`crate::peekers`].
 //! - A parked client's further input is not looked at.
 
 use std::collections::BTreeSet;
@@ -20,6 +20,7 @@ use wire::resp::reply::ErrorReply;
 
 use crate::client::{Blocked, Session};
 use crate::keyspace::Keyspace;
+use crate::peekers::{Peekers, peek_of};
 use crate::queued::Queued;
 use crate::stop::{Awaited, BlockOn, TimeoutReply};
 
@@ -31,7 +32,8 @@ pub(crate) const ROLE_CHANGED: ErrorReply = ErrorReply::new(
 /// Deadlines of parked clients.
 #[derive(Debug, Default)]
 pub struct Blocking {
-    deadlines: BTreeSet<(UnixMs, Token)>,
+    /// A deadline without a client is for [`Blocking::advance_peekers`].
+    deadlines: BTreeSet<(UnixMs, Option<Token>)>,
     /// Clients parked so far: numbers say who has waited longest.
     last_number: u64,
     parked: BTreeSet<Token>,
@@ -39,12 +41,15 @@ pub struct Blocking {
     quorums: BTreeSet<Token>,
     /// Those among them that wait in XREADGROUP with CLAIM.
     claimers: BTreeSet<Token>,
+    peekers: Peekers,
+    /// How many of them peek for a client that another shard counts.
+    pub(crate) secondary: usize,
 }
 
 impl Blocking {
     /// Clients that wait (`blocked_clients`).
     pub fn count(&self) -> usize {
-        self.parked.len()
+        self.parked.len() - self.secondary
     }
 
     pub(crate) fn parked(&self) -> impl Iterator<Item = Token> {
@@ -65,9 +70,16 @@ impl Blocking {
     }
 
     /// Parked clients whose time is up.
-    pub(crate) fn overdue(&self, now: UnixMs) -> Vec<Token> {
-        let is_overdue = |(deadline, _): &&(UnixMs, Token)| *deadline <= now;
+    pub(crate) fn overdue(&self, now: UnixMs) -> Vec<Option<Token>> {
+        let is_overdue = |(deadline, _): &&(UnixMs, Option<Token>)| *deadline <= now;
         self.deadlines.iter().take_while(is_overdue).map(|(_, client)| *client).collect()
+    }
+
+    #[cold]
+    pub(crate) fn advance_peekers(&mut self, keys: &mut Keyspace, now: UnixMs) {
+        while let Some(due) = self.peekers.advance(keys, now) {
+            self.deadlines.remove(&(due, None));
+        }
     }
 
     pub(crate) fn park(
@@ -79,11 +91,16 @@ impl Blocking {
     ) {
         self.last_number += 1;
         let number = self.last_number;
+        let (peek, waiter) = (peek_of(&command), (number, session.token));
+        self.secondary += usize::from(peek.is_some_and(|peek| peek.is_secondary));
         for key in &on.keys {
-            keys.interest.wait_for(session.db, key, (number, session.token));
+            match peek {
+                Some(_) => self.peekers.enter(keys, session.db, key, waiter),
+                None => keys.interest.wait_for(session.db, key, waiter),
+            }
         }
         if let Some(deadline) = on.deadline {
-            self.deadlines.insert((deadline, session.token));
+            self.deadlines.insert((deadline, Some(session.token)));
         }
         self.parked.insert(session.token);
         if matches!(on.on_timeout, TimeoutReply::Reached(_)) {
@@ -98,11 +115,18 @@ impl Blocking {
     /// The client waits no more; the caller answers it.
     pub(crate) fn unpark(&mut self, keys: &mut Keyspace, session: &mut Session) -> Option<Blocked> {
         let blocked = session.blocked.take()?;
+        let (peek, waiter) = (peek_of(&blocked.command), (blocked.number, session.token));
+        self.secondary -= usize::from(peek.is_some_and(|peek| peek.is_secondary));
         for key in &blocked.on.keys {
-            keys.interest.leave(session.db, key, (blocked.number, session.token));
+            keys.interest.leave(session.db, key, waiter);
+            if peek.is_some()
+                && let Some(due) = self.peekers.leave(session.db, key, waiter, keys.now())
+            {
+                self.deadlines.insert((due, None));
+            }
         }
         if let Some(deadline) = blocked.on.deadline {
-            self.deadlines.remove(&(deadline, session.token));
+            self.deadlines.remove(&(deadline, Some(session.token)));
         }
         self.parked.remove(&session.token);
         self.quorums.remove(&session.token);

@@ -324,8 +324,8 @@ impl ExecutionContext<'_> {
         (self.keys.removes_due, self.keys.only_reads) = (false, false);
         let op = self.keys.end_command();
         if self.keys.has_removed_many() {
-            let session = self.node.front.clients.get(token);
-            self.node.removals.note_command(&self.node.env, self.keys, session, spec, op_before);
+            let Node { removals, env, front, .. } = &mut *self.node;
+            removals.note_command(env, self.keys, front, token, spec, op_before);
         }
         self.keys.commit_if_large();
         self.tell_news(Current::client(token));
@@ -686,6 +686,7 @@ impl ExecutionContext<'_> {
                 }
                 Request::Unblock { token, error } => self.end_wait(token, error.as_ref()),
                 Request::Rerun(token) => self.rerun(token),
+                Request::AskCaller(question) => self.node.front.send_caller_question(question),
                 Request::UnblockAll(error) => {
                     for token in self.node.front.blocking.parked().collect::<Vec<Token>>() {
                         self.end_wait(token, Some(&error));

@@ -24,6 +24,8 @@ use crate::interop::source::Source;
 use crate::keyspace::Keyspace;
 use crate::listeners::Listeners;
 use crate::migrations::Migrations;
+use crate::monitor_lines::MonitorLines;
+use crate::proxy_calls::{CallerQuestion, ProxyCalls};
 use crate::pubsub::PubSub;
 use crate::refusals::Refusals;
 use crate::tracking::Tracking;
@@ -53,6 +55,8 @@ pub struct Frontend {
     pub tracking: Tracking,
     /// Clients that have sent MONITOR, oldest first.
     pub(crate) monitors: Vec<Token>,
+    pub(crate) monitor_lines: MonitorLines,
+    pub(crate) proxies: ProxyCalls,
     /// Clients that follow this node as replicas of Redis.
     pub(crate) source: Source,
     /// MIGRATE commands that wait for other servers.
@@ -74,6 +78,7 @@ pub(crate) enum Request {
     UnblockAll(ErrorReply),
     /// Runs the parked command of a client again.
     Rerun(Token),
+    AskCaller(CallerQuestion),
     /// The connection becomes the link of a replica.
     Attach(Token, Box<Ask>),
     /// The connection becomes the link of another master that copies slots from this node.
@@ -103,6 +108,8 @@ impl Frontend {
             pubsub: PubSub::default(),
             tracking: Tracking::default(),
             monitors: Vec::new(),
+            monitor_lines: MonitorLines::default(),
+            proxies: ProxyCalls::default(),
             source: Source::default(),
             migrations: Migrations::default(),
             failed_handshakes: Refusals::new(
@@ -333,6 +340,10 @@ impl Frontend {
         self.pubsub.unsubscribe_all(session);
         self.tracking.disable(session);
         self.end_monitor(session);
+        if session.introduced.is_some() {
+            self.proxies.forget(session.token);
+            self.send_to_proxies();
+        }
         self.blocking.unpark(keys, session);
         keys.unwatch(session);
         self.follow_trackers(keys);

@@ -15,9 +15,10 @@ use net::{Address, Token};
 use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
-use crate::clock::wall_clock_micros;
+use crate::clock::{monotonic_clock, wall_clock_micros};
 use crate::environment::Environment;
 use crate::frontend::Frontend;
+use crate::monitor_lines::Line;
 use crate::slowlog;
 
 /// MONITOR answers more than once, which a transaction or a script cannot.
@@ -61,7 +62,7 @@ impl Frontend {
         &mut self,
         env: &mut Environment,
         db: u16,
-        source: &str,
+        (source, ticket): (&str, Option<u64>),
         spec: &CommandSpec,
         args: &Args<'_>,
     ) {
@@ -70,12 +71,25 @@ impl Frontend {
         }
         let micros = wall_clock_micros();
         let mut line = format!("+{}.{:06} [{db} {source}]", micros / 1_000_000, micros % 1_000_000);
+        let source = line.len() - 1 - source.len()..line.len() - 1;
         for at in 0..args.len() {
             let is_secret = slowlog::is_secret(spec, args, at);
             line.push(' ');
             quote(&mut line, if is_secret { REDACTED } else { args.key(at) });
         }
         line.push_str("\r\n");
+        self.monitor_lines.push(Line { text: line, source, ticket, made: monotonic_clock() });
+        self.show_lines(env);
+    }
+
+    /// Sends the lines that no longer wait for the name of their client.
+    pub(crate) fn show_lines(&mut self, env: &mut Environment) {
+        while let Some(line) = self.monitor_lines.pop(monotonic_clock()) {
+            self.send_line(env, &line);
+        }
+    }
+
+    fn send_line(&mut self, env: &mut Environment, line: &str) {
         for token in self.monitors.clone() {
             self.touch(token);
             if let Some(output) = self.net.output(token) {
@@ -96,7 +110,7 @@ impl Frontend {
         args: &Args<'_>,
     ) {
         if !self.monitors.is_empty() && Shown::of(spec) == Shown::After {
-            self.show(env, db, "lua", spec, args);
+            self.show(env, db, ("lua", None), spec, args);
         }
     }
 
@@ -111,7 +125,8 @@ impl Frontend {
         args: &Args<'_>,
     ) {
         if !self.monitors.is_empty() && Shown::of(spec) == when {
-            self.show(env, session.db, &source(&session.peer), spec, args);
+            let ticket = self.ask_caller(session.token, session.commands);
+            self.show(env, session.db, (&source(&session.peer), ticket), spec, args);
         }
     }
 
@@ -130,7 +145,8 @@ impl Frontend {
             && let Some(session) = self.clients.get(token)
         {
             let (db, source) = (session.db, source(&session.peer));
-            self.show(env, db, &source, spec, args);
+            let ticket = self.ask_caller(token, session.commands);
+            self.show(env, db, (&source, ticket), spec, args);
         }
     }
 }

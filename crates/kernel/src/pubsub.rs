@@ -269,6 +269,7 @@ impl Frontend {
         let is_running = current.is_running(token);
         // The reply of the running command is put in front of what is in its buffer now.
         push(if is_running { output.buffer() } else { output.chunk() }, protocol, parts);
+        self.proxies.note_message(token);
         self.bound_told(env, token, true);
     }
 }

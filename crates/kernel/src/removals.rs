@@ -10,30 +10,36 @@ use std::collections::VecDeque;
 
 use base::UnixMs;
 use catalog::CommandSpec;
+use net::Token;
 use protocol::message::Removal;
 
-use crate::client::Session;
 use crate::environment::Environment;
+use crate::frontend::Frontend;
 use crate::keyspace::Keyspace;
 
 /// The newest ones are enough, and the newest hour: who needs more looks into the archive.
 const KEPT: usize = 8;
 const KEPT_MS: u64 = 3_600_000;
 
+/// Each removal has the ticket with which a proxy names the client.
 #[derive(Debug, Default)]
-pub(crate) struct Removals(VecDeque<Removal>);
+pub(crate) struct Removals(VecDeque<(Option<u64>, Removal)>);
 
 impl Removals {
-    fn note(&mut self, removal: Removal) {
+    fn note(&mut self, ticket: Option<u64>, removal: Removal) {
         if self.0.len() == KEPT {
             self.0.pop_front();
         }
-        self.0.push_back(removal);
+        self.0.push_back((ticket, removal));
     }
 
     /// Those of the last hour, the oldest first.
     pub(crate) fn list(&self, now: UnixMs) -> Vec<Removal> {
-        let recent = self.0.iter().filter(|removal| now.0 < removal.at_ms.0 + KEPT_MS);
+        let recent = self
+            .0
+            .iter()
+            .map(|(_, removal)| removal)
+            .filter(|removal| now.0 < removal.at_ms.0 + KEPT_MS);
         recent.cloned().collect()
     }
 
@@ -43,7 +49,8 @@ impl Removals {
         &mut self,
         env: &Environment,
         keys: &Keyspace,
-        session: Option<&Session>,
+        front: &mut Frontend,
+        token: Token,
         spec: &CommandSpec,
         op_before: u64,
     ) {
@@ -52,8 +59,8 @@ impl Removals {
             return;
         }
         let Some((removed, keys_before)) = keys.removed_share(percent) else { return };
-        let Some((log, session)) = keys.log().zip(session) else { return };
-        self.note(Removal {
+        let Some((log, session)) = keys.log().zip(front.clients.get(token)) else { return };
+        let removal = Removal {
             before: log.log().history().position(op_before),
             at_ms: keys.now(),
             command: spec.name.to_ascii_uppercase(),
@@ -61,7 +68,15 @@ impl Removals {
             client: session.speaker(),
             keys: removed,
             keys_before,
-        });
+        };
+        self.note(front.ask_caller(token, session.commands), removal);
+    }
+
+    /// Replaces a proxy by its client in the removal with this ticket.
+    pub(crate) fn name_client(&mut self, ticket: u64, address: &str) {
+        if let Some((_, removal)) = self.0.iter_mut().find(|(own, _)| *own == Some(ticket)) {
+            address.clone_into(&mut removal.client);
+        }
     }
 }
 
@@ -75,15 +90,18 @@ mod tests {
     fn the_newest_eight_of_the_last_hour_are_known() {
         let mut removals = Removals::default();
         for number in 0..10 {
-            removals.note(Removal {
-                before: Position { epoch: Epoch(1), opid: number },
-                at_ms: UnixMs(1000 + number * 60_000),
-                command: "DEL".to_owned(),
-                user: "default".to_owned(),
-                client: "127.0.0.1:1".to_owned(),
-                keys: 100,
-                keys_before: 200,
-            });
+            removals.note(
+                None,
+                Removal {
+                    before: Position { epoch: Epoch(1), opid: number },
+                    at_ms: UnixMs(1000 + number * 60_000),
+                    command: "DEL".to_owned(),
+                    user: "default".to_owned(),
+                    client: "127.0.0.1:1".to_owned(),
+                    keys: 100,
+                    keys_before: 200,
+                },
+            );
         }
         let known = |now| -> Vec<u64> {
             removals.list(UnixMs(now)).iter().map(|removal| removal.before.opid).collect()

@@ -7,6 +7,8 @@ use catalog::{Args, CommandSpec};
 use crate::config::{CommandLogSettings, Settings};
 
 const REDACTED: &[u8] = b"(redacted)";
+/// How many of the newest entries of a log are searched for a ticket.
+const SEARCHED_ENTRIES_MAX: usize = 4096;
 
 /// One logged command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,6 +24,8 @@ pub struct Entry {
     pub address: String,
     /// As set by CLIENT SETNAME.
     pub client_name: Vec<u8>,
+    /// The ticket with which a proxy names the client.
+    pub ticket: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +36,17 @@ pub(crate) struct CommandLogs {
 }
 
 impl CommandLogs {
+    /// Replaces a proxy's link by its client in the entries with this ticket.
+    pub(crate) fn name_client(&mut self, ticket: u64, address: &str, name: &[u8]) {
+        for log in [&mut self.slow, &mut self.large_requests, &mut self.large_replies] {
+            let is_recent = |entry: &&mut Entry| entry.ticket.is_none_or(|own| own >= ticket);
+            let recent = log.entries.iter_mut().take(SEARCHED_ENTRIES_MAX).take_while(is_recent);
+            for entry in recent.filter(|entry| entry.ticket == Some(ticket)) {
+                (entry.address, entry.client_name) = (address.to_owned(), name.to_vec());
+            }
+        }
+    }
+
     pub(crate) fn configure(&mut self, settings: &Settings) {
         self.slow.configure(settings.slow_commands);
         self.large_requests.configure(settings.large_requests);
@@ -180,6 +195,7 @@ mod tests {
             args: vec![b"get".to_vec()],
             address: "127.0.0.1:1".to_owned(),
             client_name: Vec::new(),
+            ticket: None,
         };
         let mut log = CommandLog::default();
         log.configure(CommandLogSettings { threshold: Some(10), entries_max: 3 });

@@ -36,6 +36,7 @@ use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
 use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
+use crate::peekers::peek_of;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
 use crate::{boot, eviction, scrub};
@@ -341,6 +342,11 @@ impl Executor {
         let Some((parser, session)) = self.node.front.clients.parts(token) else { return };
         if session.blocked.is_some() || session.close_after_reply {
             if session.may_be_cut_short() && self.node.front.net.input_length(token) > 0 {
+                // Only the oldest peeker of a key is woken, so a later peeker may have missed an element.
+                let peek = session.blocked.as_ref().and_then(|blocked| peek_of(&blocked.command));
+                if peek.is_some() && !self.node.env.holds.hold_log() {
+                    self.context().rerun(token);
+                }
                 return self.context().end_wait(token, None);
             }
             return self.let_go_if_ended(token);
@@ -638,8 +644,11 @@ impl Executor {
     /// Periodic work, deadlines, and the ends of holds.
     fn housekeep(&mut self) {
         let now = self.node.env.now;
-        for token in self.node.front.blocking.overdue(now) {
-            self.context().end_wait(token, None);
+        for overdue in self.node.front.blocking.overdue(now) {
+            match overdue {
+                Some(token) => self.context().end_wait(token, None),
+                None => self.node.front.blocking.advance_peekers(&mut self.keys, now),
+            }
         }
         if !self.node.env.holds.is_empty() {
             self.node.env.holds.expire(now, monotonic_clock());
@@ -675,6 +684,9 @@ impl Executor {
             }
             self.look_after_clients();
             self.wake_claimers();
+            self.node.front.proxies.expire(monotonic_clock());
+            self.node.front.send_to_proxies();
+            self.node.front.show_lines(&mut self.node.env);
             self.reload_certificates();
             self.node.front.failed_handshakes.tell(monotonic_clock());
             self.node.front.web_requests.tell(monotonic_clock());

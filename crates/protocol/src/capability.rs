@@ -74,6 +74,8 @@ capabilities! {
     Upgrades = "upgrades", [Agent];
     /// Migrations: their Raft commands, the process that copies keys, and nodes that reserve those keys.
     Migrations = "migrations", [Agent, Node];
+    /// The parameter `proxy-order`.
+    ProxyOrder = "proxy-order", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

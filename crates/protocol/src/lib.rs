@@ -7,6 +7,7 @@
 //! | [`handshake`] | `POLLUX HELLO`, which opens every internal connection |
 //! | [`message`] | the JSON in the arguments and replies of the verbs |
 //! | [`global`] | orders, reports and calls of global instances |
+//! | [`proxied`] | the notes that a node pushes to a proxy, and pops that only peek |
 //! | [`client`] | a RESP client without a socket |
 //! | [`parameters`] | the parameters of redis.conf: types, defaults, descriptions |
 //!
@@ -18,6 +19,7 @@ pub mod global;
 pub mod handshake;
 pub mod message;
 pub mod parameters;
+pub mod proxied;
 mod verb;
 
 pub use capability::{Capabilities, Capability, ProcessKind};

@@ -27,6 +27,8 @@ verbs! {
     // From a proxy to a node.
     Position = "POSITION", Read = "READ", Serve = "SERVE", Unblock = "UNBLOCK", Missed = "MISSED",
     Denied = "DENIED", Map = "MAP", Probe = "PROBE", Script = "SCRIPT", Learn = "LEARN",
+    Notes = "NOTES", Caller = "CALLER", Join = "JOIN", Ask = "ASK", Answer = "ANSWER",
+    Confirm = "CONFIRM", Delivered = "DELIVERED",
     // Between nodes.
     Publish = "PUBLISH", Listens = "LISTENS", Sync = "SYNC", Slots = "SLOTS", Serves = "SERVES",
     Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE",

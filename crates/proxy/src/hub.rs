@@ -23,13 +23,11 @@ use base::{NodeId, ProxyId};
 use catalog::client_filter::ClientFilter;
 use catalog::{COMMANDS, CommandSpec, Flag};
 use net::{Admission, Token, Wake};
+use protocol::proxied::{CLIENT_ID_BITS, Census, proxy_of_client};
 
 use crate::metrics::Counts;
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
-
-/// The low bits of a client id; the proxy's number is above them. JavaScript numbers are exact only up to 2^53.
-const CLIENT_ID_BITS: u32 = 36;
 
 /// The routes and settings that workers apply. A change replaces the whole view.
 #[derive(Clone, Debug)]
@@ -93,14 +91,49 @@ pub(crate) struct Report {
     pub(crate) paused: u64,
 }
 
-/// A message from one worker to another.
+/// Where the result of a subcommand of CLIENT goes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ReplyTo {
+    /// A part of a worker's gather.
+    Part { worker: usize, gather: usize, part: usize },
+    /// The call from another proxy with this index in the peers thread.
+    Call(usize),
+}
+
+/// A message from a worker to the peers thread.
+#[derive(Debug)]
+pub(crate) enum PeerMessage {
+    /// Runs a subcommand of CLIENT at the `target`, or else at all other proxies.
+    Command {
+        to: ReplyTo,
+        target: Option<ProxyId>,
+        caller: u64,
+        request: Vec<u8>,
+    },
+    /// Asks whether a client of another proxy exists.
+    Find {
+        to: ReplyTo,
+        client: u64,
+    },
+    /// Like [`Message::Changed`], for a client of another proxy.
+    Changed {
+        from: (usize, Token),
+        to: u64,
+        keys: Vec<u8>,
+        is_resp3: bool,
+    },
+    Reply {
+        call: usize,
+        text: Vec<u8>,
+    },
+}
+
+/// A message to a worker.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// CLIENT LIST or CLIENT KILL. The result goes to worker `from`, as one part of the combined reply.
+    /// CLIENT LIST or CLIENT KILL.
     Filter {
-        from: usize,
-        gather: usize,
-        part: usize,
+        to: ReplyTo,
         filter: Arc<ClientFilter>,
     },
     Reply {
@@ -108,16 +141,16 @@ pub(crate) enum Message {
         part: usize,
         text: Vec<u8>,
     },
-    /// CLIENT UNBLOCK. The result is a number, and is the only part of the reply.
+    /// CLIENT UNBLOCK.
     Unblock {
-        from: usize,
-        gather: usize,
+        to: ReplyTo,
         client: Token,
         with_error: bool,
     },
     /// Invalidates keys that client `from` may have cached. That client redirects its invalidations to client `to`.
+    /// Without `from`, the client is at another proxy.
     Changed {
-        from: (usize, Token),
+        from: Option<(usize, Token)>,
         to: Token,
         keys: Vec<u8>,
     },
@@ -155,6 +188,10 @@ pub(crate) struct Hub {
     /// The worker and the connection of each client, by its CLIENT ID.
     places: Mutex<HashMap<u64, (usize, Token)>>,
     scripts: Mutex<Scripts>,
+    /// Wakes the peers thread, once that thread exists.
+    pub(crate) peers_wake: OnceLock<Wake>,
+    peer_messages: Mutex<Vec<PeerMessage>>,
+    others: Mutex<Census>,
     /// See [`Hub::note_use`]. Indexed by the id of a command.
     used: Vec<AtomicBool>,
 }
@@ -178,6 +215,9 @@ impl Hub {
             reads: Mutex::default(),
             places: Mutex::default(),
             scripts: Mutex::default(),
+            peers_wake: OnceLock::new(),
+            peer_messages: Mutex::default(),
+            others: Mutex::default(),
         }
     }
 
@@ -285,6 +325,7 @@ impl Hub {
         *newest = Arc::new(view);
         drop(newest);
         self.version.fetch_add(1, Ordering::Release);
+        self.wake_peers();
         (0..self.workers()).for_each(|worker| self.wake(worker));
     }
 
@@ -299,6 +340,45 @@ impl Hub {
     pub(crate) fn post(&self, worker: usize, message: Message) {
         lock(&self.mailbox(worker).messages).push(message);
         self.wake(worker);
+    }
+
+    pub(crate) fn reply(&self, to: ReplyTo, text: Vec<u8>) {
+        match to {
+            ReplyTo::Part { worker, gather, part } => {
+                self.post(worker, Message::Reply { gather, part, text })
+            }
+            ReplyTo::Call(call) => self.post_to_peers(PeerMessage::Reply { call, text }),
+        }
+    }
+
+    pub(crate) fn post_to_peers(&self, message: PeerMessage) {
+        lock(&self.peer_messages).push(message);
+        self.wake_peers();
+    }
+
+    fn wake_peers(&self) {
+        if let Some(Err(error)) = self.peers_wake.get().map(Wake::wake) {
+            tracing::warn!(%error, "the peers thread could not be woken");
+        }
+    }
+
+    pub(crate) fn take_peer_messages(&self) -> Vec<PeerMessage> {
+        mem::take(&mut *lock(&self.peer_messages))
+    }
+
+    /// The other proxies of the instance, as a node has last counted them.
+    pub(crate) fn others(&self) -> Census {
+        *lock(&self.others)
+    }
+
+    pub(crate) fn set_others(&self, others: Census) {
+        *lock(&self.others) = others;
+    }
+
+    /// The other proxy that must be asked about the client with this id.
+    pub(crate) fn other_proxy_of(&self, id: u64) -> Option<ProxyId> {
+        let own = proxy_of_client(self.last_client_id.load(Ordering::Relaxed));
+        Some(proxy_of_client(id)).filter(|proxy| *proxy != own && self.others().proxies > 0)
     }
 
     pub(crate) fn take_messages(&self, worker: usize) -> Vec<Message> {

@@ -13,6 +13,7 @@
 //! | module | job |
 //! |---|---|
 //! | `worker` | the event loop of a thread: accepts clients, parses input, applies new routes, runs timeouts |
+//! | `peers` | the thread that reaches the clients of the instance's other proxies |
 //! | `commands` | runs one request of a client |
 //! | `relay` | sends requests to shards, delivers replies, retries, handles lost links |
 //! | `pending`, `client`, `link`, `routing` | the parts of the relay, each with its own state |
@@ -29,6 +30,7 @@ mod hub;
 mod link;
 mod map;
 mod metrics;
+mod peers;
 mod pending;
 mod prober;
 mod process;

@@ -1,4 +1,4 @@
-//! The proxy as a process: the agent's port and the prober on the calling thread, and a thread for each worker.
+//! The proxy as a process: the agent's port and the prober on the calling thread, the peers thread, and the workers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ use wire::resp::reply::refusal_line;
 use crate::agent_port::AgentPort;
 use crate::conf::Conf;
 use crate::hub::{Hub, Phase, View};
+use crate::peers::Peers;
 use crate::prober::Prober;
 use crate::settings::Settings;
 use crate::worker::Worker;
@@ -107,18 +108,20 @@ impl Proxy {
     /// Does as ordered until `POLLUX SHUTDOWN`, the end of a drain, or a [`Stopper`].
     pub fn run(mut self) -> Result<(), ProxyError> {
         let mut prober = Prober::new(Arc::clone(&self.conf), Arc::clone(&self.hub))?;
+        let peers = Peers::new(Arc::clone(&self.conf), Arc::clone(&self.hub))?;
+        let peers = thread::Builder::new().name("peers".to_owned()).spawn(move || peers.run())?;
         while self.port.turn(LOOK)? {
             prober.turn()?;
             let settings = Arc::clone(&self.hub.view().settings);
             if settings.is_told {
                 self.start_workers(&settings)?;
             }
-            if self.workers.iter().any(JoinHandle::is_finished) {
+            if peers.is_finished() || self.workers.iter().any(JoinHandle::is_finished) {
                 break;
             }
         }
         self.hub.change(|view| view.phase = Phase::Ended);
-        for worker in self.workers {
+        for worker in self.workers.into_iter().chain([peers]) {
             worker.join().map_err(|_| ProxyError::Panic)?.map_err(ProxyError::Worker)?;
         }
         info!("stopped");

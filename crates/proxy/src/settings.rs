@@ -58,6 +58,7 @@ pub(crate) struct Settings {
     /// `cross-slot-transactions`: the commands of a transaction may run at several shards, not as one.
     pub(crate) splits_transactions: bool,
     pub(crate) replica_reads: ReplicaReads,
+    pub(crate) order: Order,
     /// `proxy-threads`: how many workers take new clients.
     pub(crate) threads: usize,
     /// `net`, for workers that begin.
@@ -72,6 +73,14 @@ pub(crate) struct OutputLimit {
     /// Closed when above this (bytes) for `soft_ms` without interruption.
     pub(crate) soft_bytes: u64,
     pub(crate) soft_ms: u64,
+}
+
+/// `proxy-order`: which commands wait for the earlier commands of their connection at other shards. The weakest order is first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Order {
+    Shard,
+    Wakeups,
+    Full,
 }
 
 /// Who answers reads.
@@ -150,6 +159,11 @@ impl Settings {
             keepalive: Duration::from_secs(values.number("tcp-keepalive")),
             backlog: values.number("tcp-backlog"),
             splits_transactions: values.is_on("cross-slot-transactions"),
+            order: match values.text("proxy-order") {
+                "shard" => Order::Shard,
+                "full" => Order::Full,
+                _ => Order::Wakeups,
+            },
             replica_reads: ReplicaReads {
                 are_on: values.is_on("read-replicas"),
                 lag_ms_max: values.number("read-replicas-max-lag"),

@@ -3,12 +3,17 @@
 use catalog::check_name;
 use catalog::client_filter::{ClientFilter, asks_for_redirects};
 use net::Token;
+use protocol::handshake::Peer;
+use protocol::proxied::{AT_PROXIES, COMMAND_CALL};
 use wire::resp::reply::ErrorReply;
+use wire::resp::response::encode_command;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop, wrong_form};
 use crate::client::{ReplyMode, Session};
 use crate::client_list::{is_selected, line};
+use crate::clock::monotonic_clock;
 use crate::holds::Pause;
+use crate::proxy_calls::Asker;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("client|capa", Handler::Data(capa)),
@@ -202,6 +207,9 @@ fn selected<'c>(cx: &'c NodeContext<'_>, args: &Args<'_>) -> Result<Vec<&'c Sess
 
 /// `CLIENT LIST [filter value ...]`
 fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    if pass_to_proxies(cx, args) {
+        return Ok(());
+    }
     let mut sessions = selected(cx, args)?;
     sessions.sort_unstable_by_key(|session| session.id);
     let mut text = Vec::new();
@@ -217,6 +225,9 @@ fn list(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 
 /// `CLIENT KILL ip:port` or `CLIENT KILL option value ...`
 fn kill(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    if pass_to_proxies(cx, args) {
+        return Ok(());
+    }
     let is_old_form = args.len() == 3;
     let victims: Vec<Token> = selected(cx, args)?.iter().map(|session| session.token).collect();
     let count = victims.len();
@@ -236,4 +247,24 @@ fn kill(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         cx.command.reply.count(count);
     }
     Ok(())
+}
+
+/// Passes a config server's command to the proxies, if the command ends with [`AT_PROXIES`]. The reply follows when the proxies
+/// have answered, and is null if no proxy has joined at this node.
+fn pass_to_proxies(cx: &mut NodeContext<'_>, args: &Args<'_>) -> bool {
+    let (session, front, last) = (&*cx.command.session, &mut cx.node.front, args.len() - 1);
+    let is_console = matches!(session.introduced, Some((Peer::Config(_), _)));
+    if !is_console || session.runs_transaction || !args.is(last, AT_PROXIES) {
+        return false;
+    }
+    if !front.proxies.has_members() {
+        cx.command.reply.null();
+        return true;
+    }
+    let mut request = Vec::new();
+    encode_command(&mut request, &args.from(0)[..last]);
+    let words = vec![COMMAND_CALL.to_vec(), b"0".to_vec(), request];
+    front.proxies.ask(&front.net, (session.token, Asker::Console), None, words, monotonic_clock());
+    front.send_to_proxies();
+    true
 }

@@ -44,6 +44,7 @@
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
+//!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED   by a proxy: see proxy_clients.rs
 //!   GLOBAL <JSON of protocol::global::Call> [bytes]  by an agent, its channels or a gateway: see crate::regions
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
 //! ```
@@ -54,6 +55,7 @@
 //! Invariant: before HELLO has succeeded nothing is told and nothing is changed.
 
 mod proxies;
+mod proxy_clients;
 
 use std::sync::Arc;
 
@@ -109,7 +111,7 @@ fn is_of_proxy(verb: Verb) -> bool {
     matches!(
         verb,
         Serve | Position | Read | Unblock | Missed | Denied | Map | Probe | Script | Learn
-    )
+    ) || proxy_clients::has_verb(verb)
 }
 
 fn unknown_order(word: &[u8]) -> ErrorReply {
@@ -152,6 +154,13 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Probe => return proxies::probe(cx, peer, &words),
         Verb::Script => return proxies::script(cx, &words),
         Verb::Learn => proxies::learn(cx, &words)?,
+        verb @ (Verb::Notes
+        | Verb::Caller
+        | Verb::Join
+        | Verb::Ask
+        | Verb::Answer
+        | Verb::Confirm
+        | Verb::Delivered) => return proxy_clients::run(cx, peer, verb, &words),
         Verb::Routes => routes(cx, &words)?,
         Verb::State => return state(cx),
         Verb::TopKeys => return top_keys(cx),

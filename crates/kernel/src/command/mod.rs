@@ -44,6 +44,7 @@ mod list;
 pub mod memory;
 mod migrate;
 mod object;
+mod peek;
 mod psync;
 pub mod pubsub;
 pub mod replication;

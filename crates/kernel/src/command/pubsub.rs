@@ -1,5 +1,7 @@
 //! SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE, their opposites, PUBLISH, SPUBLISH, PUBSUB.
 
+use protocol::proxied::Note;
+
 use super::{Args, Binding, CmdResult, Handler, NodeContext, wrong_form};
 use crate::client::ReplyMode;
 use crate::pubsub::Scope;
@@ -98,11 +100,25 @@ fn confirm(cx: &mut NodeContext<'_>, kind: &[u8], name: Option<&[u8]>, scope: Sc
 }
 
 fn publish(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {
+    let messages = cx.node.front.proxies.messages;
     let deliveries = cx.publish(scope, args.key(1), args.key(2));
+    if cx.node.front.proxies.messages != messages && may_get_note(cx) {
+        cx.command.reply.buffer().extend_from_slice(&Note::Unconfirmed.encode());
+    }
     let db = cx.command.session.db;
     cx.command.keys.stream_mut().publish(db, args.key(0), args.key(1), args.key(2));
     cx.command.reply.count(deliveries);
     Ok(())
+}
+
+/// Whether a note may precede the reply. Inside the reply of a transaction or script, the note would count as an element.
+fn may_get_note(cx: &mut NodeContext<'_>) -> bool {
+    let session = &*cx.command.session;
+    cx.node.front.proxies.noted.contains(&session.token)
+        && session.last_command.is_some_and(|spec| matches!(spec.name, "publish" | "spublish"))
+        && !session.runs_transaction
+        && cx.node.scripts.running.is_none()
+        && cx.command.reply.buffer().is_empty()
 }
 
 fn names(cx: &mut NodeContext<'_>, args: &Args<'_>, scope: Scope) -> CmdResult {

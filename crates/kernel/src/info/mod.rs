@@ -195,7 +195,8 @@ fn clients(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("maxclients", cx.node.env.limits.maxclients);
     out.field("client_recent_max_input_buffer", input_max);
     out.field("client_recent_max_output_buffer", output_max);
-    out.field("blocked_clients", blocked + cx.node.front.clients.held());
+    let blocked_here = blocked.saturating_sub(cx.node.front.blocking.secondary);
+    out.field("blocked_clients", blocked_here + cx.node.front.clients.held());
     out.field("tracking_clients", cx.node.front.tracking.clients());
     out.field("pubsub_clients", cx.sessions().filter(|session| session.is_subscribed()).count());
     out.field(

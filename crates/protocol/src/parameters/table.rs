@@ -315,6 +315,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("propagation-error-behavior", Kind::Choice(&["ignore", "panic", "panic-on-replicas"]), "panic-on-replicas").about("a node that follows a Redis [stops following](import.md#when-a-write-cannot-be-carried-out) at a write that it cannot carry out. No process ends, also with `panic`. With `ignore`, the default of Redis, the write is left out"),
     row("protected-mode", BOOL, "yes").about("without a password, connections are taken from loopback only, and from networks that [`pollux access`](access.md) names"),
     row("proto-max-bulk-len", memory(1024 * 1024, SIGNED_MAX), "536870912").about("longest argument, and longest string that APPEND and SETRANGE make"),
+    row("proxy-order", Kind::Choice(&["shard", "wakeups", "full"]), "wakeups").needs(Capability::ProxyOrder).about("Pollux only, [cluster edition](cluster.md#order-of-commands): which commands wait for the earlier commands of their connection at other shards. `wakeups`: pushes, XADD, ZADD, PUBLISH and scripts; `full`: all; `shard`: none"),
     row("proxy-threads", int(0, 64), "0").about("Pollux only, [cluster edition](cluster.md): threads of each proxy, 64 at most; 0: one for each core, 4 at most. A change takes effect at once, for new connections"),
     row("rdb-del-sync-files", BOOL, "no").about("no effect: checkpoints are installed as a whole"),
     row("rdb-key-save-delay", int(i32::MIN as i64, I32_MAX), "0").hidden().about("microseconds that a checkpoint takes longer for each key; for tests of Redis, and shown by its whole name only"),

@@ -10,7 +10,7 @@ use std::mem;
 use std::sync::Arc;
 
 use acl::{Acl, User};
-use base::UnixMs;
+use base::{ShardId, UnixMs};
 use catalog::CommandSpec;
 use catalog::tracking::{Mode, Tracked};
 use net::{Address, Token};
@@ -27,6 +27,7 @@ use crate::link::profile::{Key, ProfileId};
 use crate::link::queue::Recipient;
 use crate::metrics::Begun;
 use crate::routing::Reach;
+use crate::routing::dispatch::Keys;
 use crate::settings::{OutputLimit, Settings};
 
 /// CLIENT LIST reports up to this many bytes of output as `obl`, and the rest as `omem`. Monitoring tools watch `omem`.
@@ -46,11 +47,22 @@ pub(crate) enum Search {
     Done,
 }
 
+/// The progress of a question to a node or another proxy, on which a client's deferred request depends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Inquiry {
+    #[default]
+    None,
+    Running,
+    Answered {
+        is_yes: bool,
+    },
+}
+
 /// One connection of a client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) token: Token,
-    /// The CLIENT ID, unique in this proxy.
+    /// The CLIENT ID, unique in the instance.
     pub(crate) id: u64,
     pub(crate) peer: Address,
     pub(crate) local: Address,
@@ -93,6 +105,11 @@ pub(crate) struct Flow {
     /// When that command began, on the same clock.
     pub(crate) waits_since_ms: u64,
     pub(crate) search: Search,
+    pub(crate) inquiry: Inquiry,
+    /// Where the requests in flight are that later requests may have to wait for (`proxy-order`).
+    pub(crate) ordered: Keys,
+    /// The shard and time of the client's latest message that a subscriber at several shards may not have yet.
+    pub(crate) unconfirmed: Option<(ShardId, u64)>,
     /// Which slots the requests in flight may touch, besides moving slots. Noted only during a slot move.
     pub(crate) reach: Option<Reach>,
     /// The client has filled the queue of a slow shard, and continues when that queue is shorter.
@@ -258,6 +275,12 @@ impl Client {
             && !flow.waits_for_link
             && flow.leaving_ms.is_none()
             && self.deferred.is_none()
+    }
+
+    /// Defers a request until the returned recipient has an answer.
+    pub(crate) fn inquire(&mut self, request: &[u8]) -> Recipient {
+        (self.deferred, self.flow.inquiry) = (Some(request.to_vec()), Inquiry::Running);
+        Recipient::Inquiry(self.token)
     }
 
     /// The key of the profile that the session needs now.

@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use catalog::{Args, CommandSpec, Group, wait_ms};
 use net::Token;
 
-use super::Client;
+use super::{Client, Inquiry};
 use crate::link::profile::ProfileId;
 use crate::link::queue::Due;
 use crate::link::{Link, Purpose};
 use crate::request::Request;
+use crate::request::clients_reply::YES;
 use crate::routing::dispatch::only_reads;
 
 /// A blocking command that has no reply after this time (ms) is assumed to be parked at its node.
@@ -92,6 +93,13 @@ impl Clients {
     pub(crate) fn end_wait_for_link(&mut self, token: Token) {
         if let Some(client) = self.get_mut(token) {
             client.flow.waits_for_link = false;
+            self.list(token);
+        }
+    }
+
+    pub(crate) fn end_inquiry(&mut self, token: Token, answer: &[u8]) {
+        if let Some(client) = self.get_mut(token) {
+            client.flow.inquiry = Inquiry::Answered { is_yes: answer == YES };
             self.list(token);
         }
     }

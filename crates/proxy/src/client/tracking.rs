@@ -7,7 +7,7 @@ use net::Token;
 #[derive(Debug)]
 pub(crate) struct Tracking {
     pub(crate) tracked: Tracked,
-    /// The worker and the connection of the client that receives the invalidations (REDIRECT).
+    /// The worker and the connection of the client that receives the invalidations (REDIRECT), if that client is at this proxy.
     pub(crate) redirect: Option<(usize, Token)>,
     /// The number of the request that CLIENT CACHING applies to, once that request has arrived.
     pub(crate) caching_at: Option<u64>,

@@ -13,9 +13,8 @@ use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::forward;
-use crate::hub::Message;
 use crate::link::{Link, LinkId, Purpose};
-use crate::pending::gathers::{Answer, PartOptions, Plan};
+use crate::pending::gathers::Plan;
 use crate::pending::rounds::Rounds;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request, may_wait};
@@ -89,25 +88,6 @@ fn read_streams(
     forward::to_several(relay, token, spec, request);
 }
 
-/// CLIENT UNBLOCK. The worker of the target client ends the wait, and reports whether the client was waiting.
-pub(super) fn client_unblock(relay: &mut Relay, token: Token, args: &Args<'_>) {
-    let (id, with_error) = match parse(args) {
-        Ok(parsed) => parsed,
-        Err(error) => return relay.answer(token, |reply| reply.error(&error)),
-    };
-    let place = u64::try_from(id).ok().and_then(|id| relay.env.hub.find_client(id));
-    let Some((worker, client)) = place else {
-        return relay.answer(token, |reply| reply.integer(0));
-    };
-    let Some(caller) = relay.clients.get_mut(token) else { return };
-    let (to, profile) = (caller.begin(), caller.profile);
-    let (profile, plan) = (relay.profiles.share(profile), Plan::Sequence);
-    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
-    let gather = relay.gathers.insert(Answer { to, profile, options, plan }, 1);
-    let from = relay.env.number;
-    relay.env.hub.post(worker, Message::Unblock { from, gather, client, with_error });
-}
-
 /// Ends the wait of a client. Returns whether the client was waiting.
 pub(crate) fn unblock(relay: &mut Relay, token: Token, with_error: bool) -> bool {
     let Some(client) = relay.clients.get_mut(token).filter(|client| client.is_waiting()) else {
@@ -141,7 +121,7 @@ pub(crate) fn end_overdue_waits(relay: &mut Relay) {
 }
 
 /// `CLIENT UNBLOCK id [TIMEOUT | ERROR]`: the client's id, and whether the client gets an error.
-fn parse(args: &Args<'_>) -> Result<(i64, bool), ErrorReply> {
+pub(super) fn parse_unblock(args: &Args<'_>) -> Result<(i64, bool), ErrorReply> {
     let with_error = match args.len() {
         3 => false,
         4 if args.is(3, "TIMEOUT") => false,

@@ -1,10 +1,4 @@
 //! CLIENT LIST and CLIENT KILL: every worker of the proxy applies the filter to its own clients.
-//!
-//! ```text
-//!   the caller's worker --Filter--> mailboxes of all workers --Reply--> mailbox of the caller's worker --> one reply
-//! ```
-
-use std::sync::Arc;
 
 use catalog::client_filter::{ClientFacts, ClientFilter, ClientType};
 use catalog::tracking::Tracked;
@@ -12,42 +6,8 @@ use net::Token;
 use wire::resp::reply::Protocol;
 
 use crate::client::{Client, FIRST_BYTES};
-use crate::hub::Message;
-use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
-use crate::request::Request;
-use crate::request::clients_reply::ClientsReply;
-
-/// CLIENT LIST, CLIENT KILL.
-pub(super) fn list_or_kill(relay: &mut Relay, token: Token, request: &Request<'_>) {
-    let Some(client) = relay.clients.get(token) else { return };
-    let args = &request.args;
-    let is_user = |name: &[u8]| relay.env.view.settings.acl.user(name).is_some();
-    let filter = match ClientFilter::parse(args, client.id, is_user) {
-        Ok(filter) => Arc::new(filter),
-        Err(error) => return relay.answer(token, |reply| reply.error(&error)),
-    };
-    if !relay.clients.begins_alone(token, request) {
-        return;
-    }
-    let Some(client) = relay.clients.get_mut(token) else { return };
-    let plan = Plan::ClientsReply(match filter.kills {
-        false => ClientsReply::Listed(client.session.protocol),
-        true => ClientsReply::Killed { is_old_form: args.len() == 3 },
-    });
-    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
-    let (to, profile) = (client.begin(), client.profile);
-    let answer = Answer { to, profile: relay.profiles.share(profile), options, plan };
-    let workers = relay.env.hub.workers();
-    let gather = relay.gathers.insert(answer, workers);
-    for part in (0..workers).filter(|worker| *worker != relay.env.number) {
-        let filter = Arc::clone(&filter);
-        relay.env.hub.post(part, Message::Filter { from: relay.env.number, gather, part, filter });
-    }
-    // The caller's worker also gets a message, so that the client has its reply before its next command runs.
-    let (from, part) = (relay.env.number, relay.env.number);
-    relay.env.hub.post(part, Message::Filter { from, gather, part, filter });
-}
+use crate::request::clients_reply::count_line;
 
 /// Returns the lines of the selected clients. For CLIENT KILL, closes the clients and returns their number.
 pub(crate) fn apply_filter(relay: &mut Relay, filter: &ClientFilter) -> Vec<u8> {
@@ -66,7 +26,7 @@ pub(crate) fn apply_filter(relay: &mut Relay, filter: &ClientFilter) -> Vec<u8> 
             relay.close_client(*token)
         }
     }
-    victims.len().to_string().into_bytes()
+    count_line(victims.len())
 }
 
 /// A client as CLIENT LIST shows it, with a line break.

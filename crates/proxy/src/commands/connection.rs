@@ -12,7 +12,7 @@ use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::{
-    blocking, client_list, denials, monitor, pause, pubsub, session, tracking, transaction,
+    all_clients, blocking, client_list, denials, monitor, pubsub, session, tracking, transaction,
 };
 use crate::client::{Client, ReplyMode};
 use crate::link::queue::Recipient;
@@ -41,10 +41,10 @@ pub(super) fn perform_here(
     let is_tracking = relay.clients.get(token).is_some_and(|client| client.tracking.is_some());
     let is_subscribed = relay.clients.get(token).is_some_and(Client::is_subscribed);
     match spec.name {
-        "client|list" | "client|kill" => client_list::list_or_kill(relay, token, request),
-        "client|pause" | "client|unpause" => pause::client_pause(relay, token, spec, &request.args),
+        "client|list" | "client|kill" | "client|unblock" | "client|pause" | "client|unpause" => {
+            all_clients::perform(relay, token, spec, request)
+        }
         "client|reply" => set_reply_mode(relay, token, &request.args),
-        "client|unblock" => blocking::client_unblock(relay, token, &request.args),
         "reset" if !relay.clients.begins_alone(token, request) => {}
         "reset" if is_subscribed => pubsub::unsubscribe_before(relay, token, request),
         // These commands move a tracking client to other links, so all replies on its former links must arrive first.

@@ -5,7 +5,7 @@ use catalog::{CommandSpec, Flag, Group, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
-use super::{connection, forward, one_shard, scripting, tracking, transaction};
+use super::{connection, forward, one_shard, order, scripting, tracking, transaction};
 use crate::hub::Pause;
 use crate::link::positions::RequestKind;
 use crate::relay::Relay;
@@ -45,9 +45,12 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
     let dispatch = relay.router.dispatch.of(spec);
     if let Dispatch::Key(at) = dispatch {
         let slot = Slot::of(request.args.key(usize::from(at)));
-        return forward::to_owner(relay, token, spec, slot, request.bytes);
+        if order::may_send_to(relay, token, spec, slot, request) {
+            forward::to_owner(relay, token, spec, slot, request.bytes);
+        }
+    } else if order::may_send(relay, token, spec, request) {
+        perform_other(relay, token, spec, dispatch, request);
     }
-    perform_other(relay, token, spec, dispatch, request);
 }
 
 fn perform_other(

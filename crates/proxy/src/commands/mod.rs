@@ -2,6 +2,7 @@
 //!
 //! `dispatch` is the entry: it checks whether a request may run now, and passes the request to one of the other modules.
 
+pub(crate) mod all_clients;
 pub(crate) mod blocking;
 pub(crate) mod client_list;
 mod connection;
@@ -10,6 +11,7 @@ pub(crate) mod dispatch;
 mod forward;
 mod monitor;
 mod one_shard;
+mod order;
 mod pause;
 pub(crate) mod pubsub;
 mod scripting;

@@ -15,7 +15,8 @@ use catalog::{Args, CommandSpec};
 use net::Token;
 use wire::resp::response::encode_command;
 
-use super::session;
+use super::{all_clients, session};
+use crate::client::Inquiry;
 use crate::client::tracking::{Tracking, tracking_options};
 use crate::link::profile::ProfileId;
 use crate::link::queue::Due;
@@ -33,7 +34,11 @@ pub(super) fn client_tracking(relay: &mut Relay, token: Token, request: &Request
     }
     let hub = &relay.env.hub;
     let Some(client) = relay.clients.get_mut(token) else { return };
-    let is_client = |id: u64| hub.find_client(id).is_some();
+    let inquiry = mem::take(&mut client.flow.inquiry);
+    let is_client = |id: u64| match inquiry {
+        Inquiry::Answered { is_yes } => is_yes,
+        _ => hub.find_client(id).is_some() || hub.other_proxy_of(id).is_some(),
+    };
     let parsed = Tracked::parse(&request.args.from(2), client.tracked(), is_client);
     let tracked = match parsed {
         Ok(Some(tracked)) => tracked,
@@ -46,6 +51,11 @@ pub(super) fn client_tracking(relay: &mut Relay, token: Token, request: &Request
     };
     let command = command(&tracked);
     let redirect = tracked.redirect.and_then(|id| hub.find_client(id));
+    if let (Some(id), None, Inquiry::None) = (tracked.redirect, redirect, inquiry)
+        && hub.other_proxy_of(id).is_some()
+    {
+        return all_clients::find_before(relay, token, id, request);
+    }
     let former = client.tracking.take();
     let is_new = former.is_none();
     let (caching_at, again, may_have_missed) = (None, Vec::new(), false);

@@ -126,6 +126,10 @@ pub(crate) struct Link {
     pub(crate) waiting: Vec<Token>,
     /// Scripts that were queued for the present connection, each with its `seen_us` at that time.
     pub(crate) sent_scripts: HashMap<Sha, u64>,
+    /// The client that got the latest reply. The node may ask for its name.
+    pub(crate) last_client: Option<Token>,
+    /// POLLUX CONFIRM was queued for the present connection.
+    pub(crate) confirms: bool,
 }
 
 impl Link {
@@ -150,6 +154,8 @@ impl Link {
             is_listed: false,
             waiting: Vec::new(),
             sent_scripts: HashMap::new(),
+            last_client: None,
+            confirms: false,
         }
     }
 
@@ -178,6 +184,7 @@ impl Link {
     pub(crate) fn lose_connection(&mut self, now_ms: u64, is_parked: bool) -> Vec<Due> {
         self.end_service(now_ms);
         (self.partial, self.partial_count) = (Vec::new(), 0);
+        (self.last_client, self.confirms) = (None, false);
         let unsent = self.connection.take().map_or(0, |connection| connection.unsent);
         self.queue.lose_connection(if is_parked { usize::MAX } else { unsent })
     }
@@ -190,8 +197,10 @@ pub(crate) struct NodeConnection {
     /// The node at the other end.
     pub(crate) node: NodeRoute,
     pub(crate) scanner: ReplyScanner,
-    /// How many replies to the greeting (POLLUX HELLO, SERVE and READ) are outstanding.
+    /// How many replies to the greeting (POLLUX HELLO, NOTES, SERVE and READ) are outstanding.
     pub(crate) greetings: u32,
+    /// How many replies to greetings have arrived.
+    pub(crate) greeted: u32,
     /// Bytes that had certainly not left this process at the last check.
     pub(crate) unsent: usize,
 }

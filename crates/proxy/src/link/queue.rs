@@ -39,6 +39,8 @@ pub(crate) enum Recipient {
     Follower,
     /// Whether the shard has the script of the lookup with this number.
     Lookup(u64),
+    /// The answer that the deferred request of this client waits for.
+    Inquiry(Token),
 }
 
 /// A reply that a node still owes.

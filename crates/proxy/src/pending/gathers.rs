@@ -66,7 +66,7 @@ pub(crate) enum Plan {
     Last,
     /// The replies to a transaction that was carried out in pieces.
     Pieces(Pieces),
-    /// A command that waits for one shard after the other.
+    /// A blocking pop with keys in several shards.
     Rounds(Rounds),
     /// A command that waits for entries after the end of a stream.
     FromEnd(FromEnd),
@@ -76,7 +76,7 @@ pub(crate) enum Plan {
     Fixed(Vec<u8>),
     /// The reply, or this text if the reply is null.
     IfNull(Vec<u8>),
-    /// The results of all workers for CLIENT LIST or CLIENT KILL.
+    /// The results of workers and other proxies for a subcommand of CLIENT.
     ClientsReply(ClientsReply),
 }
 
@@ -92,7 +92,7 @@ impl Plan {
             }
             Plan::Last => Next::Reply(last_reply(&replies.concat()).to_vec()),
             Plan::Pieces(pieces) => pieces.next(&replies),
-            Plan::Rounds(rounds) => rounds.next(replies.concat()),
+            Plan::Rounds(rounds) => rounds.next(&replies),
             Plan::FromEnd(reading) => reading.next(replies.concat()),
             Plan::Sequence => Next::Reply(replies.concat()),
             Plan::Fixed(text) => Next::Reply(mem::take(text)),
@@ -121,6 +121,7 @@ impl Gathers {
     }
 
     /// The client that finally receives a reply, even if the reply is only a part of an answer.
+    #[inline]
     pub(crate) fn client_of(&self, mut to: Recipient) -> Option<Token> {
         while let Recipient::Part { gather, .. } = to {
             to = self.open[gather].answer.to;
@@ -162,11 +163,20 @@ impl Gathers {
         replies: Vec<u8>,
     ) -> (bool, Option<Token>) {
         let found = &mut self.open[gather];
-        let is_enough = matches!(&found.answer.plan, Plan::Split(it) if it.is_enough(&replies));
+        let is_enough = match &mut found.answer.plan {
+            Plan::Split(split) => split.is_enough(&replies),
+            Plan::Rounds(rounds) => rounds.note_reply(),
+            _ => false,
+        };
         found.replies[part] = replies;
         found.missing -= 1;
         let is_last = found.missing == 0;
         (is_last, found.answer.options.dedicated_to.filter(|_| is_enough && !is_last))
+    }
+
+    /// Whether the gather waits for peeks although one shard has replied.
+    pub(crate) fn has_needless_peeks(&self, gather: usize) -> bool {
+        matches!(&self.open[gather].answer.plan, Plan::Rounds(rounds) if rounds.has_needless_peeks())
     }
 
     /// Takes an answer out, with the replies to its parts.

@@ -1,10 +1,16 @@
 //! A blocking pop whose keys are in several shards.
 //!
 //! ```text
-//!   BLPOP a b 5    BLPOP a 0.1, BLPOP b 0.1, BLPOP a 0.1, ... until a shard has an element or 5 s have passed
+//!   BLPOP a b 5    pop a --null--> peek at all shards at once --b has an element--> pop b --null--> peek again ...
 //! ```
 //!
-//! The shards get the command one after the other, never at once: two replies would pop two elements for one request.
+//! A [`Peek`] waits without popping. The first shard that finds an element ends the peeks at the other shards, and the pop goes to
+//! the earliest key that any shard has named. Only one pop is in flight: two replies would pop two elements for one request.
+//!
+//! If a shard refuses the peek, as older nodes do, the shards get the pop in turn: BLPOP a 0.1, BLPOP b 0.1, BLPOP a 0.1, ...
+
+use protocol::proxied::Peek;
+use std::collections::{BTreeMap, HashSet};
 
 use base::UnixMs;
 use catalog::{Args, CommandSpec};
@@ -14,12 +20,24 @@ use wire::resp::response::encode_command;
 use crate::map::Map;
 use crate::request::Command;
 use crate::routing::Router;
-use crate::split::{Next, Part, is_nothing};
+use crate::split::{Next, Part, Raw, is_nothing};
 
 /// The timeout at one shard in one round, ms.
 const SLICE_MS: u64 = 100;
 /// The timeout in the first round, which only checks whether an element is there.
 const GLANCE_MS: u64 = 1;
+
+/// The requests that are in flight.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step {
+    Pop,
+    /// `is_answered`: a shard has replied, so the other shards must stop waiting.
+    Peek {
+        is_answered: bool,
+    },
+    /// A pop of the fallback without peeks.
+    InTurn,
+}
 
 /// A command that pops from the first non-empty key of several.
 #[derive(Debug)]
@@ -31,10 +49,11 @@ pub(crate) struct Rounds {
     options: Vec<Vec<u8>>,
     /// The form is `BLMPOP timeout numkeys key ... options`, and not `BLPOP key ... timeout`.
     is_counted: bool,
-    /// How many requests were sent so far.
+    /// How many groups were asked in turn so far.
     asked: usize,
     /// How long the client still waits, ms; `None`: for ever.
     left_ms: Option<u64>,
+    step: Step,
 }
 
 impl Rounds {
@@ -69,6 +88,7 @@ impl Rounds {
             options: options.map(<[u8]>::to_vec).collect(),
             is_counted,
             asked: 0,
+            step: Step::Pop,
             left_ms: wait.map(|wait| wait.0),
         }))
     }
@@ -78,14 +98,31 @@ impl Rounds {
         self.groups.len() > 1
     }
 
-    /// The next request.
+    /// The pop for the next group of keys.
     pub(crate) fn ask(&mut self) -> Part {
         let (shard, keys) = &self.groups[self.asked % self.groups.len()];
         let longest = if self.asked < self.groups.len() { GLANCE_MS } else { SLICE_MS };
         let slice_ms = self.left_ms.map_or(longest, |left| left.clamp(1, longest));
         self.left_ms = self.left_ms.map(|left| left.saturating_sub(slice_ms));
         self.asked += 1;
-        let timeout = format!("{}.{:03}", slice_ms / 1000, slice_ms % 1000);
+        self.request(*shard, keys, &seconds(slice_ms))
+    }
+
+    /// One peek for each shard. The node's timeout begins again with each peek, so the proxy may have to end the wait.
+    fn peek(&mut self) -> Vec<Part> {
+        self.step = Step::Peek { is_answered: false };
+        let mut by_shard: BTreeMap<usize, Vec<Vec<u8>>> = BTreeMap::new();
+        for (shard, keys) in &self.groups {
+            by_shard.entry(*shard).or_default().extend_from_slice(keys);
+        }
+        let timeout_ms = self.left_ms.map_or(0, |left_ms| left_ms.max(1));
+        let parts = by_shard.iter().enumerate().map(|(at, (shard, keys))| {
+            self.request(*shard, keys, &Peek { timeout_ms, is_secondary: at > 0 }.to_string())
+        });
+        parts.collect()
+    }
+
+    fn request(&self, shard: usize, keys: &[Vec<u8>], timeout: &str) -> Part {
         let count = keys.len().to_string();
         let mut words: Vec<&[u8]> = vec![self.name.as_slice()];
         if self.is_counted {
@@ -98,22 +135,56 @@ impl Rounds {
         }
         let mut request = Vec::new();
         encode_command(&mut request, &words);
-        Part { shard: *shard, request, replies: 1 }
+        Part { shard, request, replies: 1 }
     }
 
-    /// Makes the next reply end the command.
+    /// Makes the command end without another wait.
     pub(crate) fn end(&mut self) {
         self.left_ms = Some(0);
         self.asked = self.asked.max(self.groups.len());
     }
 
-    /// Takes the reply to the latest request.
-    pub(crate) fn next(&mut self, reply: Vec<u8>) -> Next {
+    /// Notes the reply of one shard. Returns whether the other shards must be told now to stop waiting.
+    pub(crate) fn note_reply(&mut self) -> bool {
+        let Step::Peek { is_answered } = &mut self.step else { return false };
+        !std::mem::replace(is_answered, true)
+    }
+
+    pub(crate) fn has_needless_peeks(&self) -> bool {
+        self.step == Step::Peek { is_answered: true }
+    }
+
+    /// Takes the replies to the latest requests.
+    pub(crate) fn next(&mut self, replies: &[Vec<u8>]) -> Next {
+        if matches!(self.step, Step::Peek { .. }) {
+            return self.after_peeks(replies);
+        }
+        let reply = replies.concat();
         if !is_nothing(&reply) || self.left_ms == Some(0) && self.asked >= self.groups.len() {
             return Next::Reply(reply);
         }
-        Next::Ask(vec![self.ask()])
+        Next::Ask(if self.step == Step::Pop { self.peek() } else { vec![self.ask()] })
     }
+
+    fn after_peeks(&mut self, replies: &[Vec<u8>]) -> Next {
+        let found = replies.iter().filter(|reply| !is_nothing(reply));
+        let Ok(found) = found.map(|reply| Raw(reply).text()).collect::<Result<HashSet<_>, _>>()
+        else {
+            // If the error is the client's mistake, a pop gets the same error.
+            (self.step, self.asked) = (Step::InTurn, 0);
+            return Next::Ask(vec![self.ask()]);
+        };
+        self.step = Step::Pop;
+        let has_element = |keys: &[Vec<u8>]| keys.iter().any(|key| found.contains(key.as_slice()));
+        match self.groups.iter().find(|(_, keys)| has_element(keys)) {
+            Some((shard, keys)) => Next::Ask(vec![self.request(*shard, keys, &seconds(GLANCE_MS))]),
+            None => Next::Reply(replies[0].clone()),
+        }
+    }
+}
+
+fn seconds(ms: u64) -> String {
+    format!("{}.{:03}", ms / 1000, ms % 1000)
 }
 
 /// The rounds for a request, if it is a single pop with a list of keys.
@@ -145,11 +216,36 @@ mod tests {
 
     /// Slots of a, b and c are in shards 2, 0 and 1.
     #[test]
-    fn shards_are_asked_in_turn_until_one_has_something() {
-        let mut rounds = rounds("BLPOP a {a}1 b 0.25").unwrap();
-        let mut asked = vec![text(&rounds.ask())];
-        let nothing = || b"*-1\r\n".to_vec();
-        while let Next::Ask(parts) = rounds.next(nothing()) {
+    fn the_earliest_key_with_an_element_is_popped() {
+        const NULL: &str = "*-1\r\n";
+        let mut rounds = rounds("BLPOP a b {a}1 c 0").unwrap();
+        assert_eq!(text(&rounds.ask()), "2 BLPOP a 0.001");
+        let peeks = [
+            "0 BLPOP b POLLUX-PEEK-0-0",
+            "1 BLPOP c POLLUX-PEEK-0-1",
+            "2 BLPOP a {a}1 POLLUX-PEEK-0-1",
+        ];
+        assert_eq!(after(&mut rounds, &[NULL]), peeks);
+        let found = [NULL, "$1\r\nc\r\n", "$4\r\n{a}1\r\n"];
+        assert_eq!(after(&mut rounds, &found), ["2 BLPOP {a}1 0.001"]);
+        assert_eq!(after(&mut rounds, &[NULL]), peeks, "another client was faster");
+        assert_eq!(rounds.next(&[NULL; 3].map(Vec::from)), Next::Reply(NULL.into()));
+    }
+
+    fn after(rounds: &mut Rounds, replies: &[&str]) -> Vec<String> {
+        let replies: Vec<Vec<u8>> = replies.iter().map(|reply| Vec::from(*reply)).collect();
+        let Next::Ask(parts) = rounds.next(&replies) else { panic!("the command has ended") };
+        parts.iter().map(text).collect()
+    }
+
+    #[test]
+    fn older_shards_are_asked_in_turn_until_one_has_something() {
+        let mut rounds = rounds("BLPOP a {a}1 b 0.251").unwrap();
+        rounds.ask();
+        after(&mut rounds, &["*-1\r\n"]);
+        let refusal = "-ERR timeout is not a float or out of range\r\n";
+        let mut asked = after(&mut rounds, &["*-1\r\n", refusal]);
+        while let Next::Ask(parts) = rounds.next(&[b"*-1\r\n".to_vec()]) {
             asked.push(text(&parts[0]));
         }
         let expect = [
@@ -161,14 +257,14 @@ mod tests {
         ];
         assert_eq!(asked, expect);
         let popped = b"*2\r\n$1\r\nb\r\n$1\r\nx\r\n".to_vec();
-        assert_eq!(rounds.next(popped.clone()), Next::Reply(popped));
+        assert_eq!(rounds.next(std::slice::from_ref(&popped)), Next::Reply(popped));
     }
 
     #[test]
     fn keys_may_be_counted() {
         let mut rounds = rounds("BLMPOP 0 2 a b LEFT COUNT 3").unwrap();
         assert_eq!(text(&rounds.ask()), "2 BLMPOP 0.001 1 a LEFT COUNT 3");
-        assert!(matches!(rounds.next(b"_\r\n".to_vec()), Next::Ask(_)));
+        assert!(matches!(rounds.next(&[b"_\r\n".to_vec()]), Next::Ask(_)));
     }
 
     #[test]

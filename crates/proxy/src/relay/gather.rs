@@ -155,7 +155,10 @@ impl Relay {
     fn put_part(&mut self, gather: usize, part: usize, replies: Vec<u8>) -> bool {
         let (is_last, satisfied) = self.gathers.put(gather, part, replies);
         if let Some(client) = satisfied {
-            self.gathers.end_rounds(client);
+            // After its peeks, a pop goes on.
+            if !self.gathers.has_needless_peeks(gather) {
+                self.gathers.end_rounds(client);
+            }
             self.end_waits(client);
         }
         is_last
@@ -240,7 +243,11 @@ impl Relay {
     /// Makes the shards end the waits of a blocked client at once.
     pub(crate) fn end_waits(&mut self, token: Token) {
         let Some(client) = self.clients.get(token) else { return };
-        for id in client.links.clone() {
+        // Ending the wait on a link without a connection can complete the answer, and begin the next wait. So such links come last.
+        let mut links = client.links.clone();
+        links.sort_by_key(|id| self.links[*id].connection.is_none());
+        links.retain(|id| self.links[*id].queue.count() == 1);
+        for id in links {
             let Some(link) = self.links.get(id) else { continue };
             // A second pending request means that UNBLOCK was sent already.
             if matches!(link.purpose, Purpose::Once { .. }) && link.queue.count() == 1 {
@@ -271,8 +278,9 @@ impl Relay {
         };
         let mut page = String::new();
         if is_wanted(b"clients") {
-            let clients = self.env.hub.clients.load(Ordering::Relaxed);
-            let paused = self.env.pause.map_or(0, |_| self.env.hub.count_paused());
+            let others = self.env.hub.others();
+            let clients = others.clients + self.env.hub.clients.load(Ordering::Relaxed);
+            let paused = others.paused + self.env.pause.map_or(0, |_| self.env.hub.count_paused());
             page += &format!(
                 "# Clients\r\nconnected_clients:{clients}\r\nblocked_clients:{paused}\r\n"
             );

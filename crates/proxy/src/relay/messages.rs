@@ -12,7 +12,7 @@ use wire::resp::reply::{Protocol, ReplyWriter};
 use super::Relay;
 use crate::client::subscriptions::first_word;
 use crate::client::{counted_output, output_limit};
-use crate::hub::Message;
+use crate::hub::{Message, PeerMessage};
 use crate::link::{LinkId, Purpose};
 
 /// The beginning of an invalidation. An array of keys follows.
@@ -23,6 +23,11 @@ const CHANGED_MESSAGE: &[u8] = b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalid
 pub(crate) const EVERYTHING: &[u8] = b"_\r\n";
 /// How many invalidations may wait to be repeated. Beyond that, all keys are invalidated.
 const AGAIN_COUNT_MAX: usize = 64;
+
+/// [`EVERYTHING`] for a redirect. As in Redis, the null has the protocol of the tracking client.
+pub(crate) fn everything(is_resp3: bool) -> &'static [u8] {
+    if is_resp3 { EVERYTHING } else { b"$-1\r\n" }
+}
 
 impl Relay {
     /// If `reply` is a pushed message, passes it to the client of the link and returns `true`.
@@ -144,24 +149,35 @@ impl Relay {
     fn send_invalidation(&mut self, token: Token, keys: &[u8]) {
         let Some(client) = self.clients.get(token) else { return };
         let Some(tracking) = &client.tracking else { return };
-        let (redirect, is_resp3) = (tracking.redirect, client.session.protocol == Protocol::Resp3);
-        match redirect {
-            None if is_resp3 => self.push_message(token, &[CHANGED, keys]),
-            None => {}
-            Some((worker, to)) => {
-                // As in Redis, the null has the protocol of the tracking client.
-                let is_old_null = keys == EVERYTHING && !is_resp3;
-                let keys: &[u8] = if is_old_null { b"$-1\r\n" } else { keys };
-                let (from, keys) = ((self.env.number, token), keys.to_vec());
-                self.env.hub.post(worker, Message::Changed { from, to, keys });
+        let (from, is_resp3) =
+            ((self.env.number, token), client.session.protocol == Protocol::Resp3);
+        let keys = if keys == EVERYTHING { everything(is_resp3) } else { keys };
+        match (tracking.redirect, tracking.tracked.redirect) {
+            (Some((worker, to)), _) => {
+                self.env
+                    .hub
+                    .post(worker, Message::Changed { from: Some(from), to, keys: keys.to_vec() });
             }
+            (None, Some(to)) => {
+                self.env.hub.post_to_peers(PeerMessage::Changed {
+                    from,
+                    to,
+                    keys: keys.to_vec(),
+                    is_resp3,
+                });
+            }
+            (None, None) if is_resp3 => self.push_message(token, &[CHANGED, keys]),
+            (None, None) => {}
         }
     }
 
     /// Sends client `to` an invalidation that client `from` redirects to it.
-    pub(crate) fn take_redirected(&mut self, from: (usize, Token), to: Token, keys: &[u8]) {
+    pub(crate) fn take_redirected(&mut self, from: Option<(usize, Token)>, to: Token, keys: &[u8]) {
         let Some(client) = self.clients.get(to) else {
-            return self.env.hub.post(from.0, Message::RedirectBroken { client: from.1 });
+            if let Some((worker, client)) = from {
+                self.env.hub.post(worker, Message::RedirectBroken { client });
+            }
+            return;
         };
         if client.session.protocol == Protocol::Resp3 {
             self.push_message(to, &[CHANGED, keys]);

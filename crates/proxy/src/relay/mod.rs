@@ -16,6 +16,7 @@
 mod gather;
 mod loss;
 pub(crate) mod messages;
+mod notes;
 mod receive;
 mod replicas;
 mod retry;
@@ -100,6 +101,7 @@ impl Relay {
             Recipient::Lookup(number) => {
                 self.lookups.receive(number, reply, &self.env, &mut self.clients)
             }
+            Recipient::Inquiry(token) => self.clients.end_inquiry(token, reply),
             Recipient::Position | Recipient::Nobody | Recipient::Follower => {}
         }
     }

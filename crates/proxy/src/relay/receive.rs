@@ -3,6 +3,7 @@
 use std::mem;
 
 use net::Token;
+use protocol::proxied::Note;
 use tracing::{debug, warn};
 
 use super::Relay;
@@ -52,6 +53,9 @@ impl Relay {
 
     #[inline]
     fn take_reply(&mut self, id: LinkId, reply: &[u8]) {
+        if Note::is_note(reply) {
+            return self.take_note(id, reply);
+        }
         let link = &self.links[id];
         if link.is_ungreeted() {
             return self.take_greeting(id, reply);
@@ -73,6 +77,7 @@ impl Relay {
             warn!(shard = %link.shard, "a node has answered what it was not asked");
             return self.lose_link(id);
         };
+        link.last_client = self.gathers.client_of(due.to);
         if due.to == Recipient::Position {
             link.queue.pop();
             self.take_position(id, reply);
@@ -124,12 +129,14 @@ impl Relay {
         self.retry_refused(Retry { profile, shard, dedicated_to, due, request }, replies, refusal);
     }
 
-    /// A reply to POLLUX HELLO or POLLUX SERVE.
+    /// A reply to POLLUX HELLO, NOTES or SERVE.
     #[cold]
     fn take_greeting(&mut self, id: LinkId, reply: &[u8]) {
         let link = &mut self.links[id];
         let Some(connection) = &mut link.connection else { return };
-        if reply[0] != b'-' {
+        connection.greeted = connection.greeted.saturating_add(1);
+        // An older node refuses POLLUX NOTES, the second greeting, and serves the link all the same.
+        if reply[0] != b'-' || connection.greeted == 2 {
             connection.greetings -= 1;
             link.used_ms = self.env.now_ms;
             self.links.trouble = None;

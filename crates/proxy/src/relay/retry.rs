@@ -131,6 +131,11 @@ impl Relay {
                 self.gathers.end_rounds(client);
                 let nothing = timeout_reply(&retry.request, self.profiles.protocol(profile));
                 self.deliver(retry.due.to, &nothing);
+            } else if let Recipient::Part { gather, .. } = retry.due.to
+                && self.gathers.has_needless_peeks(gather)
+            {
+                let nothing = timeout_reply(&retry.request, self.profiles.protocol(profile));
+                self.deliver(retry.due.to, &nothing);
             } else if self.env.now_ms.saturating_sub(retry.due.since_ms) > PATIENCE_MS
                 && !retry.dedicated_to.is_some_and(|client| self.clients.is_blocked(client))
             {

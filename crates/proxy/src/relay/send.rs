@@ -158,6 +158,9 @@ impl Relay {
         begins: bool,
         names: &[&[u8]],
     ) {
+        if begins {
+            self.offer_receipts(link);
+        }
         let command = scope.words()[usize::from(!begins)];
         let (mut request, mut replies) = (Vec::new(), 0);
         // One command for each name, so that each name has a reply even if that reply is an error.
@@ -315,6 +318,7 @@ impl Relay {
         if let Some(output) = self.net.output(token) {
             let own = (self.env.conf.cluster, self.env.conf.proxy, self.env.conf.secret.as_slice());
             write_hello(output.chunk(), own, shard, &node);
+            Verb::Notes.encode(output.chunk(), &[]);
             let client = match purpose {
                 Purpose::Track { client } => self.clients.get(client),
                 _ => None,
@@ -328,8 +332,8 @@ impl Relay {
         }
         self.links.add_token(token, id);
         let scanner = ReplyScanner::default();
-        let greetings = if read_terms.is_some() { 3 } else { 2 };
-        let connection = NodeConnection { token, node, scanner, greetings, unsent: 0 };
+        let greetings = if read_terms.is_some() { 4 } else { 3 };
+        let connection = NodeConnection { token, node, scanner, greetings, greeted: 0, unsent: 0 };
         self.links[id].connection = Some(connection);
         self.preload_scripts_again(id);
     }

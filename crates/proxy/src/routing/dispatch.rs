@@ -4,6 +4,7 @@ use base::Slot;
 use catalog::routing::{Routing, routing};
 use catalog::{Args, COMMANDS, Category, CommandSpec, Flag};
 
+use super::impact::Impact;
 use crate::map::Map;
 
 /// Where a command goes.
@@ -30,16 +31,21 @@ pub(crate) enum Dispatch {
 
 /// The dispatch of each command, indexed by the command's id.
 #[derive(Debug)]
-pub(crate) struct DispatchTable(Vec<Dispatch>);
+pub(crate) struct DispatchTable(Vec<(Dispatch, Impact)>);
 
 impl DispatchTable {
     pub(crate) fn new() -> DispatchTable {
-        DispatchTable(COMMANDS.iter().map(dispatch).collect())
+        DispatchTable(COMMANDS.iter().map(|spec| (dispatch(spec), Impact::of(spec))).collect())
     }
 
     #[inline]
     pub(crate) fn of(&self, spec: &CommandSpec) -> Dispatch {
-        self.0[spec.id.index()]
+        self.0[spec.id.index()].0
+    }
+
+    #[inline]
+    pub(crate) fn impact(&self, spec: &CommandSpec) -> Impact {
+        self.0[spec.id.index()].1
     }
 }
 
@@ -96,9 +102,10 @@ pub(crate) fn takes_one_round(spec: &CommandSpec) -> bool {
 }
 
 /// Where the keys of a command are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Keys {
     /// The command has no keys, or its key positions are invalid. Any shard can reply.
+    #[default]
     None,
     OneSlot(Slot),
     /// In several slots of the shard at this place.

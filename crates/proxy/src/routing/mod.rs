@@ -15,6 +15,7 @@
 //! - A retry takes the second link, so that retries keep their order.
 
 pub(crate) mod dispatch;
+pub(crate) mod impact;
 
 use std::net::SocketAddr;
 

@@ -3,7 +3,7 @@
 use net::Token;
 
 use super::{BEAT_MS, Worker, input, routes};
-use crate::client::{Client, Search};
+use crate::client::{Client, Inquiry, Search};
 use crate::commands::{blocking, tracking};
 use crate::hub::{Phase, Report};
 use crate::relay::Relay;
@@ -106,6 +106,7 @@ fn drain(relay: &mut Relay) {
         client.replies.due() == 0
             && client.transaction.is_none()
             && client.flow.search == Search::None
+            && client.flow.inquiry != Inquiry::Running
             && client.links.is_empty()
             && relay.net.input_length(client.token) == 0
     };

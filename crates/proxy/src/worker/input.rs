@@ -14,7 +14,7 @@ use wire::resp::reply::ErrorReply;
 use wire::resp::request::{Progress, ProtocolError, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
 
-use crate::client::{Client, Search, counted_output, output_limit};
+use crate::client::{Client, Inquiry, Search, counted_output, output_limit};
 use crate::commands::{dispatch, pubsub};
 use crate::link::PATIENCE_MS;
 use crate::relay::Relay;
@@ -167,10 +167,13 @@ fn perform_parsed(relay: &mut Relay, token: Token, bytes: &[u8], parser: &Reques
 fn perform_deferred(relay: &mut Relay, token: Token) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let flow = &client.flow;
-    if client.replies.due() > 0 || flow.leaving_ms.is_some() || flow.search == Search::Running {
+    let is_asking = flow.search == Search::Running || flow.inquiry == Inquiry::Running;
+    if client.replies.due() > 0 || flow.leaving_ms.is_some() || is_asking {
         return;
     }
     if let Some(mut bytes) = client.deferred.take() {
+        // The command is counted again when it runs.
+        client.session.commands = client.session.commands.saturating_sub(1);
         let mut parser = RequestParser::new();
         if parser.parse(&mut bytes, &NO_LIMITS).is_ok() {
             perform_parsed(relay, token, &bytes, &parser);

@@ -35,6 +35,7 @@ use crate::conf::Conf;
 use crate::env::Env;
 use crate::hub::{Hub, Message, Phase};
 use crate::relay::Relay;
+use crate::request::clients_reply::count_line;
 
 /// The time between two rounds of periodic work, ms.
 const BEAT_MS: u64 = 100;
@@ -157,15 +158,14 @@ impl Worker {
     fn read_messages(&mut self) {
         for message in self.relay.env.hub.take_messages(self.relay.env.number) {
             match message {
-                Message::Filter { from, gather, part, filter } => {
+                Message::Filter { to, filter } => {
                     let text = client_list::apply_filter(&mut self.relay, &filter);
-                    self.relay.env.hub.post(from, Message::Reply { gather, part, text });
+                    self.relay.env.hub.reply(to, text);
                 }
                 Message::Reply { gather, part, text } => self.relay.take_part(gather, part, &text),
-                Message::Unblock { from, gather, client, with_error } => {
-                    let count = u8::from(blocking::unblock(&mut self.relay, client, with_error));
-                    let text = format!(":{count}\r\n").into_bytes();
-                    self.relay.env.hub.post(from, Message::Reply { gather, part: 0, text });
+                Message::Unblock { to, client, with_error } => {
+                    let was_waiting = blocking::unblock(&mut self.relay, client, with_error);
+                    self.relay.env.hub.reply(to, count_line(usize::from(was_waiting)));
                 }
                 Message::Changed { from, to, keys } => self.relay.take_redirected(from, to, &keys),
                 Message::RedirectBroken { client } => self.relay.break_redirect(client),

@@ -6,7 +6,7 @@ use wire::effect::End;
 use super::transfer::Move;
 use super::{Lmpop, outermost, take};
 use crate::command::element::element_or_null;
-use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
+use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply, peek};
 
 /// Parks the client until a list appears at one of the keys.
 fn wait<'a>(
@@ -34,6 +34,9 @@ pub(super) fn brpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 /// `key ... timeout`
 fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let last = args.len() - 1;
+    if let Some(peek) = peek::requested(cx, args.key(last)) {
+        return peek::run(cx, peek, &args.from(0)[1..last], Awaited::List);
+    }
     let deadline = args.deadline(last, cx.keys.now())?;
     let keys = || args.iter_from(1).take(last - 1);
     for key in keys() {
@@ -72,6 +75,9 @@ fn move_or_wait(
 /// `timeout numkeys key ... LEFT|RIGHT [COUNT count]`
 pub(super) fn blmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let lmpop = Lmpop::parse(args, 2)?;
+    if let Some(peek) = peek::requested(cx, args.key(1)) {
+        return peek::run(cx, peek, &lmpop.keys, Awaited::List);
+    }
     let deadline = args.deadline(1, cx.keys.now())?;
     if lmpop.serve(cx)? {
         return Ok(());

@@ -10,7 +10,7 @@ use wire::resp::reply::ErrorReply;
 use super::range::{Members, remove_ranks};
 use crate::command::bounds::{self, POP_KEYS};
 use crate::command::element::{pair, pairs, score};
-use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply};
+use crate::command::{Args, Awaited, BlockOn, CmdResult, CommandContext, Stop, TimeoutReply, peek};
 
 /// End of a sorted set.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -174,6 +174,9 @@ pub(super) fn bzpopmax(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResul
 /// `key ... timeout`
 fn pop_or_wait(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     let last = args.len() - 1;
+    if let Some(peek) = peek::requested(cx, args.key(last)) {
+        return peek::run(cx, peek, &args.from(0)[1..last], Awaited::Zset);
+    }
     let deadline = args.deadline(last, cx.keys.now())?;
     let keys = || args.iter_from(1).take(last - 1);
     for key in keys() {
@@ -195,6 +198,9 @@ fn pop_or_wait(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdRes
 /// `timeout numkeys key ... MIN|MAX [COUNT count]`
 pub(super) fn bzmpop(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let zmpop = Zmpop::parse(args, 2)?;
+    if let Some(peek) = peek::requested(cx, args.key(1)) {
+        return peek::run(cx, peek, &zmpop.keys, Awaited::Zset);
+    }
     let deadline = args.deadline(1, cx.keys.now())?;
     if zmpop.serve(cx)? {
         return Ok(());

@@ -104,6 +104,9 @@ impl Shard {
                     (!link.is_waiting).then(|| format!("+1-{}\r\n", self.position))
                 } else if words.starts_with("POLLUX MAP ") || words.starts_with("POLLUX PROBE ") {
                     (!link.is_waiting).then(|| self.map.to_owned())
+                } else if words == "POLLUX NOTES" {
+                    // The reply of an older node, which must not end the link.
+                    Some("-ERR a proxy says POLLUX SERVE and what goes with it\r\n".to_owned())
                 } else if words.starts_with("POLLUX SCRIPT ") {
                     (self.answers)(&words)
                 } else if let Some(lesson) = words.strip_prefix("POLLUX LEARN ") {

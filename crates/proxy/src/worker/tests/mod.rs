@@ -8,6 +8,8 @@ mod counts;
 mod cut_off;
 mod endpoint;
 mod giving;
+mod order;
+mod peers;
 mod pipelines;
 mod replicas;
 mod scripts;

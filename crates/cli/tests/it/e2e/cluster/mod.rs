@@ -8,6 +8,7 @@ mod failures;
 mod keyspace;
 mod messages;
 mod moves;
+mod one_server;
 mod operations;
 mod page;
 mod replicas;

@@ -179,12 +179,12 @@ fn clients_are_listed_and_closed(instance: &Instance<'_>) {
     let list = string(&other.say("CLIENT LIST"));
     let line = list.lines().find(|line| line.contains("name=victim"));
     assert!(line.is_some_and(|line| line.starts_with(&format!("id={id} "))), "{list}");
-    // Who is at another proxy closes nobody by this number.
+    // The number means the same client at every proxy.
     let mut elsewhere = instance.client_at(instance.proxies()[1]);
     let Integer(theirs) = elsewhere.say("CLIENT ID") else { panic!("CLIENT ID is a number") };
     assert!(id.abs_diff(theirs) > 1 << 32, "{id} and {theirs} are too close");
-    assert_eq!(elsewhere.say(&format!("CLIENT KILL ID {id}")), Integer(0));
-    assert_eq!(other.say(&format!("CLIENT KILL ID {id}")), Integer(1));
+    assert_eq!(elsewhere.say(&format!("CLIENT KILL ID {id}")), Integer(1));
+    assert_eq!(other.say(&format!("CLIENT KILL ID {id}")), Integer(0));
     eventually("the end of its connection", || one.call(&[b"PING"]).err());
     assert_eq!(other.say("PING"), Simple("PONG".to_owned()));
 }

@@ -1,0 +1,74 @@
+//! The verbs with which proxies name their clients and call each other.
+//!
+//! ```text
+//!   NOTES                                  the link understands notes
+//!   CALLER <ticket> [<address> <name>]     the client of a command that the node has asked about
+//!   JOIN <clients> <paused>                once a second: the link takes calls for its proxy
+//!   ASK <tag> <proxy | *> <word> ...       calls other proxies; a note brings their answers
+//!   ANSWER <number> <text>                 answers a call
+//!   CONFIRM                                the link's subscriber has links to other shards too
+//!   DELIVERED                              the reply waits until proxies have read the messages on such links
+//! ```
+
+use protocol::Verb;
+use protocol::handshake::Peer;
+use protocol::proxied::Census;
+use wire::resp::reply::ErrorReply;
+
+use super::{NOT_FOR_PROXIES, count, word};
+use crate::client::Counted;
+use crate::clock::monotonic_clock;
+use crate::command::{CmdResult, NodeContext};
+use crate::proxy_calls::Asker;
+
+pub(super) fn has_verb(verb: Verb) -> bool {
+    use Verb::{Answer, Ask, Caller, Confirm, Delivered, Join, Notes};
+    matches!(verb, Notes | Caller | Join | Ask | Answer | Confirm | Delivered)
+}
+
+pub(super) fn run(cx: &mut NodeContext<'_>, peer: Peer, verb: Verb, words: &[&[u8]]) -> CmdResult {
+    let Peer::Proxy(proxy) = peer else { return Err(NOT_FOR_PROXIES.into()) };
+    let (token, front, now) = (cx.command.session.token, &mut cx.node.front, monotonic_clock());
+    match verb {
+        Verb::Notes => drop(front.proxies.noted.insert(token)),
+        Verb::Confirm => drop(front.proxies.confirming.insert(token, proxy)),
+        Verb::Delivered => front.proxies.await_receipts(&front.net, token, now),
+        Verb::Caller => caller(cx, words)?,
+        Verb::Join => {
+            let number = |at| word::<u32>(words, at, "count").map(u64::from);
+            let census = Census { proxies: 1, clients: number(0)?, paused: number(1)? };
+            front.proxies.join(proxy, token, census, now);
+            // Many proxies must not use up the connections that agents and nodes need.
+            front.clients.count_as(token, Counted::Proxied);
+        }
+        Verb::Ask => {
+            let asker = Asker::Proxy { tag: word(words, 0, "tag")? };
+            let is_for_all = words.get(1).is_some_and(|target| *target == b"*");
+            let target = if is_for_all { None } else { Some(word(words, 1, "proxy")?) };
+            let call = words[2..].iter().map(|word| word.to_vec()).collect();
+            front.proxies.ask(&front.net, (token, asker), target, call, now);
+        }
+        Verb::Answer => {
+            count(words, 2)?;
+            front.proxies.answer(proxy, token, word(words, 0, "number")?, words[1]);
+        }
+        _ => return Err(NOT_FOR_PROXIES.into()),
+    }
+    cx.node.front.send_to_proxies();
+    if verb != Verb::Delivered {
+        cx.command.reply.ok();
+    }
+    Ok(())
+}
+
+fn caller(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), ErrorReply> {
+    let ticket = word(words, 0, "ticket")?;
+    let address: Option<String> = word(words, 1, "address").ok();
+    if let (Some(address), Some(name)) = (&address, words.get(2)) {
+        cx.node.env.command_logs.name_client(ticket, address, name);
+        cx.node.removals.name_client(ticket, address);
+    }
+    cx.node.front.monitor_lines.name(ticket, address.as_deref());
+    cx.node.front.show_lines(&mut cx.node.env);
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! Messages that make proxies and shards act as one server. `docs/design/proxy-clients.md` shows the dialogues.
+
+use std::fmt;
+
+use base::ProxyId;
+use wire::resp::reply::{Protocol, ReplyWriter};
+use wire::resp::response::{Response, ResponseLimits, decode};
+
+/// How long a node waits for the answer of a proxy, ms.
+pub const ANSWER_MS: u64 = 3000;
+/// The low bits of a client id; the proxy's number is above them. JavaScript numbers are exact only up to 2^53.
+pub const CLIENT_ID_BITS: u32 = 36;
+/// A config server appends this word to CLIENT LIST or CLIENT KILL, and the node passes the command to the proxies.
+pub const AT_PROXIES: &str = "PROXIES";
+/// The first word of the call `COMMAND <id of the caller> <request>`, which runs a subcommand of CLIENT at a proxy.
+pub const COMMAND_CALL: &[u8] = b"COMMAND";
+
+/// No reply and no other push begins like a note.
+const NOTE: &[u8] = b">2\r\n$6\r\npollux\r\n";
+
+/// The proxy that has issued a client id.
+pub fn proxy_of_client(id: u64) -> ProxyId {
+    ProxyId((id >> CLIENT_ID_BITS) as u32)
+}
+
+/// The numbers of some proxies, added up.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Census {
+    pub proxies: u64,
+    pub clients: u64,
+    /// Clients that wait for the end of CLIENT PAUSE.
+    pub paused: u64,
+}
+
+/// A push from a node to a proxy. A link gets notes only after NOTES, JOIN or CONFIRM, which older proxies never send.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Note {
+    /// Asks which client has sent the latest command. The proxy answers with `POLLUX CALLER` and this ticket.
+    Caller(u64),
+    /// The next reply is for a PUBLISH that has reached a client with subscriptions at several shards.
+    Unconfirmed,
+    /// The proxy answers with `POLLUX ANSWER` and this number. A call without words asks only for a receipt.
+    Call { number: u64, words: Vec<Vec<u8>> },
+    /// The concatenated answers to the `POLLUX ASK` with this tag.
+    Answers { tag: u64, is_complete: bool, text: Vec<u8> },
+    /// The other proxies that have joined at the node.
+    Others(Census),
+}
+
+impl Note {
+    pub fn encode(&self) -> Vec<u8> {
+        let (name, numbers, texts): (&str, &[u64], &[Vec<u8>]) = match self {
+            Note::Caller(ticket) => ("caller", &[*ticket], &[]),
+            Note::Unconfirmed => ("unconfirmed", &[], &[]),
+            Note::Call { number, words } => ("call", &[*number], words),
+            Note::Answers { tag, is_complete, text } => {
+                ("answers", &[*tag, u64::from(*is_complete)], std::slice::from_ref(text))
+            }
+            Note::Others(sum) => ("others", &[sum.proxies, sum.clients, sum.paused], &[]),
+        };
+        let mut out = NOTE.to_vec();
+        let mut writer = ReplyWriter::new(&mut out, Protocol::Resp2);
+        writer.array(1 + numbers.len() + texts.len());
+        writer.simple(name);
+        numbers.iter().for_each(|number| writer.integer(number.cast_signed()));
+        texts.iter().for_each(|text| writer.bulk(text));
+        out
+    }
+
+    /// Whether a complete message from a node is a note.
+    #[inline]
+    pub fn is_note(message: &[u8]) -> bool {
+        message.first() == Some(&b'>') && message.starts_with(NOTE)
+    }
+
+    /// `None`: the message is no note, or a note of a later version.
+    pub fn parse(message: &[u8]) -> Option<Note> {
+        let limits = ResponseLimits { bytes_max: message.len(), depth_max: 2 };
+        let (Response::Array(items), _) = decode(message.strip_prefix(NOTE)?, &limits).ok()??
+        else {
+            return None;
+        };
+        let (mut name, mut numbers, mut texts) = (String::new(), Vec::new(), Vec::new());
+        for item in items {
+            match item {
+                Response::Simple(text) => name = text,
+                Response::Integer(number) => numbers.push(number.cast_unsigned()),
+                Response::Bulk(text) => texts.push(text),
+                _ => return None,
+            }
+        }
+        Some(match (name.as_str(), numbers.as_slice()) {
+            ("caller", &[ticket, ..]) => Note::Caller(ticket),
+            ("unconfirmed", _) => Note::Unconfirmed,
+            ("call", &[number, ..]) => Note::Call { number, words: texts },
+            ("answers", &[tag, complete, ..]) => {
+                Note::Answers { tag, is_complete: complete > 0, text: texts.pop()? }
+            }
+            ("others", &[proxies, clients, paused, ..]) => {
+                Note::Others(Census { proxies, clients, paused })
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Replaces the timeout of BLPOP and similar commands: the node pops nothing, and replies with the first key that has an element.
+/// An older node refuses the word as an invalid timeout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Peek {
+    /// 0: no timeout.
+    pub timeout_ms: u64,
+    /// Another shard counts this client as blocked.
+    pub is_secondary: bool,
+}
+
+impl Peek {
+    pub fn parse(word: &[u8]) -> Option<Peek> {
+        let rest = std::str::from_utf8(word.strip_prefix(b"POLLUX-PEEK-")?).ok()?;
+        let (timeout, secondary) = rest.split_once('-')?;
+        Some(Peek { timeout_ms: timeout.parse().ok()?, is_secondary: secondary == "1" })
+    }
+}
+
+impl fmt::Display for Peek {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "POLLUX-PEEK-{}-{}", self.timeout_ms, u8::from(self.is_secondary))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_and_peeks_are_read_back() {
+        for note in [
+            Note::Caller(u64::MAX),
+            Note::Unconfirmed,
+            Note::Call { number: 1, words: vec![b"a\r\n".to_vec(), Vec::new()] },
+            Note::Answers { tag: 2, is_complete: true, text: Vec::new() },
+            Note::Others(Census { proxies: 1, clients: 2, paused: 3 }),
+        ] {
+            let bytes = note.encode();
+            assert!((0..bytes.len()).all(|end| Note::parse(&bytes[..end]).is_none()));
+            assert_eq!(Note::parse(&bytes), Some(note));
+        }
+        assert!(!Note::is_note(b">2\r\n$10\r\ninvalidate\r\n_\r\n"));
+        let peek = Peek { timeout_ms: 250, is_secondary: true };
+        assert_eq!(Peek::parse(peek.to_string().as_bytes()), Some(peek));
+        assert_eq!(Peek::parse(b"0.25"), None);
+    }
+}

@@ -1,0 +1,71 @@
+//! Which commands wait for the earlier commands of their connection at other shards.
+
+use protocol::proxied::Note;
+
+use super::bench::Bench;
+
+/// Whether the last command waits while the first command, at the shard of `a`, has no reply.
+fn waits(order: &str, lines: &[&str]) -> bool {
+    let mut bench = Bench::new(&[("proxy-order", order)]);
+    bench.answers(2, |_| None);
+    let mut client = bench.connect();
+    client.send(lines);
+    bench.until("the first command arrives", |bench| !bench.heard(2).is_empty());
+    let waits = bench.worker.relay.clients.iter().any(|client| client.deferred.is_some());
+    if waits {
+        bench.shards[2].say("+OK\r\n");
+    }
+    let last = lines[lines.len() - 1].to_owned();
+    bench.until("the last command arrives", |bench| {
+        (0..3).any(|at| bench.heard(at).contains(&last))
+    });
+    waits
+}
+
+#[test]
+fn wakeups_wait_for_earlier_writes_at_other_shards() {
+    for wakeup in ["RPUSH b 1", "XADD b * f v", "ZADD b 1 m", "PUBLISH b m", "EVAL s 1 b"] {
+        assert!(waits("wakeups", &["SET a 1", wakeup]), "{wakeup}");
+    }
+    assert!(waits("wakeups", &["MSET a 1 b 1", "GET c", "RPUSH b 1"]));
+    assert!(waits("wakeups", &["SET a 1", "MULTI", "RPUSH b 1", "EXEC"]));
+    assert!(waits("wakeups", &["PUBLISH a 1", "PUBLISH b 2"]));
+}
+
+#[test]
+fn other_commands_wait_only_with_full_order() {
+    for lines in [["SET a 1", "SET b 1"], ["GET a", "RPUSH b 1"], ["RPUSH a 1", "GET b"]] {
+        assert!(!waits("wakeups", &lines) && waits("full", &lines), "{lines:?}");
+    }
+    assert!(!waits("full", &["SET a 1", "RPUSH foo 1"]), "both keys are in one shard");
+    assert!(!waits("shard", &["SET a 1", "RPUSH b 1"]));
+}
+
+#[test]
+fn a_publisher_waits_for_receipts_only_when_it_leaves_a_shard_that_asks_for_them() {
+    let mut bench = Bench::new(&[]);
+    let note = String::from_utf8(Note::Unconfirmed.encode()).unwrap();
+    bench.answers(2, move |_| Some(format!("{note}+OK\r\n")));
+    let mut client = bench.connect();
+    client.send(&["PUBLISH b 1", "PUBLISH a 2", "PUBLISH a 3", "PUBLISH b 4"]);
+    bench.until("the last message arrives", |bench| bench.heard(0).len() == 2);
+    let asked = [0, 2].map(|shard| {
+        bench.shards[shard].greetings.iter().filter(|words| *words == "POLLUX DELIVERED").count()
+    });
+    assert_eq!(asked, [0, 1]);
+    bench.expect(&mut client, &"+OK\r\n".repeat(4));
+}
+
+#[test]
+fn a_shard_without_a_master_does_not_hold_up_a_pop_from_another_shard() {
+    const POPPED: &str = "*2\r\n$1\r\nc\r\n$1\r\nx\r\n";
+    let mut bench = Bench::new(&[]);
+    bench.change_routes(|routes| routes.shards[2].master = None);
+    bench.answers(0, |words| (!words.contains("PEEK")).then(|| "*-1\r\n".to_owned()));
+    bench.answers(1, |words| {
+        Some(if words.contains("PEEK") { "$1\r\nc\r\n" } else { POPPED }.to_owned())
+    });
+    let mut client = bench.connect();
+    client.send(&["BLPOP b a c 0"]);
+    bench.expect(&mut client, POPPED);
+}

@@ -1,0 +1,66 @@
+//! Calls to other proxies that get no answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::proxied::{CLIENT_ID_BITS, Census, Note};
+
+use super::bench::Bench;
+use crate::hub::PeerMessage;
+use crate::peers::Peers;
+
+fn until(bench: &mut Bench, peers: &mut Peers, what: &str, is_so: impl Fn(&Bench) -> bool) {
+    bench.until(what, |bench| {
+        peers.turn(Duration::ZERO).unwrap();
+        is_so(bench)
+    });
+}
+
+/// Waits until the first node has received a verb that ends with this text.
+fn expect_verb(bench: &mut Bench, peers: &mut Peers, end: &str) {
+    until(bench, peers, end, |bench| {
+        bench.shards[0].greetings.iter().any(|words| words.ends_with(end))
+    });
+}
+
+/// A proxy that has joined at the first node, which knows one other proxy and answers no call.
+fn joined() -> (Bench, Peers) {
+    let mut bench = Bench::new(&[]);
+    let conf = Arc::clone(&bench.worker.relay.env.conf);
+    let mut peers = Peers::new(conf, Arc::clone(&bench.hub)).unwrap();
+    expect_verb(&mut bench, &mut peers, "JOIN 0 0");
+    let others = Census { proxies: 1, clients: 5, paused: 0 };
+    bench.shards[0].say(&String::from_utf8(Note::Others(others).encode()).unwrap());
+    until(&mut bench, &mut peers, "the census", |bench| bench.hub.others() == others);
+    (bench, peers)
+}
+
+#[test]
+fn a_kill_that_may_have_missed_a_proxy_fails() {
+    let (mut bench, mut peers) = joined();
+    let mut client = bench.connect();
+    client.send(&["CLIENT KILL TYPE pubsub"]);
+    expect_verb(&mut bench, &mut peers, "pubsub\r\n");
+    bench.skip(5000);
+    peers.turn(Duration::ZERO).unwrap();
+    let reply = bench.read(&mut client, |text| text.ends_with('\n'));
+    assert!(reply.starts_with("-TRYAGAIN not all proxies"), "{reply}");
+}
+
+#[test]
+fn a_lost_invalidation_is_repeated_for_all_keys() {
+    let (mut bench, mut peers) = joined();
+    let mut client = bench.connect();
+    client.send(&["PING"]);
+    bench.expect(&mut client, "+PONG\r\n");
+    let (from, to) = (bench.hub.find_client(1).unwrap(), 2 << CLIENT_ID_BITS);
+    bench.hub.post_to_peers(PeerMessage::Changed {
+        from,
+        to,
+        keys: b"keys".to_vec(),
+        is_resp3: false,
+    });
+    expect_verb(&mut bench, &mut peers, &format!("proxy-2 INVALIDATE {to} keys"));
+    bench.skip(5000);
+    expect_verb(&mut bench, &mut peers, &format!("proxy-2 INVALIDATE {to} $-1\r\n"));
+}
