@@ -1,14 +1,14 @@
 // BullMQ against the server at REDIS_URL: jobs, retries, delays, priorities, flows, rate limits, events, pausing.
 // Nearly all that BullMQ does is Lua; its workers wait in BZPOPMIN and its events are a stream.
 //
-// usage: REDIS_URL=redis://127.0.0.1:6379/0 [KEY_PREFIX='{jobs}'] node bullmq.mjs      a cluster needs the prefix
+// usage: REDIS_URL=redis://127.0.0.1:6379/0 node bullmq.mjs
 
 import assert from 'node:assert/strict';
 import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 
 const url = new URL(process.env.REDIS_URL);
 const connection = { host: url.hostname, port: Number(url.port), db: Number(url.pathname.slice(1) || 0), maxRetriesPerRequest: null };
-const options = { connection, prefix: process.env.KEY_PREFIX || 'bull' };
+const options = { connection };
 const began = Date.now();
 
 const queue = new Queue('pollux', options);

@@ -7,8 +7,6 @@ import work
 app = Celery("pollux", broker=work.URL, backend=work.URL)
 app.conf.broker_connection_retry_on_startup = True
 app.conf.task_acks_late = True
-app.conf.broker_transport_options = {"global_keyprefix": work.PREFIX}
-app.conf.result_backend_transport_options = {"global_keyprefix": work.PREFIX}
 
 
 @app.task

@@ -7,7 +7,7 @@ from dramatiq.results.backends import RedisBackend
 
 import work
 
-broker = RedisBroker(url=work.URL, namespace=f"{work.PREFIX}dramatiq")
+broker = RedisBroker(url=work.URL)
 broker.add_middleware(Results(backend=RedisBackend(url=work.URL)))
 dramatiq.set_broker(broker)
 

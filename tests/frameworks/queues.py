@@ -4,20 +4,19 @@ usage: REDIS_URL=redis://127.0.0.1:6379/0 python queues.py [FRAMEWORK...]
 
 Each framework's own workers run about a hundred jobs, some of which fail at first, come later, or depend on others.
 Every job must have run, and each exactly once but for those that were meant to fail.
-With KEY_PREFIX, for a cluster, rq is left out: its transactions have keys in several slots, and it has no such option.
 """
 
 import importlib
 import sys
 import time
 
-from work import DATABASE, PREFIX
+from work import DATABASE
 
 FRAMEWORKS = ("rq", "celery", "huey", "dramatiq")
 
 
 def main() -> int:
-    for name in sys.argv[1:] or [name for name in FRAMEWORKS if not (PREFIX and name == "rq")]:
+    for name in sys.argv[1:] or FRAMEWORKS:
         DATABASE.flushdb()
         began = time.monotonic()
         importlib.import_module(f"{name}_jobs").run()

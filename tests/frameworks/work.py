@@ -3,8 +3,6 @@
 REDIS_URL says where the server is. Each job adds its number to the set `done:<framework>`, so that a job that is run
 twice, or never, is seen.
 
-KEY_PREFIX, `{jobs}` for example, begins the keys of each framework that puts several into one transaction or script: in a
-cluster these must be in one slot.
 """
 
 import os
@@ -12,7 +10,6 @@ import os
 import redis
 
 URL = os.environ["REDIS_URL"]
-PREFIX = os.environ.get("KEY_PREFIX", "")
 DATABASE = redis.Redis.from_url(URL)
 
 

@@ -70,9 +70,8 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
             "no effect"
         }
         Routing::Session if takes_any_keys(spec) => "works",
-        Routing::OneSlot | Routing::Session if has_many_keys(spec) => "one slot",
-        // It promises all or nothing, which several shards cannot.
-        Routing::Split if spec.name == "msetnx" => "one shard",
+        Routing::OneSlot | Routing::Session if has_many_keys(spec) => "transaction",
+        Routing::Split if spec.name == "msetnx" => "transaction",
         _ => "works",
     };
     text.to_owned()

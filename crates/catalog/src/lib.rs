@@ -22,6 +22,7 @@ mod keys;
 mod patterns;
 pub mod routing;
 mod row;
+pub mod scripts;
 mod spec;
 mod states;
 mod syntax;

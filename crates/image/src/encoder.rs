@@ -157,8 +157,8 @@ impl Encoder {
         encoder
     }
 
-    pub(super) fn add_stamps(&mut self, stamps: &[u8]) {
-        self.trunk.aux(aux::STAMPS, stamps);
+    pub(super) fn add_field(&mut self, name: &str, value: &[u8]) {
+        self.trunk.aux(name, value);
         let records = self.trunk.take_records();
         self.push_trunk(Content::Records(records), 0);
     }

@@ -30,6 +30,8 @@ pub struct Facts {
     pub slots: Option<SlotSet>,
     /// The stamps of a shard of a global instance.
     pub stamps: Option<Vec<u8>>,
+    /// The records of unfinished transactions over several shards.
+    pub transactions: Vec<Vec<u8>>,
 }
 
 impl Facts {
@@ -72,6 +74,8 @@ impl Facts {
             self.stream_db = number().and_then(|db| u16::try_from(db).ok());
         } else if name == aux::STAMPS.as_bytes() {
             self.stamps.get_or_insert_default().extend_from_slice(value);
+        } else if name == aux::TRANSACTION.as_bytes() {
+            self.transactions.push(value.to_vec());
         } else if name == aux::SLOTS.as_bytes() {
             self.slots = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok());
         }

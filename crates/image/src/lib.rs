@@ -53,6 +53,8 @@ mod aux {
     pub(super) const SLOTS: &str = "pollux-slots";
     /// A part of the stamps of a shard of a global instance. Only a node reads them.
     pub(super) const STAMPS: &str = "pollux-stamps";
+    /// One record of an unfinished transaction over several shards. Only a node reads these records.
+    pub(super) const TRANSACTION: &str = "pollux-transaction";
     /// One of Redis.
     pub(super) const STREAM_DB: &str = "repl-stream-db";
 }

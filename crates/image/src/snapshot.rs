@@ -16,6 +16,7 @@ use store::{Entry, Part, Progress, SnapshotRunning, SnapshotSink, Store, StrandI
 
 use super::encoder::Encoder;
 use super::piece::Piece;
+use crate::aux;
 
 /// Where the pieces of a snapshot go.
 pub trait Drain: Send {
@@ -93,6 +94,11 @@ impl Snapshot {
         Ok(Snapshot { encoder, stamps: None })
     }
 
+    /// Adds a record of an unfinished transaction. Call this before the first step.
+    pub fn add_transaction(&mut self, record: &[u8]) {
+        lock(&self.encoder).add_field(aux::TRANSACTION, record);
+    }
+
     /// Adds the stamps of a global instance. Each of the first steps writes one part.
     pub fn add_stamps(&mut self, parts: impl Iterator<Item = Vec<u8>> + Send + 'static) {
         self.stamps = Some(Box::new(parts.fuse()));
@@ -104,7 +110,7 @@ impl Snapshot {
             return self.state();
         }
         if let Some(part) = self.stamps.as_mut().and_then(Iterator::next) {
-            lock(&self.encoder).add_stamps(&part);
+            lock(&self.encoder).add_field(aux::STAMPS, &part);
         } else if lock(&self.encoder).begin_step() {
             match store.walk(budget) {
                 Progress::Walking => {}

@@ -3,6 +3,7 @@
 use acl::Denial;
 use base::{Slot, Tick};
 use binlog::Health;
+use catalog::scripts::may_replicate;
 use catalog::{Args, Category, CommandSpec, Flag, is_never_queued};
 use wire::resp::reply::{ErrorReply, Protocol};
 
@@ -13,7 +14,6 @@ use crate::holds::Holds;
 use crate::keyspace::Keyspace;
 use crate::migrations::Migrations;
 use crate::node::Node;
-use crate::queued::may_replicate;
 use crate::replicate::{NO_REPLICAS, Replication};
 use crate::script::flags::ScriptFlag;
 use crate::script::{self, Scripts};

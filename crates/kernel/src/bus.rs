@@ -37,6 +37,7 @@ use wire::resp::reply::ErrorReply;
 use crate::client::{Counted, Session};
 use crate::frontend::Request;
 use crate::handler::NodeContext;
+use crate::keyspace::{Deferred, Keyspace};
 use crate::node::Node;
 use crate::pubsub::Scope;
 use crate::sharding::Sharding;
@@ -191,6 +192,46 @@ impl Node {
         true
     }
 
+    fn publish(&mut self, current: Current, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
+        let audience = match scope {
+            Scope::Channel | Scope::Pattern => self.pass_on(channel, message),
+            Scope::ShardChannel => Audience::Everybody,
+        };
+        self.front.publish(&mut self.env, current, scope, channel, message, audience)
+    }
+
+    /// Publishes the messages and events of tentative writes that have become final.
+    pub(crate) fn publish_deferred(&mut self, keys: &mut Keyspace, current: Current) {
+        for deferred in mem::take(&mut keys.transactions.outbox) {
+            match deferred {
+                Deferred::Events(events) => {
+                    keys.put_notices(events);
+                    self.front.tell_news(&mut self.env, current, keys);
+                }
+                Deferred::Message { is_sharded, channel, text } => {
+                    let scope = if is_sharded { Scope::ShardChannel } else { Scope::Channel };
+                    self.publish(current, scope, &channel, &text);
+                }
+            }
+        }
+    }
+
+    /// Sends a message to the nodes that are to deliver it; returns who is to hear it from this one.
+    fn pass_on(&mut self, channel: &[u8], text: &[u8]) -> Audience {
+        let Some(sharding) = &self.sharding else { return Audience::Everybody };
+        let (home, version) = (sharding.home_elsewhere(channel), sharding.routes().version);
+        let others = self.listening_nodes().filter(|node| Some(*node) != home);
+        let others = others.map(|node| (node, Audience::Direct));
+        let to: Vec<(NodeId, Audience)> =
+            home.map(|home| (home, Audience::Everybody)).into_iter().chain(others).collect();
+        if !to.is_empty()
+            && let Some(bus) = self.outgoing()
+        {
+            bus.send(Message { to, version, channel: channel.into(), text: text.into() });
+        }
+        if home.is_some() { Audience::Direct } else { Audience::Everybody }
+    }
+
     /// Other nodes where direct clients listen.
     fn listening_nodes(&self) -> impl Iterator<Item = NodeId> {
         let sources = &self.bus.sources;
@@ -244,13 +285,18 @@ impl NodeContext<'_> {
     /// Sends `message` to all subscribers, including those at other nodes. Returns the number of deliveries at this node.
     pub(crate) fn publish(&mut self, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
         self.tell_news();
-        let audience = match scope {
-            Scope::Channel | Scope::Pattern => self.pass_on(channel, message),
-            Scope::ShardChannel => Audience::Everybody,
-        };
-        let (current, Node { env, front, .. }) =
-            (Current::running(self.command.session), &mut *self.node);
-        front.publish(env, current, scope, channel, message, audience)
+        if self.command.keys.is_tentative() {
+            let is_sharded = scope == Scope::ShardChannel;
+            self.command.keys.defer(Deferred::Message {
+                is_sharded,
+                channel: channel.into(),
+                text: message.into(),
+            });
+            return self.node.front.pubsub.count_receivers(scope, channel);
+        }
+        let current = Current::running(self.command.session);
+        self.node.publish_deferred(self.command.keys, current);
+        self.node.publish(current, scope, channel, message)
     }
 
     /// Has a direct client wait with its subscription until the other nodes know of it.
@@ -265,21 +311,5 @@ impl NodeContext<'_> {
         }
         self.node.bus.waiting.push(session.token);
         Err(Stop::Block(BlockOn::without_keys(None, TimeoutReply::Ok)))
-    }
-
-    /// Sends a message to the nodes that are to deliver it; returns who is to hear it from this one.
-    fn pass_on(&mut self, channel: &[u8], text: &[u8]) -> Audience {
-        let Some(sharding) = &self.node.sharding else { return Audience::Everybody };
-        let (home, version) = (sharding.home_elsewhere(channel), sharding.routes().version);
-        let others = self.node.listening_nodes().filter(|node| Some(*node) != home);
-        let others = others.map(|node| (node, Audience::Direct));
-        let to: Vec<(NodeId, Audience)> =
-            home.map(|home| (home, Audience::Everybody)).into_iter().chain(others).collect();
-        if !to.is_empty()
-            && let Some(bus) = self.node.outgoing()
-        {
-            bus.send(Message { to, version, channel: channel.into(), text: text.into() });
-        }
-        if home.is_some() { Audience::Direct } else { Audience::Everybody }
     }
 }

@@ -24,6 +24,8 @@ use base::{Tick, UnixMs};
 pub(crate) const HOLD_MS: u64 = 20;
 /// How long the first shard waits for answers, ms. The difference is for clocks that do not run equally fast.
 const DRAW_MS: u64 = 15;
+/// How long a cut waits for open transactions, ms.
+const POSTPONE_MS_MAX: u64 = 250;
 /// Between two cuts.
 const EVERY_MS: u64 = 1_000;
 /// A clock that is further ahead is wrong, and decides nothing.
@@ -116,6 +118,8 @@ pub(crate) struct CutCoordinator {
     stage: Stage,
     /// The next cut is not begun before.
     next_at: Tick,
+    /// When the current cut was first postponed.
+    postponed_at: Option<Tick>,
 }
 
 impl CutCoordinator {
@@ -161,6 +165,15 @@ impl CutCoordinator {
                 Act::Write(number)
             }
             (Stage::Asking { .. } | Stage::Holding { .. }, _) => self.give_up(),
+        }
+    }
+
+    /// A master has open transactions, which a cut must not divide. The next step asks again, unless the cut has waited too long.
+    pub(crate) fn postpone(&mut self, now: Tick) {
+        let since = self.postponed_at.filter(|at| now.ms_since(*at) < EVERY_MS).unwrap_or(now);
+        (self.stage, self.postponed_at) = (Stage::Idle, Some(since));
+        if now.ms_since(since) < POSTPONE_MS_MAX {
+            self.next_at = now;
         }
     }
 

@@ -4,6 +4,9 @@
 //!   resolved? -> admitted? -> run -> group closed -> ready keys served -> requests carried out
 //! ```
 
+use catalog::scripts::may_replicate;
+mod transactions;
+
 use acl::Denial;
 use base::Slot;
 use catalog::{CommandSpec, Flag, versions};
@@ -24,7 +27,6 @@ use crate::input::Input;
 use crate::keyspace::Keyspace;
 use crate::monitor::Shown;
 use crate::node::Node;
-use crate::queued::may_replicate;
 use crate::stats::Ended;
 use crate::tracking::Current;
 use crate::unserved::Unserved;
@@ -121,7 +123,15 @@ impl ExecutionContext<'_> {
             return self.refuse(token, None, args, &versions::missing(spec, args, version));
         }
         match admission.admit(spec, args, session, self.keys) {
-            Admission::Run => self.run(token, spec, handler, args),
+            Admission::Run => {
+                let mut handler = handler;
+                if self.node.sharding.is_some()
+                    && let Some(after) = self.mind_transactions(token, spec, &mut handler, args)
+                {
+                    return after;
+                }
+                self.run(token, spec, handler, args)
+            }
             Admission::Hold => After::Held,
             Admission::HoldForKey => After::HeldForKey,
             Admission::Refuse(error) => {
@@ -142,20 +152,24 @@ impl ExecutionContext<'_> {
                 let error = deny(self.node, token, spec, args, denial);
                 self.refuse(token, Some(spec), args, &error)
             }
-            Admission::Queue => {
-                let transaction = session.transaction.as_mut().expect("only then it is queued");
-                // What a master has done is to be done here.
-                let bytes_max = match session.is_master {
-                    true => usize::MAX,
-                    false => self.node.env.limits.client_query_buffer_limit,
-                };
-                if !transaction.take(Queued::new(spec, args), bytes_max) {
-                    return self.refuse(token, Some(spec), args, &TRANSACTION_TOO_LARGE);
-                }
-                self.answer(token, |reply| reply.simple("QUEUED"));
-                After::Next
-            }
+            Admission::Queue => self.enqueue(token, spec, args),
         }
+    }
+
+    /// Keeps a command for EXEC.
+    fn enqueue(&mut self, token: Token, spec: &'static CommandSpec, args: &Args<'_>) -> After {
+        let session = self.node.front.clients.get_mut(token).expect("looked up by the caller");
+        let transaction = session.transaction.as_mut().expect("only then it is queued");
+        // What a master has done is to be done here.
+        let bytes_max = match session.is_master {
+            true => usize::MAX,
+            false => self.node.env.limits.client_query_buffer_limit,
+        };
+        if !transaction.take(Queued::new(spec, args), bytes_max) {
+            return self.refuse(token, Some(spec), args, &TRANSACTION_TOO_LARGE);
+        }
+        self.answer(token, |reply| reply.simple("QUEUED"));
+        After::Next
     }
 
     /// See [`crate::eviction::Eviction::make_room`].
@@ -204,6 +218,9 @@ impl ExecutionContext<'_> {
     fn perform_internal(&mut self, token: Token, args: &Args<'_>) -> After {
         let is_order =
             |name: &[u8]| args.get(1).is_some_and(|order| order.eq_ignore_ascii_case(name));
+        if let Some(request) = self.transaction_request(token, args) {
+            return self.serve_transaction(token, request);
+        }
         if self.is_aside() && is_order(b"PUBLISH") {
             // The client of the script that runs is to hear it, too.
             return After::Held;
@@ -581,6 +598,10 @@ impl ExecutionContext<'_> {
                     let session = self.node.front.clients.get(token);
                     let blocked = session.and_then(|session| session.blocked.as_ref());
                     let Some(blocked) = blocked else { continue };
+                    if self.keys.is_locked(blocked.command.spec, &blocked.command.args()) {
+                        self.keys.transactions.postponed.insert((arrived.db, arrived.key.clone()));
+                        continue;
+                    }
                     let awaited = blocked.on.awaited;
                     let is_served = self.keys.is_served(arrived.db, &arrived.key, awaited);
                     let sharding = self.node.sharding.as_deref();
@@ -599,7 +620,8 @@ impl ExecutionContext<'_> {
     /// Runs the command of a parked client again; it stays parked if there is nothing to take.
     pub(crate) fn rerun(&mut self, token: Token) {
         let Some(session) = self.node.front.clients.get_mut(token) else { return };
-        let Some(blocked) = session.blocked.take() else { return };
+        let is_free = |it: &mut Blocked| !self.keys.is_locked(it.command.spec, &it.command.args());
+        let Some(blocked) = session.blocked.take_if(is_free) else { return };
         let command = &blocked.command;
         if let Err(denial) = session.check(command.spec, &command.args()) {
             let error = deny(self.node, token, command.spec, &command.args(), denial);

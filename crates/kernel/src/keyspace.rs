@@ -30,6 +30,7 @@ mod parts;
 mod removed;
 mod reserved;
 mod slots;
+mod tentative;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -52,8 +53,10 @@ use crate::stop::Awaited;
 pub(crate) use global::{Global, Writer, ranges_of, slot_set};
 pub(crate) use interest::{Change, Interest};
 pub(crate) use notify::{Class, Stored};
-pub(crate) use parts::{TOO_LARGE, in_parts};
+pub(crate) use parts::TOO_LARGE;
 pub(crate) use slots::WholeChange;
+pub(crate) use store::in_parts;
+pub(crate) use tentative::{Deferred, add_locks};
 
 /// Buckets moved per step in each table of one group of slots that is being resized.
 const RESIZE_BUCKETS: u32 = 8;
@@ -132,6 +135,10 @@ pub struct Keyspace {
     marks: marks::Marks,
     /// The stamps, if the instance is global.
     global: Option<Box<Global>>,
+    /// Transactions over several shards.
+    pub(crate) transactions: tentative::Transactions,
+    /// Collects undo data while writes are tentative.
+    recording: Option<Box<tentative::Recording>>,
     /// The keys that a migration copies.
     pub(crate) reservation: Option<Box<Reservation>>,
     /// The window that a stream gets when it first uses idempotent XADD.
@@ -182,6 +189,8 @@ impl Keyspace {
             scrub: Scrub::default(),
             marks: marks::Marks::default(),
             global: None,
+            transactions: tentative::Transactions::default(),
+            recording: None,
             reservation: None,
             default_window: Window::default(),
             keeps_producers: true,
@@ -196,6 +205,7 @@ impl Keyspace {
             seconds: settings.stream_idmp_duration,
             messages: settings.stream_idmp_maxsize,
         };
+        self.transactions.is_atomic = settings.has_atomic_transactions;
         // An instance gets this parameter only when all processes have its capability.
         self.keeps_producers = !is_member || settings.redis_version.is_some();
     }
@@ -274,6 +284,7 @@ impl Keyspace {
     /// nothing that they cache is certain.
     pub(crate) fn put_store(&mut self, fresh: Store) -> Store {
         self.global = None;
+        self.read_transactions(&[]);
         self.interest.flushed();
         self.scrub.lose_walk("the data was replaced");
         for db in 0..self.databases() {
@@ -416,6 +427,13 @@ impl Keyspace {
     /// Changes the data, and writes the effect down for the log and for replicas of Redis.
     #[inline]
     fn put_down(&mut self, db: u16, effect: &Effect<'_>, flags: Flags) -> Outcome {
+        let mut time = self.now;
+        if self.recording.is_some() {
+            time = self.log_time();
+            if !self.record_undo(db, effect) {
+                return Outcome(0);
+            }
+        }
         if self.global.is_some() {
             return self.put_down_stamped(db, effect, flags);
         }
@@ -428,7 +446,7 @@ impl Keyspace {
             self.removed.count(effect, outcome);
         }
         if let Some(log) = &mut self.log {
-            log.append(flags, db, self.now, |out| effect.encode(out));
+            log.append(flags, db, time, |out| effect.encode(out));
         }
         if self.stream.is_open() {
             // Replicas of Redis expire by their own clocks, which show the system's time.
@@ -450,8 +468,9 @@ impl Keyspace {
         let Some(first) = string.text(&mut room).first().copied() else { return };
         let effect = Effect::SetRange { key, offset: 0, value: &[first] };
         self.store.apply(self.db, &effect).expect("the key holds a string");
+        let time = self.log_time();
         if let Some(log) = &mut self.log {
-            log.append(Flags::NONE, self.db, self.now, |out| effect.encode(out));
+            log.append(Flags::NONE, self.db, time, |out| effect.encode(out));
         }
     }
 
@@ -468,6 +487,7 @@ impl Keyspace {
                 self.hear_digests(effect);
             }
             Effect::Owns { .. } | Effect::Cut { .. } => self.marks.read(effect),
+            Effect::Transaction { bytes } => self.replay_transaction(bytes),
             _ => {}
         }
         self.note_after(db, effect);
@@ -547,6 +567,7 @@ impl Keyspace {
             | Effect::DigestEnd { .. }
             | Effect::Owns { .. }
             | Effect::Cut { .. }
+            | Effect::Transaction { .. }
             | Effect::Note { .. } => {}
             Effect::SwapDb { a, b } => [*a, *b].into_iter().for_each(|db| interest.arrived_all(db)),
             Effect::ListPush { key, .. }

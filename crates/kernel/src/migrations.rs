@@ -13,6 +13,7 @@
 
 use std::{io, thread};
 
+use catalog::scripts::may_replicate;
 use catalog::{Args, CommandSpec, Flag};
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use net::{Token, Wake};
@@ -21,7 +22,7 @@ use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
 use crate::keyspace::Keyspace;
-use crate::queued::{Queued, may_replicate};
+use crate::queued::Queued;
 
 /// Each has a thread that mostly waits.
 const MIGRATIONS_MAX: usize = 64;

@@ -30,6 +30,8 @@ use protocol::message::{MoveOrder, MoveState, MoveTask};
 use release::Release;
 use replication::slots::SlotsRequest;
 use take::{Order, Take};
+use transactions::Pause;
+use transactions::participant::PAUSE_MS;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
@@ -210,12 +212,16 @@ impl Moves {
     /// whether commands that were held may run.
     fn renew_fence(&mut self, sharding: Option<&mut Sharding>, keys: &mut Keyspace) -> bool {
         // A fence has an op of its own, behind which nothing may come while another one holds all writes.
-        let may_begin = keys.may_clean_up();
+        // Transactions cannot follow their keys to another shard, so they end first.
+        let may_begin = keys.may_clean_up() && keys.transactions.table.is_empty();
         let mut is_changed = self.is_news;
         let mut begun = Vec::new();
         for Move { order, work, .. } in &mut self.all {
             let Some(Work::Give(give)) = work else { continue };
             let is_wanted = matches!(order.task, MoveTask::Give { fenced: true });
+            if is_wanted && !give.is_fenced && !may_begin {
+                keys.transactions.table.pause(Pause::Parts, monotonic_clock().plus_ms(PAUSE_MS));
+            }
             if is_wanted != give.is_fenced && (!is_wanted || may_begin) {
                 (give.is_fenced, is_changed) = (is_wanted, true);
                 match is_wanted {

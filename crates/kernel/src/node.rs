@@ -14,6 +14,7 @@
 
 mod cuts;
 mod routes;
+pub(crate) mod transactions;
 
 use std::time::Duration;
 
@@ -72,6 +73,8 @@ pub struct Node {
     pub(crate) bus: MessageBus,
     /// Draws cuts while this node is the master of the first shard.
     pub(crate) cuts: CutCoordinator,
+    /// The node as a participant in transactions over shards.
+    pub(crate) participant: transactions::Participant,
     /// Settings are those of an instance, and change in its config servers. `None`: they are this node's own.
     pub(crate) instance: Option<Box<InstanceSettings>>,
     pub scripts: Scripts,
@@ -109,6 +112,7 @@ impl Node {
             follower: Follower::default(),
             bus: MessageBus::default(),
             cuts: CutCoordinator::default(),
+            participant: transactions::Participant::default(),
             instance: None,
             scripts: Scripts::default(),
             departure: Departure::default(),

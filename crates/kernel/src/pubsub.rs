@@ -60,6 +60,15 @@ fn is_direct(scope: Scope, session: &Session) -> bool {
 }
 
 impl PubSub {
+    /// How many deliveries a message in this channel would have at this node.
+    pub(crate) fn count_receivers(&self, scope: Scope, channel: &[u8]) -> usize {
+        if scope == Scope::ShardChannel {
+            return self.shard_channels.get(channel).map_or(0, Listeners::len);
+        }
+        let patterns = self.patterns.iter().filter(|it| glob::matches(it.0, channel, false));
+        patterns.map(|it| it.1).chain(self.channels.get(channel)).map(Listeners::len).sum()
+    }
+
     /// Returns whether the client did not listen to the name before.
     pub(crate) fn subscribe(&mut self, scope: Scope, name: &[u8], session: &mut Session) -> bool {
         let listeners = match scope {

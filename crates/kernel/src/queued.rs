@@ -21,6 +21,15 @@ impl Queued {
         Queued::copy(spec, words.iter().map(Vec::as_slice))
     }
 
+    /// The command that `resolve` finds for these words.
+    pub(crate) fn resolve(
+        words: &[Vec<u8>],
+        resolve: impl FnOnce(&Args<'_>) -> Option<&'static CommandSpec>,
+    ) -> Option<Queued> {
+        let command = Queued::of_words(catalog::find(words.first()?)?, words);
+        Some(Queued { spec: resolve(&command.args())?, ..command })
+    }
+
     fn copy<'w>(
         spec: &'static CommandSpec,
 
@@ -45,9 +54,4 @@ impl Queued {
     pub fn bytes(&self) -> usize {
         self.buffer.len() + size_of_val(&*self.spans)
     }
-}
-
-/// Commands that do not write by themselves, but may cause something that replicas are to see.
-pub(crate) fn may_replicate(spec: &CommandSpec) -> bool {
-    matches!(spec.name, "publish" | "spublish" | "pfcount" | "eval" | "evalsha" | "fcall")
 }

@@ -22,17 +22,17 @@ use base::routes::{NodeRoute, Routes, ShardRoute};
 use base::{NodeId, Slot, SlotSet};
 use binlog::Owner;
 use catalog::routing::{Routing, routing, slot_of_scan};
+use catalog::scripts::may_replicate;
 use catalog::{Args, CommandSpec, Flag, Group};
 use failures::Failures;
 use wire::resp::reply::ErrorReply;
 
 use crate::client::Session;
 use crate::frontend::{Frontend, Request};
-use crate::queued::may_replicate;
 
 const CROSS_SLOT: ErrorReply =
     ErrorReply::new("CROSSSLOT Keys in request don't hash to the same slot");
-const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot not served");
+pub(crate) const NOT_SERVED: ErrorReply = ErrorReply::new("CLUSTERDOWN Hash slot not served");
 const NOT_LOCAL: ErrorReply =
     ErrorReply::new("ERR Script attempted to access a non local key in a cluster node");
 const NOT_ONE_SLOT: ErrorReply =

@@ -36,6 +36,7 @@ use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
 use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
+use crate::node::transactions::Participant;
 use crate::peekers::peek_of;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
@@ -184,7 +185,12 @@ impl Executor {
             let now = self.node.env.clock.at(tick);
             let beat = self.housekeeper.time_to_next(&self.node, now);
             let replication = self.node.replication.as_ref();
-            let role = replication.map_or(Duration::MAX, |role| role.patience(tick));
+            let role = replication.map_or(Duration::MAX, |role| {
+                match self.node.participant.is_idle(&self.keys) {
+                    true => role.patience(tick),
+                    false => role.patience(tick).min(Participant::PATIENCE),
+                }
+            });
             let disks = if self.node.front.blocking.quorums().is_empty() {
                 Duration::MAX
             } else {

@@ -15,6 +15,8 @@
 use std::ffi::{CString, c_int};
 use std::ptr::NonNull;
 
+use wire::resp::reply::ErrorReply;
+
 use crate::ffi::{self, State};
 use crate::heap::{self, Heap};
 use crate::host::{Dialect, Host};
@@ -55,6 +57,31 @@ pub struct Failure {
     pub is_counted: bool,
     /// It was no error of the script, such as memory that ran out: there is no table with fields.
     pub is_bare: bool,
+}
+
+impl Failure {
+    /// The error for the client. `name`: of the script. `has_place_last`: the form of Redis 7 and newer.
+    pub fn into_reply(self, name: &str, has_place_last: bool) -> ErrorReply {
+        if self.is_bare {
+            let mut text = format!("ERR Error running script {name}, ").into_bytes();
+            text.extend(self.message.iter().flatten().take(100));
+            return ErrorReply::from_bytes(text);
+        }
+        let mut text = self.message.unwrap_or_else(|| b"ERR unknown error".to_vec());
+        if let Some((source, line)) = self.place {
+            if has_place_last {
+                text.extend(format!(" script: {name}, on {source}:{line}.").bytes());
+            } else {
+                // Only the error of a command had a code.
+                let cause =
+                    text.strip_prefix(b"ERR ").filter(|_| !self.is_counted).unwrap_or(&text);
+                let place =
+                    format!("ERR Error running script (call to f_{name}): {source}:{line}: ");
+                text = [place.as_bytes(), cause].concat();
+            }
+        }
+        ErrorReply::from_bytes(text)
+    }
 }
 
 /// An interpreter.

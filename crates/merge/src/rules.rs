@@ -107,7 +107,8 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
         | Effect::Cut { .. }
-        | Effect::Note { .. } => Rule::Local,
+        | Effect::Transaction { .. }
+| Effect::Note { .. } => Rule::Local,
     }
 }
 

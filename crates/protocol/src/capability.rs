@@ -74,6 +74,8 @@ capabilities! {
     Upgrades = "upgrades", [Agent];
     /// Migrations: their Raft commands, the process that copies keys, and nodes that reserve those keys.
     Migrations = "migrations", [Agent, Node];
+    /// Atomic transactions over several shards: their verb, and their records in the log.
+    Transactions = "transactions", [Agent, Node, Proxy];
     /// The parameter `proxy-order`.
     ProxyOrder = "proxy-order", [Agent, Node, Proxy];
 }

@@ -29,6 +29,8 @@ verbs! {
     Denied = "DENIED", Map = "MAP", Probe = "PROBE", Script = "SCRIPT", Learn = "LEARN",
     Notes = "NOTES", Caller = "CALLER", Join = "JOIN", Ask = "ASK", Answer = "ANSWER",
     Confirm = "CONFIRM", Delivered = "DELIVERED",
+    // From a proxy or a node to a node: see the crate `transactions`.
+    Transaction = "TRANSACTION",
     // Between nodes.
     Publish = "PUBLISH", Listens = "LISTENS", Sync = "SYNC", Slots = "SLOTS", Serves = "SERVES",
     Owns = "OWNS", Ready = "READY", Hold = "HOLD", Release = "RELEASE",

@@ -128,9 +128,21 @@ pub(crate) enum PeerMessage {
     },
 }
 
+/// The end of a transaction that a coordinator has run.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) gather: usize,
+    pub(crate) reply: Vec<u8>,
+    /// The transaction has selected another database.
+    pub(crate) selected: Option<u16>,
+    pub(crate) ends_watch: bool,
+}
+
 /// A message to a worker.
 #[derive(Debug)]
 pub(crate) enum Message {
+    /// From a coordinator of this worker.
+    Transaction(Outcome),
     /// CLIENT LIST or CLIENT KILL.
     Filter {
         to: ReplyTo,

@@ -16,6 +16,7 @@
 //! | `peers` | the thread that reaches the clients of the instance's other proxies |
 //! | `commands` | runs one request of a client |
 //! | `relay` | sends requests to shards, delivers replies, retries, handles lost links |
+//! | `coordinator` | threads that run transactions over several shards |
 //! | `pending`, `client`, `link`, `routing` | the parts of the relay, each with its own state |
 //! | `split` | turns a command over several shards into parts, and their replies into one reply |
 //!
@@ -25,6 +26,7 @@ mod agent_port;
 mod client;
 mod commands;
 mod conf;
+mod coordinator;
 mod env;
 mod hub;
 mod link;

@@ -55,8 +55,11 @@ pub(crate) struct Settings {
     pub(crate) messages: OutputLimit,
     pub(crate) keepalive: Duration,
     pub(crate) backlog: u32,
-    /// `cross-slot-transactions`: the commands of a transaction may run at several shards, not as one.
-    pub(crate) splits_transactions: bool,
+    pub(crate) cross_slot: CrossSlot,
+    /// `lua-memory-limit`
+    pub(crate) lua_bytes_max: usize,
+    /// `lua-enable-deprecated-api`
+    pub(crate) lua_offers_deprecated: bool,
     pub(crate) replica_reads: ReplicaReads,
     pub(crate) order: Order,
     /// `proxy-threads`: how many workers take new clients.
@@ -81,6 +84,15 @@ pub(crate) enum Order {
     Shard,
     Wakeups,
     Full,
+}
+
+/// `cross-slot-transactions`: how a transaction with keys in several slots runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CrossSlot {
+    Refused,
+    /// Each shard runs its commands by itself.
+    InPieces,
+    Atomic,
 }
 
 /// Who answers reads.
@@ -158,7 +170,13 @@ impl Settings {
             messages,
             keepalive: Duration::from_secs(values.number("tcp-keepalive")),
             backlog: values.number("tcp-backlog"),
-            splits_transactions: values.is_on("cross-slot-transactions"),
+            cross_slot: match values.text(parameters::CROSS_SLOT_TRANSACTIONS) {
+                "atomic" => CrossSlot::Atomic,
+                "yes" => CrossSlot::InPieces,
+                _ => CrossSlot::Refused,
+            },
+            lua_bytes_max: values.number("lua-memory-limit"),
+            lua_offers_deprecated: values.is_on("lua-enable-deprecated-api"),
             order: match values.text("proxy-order") {
                 "shard" => Order::Shard,
                 "full" => Order::Full,

@@ -17,6 +17,7 @@
 //! - A link lives as long as its connection. The executor decides whether there is to be another one, and from where.
 
 mod owners;
+mod question;
 
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -31,6 +32,7 @@ use net::{ReadHalf, Wake, WriteHalf};
 pub use owners::OwnerCheck;
 use protocol::Verb;
 use protocol::handshake::word;
+pub use question::Question;
 use wire::frame::Frame;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;

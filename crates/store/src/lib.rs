@@ -32,6 +32,8 @@ pub mod snapshot;
 mod store;
 pub mod stream;
 mod thresholds;
+mod undo;
+mod unfold;
 pub mod value;
 pub mod zset;
 
@@ -52,5 +54,7 @@ pub use snapshot::{
 pub use store::{DATABASES_DEFAULT, Store};
 pub use stream::Stream;
 pub use thresholds::Thresholds;
+pub use undo::undo;
+pub use unfold::{in_parts, unfold};
 pub use value::{Body, Kind, StringRef, Value};
 pub use zset::{Unordered as UnorderedZset, Zset};

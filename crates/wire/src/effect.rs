@@ -121,6 +121,10 @@ pub enum Effect<'a> {
     Note {
         bytes: &'a [u8],
     },
+    /// A record about a transaction over several shards, which changes no data. The crate `transactions` reads the bytes.
+    Transaction {
+        bytes: &'a [u8],
+    },
     // strings
     SetString {
         key: &'a [u8],
@@ -385,6 +389,7 @@ impl<'a> Effect<'a> {
                 put_u64(out, *number);
             }
             Effect::Note { bytes } => tagged(out, tag::NOTE, bytes),
+            Effect::Transaction { bytes } => tagged(out, tag::TRANSACTION, bytes),
             Effect::SetString { .. }
             | Effect::Append { .. }
             | Effect::SetRange { .. }
@@ -546,6 +551,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::OWNS => Effect::Owns { version: input.number()?, slots: input.bytes()? },
         tag::CUT => Effect::Cut { number: input.number()? },
         tag::NOTE => Effect::Note { bytes: input.bytes()? },
+        tag::TRANSACTION => Effect::Transaction { bytes: input.bytes()? },
         tag::SET_STRING => {
             Effect::SetString { key: input.bytes()?, expiry: Expiry::Clear, value: input.bytes()? }
         }
@@ -699,6 +705,7 @@ mod tests {
             Effect::Owns { version: 1 << 40, slots: b"0-5460,10923" },
             Effect::Cut { number: 1_700_000_000_000 },
             Effect::Note { bytes: b"note" },
+            Effect::Transaction { bytes: b"record" },
             Effect::SwapDb { a: 0, b: 255 },
             Effect::SetString { key, value, expiry: Expiry::Clear },
             Effect::SetString { key, value, expiry: Expiry::Keep },

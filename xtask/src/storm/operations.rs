@@ -5,6 +5,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use testkit::bank::Bank;
 use testkit::client::{Client, Response};
 use testkit::cluster::list;
 use testkit::differential::RedisServer;
@@ -37,6 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "file", what: "an export is restored in place", weight: 1, run: file },
     Operation { name: "keys", what: "a restore of keys", weight: 1, run: keys },
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
+    Operation { name: "bank", what: "transfers between shards, with audits", weight: 3, run: bank },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
     Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
     Operation {
@@ -313,6 +315,12 @@ pub(super) fn restore_all(operator: &mut Operator<'_>) -> Result<()> {
 
 /// Restores a backup as a new instance, compares the instance with the ledger, and deletes it.
 fn restore_and_compare(operator: &mut Operator<'_>, id: &str) -> Result<()> {
+    let port = restore_as_new(operator, id)?;
+    compare_restored(operator, id, port)
+}
+
+/// Returns the port of the new instance.
+fn restore_as_new(operator: &mut Operator<'_>, id: &str) -> Result<u16> {
     let number = operator.counts.restores;
     let port = RESTORED_PORTS[number as usize % RESTORED_PORTS.len()];
     let line = format!("restore {INSTANCE} --backup {id} --as restored-{number} --port {port}");
@@ -321,7 +329,7 @@ fn restore_and_compare(operator: &mut Operator<'_>, id: &str) -> Result<()> {
         operator.delete_others()?;
         operator.run(&line)
     })?;
-    compare_restored(operator, id, port)
+    Ok(port)
 }
 
 fn compare_restored(operator: &mut Operator<'_>, id: &str, port: u16) -> Result<()> {
@@ -416,6 +424,36 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
         Err(error) if !error.to_string().contains("nothing of a deleted instance") => Err(error),
         Ok(_) | Err(_) => Ok(()),
     })
+}
+
+/// Transactions over shards run during a scaling, a failover and a backup. The total must be 0 at all times, and in the backup.
+fn bank(operator: &mut Operator<'_>) -> Result<()> {
+    let (storm, number) = (operator.storm, operator.counts.operations);
+    let bank = Bank::open(&format!("account-{number}"), &storm.endpoints);
+    shards(operator)?;
+    failover(operator)?;
+    let id = backup(operator)?;
+    let port = restore_as_new(operator, &id)?;
+    for port in [port, PORT] {
+        let balances = operator.insist(|_| {
+            let mut read =
+                storm.hosts.iter().map(|host| bank.balances_at(&format!("{host}:{port}")));
+            read.find_map(Result::ok).context("the accounts cannot be read")
+        })?;
+        ensure!(balances.iter().sum::<i64>() == 0, "the accounts at port {port} hold {balances:?}");
+    }
+    let (wrong, successes) = (bank.wrong_totals(), bank.successes());
+    ensure!(wrong.is_empty(), "audits have read the totals {wrong:?}");
+    ensure!(
+        !successes.contains(&0),
+        "a client of the bank had no success: {:?}",
+        bank.take_errors()
+    );
+    storm.log(format_args!(
+        "the bank: {successes:?} transactions, {} errors",
+        bank.take_errors().len()
+    ));
+    compare_restored(operator, &id, port)
 }
 
 fn undelete(operator: &mut Operator<'_>) -> Result<()> {

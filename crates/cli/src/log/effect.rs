@@ -74,6 +74,7 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
         | Effect::Cut { .. }
+        | Effect::Transaction { .. }
         | Effect::Note { .. } => of_node(effect),
         Effect::SetString { key, value, expiry } => {
             told("set", key, bytes(&[value]).into_iter().chain(kept(expiry)).collect())
@@ -170,6 +171,7 @@ fn of_node<'a>(effect: &Effect<'a>) -> Told<'a> {
             of_all("owns", vec![Word::Bytes(slots), named("version", version)])
         }
         Effect::Note { bytes } => of_all("note", vec![plain(bytes.len())]),
+        Effect::Transaction { bytes } => of_all("transaction", vec![plain(bytes.len())]),
         Effect::Cut { number } => of_all("cut", vec![plain(number)]),
         _ => unreachable!("only effects without a key come here"),
     }

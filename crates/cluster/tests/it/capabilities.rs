@@ -24,6 +24,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::RedisVersion,
     Capability::Upgrades,
     Capability::Migrations,
+    Capability::Transactions,
 ];
 
 type Change = fn(&mut World);

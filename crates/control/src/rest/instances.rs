@@ -21,7 +21,7 @@ use cluster::operations::model::Operation;
 use cluster::state::Command;
 use cluster::status::status;
 use cluster::zones::model::ZoneChange;
-use protocol::parameters::{PARAMETERS, REDIS_VERSION};
+use protocol::parameters::{CROSS_SLOT_TRANSACTIONS, PARAMETERS, REDIS_VERSION};
 use serde::Deserialize;
 
 use super::app::App;
@@ -99,6 +99,9 @@ pub(super) async fn creation(
         for row in PARAMETERS.iter().filter(|row| row.default_in(version) != row.default) {
             params.entry(row.name.into()).or_insert_with(|| row.default_in(version).into());
         }
+    }
+    if changing::check_known(app, CROSS_SLOT_TRANSACTIONS, "atomic").is_ok() {
+        params.entry(CROSS_SLOT_TRANSACTIONS.into()).or_insert_with(|| "atomic".into());
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;

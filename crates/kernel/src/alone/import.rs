@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use base::{OpId, Position};
 use binlog::{Directory, History, RealDisk};
+use catalog::scripts::may_replicate;
 use catalog::{CommandSpec, Flag, Group};
 use copy::Copying;
 use image::{FileLoader, FileWriter, Snapshot, SnapshotInfo, SnapshotStep};
@@ -53,7 +54,6 @@ use crate::config::Config;
 use crate::facts::LoadFacts;
 use crate::limits::MASTER_BULK_BYTES_MAX;
 use crate::persist::lower_priority;
-use crate::queued::may_replicate;
 use crate::turn::Executor;
 
 /// How long loading goes on between two turns.

@@ -3,6 +3,7 @@
 use base::UnixMs;
 use image::{decode, encode};
 use store::Body;
+use store::unfold;
 use wire::effect::{Claim, Effect};
 use wire::rdb::VERSION;
 use wire::rdb::dump::{self, OpenError};
@@ -12,7 +13,6 @@ use wire::resp::reply::ErrorReply;
 use super::{Args, Binding, CmdResult, CommandContext, Handler, Stop};
 use crate::interop::stream::Phrase;
 use crate::keyspace::{Class, Keyspace};
-use crate::persist::unfold;
 
 pub(crate) const COMMANDS: &[Binding] = &[
     ("dump", Handler::Data(dump_command)),

@@ -45,6 +45,7 @@
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
 //!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED   by a proxy: see proxy_clients.rs
+//!   TRANSACTION <bytes>                              by a proxy or a node: see crate::execute::transactions
 //!   GLOBAL <JSON of protocol::global::Call> [bytes]  by an agent, its channels or a gateway: see crate::regions
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
 //! ```
@@ -192,7 +193,9 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Clock => clock(cx, &words)?,
         Verb::Shutdown => cx.node.departure.is_due = true,
         Verb::Global => return global(cx, peer, &words),
-        Verb::Hello | Verb::Drain => return Err(unknown_order(args.key(1)).into()),
+        Verb::Hello | Verb::Transaction | Verb::Drain => {
+            return Err(unknown_order(args.key(1)).into());
+        }
     }
     cx.command.reply.ok();
     Ok(())
@@ -635,6 +638,10 @@ fn ready(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> CmdResult {
     count(words, 1)?;
     let link = (node, cx.command.session.token);
     let Ready { now, newest, has_written } = cx.node.check_cut(cx.command.keys, link, words[0])?;
+    if cx.node.drain_for_cut(cx.command.keys) {
+        cx.command.reply.null();
+        return Ok(());
+    }
     cx.command.reply.array(3);
     for number in [now.0, newest, u64::from(has_written)] {
         cx.command.reply.integer(number.cast_signed());

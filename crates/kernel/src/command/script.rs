@@ -1,6 +1,7 @@
 //! EVAL, EVALSHA, their read-only forms, SCRIPT.
 
 use catalog::NOT_DEBUGGED;
+use catalog::scripts::NO_SCRIPT;
 use wire::resp::reply::ErrorReply;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
@@ -19,8 +20,6 @@ pub(crate) const COMMANDS: &[Binding] = &[
     ("script|load", Handler::Node(load)),
     ("script|show", Handler::Node(show)),
 ];
-
-const NO_SCRIPT: ErrorReply = ErrorReply::new("NOSCRIPT No matching script. Please use EVAL.");
 
 /// How many of the arguments are keys.
 pub(super) fn key_count(args: &Args<'_>, not_a_number: ErrorReply) -> Result<usize, Stop> {

@@ -11,8 +11,9 @@ use super::{
     Args, Binding, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop,
     TimeoutReply, table,
 };
-use crate::client::{Transaction, Watched};
+use crate::client::{Session, Transaction, Watched};
 use crate::clock::wall_clock_micros;
+use crate::keyspace::Keyspace;
 use crate::monitor::{self, Shown};
 use crate::stats::Ended;
 use crate::unserved::Unserved;
@@ -73,17 +74,22 @@ fn unwatch(cx: &mut CommandContext<'_>, _: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
+/// Whether a key that the client watches has changed.
+pub(crate) fn has_watch_changed(keys: &Keyspace, session: &Session) -> bool {
+    keys.interest.is_broken(session.token)
+        || session
+            .watched
+            .iter()
+            .any(|watched| !watched.was_expired && keys.is_expired(watched.db, &watched.key))
+}
+
 fn exec(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
     let own = &mut cx.command;
     let Some(Transaction { queue, is_doomed, .. }) = own.session.transaction.take() else {
         return Err(ErrorReply::new("ERR EXEC without MULTI").into());
     };
     let queue = own.keys.temporary(queue);
-    let has_changed =
-        own.keys.interest.is_broken(own.session.token)
-            || own.session.watched.iter().any(|watched| {
-                !watched.was_expired && own.keys.is_expired(watched.db, &watched.key)
-            });
+    let has_changed = has_watch_changed(own.keys, own.session);
     own.keys.unwatch(own.session);
     if is_doomed {
         let text = "EXECABORT Transaction discarded because of previous errors.";
@@ -102,7 +108,13 @@ fn exec(cx: &mut NodeContext<'_>, _: &Args<'_>) -> CmdResult {
             cx.command.reply.error(&ENDING);
             continue;
         }
-        run_queued(cx, command);
+        if cx.command.keys.has_trial_failed() {
+            break;
+        }
+        match cx.command.session.check(command.spec, &command.args()) {
+            Ok(()) => run_queued(cx, command),
+            Err(denial) => deny_queued(cx, command, denial),
+        }
     }
     cx.command.session.runs_transaction = false;
     instance::end_transaction(cx, begin)
@@ -118,11 +130,9 @@ fn deny_queued(cx: &mut NodeContext<'_>, command: &Queued, denial: Denial) {
     cx.command.reply.error(&error);
 }
 
-fn run_queued(cx: &mut NodeContext<'_>, command: &Queued) {
+/// Runs one command of a transaction, and appends its reply. The rights of the user were checked.
+pub(crate) fn run_queued(cx: &mut NodeContext<'_>, command: &Queued) {
     let args = command.args();
-    if let Err(denial) = cx.command.session.check(command.spec, &args) {
-        return deny_queued(cx, command, denial);
-    }
     cx.command.keys.select(cx.command.session.db);
     let before = cx.command.reply.buffer().len();
     let refusal = command

@@ -106,6 +106,8 @@ pub struct Settings {
     pub busy_reply_threshold_ms: i64,
     /// Bytes that the interpreter of scripts, and that of functions, may take.
     pub lua_memory_limit: u64,
+    /// `cross-slot-transactions atomic`
+    pub has_atomic_transactions: bool,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
     /// A command that removes so many of all keys is noted, per cent; 0: none.
@@ -470,6 +472,7 @@ impl Settings {
             logged_arg_bytes_max: values.number("slowlog-entry-max-string-len"),
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
+            has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
             lua_memory_limit: values.number("lua-memory-limit"),
             redis_version: values.redis_version(),
             mass_removal_percent: values.number("mass-removal-percent"),

@@ -85,6 +85,7 @@ pub(super) fn effect(
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
         | Effect::Cut { .. }
+        | Effect::Transaction { .. }
         | Effect::Note { .. } => return 0,
         Effect::FlushDb => command(out, &[b"FLUSHDB"]),
         Effect::FlushAll => command(out, &[b"FLUSHALL"]),

@@ -22,13 +22,11 @@ use base::UnixMs;
 use base::number::parse_i64;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use image::decode;
-use store::{Body, Thresholds};
+use store::{Body, Thresholds, unfold};
 use wire::effect::Effect;
 use wire::rdb::RdbError;
 use wire::rdb::load::{Entry, Event, Reader, Value};
 use wire::shebang::LibraryHeader;
-
-use crate::persist::unfold;
 
 const READ_BYTES: usize = 256 << 10;
 /// Effects are handed over when there are so many bytes of them.

@@ -15,6 +15,8 @@ use super::{Class, Keyspace, in_parts};
 const OWN_DEADLINES_MAX: usize = 1 << 20;
 /// Elements by which the size of a victim is judged.
 const SIZE_SAMPLES: usize = 5;
+/// How many victims are drawn in search of a victim that no transaction has locked.
+const VICTIMS_MAX: usize = 16;
 
 impl Keyspace {
     /// Removes a due key that was met.
@@ -64,7 +66,7 @@ impl Keyspace {
         let mut due = Vec::new();
         let mut slice = self.expirer.slice(&self.store, self.now, budget, &mut due);
         if self.is_sharded() {
-            due.retain(|key| self.serves(&key.key));
+            due.retain(|key| self.serves(&key.key) && !self.is_key_locked(&key.key));
             slice.due = due.len();
         }
         if self.is_global() {
@@ -149,7 +151,7 @@ impl Keyspace {
         let mut due = Vec::new();
         let mut slice = self.field_expirer.slice(&self.store, self.now, budget, &mut due);
         if self.is_sharded() {
-            due.retain(|hash| self.serves(&hash.key));
+            due.retain(|hash| self.serves(&hash.key) && !self.is_key_locked(&hash.key));
             slice.due = due.iter().map(|hash| hash.fields.len()).sum();
         }
         if self.is_global() {
@@ -176,7 +178,9 @@ impl Keyspace {
     /// Removes the key that should go next, and tells how much memory it takes, about (bytes); `None` when the policy finds
     /// none that may.
     pub(crate) fn evict(&mut self, policy: Policy, samples: usize) -> Option<u64> {
-        let victim = self.evictor.victim(&self.store, policy, samples, &mut self.rng)?;
+        let mut victims = (0..VICTIMS_MAX)
+            .map_while(|_| self.evictor.victim(&self.store, policy, samples, &mut self.rng));
+        let victim = victims.find(|it| self.transactions.table.holder(&it.key).is_none())?;
         if !self.may_evict(&victim.key) {
             return None;
         }

@@ -340,6 +340,9 @@ impl Keyspace {
     /// Whether a command or the expiry cycle may remove the key if it is due.
     #[inline]
     pub(super) fn may_remove(&self, key: &[u8]) -> bool {
+        if self.is_key_locked(key) {
+            return false;
+        }
         let (Some(global), Some(shard)) = (&self.global, self.timeline_of(key)) else {
             return true;
         };

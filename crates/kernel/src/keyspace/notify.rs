@@ -20,7 +20,7 @@ use store::{Entry, Kind, Outcome};
 use wire::effect::{Effect, End};
 use wire::record::Flags;
 
-use super::Keyspace;
+use super::{Deferred, Keyspace};
 
 /// The classes of `notify-keyspace-events`, each with its letter there. (Events of modules and arrays never happen here.)
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -377,7 +377,17 @@ impl Keyspace {
     }
 
     pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices.pending)
+        let notices = std::mem::take(&mut self.notices.pending);
+        if !self.is_tentative() {
+            return notices;
+        }
+        self.defer(Deferred::Events(notices));
+        Vec::new()
+    }
+
+    /// Queues events again that were deferred.
+    pub(crate) fn put_notices(&mut self, notices: Vec<Notice>) {
+        self.notices.pending.extend(notices);
     }
 
     /// The key that an effect is about to bring into being, if somebody wants to know.

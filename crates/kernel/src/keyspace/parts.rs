@@ -1,4 +1,4 @@
-//! Large results as effects of bounded size. They are one atomic group, as they belong to one command.
+//! Bounds the size of an atomic group, which holds all effects of one command.
 //!
 //! ```text
 //!   frame of a link  <=  open batch  =  at most COMMIT_BYTES of whole groups + one group
@@ -11,9 +11,6 @@ use wire::resp::reply::ErrorReply;
 
 use super::Keyspace;
 
-/// An effect takes no further element beyond so many, or so many bytes of them.
-const ELEMENTS_PER_EFFECT: usize = 1024;
-const BYTES_PER_EFFECT: usize = 1 << 20;
 /// Effects of one group (bytes) that no further command may be added to.
 const GROUP_BYTES_MAX: usize = 768 << 20;
 /// Effects (bytes) that do not wait for the end of the turn.
@@ -52,42 +49,11 @@ impl Keyspace {
     }
 }
 
-/// Hands over `items` in parts that one effect may hold.
-pub(crate) fn in_parts<T>(
-    items: impl Iterator<Item = T>,
-    bytes_of: impl Fn(&T) -> usize,
-    mut take: impl FnMut(&[T]),
-) {
-    let (mut part, mut bytes) = (Vec::new(), 0);
-    for item in items {
-        bytes += bytes_of(&item);
-        part.push(item);
-        if part.len() == ELEMENTS_PER_EFFECT || bytes >= BYTES_PER_EFFECT {
-            take(&part);
-            part.clear();
-            bytes = 0;
-        }
-    }
-    if !part.is_empty() {
-        take(&part);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use store::{Graveyard, Rng, Store};
 
     use super::*;
-
-    #[test]
-    fn parts_are_bounded_in_number_and_bytes() {
-        let mut parts = Vec::new();
-        in_parts(0..2500, |_| 1, |part| parts.push(part.len()));
-        assert_eq!(parts, [1024, 1024, 452]);
-        parts.clear();
-        in_parts(0..5, |_| BYTES_PER_EFFECT / 2, |part| parts.push(part.len()));
-        assert_eq!(parts, [2, 2, 1]);
-    }
 
     #[test]
     fn a_group_takes_no_more_than_its_bound() {

@@ -10,14 +10,13 @@
 use base::number::parse_i64;
 use base::{OpId, Position, SlotSet, UnixMs};
 use image::decode;
-use store::{Access, Thresholds};
+use store::{Access, Thresholds, unfold};
 use wire::effect::{Effect, Expiry};
 use wire::rdb::load::{Entry, Event, Reader, Value};
 use wire::record::{self, Flags, Head, Origin};
 use wire::shebang::LibraryHeader;
 
 use super::give::SendError;
-use crate::persist::unfold;
 
 /// Records are handed over when there are so many bytes of them.
 pub(super) const FRAME_BYTES: usize = 256 << 10;

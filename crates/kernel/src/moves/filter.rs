@@ -65,6 +65,7 @@ pub(super) fn pass(
             | Effect::DigestEnd { .. }
             | Effect::Owns { .. }
             | Effect::Cut { .. }
+            | Effect::Transaction { .. }
             | Effect::Note { .. } => {}
             _ => out.extend_from_slice(found),
         }

@@ -4,11 +4,12 @@ use base::NodeId;
 use net::Token;
 use protocol::Verb;
 use replication::bus::{Answers, Questions};
+use transactions::Pause;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::Response;
 
 use crate::clock::monotonic_clock;
-use crate::cuts::{Act, Heard, Ready};
+use crate::cuts::{Act, HOLD_MS, Heard, Ready};
 use crate::keyspace::Keyspace;
 use crate::node::Node;
 use crate::sharding::Sharding;
@@ -18,6 +19,8 @@ const OTHER_SLOTS: ErrorReply =
     ErrorReply::new("STALE the shard of this node has other slots by its routes");
 const BUSY: ErrorReply = ErrorReply::new("BUSY this node cannot write a mark at the moment");
 const OVERTAKEN: ErrorReply = ErrorReply::new("STALE the log has a newer cut");
+/// A master counts as busy with transactions for this long after a step, ms.
+const BUSY_MS: u64 = 250;
 
 impl Node {
     /// This master's reply to `POLLUX READY` before a cut. `None`: the master cannot take part.
@@ -30,6 +33,15 @@ impl Node {
         let has_written = keys.newest_op() != cut.op;
         let ready = Ready { now: keys.now(), newest: cut.number, has_written };
         (is_settled && is_leading && is_free).then_some(ready)
+    }
+
+    /// Lets no transaction begin until the cut is over. Returns whether the cut must wait for open transactions.
+    pub(crate) fn drain_for_cut(&self, keys: &mut Keyspace) -> bool {
+        let (table, now) = (&mut keys.transactions.table, monotonic_clock());
+        if self.participant.stepped_at.is_some_and(|at| now.ms_since(at) < BUSY_MS) {
+            table.pause(Pause::Transactions, now.plus_ms(HOLD_MS));
+        }
+        table.has_parts()
     }
 
     /// The check for `POLLUX READY` and `POLLUX HOLD`. `slots` are the slots that the coordinator expects this shard to have.
@@ -55,6 +67,9 @@ impl Node {
         keys: &mut Keyspace,
         number: u64,
     ) -> Result<(), ErrorReply> {
+        if keys.transactions.table.has_uncommitted() {
+            return Err(BUSY);
+        }
         if !keys.mark_cut(number) {
             return Err(OVERTAKEN);
         }
@@ -63,7 +78,8 @@ impl Node {
     }
 
     /// `POLLUX RELEASE`: the cut is drawn, or given up.
-    pub(crate) fn release_cut(&mut self, keys: &Keyspace, number: u64) {
+    pub(crate) fn release_cut(&mut self, keys: &mut Keyspace, number: u64) {
+        keys.transactions.table.resume(Pause::Transactions);
         if keys.newest_cut().number == number {
             self.env.holds.cut_until = None;
         }
@@ -76,22 +92,34 @@ impl Node {
         if !is_first || !is_master {
             return;
         }
-        let heard = if self.cuts.is_waiting() { hear(self) } else { Heard::Nothing };
+        let answers = if self.cuts.is_waiting() { self.take_answers() } else { None };
+        let is_draining = |answer: &Response| *answer == Response::Null;
+        let others_drain =
+            matches!(&answers, Some(Answers::All(all)) if all.iter().any(is_draining));
+        let heard = hear(answers);
         // Read after the answers: see `CutCoordinator::step`.
         let now = monotonic_clock();
+        if others_drain || matches!(heard, Heard::Ready(_)) && keys.transactions.table.has_parts() {
+            self.cuts.postpone(now);
+        }
         if self.cuts.is_idle(now) {
             return;
         }
-        let own = self.ready_for_cut(keys);
+        let would_divide = heard == Heard::Held && keys.transactions.table.has_uncommitted();
+        let own = self.ready_for_cut(keys).filter(|_| !would_divide);
         match self.cuts.step(now, heard, own) {
             Act::Nothing => {}
-            Act::Ask => ask(self, |slots| vec![Verb::Ready.name().into(), slots]),
+            Act::Ask => {
+                self.drain_for_cut(keys);
+                ask(self, |slots| vec![Verb::Ready.name().into(), slots]);
+            }
             Act::Hold(number) => {
                 let number = number.to_string().into_bytes();
                 ask(self, |slots| vec![Verb::Hold.name().into(), number.clone(), slots]);
             }
             Act::Write(number) => {
                 keys.mark_cut(number);
+                keys.transactions.table.resume(Pause::Transactions);
                 release(self, number);
             }
             Act::Release(number) => {
@@ -122,8 +150,8 @@ fn release(node: &mut Node, number: u64) {
 }
 
 /// The replies of the other masters.
-fn hear(node: &Node) -> Heard {
-    let answers = match node.take_answers() {
+fn hear(answers: Option<Answers>) -> Heard {
+    let answers = match answers {
         None => return Heard::Nothing,
         Some(Answers::Missing) => return Heard::Missing,
         Some(Answers::All(answers)) => answers,

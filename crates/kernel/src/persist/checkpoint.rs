@@ -616,6 +616,9 @@ fn begin(env: &Environment, front: &Frontend, keys: &mut Keyspace) -> Result<Run
     let drain = Box::new(Arc::clone(&writer));
     let begun = Snapshot::begin(keys.store_mut(), &info, is_compressing, drain);
     let mut snapshot = begun.map_err(|_| "another snapshot is being written")?;
+    for record in keys.transaction_records() {
+        snapshot.add_transaction(&record);
+    }
     if let Some(global) = keys.global() {
         snapshot.add_stamps(global.save());
     }

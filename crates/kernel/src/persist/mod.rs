@@ -11,10 +11,8 @@ pub mod checkpoint;
 pub(crate) mod export;
 pub mod requests;
 pub mod restore;
-mod unfold;
 
 pub use restore::{Restore, RestoreError, RestoreProgress};
-pub(crate) use unfold::unfold;
 
 /// Added to the niceness of threads that write and load images.
 const NICENESS: i32 = 10;

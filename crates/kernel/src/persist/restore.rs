@@ -260,6 +260,9 @@ impl Restore {
             keys.note_time(made_at);
         }
         keys.read_slots(loader.facts().slots.as_ref());
+        if loaded.position == expected {
+            keys.read_transactions(&loader.facts().transactions);
+        }
         keys.read_stamps(loader.facts().stamps.as_deref().filter(|_| loaded.position == expected));
         self.progress.keys = loaded.keys;
         self.stage = Stage::Log;

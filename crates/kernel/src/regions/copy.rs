@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use base::{Slot, SlotSet, UnixMs};
 use merge::{Cause, Flush, Host, Receipt, Redo, Shard, Slots, Unsent};
 use protocol::global::{Loaded, MemberId, Origin, SlotRange};
-use store::{Db, Entry, Store};
+use store::{Db, Entry, Store, unfold};
 use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
@@ -26,7 +26,6 @@ use super::calls::{DAMAGED, NOT_NOW, shared_slot};
 use super::{Regions, member_of, own_slots};
 use crate::clock::Times;
 use crate::keyspace::{Global, Keyspace, Writer, ranges_of};
-use crate::persist::unfold;
 
 /// A chunk takes no further slot beyond this many bytes, or slots.
 const CHUNK_BYTES: usize = 512 << 10;

@@ -380,6 +380,7 @@ impl Replication {
         }
         around.keys.read_slots(None);
         around.keys.read_stamps(None);
+        around.keys.read_transactions(&[]);
         Ok(directory)
     }
 
@@ -536,6 +537,8 @@ impl Replication {
             self.lease.revoke();
             around.env.holds.fence_until = None;
             around.keys.waits_for_others = false;
+            // Only the logged locks outlast a mastership.
+            around.keys.read_transactions(&around.keys.transaction_records());
             mastership.end(around);
         }
     }

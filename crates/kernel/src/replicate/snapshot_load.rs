@@ -226,6 +226,7 @@ impl Replication {
         let store = load.store.take().expect("it is complete");
         around.keys.put_store(*store).abandon();
         around.keys.read_slots(load.loader.facts().slots.as_ref());
+        around.keys.read_transactions(&load.loader.facts().transactions);
         around.keys.read_stamps(load.loader.facts().stamps.as_deref());
         // The new data may be older, so close the proxy links whose `POLLUX READ` was checked against the former data.
         around.front.close_where(|session| session.read_terms.is_some());

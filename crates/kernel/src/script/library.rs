@@ -97,6 +97,11 @@ impl Functions {
         self.libraries.iter().map(|(name, registered)| (&**name, registered))
     }
 
+    /// The name of the library that has a function.
+    pub(crate) fn library_of(&self, name: &[u8]) -> Option<&[u8]> {
+        self.by_name.get(&name.to_ascii_lowercase()).map(|(library, _)| library.as_slice())
+    }
+
     pub(crate) fn find(&self, name: &[u8]) -> Option<&Function> {
         let (library, name) = self.by_name.get(&name.to_ascii_lowercase())?;
         self.libraries.get(library)?.get(name)

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use acl::Context;
 use base::{Slot, Tick};
+use catalog::scripts::{self, UNKNOWN, may_replicate};
 use catalog::versions::{self, ReplyChange};
 use catalog::{CommandSpec, Flag};
-use lua::{Answer, Failure, FunctionRef, Host, LogLevel, Refused, Registration, Sandbox, Words};
+use lua::{Answer, FunctionRef, Host, LogLevel, Refused, Registration, Sandbox, Words};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::Span;
 use wire::resp::response::{self, Response, ResponseLimits};
@@ -29,7 +30,6 @@ use crate::command::table::{self, Resolved};
 use crate::command::{
     Args, BlockOn, CmdResult, CommandContext, Handler, NodeContext, Stop, TimeoutReply,
 };
-use crate::queued::may_replicate;
 use crate::stats::Ended;
 use crate::unserved::Unserved;
 
@@ -42,7 +42,9 @@ const REPLY_BYTES: usize = 256;
 /// The commands whose replies Redis 4.0 and older sort for scripts.
 const SORTED: [&str; 7] = ["hkeys", "hvals", "keys", "sdiff", "sinter", "smembers", "sunion"];
 
-const UNKNOWN: ErrorReply = ErrorReply::new("ERR Unknown Redis command called from script");
+const LOCKED: ErrorReply = ErrorReply::new(
+    "ERR A key that the script did not declare is locked by a transaction over several shards",
+);
 const NO_CLUSTER: ErrorReply =
     ErrorReply::new("ERR Can not run script on cluster, 'no-cluster' flag is set.");
 
@@ -72,6 +74,11 @@ pub(crate) fn run(
         return Err(refusal.into());
     }
     let has = |flag| call.flags.is_some_and(|flags| flags.has(flag));
+    let is_read_only = call.is_read_only || has(ScriptFlag::NoWrites);
+    if cx.command.keys.runs_step() {
+        describe(cx, call, is_read_only);
+        return Ok(());
+    }
     let began = awake_clock();
     let began_counting = cx.node.env.tick;
     let is_of_master = cx.command.session.is_master;
@@ -86,7 +93,7 @@ pub(crate) fn run(
         home: has_home.then(|| Slot::of(args.key(3))),
         allows_all_slots: call.flags.is_none() || has(ScriptFlag::AllowCrossSlotKeys),
         is_resp3: false,
-        is_read_only: call.is_read_only || has(ScriptFlag::NoWrites),
+        is_read_only,
         allows_oom: has(ScriptFlag::AllowOom),
         spans: Vec::new(),
         name: call.name,
@@ -109,7 +116,11 @@ pub(crate) fn run(
     cx.node.env.tick = began_counting;
     match result {
         Ok(()) => answer(cx, &reply, &errors),
-        Err(failure) => fail(cx, call, failure),
+        Err(failure) => {
+            cx.node.is_error_counted = failure.is_counted && !failure.is_bare;
+            let has_place_last = ReplyChange::ScriptErrors.is_in(cx.command.reply.version());
+            Err(failure.into_reply(call.name, has_place_last).into())
+        }
     }
 }
 
@@ -127,28 +138,19 @@ fn answer(cx: &mut NodeContext<'_>, reply: &[u8], errors: &[ErrorReply]) -> CmdR
     Ok(())
 }
 
-/// Tells what ended the script.
-fn fail(cx: &mut NodeContext<'_>, call: &Call<'_>, failure: Failure) -> CmdResult {
-    let name = call.name;
-    if failure.is_bare {
-        let mut text = format!("ERR Error running script {name}, ").into_bytes();
-        text.extend(failure.message.iter().flatten().take(100));
-        return Err(ErrorReply::from_bytes(text).into());
-    }
-    let mut text = failure.message.unwrap_or_else(|| b"ERR unknown error".to_vec());
-    if let Some((source, line)) = failure.place {
-        if ReplyChange::ScriptErrors.is_in(cx.command.reply.version()) {
-            text.extend(format!(" script: {name}, on {source}:{line}.").bytes());
-        } else {
-            // Only the error of a command had a code.
-            let cause = text.strip_prefix(b"ERR ").filter(|_| !failure.is_counted).unwrap_or(&text);
-            let place = format!("ERR Error running script (call to f_{name}): {source}:{line}: ");
-            text = [place.as_bytes(), cause].concat();
-        }
-    }
-    let error = ErrorReply::from_bytes(text);
-    cx.node.is_error_counted = failure.is_counted;
-    Err(error.into())
+/// Replies with the code of a script instead of running the script: the coordinator of a transaction runs scripts itself.
+fn describe(cx: &mut NodeContext<'_>, call: &Call<'_>, is_read_only: bool) {
+    let (scripts, name) = (&cx.node.scripts, call.name.as_bytes());
+    let libraries = cx.command.keys.store().libraries();
+    let code = match call.kind {
+        Kind::Script => scripts.cache.text(name).map(|(text, _)| text),
+        Kind::Function => scripts.functions.library_of(name).and_then(|it| libraries.get(it)),
+    };
+    let reply = &mut cx.command.reply;
+    reply.array(3);
+    reply.bulk(name);
+    reply.bulk(code.expect("the script was just found"));
+    reply.integer(i64::from(is_read_only));
 }
 
 /// Why the script may not run in this way. Whether it may run now was asked before, with what it declares; those that
@@ -195,17 +197,8 @@ impl Run<'_, '_> {
         if !versions::exists(spec, self.cx.command.reply.version()) {
             return Some(UNKNOWN);
         }
-        // A second script cannot run inside of one, whatever DEBUG SET-DISABLE-DENY-SCRIPTS says.
-        let is_script = matches!(spec.name.trim_end_matches("_ro"), "eval" | "evalsha" | "fcall")
-            || spec.name.starts_with("script|")
-            || spec.name.starts_with("function|");
-        if spec.has(Flag::Noscript) && (is_script || !self.cx.node.scripts.allows_all) {
-            return Some(ErrorReply::new("ERR This Redis command is not allowed from script"));
-        }
-        if matches!(spec.name, "xread" | "xreadgroup") && catalog::block_at(args).is_some() {
-            let name = String::from_utf8_lossy(args.key(0));
-            let text = format!("ERR {name} command is not allowed with BLOCK option from scripts");
-            return Some(text.into());
+        if let Some(refusal) = scripts::refuse(spec, args, self.cx.node.scripts.allows_all) {
+            return Some(refusal);
         }
         if !spec.has(Flag::Stale) && self.cx.node.is_stale() {
             return Some(ErrorReply::new("ERR Can not execute the command on a stale replica"));
@@ -217,8 +210,7 @@ impl Run<'_, '_> {
             return Some(format!("ERR ACL failure in script: {text}").into());
         }
         if self.is_read_only && (spec.has(Flag::Write) || may_replicate(spec)) {
-            let text = "ERR Write commands are not allowed from read-only scripts.";
-            return Some(ErrorReply::new(text));
+            return Some(scripts::READ_ONLY);
         }
         if !spec.has(Flag::Write) {
             return None;
@@ -265,7 +257,11 @@ impl Run<'_, '_> {
             return None;
         }
         let home = if self.allows_all_slots { None } else { Some(&mut self.home) };
-        sharding.refuse_scripted(spec, args, session, home)
+        let refusal = sharding.refuse_scripted(spec, args, session, home);
+        let keys = &mut *self.cx.command.keys;
+        let refusal = refusal.or_else(|| keys.is_locked(spec, args).then_some(LOCKED))?;
+        keys.fail_trial();
+        Some(refusal)
     }
 
     /// Runs one command and counts it.
@@ -342,7 +338,11 @@ fn sort_reply(reply: &mut Vec<u8>) {
     response::encode_command(reply, &texts);
 }
 
-fn call_handler(mut cx: NodeContext<'_>, handler: Handler, args: &Args<'_>) -> CmdResult {
+pub(crate) fn call_handler(
+    mut cx: NodeContext<'_>,
+    handler: Handler,
+    args: &Args<'_>,
+) -> CmdResult {
     match handler {
         Handler::Data(run) => run(&mut cx.command, args),
         Handler::Node(run) => run(&mut cx, args),
@@ -393,13 +393,13 @@ impl Host for Run<'_, '_> {
                         }
                         Ok(())
                     }
+                    Some(_) if self.cx.command.keys.has_trial_failed() => {
+                        return Err(Refused::Killed("The script needs a transaction"));
+                    }
                     Some(refusal) => Err((Some(spec), refusal)),
                 }
             }
-            Resolved::WrongArity { spec } => {
-                let text = "ERR Wrong number of args calling Redis command from script";
-                Err((Some(spec), ErrorReply::new(text)))
-            }
+            Resolved::WrongArity { spec } => Err((Some(spec), scripts::WRONG_ARITY)),
             Resolved::UnknownCommand | Resolved::UnknownSubcommand { .. } => Err((None, UNKNOWN)),
         };
         self.spans = spans;

@@ -19,7 +19,20 @@ impl Executor {
         let (parts, mut around) = self.node.split(&mut self.keys);
         parts.replication.expect("checked above").poll(&mut around);
         self.node.refresh_standing();
+        if !self.node.participant.is_idle(&self.keys) {
+            self.tend_transactions();
+        }
         self.context().carry_out_requests();
+    }
+
+    #[cold]
+    fn tend_transactions(&mut self) {
+        if self.node.tend_transactions(&mut self.keys, monotonic_clock()) {
+            for (db, key) in std::mem::take(&mut self.keys.transactions.postponed) {
+                self.keys.interest.arrived(db, &key);
+            }
+            self.release_held_for_keys();
+        }
     }
 
     /// Answers the clients whose WAIT is over because enough nodes have their writes.

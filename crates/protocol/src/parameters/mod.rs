@@ -19,6 +19,8 @@ pub use values::Values;
 
 /// The parameter that sets the version in INFO and HELLO.
 pub const REDIS_VERSION: &str = "redis-version";
+/// The parameter that says how a proxy runs a transaction with keys in several slots.
+pub const CROSS_SLOT_TRANSACTIONS: &str = "cross-slot-transactions";
 
 /// The row of a parameter in [`PARAMETERS`], by name or alias, in any case.
 pub fn index_of(name: &[u8]) -> Option<usize> {
@@ -41,6 +43,9 @@ pub fn known_name(name: &str) -> Option<&'static str> {
 pub fn capability_of(name: &str, value: &str) -> Option<crate::Capability> {
     let row = find(name.as_bytes())?;
     let is_newer_value = match row.name {
+        CROSS_SLOT_TRANSACTIONS if value.eq_ignore_ascii_case("atomic") => {
+            return Some(crate::Capability::Transactions);
+        }
         "maxmemory-policy" => value.to_ascii_lowercase().ends_with("-lrm"),
         "notify-keyspace-events" => value.contains(['a', 'c', 'o', 'I', 'S', 'T', 'V']),
         _ => false,

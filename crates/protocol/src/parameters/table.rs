@@ -239,7 +239,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("commandlog-request-larger-than", int(-1, i64::MAX), "1048576").needs(Capability::RedisVersion).about("COMMANDLOG notes requests of at least this many bytes; -1: none"),
     row("crash-log-enabled", BOOL, "yes").about("no effect: a crash is logged in any case"),
     row("crash-memcheck-enabled", BOOL, "yes").about("no effect: memory is not tested"),
-    row("cross-slot-transactions", BOOL, "no").about("Pollux only, [cluster edition](cluster.md#transactions-over-several-slots): whether MULTI takes keys of several slots through a proxy. Each shard then runs its commands by itself, so the whole is not atomic"),
+    row("cross-slot-transactions", Kind::Choice(&["no", "yes", "atomic"]), "no").about("Pollux only: whether a proxy takes [transactions with keys in several slots](transactions.md). `atomic`: MULTI, scripts and commands such as RENAME are all or nothing. `yes`: only MULTI, and each shard runs its commands by itself. New instances are set to `atomic`"),
     row("daemonize", BOOL, "no").at_start().about("`pollux server` goes on in the background, unless a supervisor has started it (`supervised`)"),
     row("databases", int(1, base::limits::DATABASES_MAX as i64), "16").at_start().about("number of databases, 1 to 256 (in Redis there is no such bound)"),
     row("dbfilename", Kind::Name { empty: None, path: "dbfilename can't be a path, just a filename" }, "dump.rdb").protected().about("a copy of the newest checkpoint in `dir`, written by SAVE, BGSAVE and `save`, and at the end of `pollux server` if there is a `save` line"),

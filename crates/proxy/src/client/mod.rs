@@ -76,7 +76,7 @@ pub(crate) struct Client {
     pub(crate) deferred: Option<Vec<u8>>,
     /// Between MULTI and EXEC.
     pub(crate) transaction: Option<Box<Transaction>>,
-    pub(crate) watch: Option<Watch>,
+    pub(crate) watch: Option<Box<Watch>>,
     /// The log positions that the client has seen, if replicas answer reads.
     pub(crate) reading: ReadState,
     pub(crate) subscriptions: Option<Box<Subscriptions>>,
@@ -160,7 +160,7 @@ pub(crate) struct Session {
     pub(crate) last_command: Option<&'static CommandSpec>,
     pub(crate) commands: u64,
     pub(crate) received_bytes: u64,
-    /// CLIENT CAPA REDIRECT. Only CLIENT LIST shows it: a proxy never redirects.
+    /// CLIENT CAPA REDIRECT. A proxy never redirects, so only CLIENT LIST uses this flag.
     pub(crate) follows_redirects: bool,
 }
 

@@ -6,6 +6,7 @@ use catalog::{Args, CommandSpec, Group, wait_ms};
 use net::Token;
 
 use super::{Client, Inquiry};
+use crate::link::LinkId;
 use crate::link::profile::ProfileId;
 use crate::link::queue::Due;
 use crate::link::{Link, Purpose};
@@ -131,6 +132,12 @@ impl Clients {
             since_ms: now_ms,
         };
         Some((client.profile, due))
+    }
+
+    /// The links on which a client watches keys.
+    pub(crate) fn watch_links(&self, token: Token) -> Vec<LinkId> {
+        let watch = self.get(token).and_then(|client| client.watch.as_ref());
+        watch.map(|watch| watch.links.clone()).unwrap_or_default()
     }
 
     /// For a request that must be its client's only request in flight: returns whether it may begin now, or else defers it.

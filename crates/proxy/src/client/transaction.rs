@@ -1,7 +1,10 @@
 //! The commands that a client has queued since MULTI, and the keys that it watches.
 
+use std::collections::BTreeSet;
+
 use base::Slot;
 use catalog::CommandSpec;
+use transactions::message::Id;
 use wire::resp::response::encode_command;
 
 use crate::link::LinkId;
@@ -14,6 +17,12 @@ pub(crate) struct Transaction {
     pub(crate) bytes: usize,
     /// The slot of the keys so far.
     pub(crate) slot: Option<Slot>,
+    /// The slots of all keys besides `slot`. Only atomic transactions have any.
+    pub(crate) other_slots: BTreeSet<Slot>,
+    /// A single shard cannot run one of the commands, such as SELECT or FLUSHDB.
+    pub(crate) needs_coordinator: bool,
+    /// A script may use keys that it has not declared.
+    pub(crate) may_spread: bool,
     /// A command was refused while queueing: EXEC will abort.
     pub(crate) is_doomed: bool,
 }
@@ -27,11 +36,17 @@ pub(crate) struct Queued {
 }
 
 /// Keys that a client watches.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Watch {
+    /// The slot of the first key.
     pub(crate) slot: Slot,
-    /// `None`: the link is lost, which counts as a change of the keys.
-    pub(crate) link: Option<LinkId>,
+    /// One link for each shard with watched keys.
+    pub(crate) links: Vec<LinkId>,
+    /// A link was lost, which counts as a change of the keys.
+    pub(crate) is_broken: bool,
+    /// The name by which a coordinator asks the shards about this WATCH.
+    pub(crate) id: Id,
+    pub(crate) keys: BTreeSet<Vec<u8>>,
 }
 
 /// `PUBLISH` belongs to the shard of its channel, whatever the keys of the transaction are.

@@ -5,13 +5,14 @@ use catalog::{CommandSpec, Flag, Group, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
-use super::{connection, forward, one_shard, order, scripting, tracking, transaction};
+use super::{atomic, connection, forward, one_shard, order, scripting, tracking, transaction};
 use crate::hub::Pause;
 use crate::link::positions::RequestKind;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request, resolve};
 use crate::routing::dispatch::{Dispatch, Keys, may_take_long, only_reads};
 use crate::routing::{Reach, join};
+use crate::settings::CrossSlot;
 
 const NO_CLUSTER: ErrorReply = ErrorReply::new(catalog::routing::NO_CLUSTER);
 
@@ -61,6 +62,11 @@ fn perform_other(
     request: &Request<'_>,
 ) {
     relay.env.hub.note_use(spec);
+    if relay.env.view.settings.cross_slot == CrossSlot::Atomic
+        && atomic::perform(relay, token, spec, request)
+    {
+        return;
+    }
     let error = match dispatch {
         Dispatch::Here => return connection::perform_here(relay, token, spec, request),
         Dispatch::Session => return connection::perform_session(relay, token, spec, request),

@@ -3,6 +3,7 @@
 //! `dispatch` is the entry: it checks whether a request may run now, and passes the request to one of the other modules.
 
 pub(crate) mod all_clients;
+pub(crate) mod atomic;
 pub(crate) mod blocking;
 pub(crate) mod client_list;
 mod connection;

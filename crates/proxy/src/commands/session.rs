@@ -20,10 +20,8 @@ pub(super) fn update_profile(relay: &mut Relay, token: Token) {
         leave_tracking(relay, token, former, profile);
     }
     relay.profiles.release(former);
-    let watch = relay.clients.get(token).and_then(|client| client.watch);
-    let watched = watch.and_then(|watch| watch.link);
     // EXEC uses the link that watches the keys. That link can change its database, but not its user or protocol.
-    if let Some(id) = watched {
+    for id in relay.clients.watch_links(token) {
         let (now, then) =
             (relay.profiles.key(profile), relay.profiles.key(relay.links[id].profile));
         if (&now.user, now.is_resp3) != (&then.user, then.is_resp3) {

@@ -2,29 +2,35 @@
 //!
 //! ```text
 //!   MULTI, commands   queued here, and answered at once
-//!   EXEC              MULTI, commands, EXEC in one piece, to the shard of their slot
-//!   WATCH             on a dedicated link, which EXEC uses as well
+//!   EXEC              MULTI, commands, EXEC in one piece, to the shard of their keys; or to a coordinator
+//!   WATCH             on a dedicated link to each shard; an EXEC at one shard uses that link as well
 //! ```
 //!
 //! Invariants
-//! - The commands of a transaction have their keys in one slot, unless the instance says `cross-slot-transactions yes`.
+//! - The commands of a transaction have their keys in one slot if `cross-slot-transactions` is `no`.
 //! - The loss of the link that watches keys counts as a change of these keys: EXEC runs nothing, and replies null.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::Slot;
 use catalog::{CommandSpec, Flag};
 use net::Token;
+use protocol::Verb;
+use transactions::message;
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::encode_command;
 
-use super::denials;
+use super::{atomic, denials};
 use crate::client::transaction::{Queued, Transaction, Watch, is_message, write_transaction};
-use crate::link::queue::Due;
-use crate::link::{LinkId, Purpose};
+use crate::coordinator::is_supported;
+use crate::link::Purpose;
+use crate::link::queue::{Due, Recipient};
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::pending::pieces::Pieces;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request};
 use crate::routing::dispatch::{Dispatch, Keys, only_reads};
+use crate::settings::CrossSlot;
 use crate::split::Part;
 
 const NOT_IN_TRANSACTION: ErrorReply =
@@ -48,6 +54,9 @@ pub(super) fn enqueue(
     };
     let error = match checked {
         Ok(slot) => {
+            if relay.env.view.settings.cross_slot == CrossSlot::Atomic {
+                note_needs(relay, token, spec, request);
+            }
             let Some(client) = relay.clients.get_mut(token) else { return };
             let Some(transaction) = &mut client.transaction else { return };
             if !is_message(spec) {
@@ -61,6 +70,45 @@ pub(super) fn enqueue(
     };
     relay.clients.doom_transaction(token);
     relay.answer(token, |reply| reply.error(&error));
+}
+
+/// Notes the facts about a queued command that decide whether one shard can run the transaction.
+fn note_needs(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Request<'_>) {
+    let (args, may_spread) = (&request.args, atomic::may_spread(relay, spec, &request.args));
+    let client = relay.clients.get_mut(token);
+    let Some(transaction) = client.and_then(|client| client.transaction.as_mut()) else { return };
+    let needs_all =
+        relay.router.dispatch.of(spec) == Dispatch::All && relay.router.map.shards().len() > 1;
+    transaction.needs_coordinator |= needs_all || spec.name == "select";
+    transaction.may_spread |= may_spread;
+    let _ = catalog::keys(spec, args, |at, _| {
+        let slot = Slot::of(args.key(at));
+        if *transaction.slot.get_or_insert(slot) != slot {
+            transaction.other_slots.insert(slot);
+        }
+    });
+}
+
+/// Whether a transaction must go to a coordinator.
+fn needs_coordinator(relay: &Relay, transaction: &Transaction, watch: Option<&Watch>) -> bool {
+    let map = &relay.router.map;
+    if relay.env.view.settings.cross_slot != CrossSlot::Atomic {
+        // The setting may have changed since WATCH or MULTI.
+        return transaction.needs_coordinator
+            || !transaction.other_slots.is_empty()
+            || watch.is_some_and(|it| it.links.len() > 1);
+    }
+    let slots =
+        transaction.slot.iter().chain(&transaction.other_slots).chain(watch.map(|it| &it.slot));
+    let is_scattered = match slots.fold(Keys::None, |keys, slot| keys.with(*slot, map)) {
+        Keys::None | Keys::OneSlot(_) => false,
+        Keys::OneShard(_) => map.is_changing(),
+        Keys::Scattered => true,
+    };
+    // A shard that undoes a script has already ended the WATCH.
+    is_scattered
+        || transaction.needs_coordinator
+        || watch.is_some_and(|it| it.links.len() > 1 || transaction.may_spread)
 }
 
 /// The slot of a command that may be part of the transaction.
@@ -85,6 +133,8 @@ fn check_queued(
         Dispatch::All => is_alone,
         Dispatch::Any | Dispatch::Key(_) | Dispatch::Keys | Dispatch::Split => true,
     };
+    let mode = relay.env.view.settings.cross_slot;
+    let may_be_queued = may_be_queued || mode == CrossSlot::Atomic && is_supported(spec);
     if !may_be_queued || spec.has(Flag::NoMulti) {
         return Err(NOT_IN_TRANSACTION);
     }
@@ -93,11 +143,12 @@ fn check_queued(
         _ => match Keys::of(spec, &request.args, &relay.router.map) {
             Keys::None => None,
             Keys::OneSlot(slot) => Some(slot),
+            Keys::OneShard(_) | Keys::Scattered if mode == CrossSlot::Atomic => None,
             Keys::OneShard(_) | Keys::Scattered => return Err(CROSS_SLOT),
         },
     };
-    let watched = client.watch.map(|watch| watch.slot);
-    let splits = relay.env.view.settings.splits_transactions;
+    let watched = client.watch.as_ref().map(|watch| watch.slot);
+    let splits = mode != CrossSlot::Refused;
     let others = transaction.slot.or(watched);
     let crosses = slot.is_some() && others.is_some() && slot != others;
     if crosses && !splits && !is_message(spec) { Err(CROSS_SLOT) } else { Ok(slot) }
@@ -132,47 +183,58 @@ pub(super) fn discard(relay: &mut Relay, token: Token, request: &Request<'_>) {
 /// Ends the client's WATCH. All of its requests must be answered.
 pub(super) fn unwatch(relay: &mut Relay, token: Token) {
     let watch = relay.clients.get_mut(token).and_then(|client| client.watch.take());
-    if let Some(id) = watch.and_then(|watch| watch.link) {
+    for id in watch.into_iter().flat_map(|watch| watch.links) {
         relay.release_link(id);
     }
 }
 
 pub(super) fn exec(relay: &mut Relay, token: Token, request: &Request<'_>) {
-    let Some(client) = relay.clients.get_mut(token) else { return };
-    if client.transaction.is_none() {
+    let Some(client) = relay.clients.get(token) else { return };
+    let Some(transaction) = &client.transaction else {
         let error = ErrorReply::new("ERR EXEC without MULTI");
         return relay.answer(token, |reply| reply.error(&error));
-    }
-    // The client's commands since WATCH must have run before EXEC.
-    if client.watch.is_some() && !relay.clients.begins_alone(token, request) {
+    };
+    let is_coordinated = needs_coordinator(relay, transaction, client.watch.as_deref());
+    // In these cases EXEC takes other links than the client's earlier commands, and must not overtake them.
+    let takes_other_links = client.watch.is_some() || is_coordinated || transaction.may_spread;
+    if takes_other_links && !relay.clients.begins_alone(token, request) {
         return;
     }
     let Some(client) = relay.clients.get_mut(token) else { return };
     let Some(transaction) = client.transaction.take() else { return };
-    let watch = client.watch.filter(|_| !transaction.is_doomed);
-    match watch {
+    match &client.watch {
         _ if transaction.is_doomed => {
             unwatch(relay, token);
             relay.answer(token, |reply| reply.error(&DOOMED));
         }
-        Some(Watch { link: None, .. }) => {
-            client.watch = None;
+        Some(watch) if watch.is_broken => {
+            unwatch(relay, token);
             relay.answer(token, |reply| reply.null_array());
         }
         None if transaction.queue.is_empty() => relay.answer(token, |reply| reply.array(0)),
-        _ => carry_out(relay, token, watch, *transaction),
+        watch if is_coordinated => {
+            let watch = watch.as_ref().map(|watch| (watch.id, watch.keys.clone()));
+            let request = write_transaction(transaction.queue.iter().map(|it| &*it.request));
+            let (profile, to) = (client.profile, client.begin());
+            relay.coordinate(to, profile, &request, watch, None);
+        }
+        _ => carry_out(relay, token, *transaction),
     }
 }
 
-fn carry_out(relay: &mut Relay, token: Token, watch: Option<Watch>, transaction: Transaction) {
+fn carry_out(relay: &mut Relay, token: Token, transaction: Transaction) {
     let Some(client) = relay.clients.get_mut(token) else { return };
-    client.watch = None;
+    let watch = client.watch.take();
     let (profile, to) = (client.profile, client.begin());
     let Transaction { queue, slot, .. } = transaction;
     let only_reads = queue.iter().all(|queued| only_reads(queued.spec));
     let has_reads = queue.iter().any(|queued| queued.spec.has(Flag::Readonly));
     let options = PartOptions { only_reads, dedicated_to: None, since_ms: relay.env.now_ms };
-    let home = watch.map(|watch| watch.slot).or(slot).and_then(|slot| relay.router.map.owner(slot));
+    let home = watch
+        .as_ref()
+        .map(|watch| watch.slot)
+        .or(slot)
+        .and_then(|slot| relay.router.map.owner(slot));
     let home = home.unwrap_or_else(|| relay.router.map.any());
     let (plan, parts) = match Pieces::cut(&queue, &relay.router.map, home, watch.is_some()) {
         Some((pieces, parts)) => {
@@ -185,7 +247,7 @@ fn carry_out(relay: &mut Relay, token: Token, watch: Option<Watch>, transaction:
         }
     };
     let answer = Answer { to, profile: relay.profiles.share(profile), options, plan };
-    match watch.and_then(|watch| watch.link) {
+    match watch.and_then(|watch| watch.links.first().copied()) {
         None => relay.gather(answer, parts),
         Some(id) => {
             if has_reads {
@@ -208,13 +270,14 @@ pub(super) fn watch(
 ) {
     let keys = Keys::of(spec, &request.args, &relay.router.map);
     let Some(client) = relay.clients.get_mut(token) else { return };
-    let known = client.watch;
-    let refusal = match keys {
+    let is_atomic = relay.env.view.settings.cross_slot == CrossSlot::Atomic;
+    let refusal = match (keys, client.session.check(spec, &request.args)) {
         _ if client.transaction.is_some() => {
             Some(ErrorReply::new("ERR WATCH inside MULTI is not allowed"))
         }
-        Keys::OneSlot(slot) if known.is_none_or(|watch| watch.slot == slot) => None,
-        _ => Some(CROSS_SLOT),
+        (_, Err(denial)) => Some(denials::deny(relay, token, spec, &request.args, denial)),
+        (Keys::OneSlot(slot), _) if client.watch.as_ref().is_none_or(|it| it.slot == slot) => None,
+        _ => (!is_atomic).then_some(CROSS_SLOT),
     };
     if let Some(error) = refusal {
         return relay.answer(token, |reply| reply.error(&error));
@@ -222,36 +285,64 @@ pub(super) fn watch(
     if !relay.clients.begins_alone(token, request) {
         return;
     }
-    let Keys::OneSlot(slot) = keys else { return };
-    let link = match (known, relay.router.map.owner(slot)) {
-        (Some(watch), _) => watch.link,
-        (None, Some(place)) => open_watch(relay, token, place),
-        (None, None) => None,
-    };
-    let Some((_, due)) = relay.clients.begin_request(token, spec, request.bytes, relay.env.now_ms)
-    else {
-        return;
-    };
-    if let Some(client) = relay.clients.get_mut(token) {
-        client.watch = Some(Watch { slot, link });
+    let Some(client) = relay.clients.get_mut(token) else { return };
+    let (profile, to) = (client.profile, client.begin());
+    let mut watch = client.watch.take().unwrap_or_else(|| {
+        let (slot, id) = (Slot::of(request.args.key(1)), relay.coordinators.watch_id.advance());
+        Box::new(Watch { slot, links: Vec::new(), is_broken: false, id, keys: BTreeSet::new() })
+    });
+    let mut commands: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
+    for key in request.args.iter_from(1) {
+        let Some(place) = relay.router.map.owner(Slot::of(key)).filter(|_| !watch.is_broken) else {
+            watch.is_broken = true;
+            break;
+        };
+        commands.entry(place).or_insert_with(|| vec![request.args.key(0)]).push(key);
+        watch.keys.insert(key.to_vec());
     }
-    match link {
+    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
+    let answer =
+        Answer { to, profile: relay.profiles.share(profile), options, plan: Plan::ErrorOrOk };
+    // The last part is empty, so that the answer also completes without any link.
+    let gather = relay.gathers.insert(answer, commands.len() + 1);
+    for (part, (place, words)) in commands.iter().enumerate() {
+        let shard = relay.router.map.shard(*place).shard;
+        let known = watch.links.iter().copied().find(|id| relay.links[*id].shard == shard);
+        let id = known.unwrap_or_else(|| {
+            relay.open_dedicated(profile, *place, Purpose::Watch { client: token })
+        });
+        let mut request = Vec::new();
+        if known.is_none() {
+            // Without atomic transactions, a second shard means that the slot has moved.
+            watch.is_broken |= !is_atomic && !watch.links.is_empty();
+            watch.links.push(id);
+        }
+        if known.is_none() && is_atomic {
+            Verb::Transaction
+                .encode(&mut request, &[&message::encode(&message::Request::Watch(watch.id))]);
+            relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
+            request.clear();
+        }
+        encode_command(&mut request, words);
         // If the link is lost, `break_watch` replies instead.
-        Some(id) => relay.push(id, Due { only_reads: true, ..due }, request.bytes),
-        None => relay.deliver(due.to, b"+OK\r\n"),
+        let due = Due {
+            to: Recipient::Part { gather, part },
+            only_reads: true,
+            ..Due::own(request.len(), relay.env.now_ms)
+        };
+        relay.push(id, due, &request);
     }
-}
-
-fn open_watch(relay: &mut Relay, client: Token, place: usize) -> Option<LinkId> {
-    let profile = relay.clients.get(client)?.profile;
-    Some(relay.open_dedicated(profile, place, Purpose::Watch { client }))
+    if let Some(client) = relay.clients.get_mut(token) {
+        client.watch = Some(watch);
+    }
+    relay.take_part(gather, commands.len(), b"");
 }
 
 /// The client has selected another database. Its watched keys stay in the former database, and EXEC runs in the new database.
 pub(super) fn select_watched(relay: &mut Relay, token: Token, db: u16) {
-    let watch = relay.clients.get(token).and_then(|client| client.watch);
-    let Some(id) = watch.and_then(|watch| watch.link) else { return };
-    let mut request = Vec::new();
-    encode_command(&mut request, &[b"SELECT", db.to_string().as_bytes()]);
-    relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
+    for id in relay.clients.watch_links(token) {
+        let mut request = Vec::new();
+        encode_command(&mut request, &[b"SELECT", db.to_string().as_bytes()]);
+        relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
+    }
 }

@@ -162,6 +162,15 @@ impl ReadState {
         seen.replies[lane as usize]
     }
 
+    /// Notes a transaction whose log positions are not known. The next read of each shard goes to its master.
+    pub(crate) fn note_transaction(&mut self) {
+        self.has_past = true;
+        for seen in &mut self.shards {
+            seen.replies[Lane::First as usize] += 1;
+            seen.last = None;
+        }
+    }
+
     /// Records that the shard's replies up to this reply showed no data newer than `position`.
     pub(crate) fn place(&mut self, shard: ShardId, lane: Lane, reply: u64, position: Position) {
         let seen = self.seen(shard);

@@ -70,6 +70,12 @@ pub(crate) enum Plan {
     Rounds(Rounds),
     /// A command that waits for entries after the end of a stream.
     FromEnd(FromEnd),
+    /// A BLMOVE between two shards. `is_waiting`: the part waits for an element, and moves nothing.
+    Move { request: Vec<u8>, is_waiting: bool },
+    /// OK, and then the reply. OK stands for the reply to a MULTI or CLIENT CACHING that no node has run.
+    AfterOk,
+    /// The first error among the replies, or else OK.
+    ErrorOrOk,
     /// All replies, concatenated.
     Sequence,
     /// This text, whatever the replies are.
@@ -94,7 +100,12 @@ impl Plan {
             Plan::Pieces(pieces) => pieces.next(&replies),
             Plan::Rounds(rounds) => rounds.next(&replies),
             Plan::FromEnd(reading) => reading.next(replies.concat()),
-            Plan::Sequence => Next::Reply(replies.concat()),
+            Plan::ErrorOrOk => {
+                let error = replies.into_iter().find(|reply| reply.starts_with(b"-"));
+                Next::Reply(error.unwrap_or_else(|| b"+OK\r\n".to_vec()))
+            }
+            Plan::AfterOk => Next::Reply([b"+OK\r\n".to_vec(), replies.concat()].concat()),
+            Plan::Sequence | Plan::Move { .. } => Next::Reply(replies.concat()),
             Plan::Fixed(text) => Next::Reply(mem::take(text)),
             Plan::IfNull(text) => {
                 let reply = replies.concat();

@@ -168,6 +168,9 @@ impl Relay {
     fn conclude(&mut self, mut gather: usize) {
         loop {
             let (mut answer, mut replies) = self.gathers.remove(gather);
+            if let Plan::Move { .. } = answer.plan {
+                return self.continue_move(answer, &replies.concat());
+            }
             let mut more = Vec::new();
             if let Plan::AllShards(command) = &mut answer.plan {
                 command.take(mem::take(&mut replies));

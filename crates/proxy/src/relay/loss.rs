@@ -139,7 +139,8 @@ impl Relay {
         let client = link.purpose.client().and_then(|token| self.clients.get_mut(token));
         let protocol = client.as_ref().map_or(Protocol::Resp2, |client| client.session.protocol);
         if let Some(watch) = client.and_then(|client| client.watch.as_mut()) {
-            watch.link = None;
+            watch.links.retain(|link| *link != id);
+            watch.is_broken = true;
         }
         let dues = link.queue.take_all();
         self.remove_link(id);

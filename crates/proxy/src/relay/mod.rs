@@ -13,6 +13,7 @@
 //! - Requests are sent without waiting for the connection, or for the reply to the greeting.
 //! - A silent shard fills only its own queues.
 
+mod coordinate;
 mod gather;
 mod loss;
 pub(crate) mod messages;
@@ -30,6 +31,7 @@ use replicas::Replicas;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use crate::client::table::Clients;
+use crate::coordinator::Coordinators;
 use crate::env::Env;
 use crate::link::pool::Links;
 use crate::link::profile::Profiles;
@@ -51,6 +53,7 @@ pub(crate) struct Relay {
     pub(crate) replicas: Replicas,
     pub(crate) gathers: Gathers,
     pub(crate) retries: Retries,
+    pub(crate) coordinators: Coordinators,
     pub(crate) lookups: Lookups,
     pub(crate) counts: Counts,
     /// A buffer for replies that the proxy writes itself.
@@ -69,6 +72,7 @@ impl Relay {
             replicas: Replicas::new(),
             gathers: Gathers::default(),
             retries: Retries::default(),
+            coordinators: Coordinators::new(),
             lookups: Lookups::default(),
             counts: Counts::default(),
             scratch: Vec::new(),

@@ -27,6 +27,7 @@ use crate::request::refusal::{Refusal, refusal};
 use crate::request::{Request, is_transaction, parse_commands, split_replies, timeout_reply};
 use crate::routing::Destination;
 use crate::routing::dispatch::Dispatch;
+use crate::settings::CrossSlot;
 use crate::split::reads_streams;
 
 /// How often a request is sent to another node without a pause.
@@ -78,6 +79,10 @@ impl Relay {
                 let is_known = retry.due.refusals <= REDIRECTS_MAX
                     && (self.router.owner_id(slot) != retry.shard || self.router.has_new_masters);
                 if is_known { self.env.now_ms } else { self.env.now_ms + RETRY_MS }
+            }
+            Refusal::NeedsTransaction => {
+                self.coordinate(retry.due.to, retry.profile, &retry.request, None, None);
+                return self.profiles.release(retry.profile);
             }
             Refusal::NotNow => self.env.now_ms + RETRY_MS,
         };
@@ -175,7 +180,13 @@ impl Relay {
                 let may_part = |spec: &&'static CommandSpec| {
                     self.router.dispatch.of(spec) == Dispatch::Split || reads_streams(spec)
                 };
-                if let Some(spec) = only.filter(may_part) {
+                let is_indivisible = only.map_or_else(
+                    || is_transaction(request),
+                    |spec| self.router.dispatch.is_indivisible(spec),
+                );
+                if is_indivisible && self.env.view.settings.cross_slot == CrossSlot::Atomic {
+                    self.coordinate(due.to, profile, request, None, dedicated_to);
+                } else if let Some(spec) = only.filter(may_part) {
                     let Due { to, only_reads, since_ms, .. } = due;
                     let options = PartOptions { only_reads, dedicated_to, since_ms };
                     let request = Request { args: commands[0].args(), bytes: request };

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use base::Slot;
+use transactions::message::NEEDS_TRANSACTION;
 
 use crate::map::parse_moved;
 
@@ -36,6 +37,8 @@ pub(crate) enum Refusal {
     Moved(Slot, SocketAddr),
     /// The node is no master, or not yet.
     NotNow,
+    /// The node has undone a script that needs keys of other shards, or locked keys.
+    NeedsTransaction,
 }
 
 /// The refusal that an error reply stands for. `None`: the reply is for the client. `is_script`: the command runs a script,
@@ -45,6 +48,9 @@ pub(crate) fn refusal(reply: &[u8], is_script: bool) -> Option<Refusal> {
     let text = std::str::from_utf8(reply.strip_prefix(b"-")?).ok()?.trim_end_matches("\r\n");
     if let Some((slot, address)) = parse_moved(text) {
         return Some(Refusal::Moved(slot, address));
+    }
+    if text == NEEDS_TRANSACTION {
+        return Some(Refusal::NeedsTransaction);
     }
     let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| text.starts_with(prefix));
     let is_not_now = match is_script {

@@ -38,6 +38,16 @@ impl DispatchTable {
         DispatchTable(COMMANDS.iter().map(|spec| (dispatch(spec), Impact::of(spec))).collect())
     }
 
+    /// Whether the command needs a transaction if its keys are in several shards.
+    pub(crate) fn is_indivisible(&self, spec: &CommandSpec) -> bool {
+        match self.of(spec) {
+            Dispatch::Keys => true,
+            Dispatch::Split => !takes_one_round(spec) || spec.name == "msetex",
+            Dispatch::Session => matches!(spec.name, "blmove" | "brpoplpush"),
+            _ => false,
+        }
+    }
+
     #[inline]
     pub(crate) fn of(&self, spec: &CommandSpec) -> Dispatch {
         self.0[spec.id.index()].0

@@ -30,7 +30,7 @@ use endpoint::Endpoint;
 use net::{CloseReason, Driver, Event, Token};
 use tracing::warn;
 
-use crate::commands::{blocking, client_list};
+use crate::commands::{atomic, blocking, client_list};
 use crate::conf::Conf;
 use crate::env::Env;
 use crate::hub::{Hub, Message, Phase};
@@ -158,6 +158,7 @@ impl Worker {
     fn read_messages(&mut self) {
         for message in self.relay.env.hub.take_messages(self.relay.env.number) {
             match message {
+                Message::Transaction(outcome) => atomic::finish(&mut self.relay, &outcome),
                 Message::Filter { to, filter } => {
                     let text = client_list::apply_filter(&mut self.relay, &filter);
                     self.relay.env.hub.reply(to, text);

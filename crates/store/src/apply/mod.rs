@@ -168,6 +168,7 @@ pub(crate) fn apply(
         | Effect::DigestEnd { .. }
         | Effect::Owns { .. }
         | Effect::Cut { .. }
+        | Effect::Transaction { .. }
         | Effect::Note { .. } => Ok(Outcome(0)),
         Effect::Delete { key } => Ok(Outcome::flag(target(store, db, key).remove())),
         Effect::SetString { key, value, expiry } => {

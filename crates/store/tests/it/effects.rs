@@ -51,6 +51,29 @@ proptest! {
 
     /// Replaying the same effects gives the same digest, and so does loading the image of the result.
     #[test]
+    fn the_inverse_of_an_effect_restores_the_data(ops in prop::collection::vec(op(), 1..300)) {
+        let mut store = new_store();
+        for op in &ops {
+            let (before, effect) = (Model::of(&store), op.effect());
+            if Model::of(&store).apply(op.db, &effect).is_err() {
+                continue;
+            }
+            let mut inverse = Vec::new();
+            store::undo(&store, op.db, &effect, &mut |db, effect| {
+                let mut bytes = Vec::new();
+                effect.encode(&mut bytes);
+                inverse.push((db, bytes));
+            });
+            store.apply(op.db, &effect).unwrap();
+            for (db, bytes) in &inverse {
+                store.apply(*db, &Effect::decode(bytes).unwrap()).unwrap();
+            }
+            prop_assert_eq!(Model::of(&store), before, "{:?}", effect);
+            store.apply(op.db, &effect).unwrap();
+        }
+    }
+
+    #[test]
     fn equal_data_has_an_equal_digest(ops in prop::collection::vec(op(), 1..100), extra in op()) {
         let (mut master, mut replica) = (new_store(), new_store());
         for op in &ops {

@@ -55,3 +55,4 @@ pub(super) const DIGEST_END: u8 = 113;
 pub(super) const OWNS: u8 = 114;
 pub(super) const CUT: u8 = 115;
 pub(super) const NOTE: u8 = 116;
+pub(super) const TRANSACTION: u8 = 117;

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use api::{Edition, EventKind, Spec};
 use base::number::parse_memory;
 use base::{Slot, UnixMs};
+use protocol::parameters::CROSS_SLOT_TRANSACTIONS;
 
 use crate::instances::model::{Limits, SpecChange};
 use crate::state::{Command, Instance, Rejected, State};
@@ -83,6 +84,10 @@ impl State {
             let proxies = u64::from(instance.proxies.max(1));
             bound(&mut params, CONNECTIONS, u64::from(spec.connections).div_ceil(proxies));
             bound(&mut params, BANDWIDTH, spec.bandwidth.div_ceil(proxies));
+        }
+        // Channels would send writes that a transaction may still undo.
+        if self.globals.values().any(|global| global.instance == instance.name) {
+            params.retain(|name, value| name != CROSS_SLOT_TRANSACTIONS || value != "atomic");
         }
         params
     }

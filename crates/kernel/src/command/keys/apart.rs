@@ -4,11 +4,11 @@
 //! itself, and not that one takes the value of the other.
 
 use base::Slot;
+use store::unfold;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::keyspace::Keyspace;
-use crate::persist::unfold;
 
 /// Whether the two keys may part.
 pub(super) fn may_part(keys: &Keyspace, from: &[u8], to: &[u8]) -> bool {

@@ -228,7 +228,7 @@ fn a_lost_watch_counts_as_a_change() {
     bench.shards[2].hang_up();
     bench.until("the link is lost", |bench| {
         let mut clients = bench.worker.relay.clients.iter();
-        clients.any(|client| client.watch.is_some_and(|watch| watch.link.is_none()))
+        clients.any(|client| client.watch.as_ref().is_some_and(|watch| watch.is_broken))
     });
     client.send(&["MULTI", "SET a 1", "EXEC", "GET a"]);
     bench.expect(&mut client, "+OK\r\n+QUEUED\r\n*-1\r\n+OK\r\n");

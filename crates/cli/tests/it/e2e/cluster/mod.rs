@@ -16,6 +16,7 @@ mod scaling;
 mod second;
 mod sessions;
 mod top_keys;
+mod transactions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -27,9 +28,13 @@ use super::{POLLUX, clients};
 type Check = fn(&Instance<'_>);
 
 /// A check that fails does not keep the next ones from running. The panics say which have failed, and why.
+/// The instance has the setting of older instances; `transactions` and `page` test the setting `atomic`.
 #[test]
 fn clients_use_all_shards_as_if_they_were_one_server() {
-    let site = running(POLLUX, &["--shards", "3", "--proxies", "2"]);
+    let site = running(
+        POLLUX,
+        &["--shards", "3", "--proxies", "2", "--set", "cross-slot-transactions=no"],
+    );
     let instance = Instance::ready(&site, "default");
     let checks = [
         commands::CHECKS,

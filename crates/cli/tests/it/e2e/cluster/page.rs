@@ -66,7 +66,7 @@ fn commands_behave_as_their_page_says() {
 }
 
 /// It has files for its users and parameters, without which ACL SAVE and CONFIG REWRITE are errors.
-fn standalone(dir: &Path) -> Server {
+pub(super) fn standalone(dir: &Path) -> Server {
     let conf = dir.join("redis.conf");
     fs::write(dir.join("users.acl"), "").unwrap();
     fs::write(&conf, "aclfile users.acl\nenable-debug-command yes\n").unwrap();
@@ -105,10 +105,9 @@ enum Spread {
 /// How the error begins that a cell of the page promises; `None`: the command works.
 fn refusal(cell: &str, spread: Spread) -> Option<String> {
     match cell {
-        "works" | "this node" | "this proxy" | "first shard" | "no effect" => None,
+        "works" | "transaction" | "this node" | "this proxy" | "first shard" | "no effect" => None,
         "one slot" if spread == Spread::OneSlot => None,
-        "one shard" if spread != Spread::SeveralShards => None,
-        "one slot" | "one shard" => Some("-CROSSSLOT ".to_owned()),
+        "one slot" => Some("-CROSSSLOT ".to_owned()),
         "refused" => Some("-".to_owned()),
         _ => match cell.strip_prefix("refused: ") {
             Some(reason) => Some(format!("-ERR {reason}\r\n")),
@@ -319,7 +318,7 @@ fn is_like(model: &Outcome, found: &Outcome, row: &Row, example: &Example) -> bo
 }
 
 /// The words of a command as redis-cli reads them.
-fn words(line: &str) -> Words {
+pub(super) fn words(line: &str) -> Words {
     let (mut line, mut spans) = (line.as_bytes().to_vec(), Vec::new());
     split_line(&mut line, &mut spans).expect("quotes that close");
     spans.iter().map(|span| span.of(&line).to_vec()).collect()

@@ -1,11 +1,14 @@
 //! A value as the effects that make it: for a key that comes with its value as a whole, and must go through the log.
 
 use base::UnixMs;
-use store::{Stream, Value};
 use wire::effect::{Claim, Effect, End, Expiry, ProducersChange};
 use wire::listpack::{Element, TextBuffer};
 
-use crate::keyspace::in_parts;
+use crate::{Stream, Value};
+
+/// An effect takes no further element beyond so many, or so many bytes of them.
+const ELEMENTS_PER_EFFECT: usize = 1024;
+const BYTES_PER_EFFECT: usize = 1 << 20;
 
 /// Room for the texts of many elements at a time.
 #[derive(Default)]
@@ -22,7 +25,7 @@ impl Texts {
 }
 
 /// Hands over the effects, of bounded size, that store `value` under a key that is not there.
-pub(crate) fn unfold(
+pub fn unfold(
     key: &[u8],
     value: Value<'_>,
     expiry: Option<UnixMs>,
@@ -114,5 +117,41 @@ fn unfold_stream(key: &[u8], stream: &Stream, apply: &mut impl FnMut(Effect<'_>)
                 },
             );
         }
+    }
+}
+
+/// Hands over `items` in parts that one effect may hold.
+pub fn in_parts<T>(
+    items: impl Iterator<Item = T>,
+    bytes_of: impl Fn(&T) -> usize,
+    mut take: impl FnMut(&[T]),
+) {
+    let (mut part, mut bytes) = (Vec::new(), 0);
+    for item in items {
+        bytes += bytes_of(&item);
+        part.push(item);
+        if part.len() == ELEMENTS_PER_EFFECT || bytes >= BYTES_PER_EFFECT {
+            take(&part);
+            part.clear();
+            bytes = 0;
+        }
+    }
+    if !part.is_empty() {
+        take(&part);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_bounded_in_number_and_bytes() {
+        let mut parts = Vec::new();
+        in_parts(0..2500, |_| 1, |part| parts.push(part.len()));
+        assert_eq!(parts, [1024, 1024, 452]);
+        parts.clear();
+        in_parts(0..5, |_| BYTES_PER_EFFECT / 2, |part| parts.push(part.len()));
+        assert_eq!(parts, [2, 2, 1]);
     }
 }

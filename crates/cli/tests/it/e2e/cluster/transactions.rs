@@ -1,0 +1,186 @@
+//! Transactions over shards: the replies of one server, and all or nothing through failures, scaling and restores.
+
+use rustix::process::Signal;
+use testkit::bank::Bank;
+use testkit::client::Response::{Array, Integer, Null};
+use testkit::client::{Client, Response};
+use testkit::cluster::{Instance, running};
+use testkit::differential::is_same_reply;
+use testkit::wait::eventually;
+
+use super::failures::replace_master;
+use super::page::{standalone, words};
+use super::{POLLUX, error, expect, is_error, ok, queued, text, texts};
+
+/// Each line begins without keys. `@a`, `@b` and `@c` are keys of three shards.
+const DIALOGUES: &str = r##"
+MULTI; MSET @a 1 @b x; INCR @b; INCR @a; EXPIRE @b 100; MGET @a @b @c; DEL @a @c; PING; UNWATCH; EXEC; EXISTS @a @b
+MULTI; SET @a 1; SELECT 2; SET @b 2; SELECT 99; EXEC; MGET @a @b; SELECT 0; MGET @a @b
+MSET @a 1 @b 2; MULTI; DBSIZE; FLUSHDB; SET @c 3; KEYS *; SWAPDB 0 1; DBSIZE; EXEC; SELECT 1; GET @c
+MULTI; SET @a 1; NOPE; SET @b 1; EXEC; EXISTS @a @b
+WATCH @a @b; SET @b 1; MULTI; SET @c 1; EXEC; WATCH @a; WATCH @b; MULTI; INCR @c; EXEC; WATCH @a @b; MULTI; EXEC
+SADD @a 1 2; SADD @b 2 3; MULTI; SINTERSTORE @c @a @b; SMOVE @a @c 1; SMOVE @a @c 9; SORT @c; EXEC
+RPUSH @b 1 2 3; ZADD @c 1 x; MULTI; BLPOP @a @b 0; LMPOP 2 @a @b RIGHT; BZPOPMIN @a @c 0; BLPOP @a @c 0; BLMOVE @a @b LEFT LEFT 0; EXEC
+SET @b x; LMOVE @a @b LEFT LEFT; RPUSH @a 1; LMOVE @a @b LEFT LEFT; LMOVE @b @a LEFT LEFT; LMOVE @a @c UP LEFT; BRPOPLPUSH @a @c x; LLEN @a
+BRPOPLPUSH @a @b 0.05; SET @b x; SMOVE @a @b 1; SADD @a 1; SMOVE @a @b 1; SCARD @a
+RENAME @a @b; SET @a 1 PXAT 99999999999999; RENAME @a @b; PEXPIRETIME @b; COPY @b @c DB 3; COPY @b @c DB 3; MSETNX @a 1 @b 2; GET @a; SELECT 3; GET @c
+EVAL "redis.call('rpush', KEYS[1], 1) return redis.call('lmove', KEYS[1], ARGV[1], 'left', 'left')" 1 @a @b; LLEN @a; LLEN @b
+EVAL "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[2]) redis.call('lpop', KEYS[2])" 2 @a @b; MGET @a @b
+EVAL "return redis.pcall('nope')" 2 @a @b; EVAL "redis.call('get')" 2 @a @b; EVAL "redis.call('multi')" 2 @a @b; EVAL "(" 2 @a @b
+EVAL_RO "redis.call('del', KEYS[1])" 2 @a @b; EVAL "#!lua flags=no-writes\nredis.call('del', KEYS[1])" 2 @a @b; EVALSHA 0123456789012345678901234567890123456789 2 @a @b
+SCRIPT LOAD "return 1"; EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 2 @a @b
+HSET @b f 1; EVAL "redis.setresp(3) local h = redis.call('hgetall', KEYS[2]) redis.call('select', 1) return h.map.f" 2 @a @b; HLEN @b
+MSET @a 1 @b 2 @c 3; EVAL "return redis.call('del', unpack(redis.call('keys', '*')))" 0; DBSIZE
+MULTI; INCR @a; EVAL "return redis.call('incr', ARGV[1])" 0 @b; INCR @a; EXEC; WATCH @a; MULTI; EVAL "return redis.call('incr', ARGV[1])" 0 @b; EXEC
+FUNCTION LOAD "#!lua name=l\nredis.register_function('f', function(k, a) return redis.call('incr', k[1]) + redis.call('incr', a[1]) end)"; FCALL F 1 @a @b; FCALL_RO f 2 @a @b; FCALL g 2 @a @b
+"##;
+
+fn call(client: &mut Client, line: &str) -> (Response, Vec<u8>) {
+    let words = words(line);
+    client.call_raw(&words.iter().map(Vec::as_slice).collect::<Vec<_>>()).unwrap()
+}
+
+#[test]
+fn transactions_over_shards_behave_as_at_one_server() {
+    let site = running(POLLUX, &["--shards", "3", "--proxies", "1", "--replicas", "0"]);
+    let instance = Instance::ready(&site, "default");
+    replies_equal_those_of_one_server(&instance);
+    an_undone_script_publishes_nothing(&instance);
+    a_move_between_shards_waits_for_its_element(&instance);
+    a_pipeline_keeps_its_order_around_a_script(&instance);
+    a_transaction_that_is_too_large_changes_nothing(&instance);
+    scripts_have_the_rights_of_their_user(&instance);
+}
+
+fn replies_equal_those_of_one_server(instance: &Instance<'_>) {
+    let dir = tempfile::tempdir().unwrap();
+    let (server, keys) = (standalone(dir.path()), instance.keys("same"));
+    for line in DIALOGUES.trim().lines() {
+        let mut clients = [server.client(), instance.client()];
+        let line = line.replace("@a", &keys[0]).replace("@b", &keys[1]).replace("@c", &keys[2]);
+        for command in ["FLUSHALL"].into_iter().chain(line.split("; ")) {
+            let [expected, found] = clients.each_mut().map(|client| call(client, command));
+            assert!(
+                is_same_reply("", &expected.1, &found.1),
+                "{command} in {line}\n     got {:?}\nexpected {:?}",
+                found.0,
+                expected.0
+            );
+        }
+    }
+}
+
+/// The script first runs at the shard of its declared key, and is undone there.
+fn an_undone_script_publishes_nothing(instance: &Instance<'_>) {
+    let keys = instance.keys("once");
+    let (mut client, mut listener) = (instance.client(), instance.client());
+    listener.say(&format!("SUBSCRIBE {}", keys[0]));
+    let script =
+        "local n = redis.call('publish', KEYS[1], 'first') redis.call('incr', ARGV[1]) return n";
+    assert_eq!(
+        call(&mut client, &format!("EVAL \"{script}\" 1 {} {}", keys[0], keys[1])).0,
+        Integer(1)
+    );
+    client.say(&format!("PUBLISH {} second", keys[0]));
+    for message in ["first", "second"] {
+        assert_eq!(listener.hear(), texts(&["message", &keys[0], message]));
+    }
+}
+
+fn a_move_between_shards_waits_for_its_element(instance: &Instance<'_>) {
+    let keys = instance.keys("move");
+    let [mut mover, mut taker, mut client] = [(); 3].map(|()| instance.client());
+    mover.ask(&format!("BRPOPLPUSH {} {} 0", keys[0], keys[1]));
+    taker.ask(&format!("BLPOP {} 0", keys[1]));
+    eventually("two waits", || {
+        (client.info_field::<u32>("clients", "blocked_clients").unwrap() == 2).then_some(())
+    });
+    client.say(&format!("RPUSH {} job", keys[0]));
+    assert_eq!((mover.hear(), taker.hear()), (text("job"), texts(&[&keys[1], "job"])));
+    assert_eq!(client.say(&format!("EXISTS {} {}", keys[0], keys[1])), Integer(0));
+}
+
+fn a_pipeline_keeps_its_order_around_a_script(instance: &Instance<'_>) {
+    let (keys, mut client) = (instance.keys("order"), instance.client());
+    let script = format!("EVAL return(redis.call('incr',ARGV[1])) 1 {} {}", keys[0], keys[1]);
+    client.ask_all(&[script.as_str(), &format!("INCR {}", keys[1])].repeat(20));
+    (1..=40).for_each(|number| assert_eq!(client.hear(), Integer(number)));
+}
+
+fn a_transaction_that_is_too_large_changes_nothing(instance: &Instance<'_>) {
+    let (keys, mut client) = (instance.keys("large"), instance.client());
+    let (set, get) = (format!("SET {} 1", keys[0]), format!("GET {}", keys[0]));
+    let dialogue = [
+        ("SETRANGE @ 69999999 x", Integer(70_000_000)),
+        ("MULTI", ok()),
+        (&set, queued()),
+        ("DEL @", queued()),
+        (
+            "EXEC",
+            error(
+                "EXECABORT Transaction discarded because of: A transaction over several shards can",
+            ),
+        ),
+        (&get, Null),
+        ("STRLEN @", Integer(70_000_000)),
+        // Within one shard there is no such bound.
+        ("EVAL return{redis.call('del',KEYS[1])} 1 @", Array(vec![Integer(1)])),
+    ];
+    expect(&mut client, &keys[1], &dialogue);
+}
+
+fn scripts_have_the_rights_of_their_user(instance: &Instance<'_>) {
+    let (keys, mut client) = (instance.keys("rights"), instance.client());
+    let [a, b, c] = &keys[..] else { panic!("three shards") };
+    assert_eq!(client.say(&format!("ACL SETUSER teller on >pw +@all -restore ~{a} ~{b}")), ok());
+    assert_eq!(client.say("AUTH teller pw"), ok());
+    let reply = client.say(&format!("EVAL redis.call('incr',ARGV[1]) 2 {a} {b} {c}"));
+    assert!(is_error(&reply, "ERR ACL failure in script"), "{reply:?}");
+    let dialogue = [
+        ("SET @ 1", ok()),
+        (&format!("RENAME @ {c}"), error("NOPERM")),
+        (&format!("RENAME @ {b}"), ok()),
+    ];
+    expect(&mut client, a, &dialogue);
+}
+
+#[test]
+fn the_total_of_a_bank_survives_failures_scaling_and_a_clone() {
+    let mut site = running(POLLUX, &["--shards", "2", "--proxies", "1"]);
+    let bank = Bank::open("account", &[Instance::ready(&site, "default").endpoint]);
+    let go_on = |after: &str| {
+        let before = bank.successes();
+        eventually(after, || {
+            assert_eq!(bank.wrong_totals(), [0; 0], "after {after}");
+            bank.successes()
+                .iter()
+                .zip(&before)
+                .all(|(now, before)| *now >= before + 20)
+                .then_some(())
+        });
+    };
+    go_on("the start");
+    site.run_line("instance scale default --shards 3");
+    go_on("a scaling");
+    assert_eq!(bank.take_errors(), [""; 0]);
+
+    let instance = Instance::ready(&site, "default");
+    for shard in [0, 2] {
+        replace_master(&instance, shard, |pid| site.signal(pid, Signal::KILL));
+        go_on("a killed master");
+    }
+    site.signal(instance.proxies()[0], Signal::KILL);
+    go_on("a killed proxy");
+
+    site.kill_all();
+    site.up(&[]);
+    Instance::ready(&site, "default");
+    go_on("a restart of everything");
+
+    site.run_line("instance clone default copy");
+    let balances = bank.balances_at(&Instance::ready(&site, "copy").endpoint).unwrap();
+    assert!(
+        balances.iter().sum::<i64>() == 0 && balances.iter().any(|it| *it != 0),
+        "{balances:?}"
+    );
+}

@@ -1,0 +1,332 @@
+//! Transactions over shards, as the executor sees them: the requests of coordinators, and commands that meet locks.
+
+use std::collections::HashSet;
+use std::mem;
+
+use base::Slot;
+use catalog::scripts::runs_script;
+use catalog::{CommandSpec, Flag};
+use net::Token;
+use protocol::Verb;
+use protocol::handshake::Peer;
+use transactions::Pause;
+use transactions::message::{
+    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Request, Response, Step, Then, decode, encode,
+};
+use transactions::participant::{self, Admission, PAUSE_MS};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+
+use super::{After, ExecutionContext};
+use crate::admit::{self, DISK_SCARCE, OUT_OF_MEMORY};
+use crate::client::Session;
+use crate::clock::{monotonic_clock, wall_clock_micros};
+use crate::command::table::{self, Resolved};
+use crate::command::transaction::{has_watch_changed, run_queued};
+use crate::command::{Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop};
+use crate::eviction::Room;
+use crate::keyspace::{Keyspace, add_locks};
+use crate::node::transactions::HeldResponse;
+use crate::script::run::call_handler;
+use crate::sharding::NOT_SERVED;
+use crate::tracking::Current;
+
+/// A command waits for a lock until the holder has been idle for this long, ms. A waiting command stops its whole link.
+const LOCK_PATIENCE_MS: u64 = 5_000;
+
+const IN_GLOBAL: &str = "CROSSSLOT A global instance has no transactions over several shards";
+const TOO_LARGE: &str = "ERR A transaction over several shards can remove or overwrite at most 64 MiB in each shard. \
+                         Nothing was changed";
+const UNKNOWN: &str = "ERR A shard does not know a command of this transaction";
+
+impl ExecutionContext<'_> {
+    /// Makes a client's command wait for locks, and turns a script into a trial. `None`: the command runs now.
+    #[inline]
+    pub(super) fn mind_transactions(
+        &mut self,
+        token: Token,
+        spec: &'static CommandSpec,
+        handler: &mut Handler,
+        args: &Args<'_>,
+    ) -> Option<After> {
+        if matches!(handler, Handler::Node(_))
+            && self.keys.transactions.is_atomic
+            && !self.keys.is_global()
+        {
+            let session = self.node.front.clients.get(token)?;
+            if session.is_proxied
+                && (runs_script(spec) || queue(spec, session).any(|it| runs_script(it.spec)))
+            {
+                *handler = Handler::Node(run_as_trial);
+            }
+        }
+        if self.keys.transactions.table.has_parts() {
+            self.await_locks(token, spec, args)
+        } else {
+            None
+        }
+    }
+
+    #[cold]
+    fn await_locks(
+        &mut self,
+        token: Token,
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+    ) -> Option<After> {
+        let mut locks = Locks::default();
+        add_locks(&mut locks, spec, args);
+        for command in queue(spec, self.node.front.clients.get(token)?) {
+            add_locks(&mut locks, command.spec, &command.args());
+        }
+        let (table, now) = (&mut self.keys.transactions.table, monotonic_clock());
+        if table.idle_ms(table.conflict(&locks, None)?, now) >= LOCK_PATIENCE_MS {
+            return Some(self.redirect(token, spec, args, &NOT_SERVED));
+        }
+        if locks.all {
+            table.pause(Pause::Parts, now.plus_ms(PAUSE_MS));
+        }
+        Some(After::HeldForKey)
+    }
+
+    /// The request in `POLLUX TRANSACTION`, if this peer may send that request.
+    pub(super) fn transaction_request(&self, token: Token, args: &Args<'_>) -> Option<Request> {
+        if args.len() != 3 || !args.is(0, Verb::COMMAND) || !args.is(1, Verb::Transaction.name()) {
+            return None;
+        }
+        match (self.node.front.clients.get(token)?.introduced?.0, decode(args.key(2))?) {
+            (Peer::Proxy(_), request) | (Peer::Node(_), request @ Request::Status(_)) => {
+                Some(request)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn serve_transaction(&mut self, token: Token, request: Request) -> After {
+        let is_held =
+            self.is_aside() || self.keys.waits_for_log || self.node.env.holds.hold_writes();
+        let (response, needs_successors) = match request {
+            Request::Watch(id) => {
+                let (watches, clients) =
+                    (&mut self.node.participant.watches, &self.node.front.clients);
+                if watches.insert(token, id).is_none() {
+                    watches.retain(|token, _| clients.get(*token).is_some());
+                }
+                (Response::OK, false)
+            }
+            _ if is_held => return After::Held,
+            _ if !self.node.may_mark(self.keys, monotonic_clock()) => {
+                (Response::Failed(Failure::Unavailable), false)
+            }
+            Request::Status(ids) => {
+                let states = ids.into_iter().map(|id| self.keys.transactions.table.state(id));
+                (Response::Status(states.collect()), true)
+            }
+            Request::Compute(commands) => (self.compute(token, &commands), false),
+            Request::End { id, is_committed } => {
+                self.keys.begin_command();
+                participant::end(self.keys, id, is_committed);
+                self.keys.end_command();
+                (Response::OK, false)
+            }
+            Request::Step(step) => match self.admit_step(&step) {
+                Admission::Run => self.run_step(token, step),
+                Admission::Wait => return After::HeldForKey,
+                Admission::Fail(failure) => (Response::Failed(failure), false),
+            },
+        };
+        self.keys.commit_if_large();
+        self.node.publish_deferred(self.keys, Current::nobody());
+        self.tell_news(Current::nobody());
+        let (bytes, op) = (encode(&response), self.keys.newest_op());
+        match (&self.node.replication, self.node.front.clients.get_mut(token)) {
+            (Some(role), Some(session)) if needs_successors => {
+                session.waits_for_op = op;
+                self.keys.commit();
+                self.node.participant.held.push(HeldResponse {
+                    token,
+                    epoch: role.epoch(),
+                    op,
+                    bytes,
+                });
+            }
+            _ => self.answer(token, |reply| reply.bulk(&bytes)),
+        }
+        After::Next
+    }
+
+    fn admit_step(&mut self, step: &Step) -> Admission {
+        let (Some(sharding), locks) = (&self.node.sharding, &step.work.locks) else {
+            return Admission::Fail(Failure::Unavailable);
+        };
+        if self.keys.is_global() {
+            return Admission::Fail(Failure::Refused(IN_GLOBAL.to_owned()));
+        }
+        let has_keys = locks.keys.iter().all(|key| sharding.slots().contains(Slot::of(key)));
+        // A command about all keys needs all shards, and must not reach the copy that a move is making.
+        let is_settled =
+            sharding.routes().version <= step.header.routes && self.keys.taking.is_none();
+        if !has_keys || locks.all && !is_settled || sharding.is_handing_over() {
+            return Admission::Fail(Failure::Unavailable);
+        }
+        participant::admit(
+            &mut self.keys.transactions.table,
+            sharding.owner().shard,
+            step,
+            monotonic_clock(),
+        )
+    }
+
+    fn run_step(&mut self, token: Token, step: Step) -> (Response, bool) {
+        let id = step.header.id;
+        self.node.participant.coordinators.insert(id, token);
+        self.node.is_full = self.make_room() == Room::None;
+        self.tell_news(Current::nobody());
+        let is_unchanged =
+            step.work.watch.as_ref().is_none_or(|(id, keys)| self.is_unchanged(*id, keys));
+        let mut session =
+            self.node.front.clients.take_session(token).expect("looked up by the caller");
+        if let Some(user) = self.node.front.acl.user(&step.user) {
+            session.log_in(user);
+        }
+        self.keys.begin_command();
+        self.keys.begin_recording(Some(id));
+        self.keys.shown_us = wall_clock_micros();
+        let was_proxied = mem::replace(&mut session.is_proxied, true);
+        session.runs_transaction = true;
+        let replies = match is_unchanged {
+            true => {
+                step.work.commands.iter().map(|it| self.run_command(&mut session, it)).collect()
+            }
+            false => Err(Failure::Changed),
+        };
+        (session.is_proxied, session.runs_transaction) = (was_proxied, false);
+        let (undo, now) = (self.keys.end_step(id), monotonic_clock());
+        let is_final = step.then != Then::Continue;
+        let result = participant::finish(self.keys, step, replies, undo, now);
+        let op = self.keys.end_command();
+        if is_final {
+            // The durability class of the instance holds, too.
+            session.waits_for_op = op;
+        }
+        self.node.front.clients.put_session(session);
+        self.node.participant.stepped_at = Some(now);
+        result
+    }
+
+    /// Whether a connection has watched all of these keys under this name, and no key has changed.
+    fn is_unchanged(&self, watch: Id, keys: &[Vec<u8>]) -> bool {
+        let found = self.node.participant.watches.iter().find(|(_, id)| **id == watch);
+        found.and_then(|(token, _)| self.node.front.clients.get(*token)).is_some_and(|session| {
+            let watched: HashSet<&[u8]> = session.watched.iter().map(|it| &*it.key).collect();
+            keys.iter().all(|key| watched.contains(key.as_slice()))
+                && !has_watch_changed(self.keys, session)
+        })
+    }
+
+    fn run_command(
+        &mut self,
+        session: &mut Session,
+        command: &Command,
+    ) -> Result<Vec<u8>, Failure> {
+        let queued = prepare(self.keys, session, command)?;
+        if let Some(refusal) = self.refuse_in_step(command.db, &queued) {
+            return Err(Failure::Refused(refusal.to_string()));
+        }
+        let mut text = Vec::new();
+        let reply =
+            ReplyWriter::new(&mut text, session.protocol).with_version(self.node.env.redis_version);
+        let command = CommandContext { keys: self.keys, reply, session };
+        run_queued(&mut NodeContext { command, node: self.node, later: self.later }, &queued);
+        match self.keys.is_step_too_large() {
+            true => Err(Failure::Refused(TOO_LARGE.to_owned())),
+            false => Ok(text),
+        }
+    }
+
+    /// Why the node cannot take this write at the moment. The whole transaction then aborts.
+    fn refuse_in_step(&self, db: u16, command: &Queued) -> Option<ErrorReply> {
+        let adds_data = command.spec.has(Flag::Denyoom);
+        match () {
+            () if !command.spec.has(Flag::Write) => None,
+            () if adds_data && self.node.is_full => Some(OUT_OF_MEMORY),
+            () if adds_data && self.keys.is_disk_scarce() => Some(DISK_SCARCE),
+            () => self
+                .keys
+                .refuse_reserved(Some(db), command.spec, &command.args())
+                .or_else(|| admit::refuse_write(self.node)),
+        }
+    }
+
+    fn compute(&mut self, token: Token, commands: &[Command]) -> Response {
+        let mut keys = Keyspace::new(self.keys.fresh_store(), self.keys.rng().fork());
+        keys.begin_turn(self.keys.times(), false);
+        let mut session =
+            self.node.front.clients.take_session(token).expect("looked up by the caller");
+        let run = |command| {
+            let (queued, mut text) = (prepare(&mut keys, &mut session, command)?, Vec::new());
+            if queued.spec.keys.is_empty() || runs_script(queued.spec) {
+                return Err(Failure::Refused(UNKNOWN.to_owned()));
+            }
+            let reply = ReplyWriter::new(&mut text, session.protocol)
+                .with_version(self.node.env.redis_version);
+            let command = CommandContext { keys: &mut keys, reply, session: &mut session };
+            let cx = NodeContext { command, node: self.node, later: self.later };
+            if let Err(Stop::Error(error)) =
+                call_handler(cx, table::handler_of(&queued), &queued.args())
+            {
+                text.clear();
+                ReplyWriter::new(&mut text, Protocol::Resp2).error(&error);
+            }
+            Ok(text)
+        };
+        let replies: Result<Vec<Vec<u8>>, Failure> = commands.iter().map(run).collect();
+        self.node.front.clients.put_session(session);
+        keys.put_store(self.keys.fresh_store()).abandon();
+        replies
+            .map_or_else(Response::Failed, |replies| Response::Done { replies, has_written: false })
+    }
+}
+
+/// The commands that EXEC would run. Nothing for any other command.
+fn queue<'s>(spec: &CommandSpec, session: &'s Session) -> impl Iterator<Item = &'s Queued> {
+    session
+        .transaction
+        .as_ref()
+        .filter(|_| spec.name == "exec")
+        .into_iter()
+        .flat_map(|it| &it.queue)
+}
+
+/// Resolves a coordinator's command, and selects its database and protocol.
+fn prepare(
+    keys: &mut Keyspace,
+    session: &mut Session,
+    command: &Command,
+) -> Result<Queued, Failure> {
+    let queued = Queued::resolve(&command.words, |args| match table::resolve(args) {
+        Resolved::Known { spec, .. } if command.db < keys.databases() => Some(spec),
+        _ => None,
+    });
+    let queued = queued.ok_or_else(|| Failure::Refused(UNKNOWN.to_owned()))?;
+    session.db = command.db;
+    session.protocol = if command.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+    keys.serve(session);
+    Ok(queued)
+}
+
+/// Runs a script, or an EXEC with scripts. If a script needs a transaction, the whole command is undone.
+fn run_as_trial(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
+    let Resolved::Known { handler: Handler::Node(run), .. } = table::resolve(args) else {
+        unreachable!("only commands with such a handler become trials");
+    };
+    // The events of earlier evictions are final.
+    cx.tell_news();
+    cx.command.keys.begin_recording(None);
+    let result = run(cx, args);
+    if !cx.command.keys.end_trial() {
+        cx.node.is_error_counted = true;
+        return Err(ErrorReply::new(NEEDS_TRANSACTION).into());
+    }
+    cx.node.publish_deferred(cx.command.keys, Current::running(cx.command.session));
+    result
+}

@@ -1,0 +1,276 @@
+//! Tentative writes: writes that can be undone. They change the data and enter the log like any other write.
+//!
+//! | kind | lasts | undone when |
+//! |---|---|---|
+//! | a step of a transaction over shards | until the transaction ends | the transaction aborts |
+//! | a trial: a proxy's script at one shard | for the command | the script needs a key that is locked or in another shard |
+//!
+//! Invariants
+//! - Only the steps of its holder change a locked key. The key neither expires nor is evicted.
+//! - Messages and keyspace events are published only when the writes are final.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use base::UnixMs;
+use catalog::{Args, CommandSpec, Flag};
+use transactions::message::{Id, Locks, decode, encode};
+use transactions::{Record, Table, participant};
+use wire::effect::Effect;
+use wire::record::Flags;
+use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
+
+use super::Keyspace;
+use super::notify::Notice;
+use crate::clock::monotonic_clock;
+
+/// The most undo data and deferred messages of a trial, or of a transaction at one shard (bytes).
+const UNDO_BYTES_MAX: usize = 64 << 20;
+/// Beyond that bound, an effect with at most this much undo data still runs (bytes). A command relies on finding the elements
+/// that it has added.
+const SMALL_UNDO_BYTES: usize = 4 << 10;
+/// The memory that a deferred event takes, roughly (bytes).
+const EVENT_BYTES: usize = 256;
+
+/// Something to publish when the writes are final.
+#[derive(Debug)]
+pub(crate) enum Deferred {
+    Events(Vec<Notice>),
+    Message { is_sharded: bool, channel: Box<[u8]>, text: Box<[u8]> },
+}
+
+/// The master's own state of a part or a trial.
+#[derive(Debug)]
+struct Pending {
+    /// Keys expire by this time in all steps, as in a transaction at one shard.
+    began: UnixMs,
+    deferred: Vec<Deferred>,
+    /// Counts towards [`UNDO_BYTES_MAX`].
+    bytes: usize,
+}
+
+/// The running step or trial.
+#[derive(Debug)]
+pub(super) struct Recording {
+    /// `None`: a trial.
+    part: Option<Id>,
+    pending: Pending,
+    /// The time of the turn, which the records in the log carry.
+    now: UnixMs,
+    /// The inverse of each effect, and the offset at which each inverse starts.
+    undo: Vec<u8>,
+    starts: Vec<usize>,
+    /// The writes will be undone, so further effects do not matter.
+    has_failed: bool,
+}
+
+impl Recording {
+    /// The undo data, in the order in which it is applied.
+    fn undo(&self) -> Vec<u8> {
+        let (mut undo, mut end) = (Vec::with_capacity(self.undo.len()), self.undo.len());
+        for start in self.starts.iter().rev() {
+            undo.extend_from_slice(&self.undo[*start..mem::replace(&mut end, *start)]);
+        }
+        undo
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Transactions {
+    pub(crate) table: Table,
+    /// `cross-slot-transactions atomic`
+    pub(crate) is_atomic: bool,
+    pending: BTreeMap<Id, Pending>,
+    /// Messages and events of writes that have become final.
+    pub(crate) outbox: Vec<Deferred>,
+    /// Keys, with their databases, for which blocked clients were not served because of a lock.
+    pub(crate) postponed: BTreeSet<(u16, Box<[u8]>)>,
+}
+
+/// Adds the locks that a command must wait for.
+pub(crate) fn add_locks(locks: &mut Locks, spec: &CommandSpec, args: &Args<'_>) {
+    // If the arguments do not say where the keys are, the command itself fails.
+    let _ = catalog::keys(spec, args, |at, _| _ = locks.keys.insert(args.key(at).to_vec()));
+    locks.all |= spec.keys.is_empty() && spec.has(Flag::Write);
+    if matches!(spec.name, "sort" | "sort_ro") {
+        catalog::pattern_slots(args, |_| locks.all = true);
+    }
+}
+
+impl Keyspace {
+    /// Whether a transaction has locked a key of the command.
+    #[inline]
+    pub(crate) fn is_locked(&self, spec: &CommandSpec, args: &Args<'_>) -> bool {
+        self.transactions.table.has_parts() && {
+            let mut locks = Locks::default();
+            add_locks(&mut locks, spec, args);
+            self.transactions.table.conflict(&locks, None).is_some()
+        }
+    }
+
+    /// Whether a transaction other than the running one has locked the key.
+    #[inline]
+    pub(super) fn is_key_locked(&self, key: &[u8]) -> bool {
+        self.transactions.table.holder(key).is_some_and(|id| Some(id) != self.running_part())
+    }
+
+    fn running_part(&self) -> Option<Id> {
+        self.recording.as_ref()?.part
+    }
+
+    pub(crate) fn runs_step(&self) -> bool {
+        self.running_part().is_some()
+    }
+
+    /// Begins a step of `part`, or a trial.
+    pub(crate) fn begin_recording(&mut self, part: Option<Id>) {
+        let known = part.and_then(|id| self.transactions.pending.remove(&id));
+        let pending = known.unwrap_or(Pending { began: self.now, deferred: Vec::new(), bytes: 0 });
+        let now = mem::replace(&mut self.now, pending.began);
+        let (undo, starts) = (Vec::new(), Vec::new());
+        self.recording =
+            Some(Box::new(Recording { part, pending, now, undo, starts, has_failed: false }));
+    }
+
+    /// Whether the running step has exceeded [`UNDO_BYTES_MAX`]. Its transaction must abort.
+    pub(crate) fn is_step_too_large(&self) -> bool {
+        self.recording.as_ref().is_some_and(|it| it.pending.bytes > UNDO_BYTES_MAX)
+    }
+
+    /// Ends a step, and returns its undo data.
+    pub(crate) fn end_step(&mut self, id: Id) -> Vec<u8> {
+        let recording = self.recording.take().expect("a step runs");
+        let undo = recording.undo();
+        self.now = recording.now;
+        self.transactions.pending.insert(id, recording.pending);
+        undo
+    }
+
+    /// Makes the running trial fail, if there is a trial.
+    pub(crate) fn fail_trial(&mut self) {
+        if let Some(recording) = &mut self.recording {
+            recording.has_failed = true;
+        }
+    }
+
+    pub(crate) fn has_trial_failed(&self) -> bool {
+        self.recording.as_ref().is_some_and(|it| it.has_failed)
+    }
+
+    /// Ends a trial. Returns `false` if the trial has failed and was undone.
+    pub(crate) fn end_trial(&mut self) -> bool {
+        let Some(mut recording) = self.recording.take() else { return true };
+        match recording.has_failed {
+            true => participant::Shard::undo(self, &recording.undo()),
+            false => self.transactions.outbox.append(&mut recording.pending.deferred),
+        }
+        !recording.has_failed
+    }
+
+    /// Counts bytes towards the bound. A trial beyond the bound ends, and its script continues without undo data.
+    fn count_recorded(&mut self, bytes: usize) {
+        let Some(recording) = &mut self.recording else { return };
+        recording.pending.bytes += bytes;
+        if recording.pending.bytes > UNDO_BYTES_MAX
+            && recording.part.is_none()
+            && !recording.has_failed
+        {
+            self.end_trial();
+        }
+    }
+
+    /// Whether messages and events must go to [`Keyspace::defer`].
+    #[inline]
+    pub(crate) fn is_tentative(&self) -> bool {
+        self.recording.is_some()
+    }
+
+    pub(crate) fn defer(&mut self, deferred: Deferred) {
+        let bytes = match &deferred {
+            Deferred::Events(events) if events.is_empty() => return,
+            Deferred::Events(events) => events.len() * EVENT_BYTES,
+            Deferred::Message { channel, text, .. } => EVENT_BYTES + channel.len() + text.len(),
+        };
+        self.recording.as_mut().expect("the writes are tentative").pending.deferred.push(deferred);
+        self.count_recorded(bytes);
+    }
+
+    /// The time for a record in the log.
+    pub(super) fn log_time(&self) -> UnixMs {
+        self.recording.as_ref().map_or(self.now, |recording| recording.now)
+    }
+
+    /// Records the inverse of an effect. Returns `false` if the effect must not be applied, because it could not be undone.
+    #[cold]
+    pub(super) fn record_undo(&mut self, db: u16, effect: &Effect<'_>) -> bool {
+        let Some(recording) = self.recording.as_deref_mut().filter(|it| !it.has_failed) else {
+            return false;
+        };
+        let room = UNDO_BYTES_MAX.saturating_sub(recording.pending.bytes).max(SMALL_UNDO_BYTES);
+        let (start, mut encoded) = (recording.undo.len(), Vec::new());
+        store::undo(&self.store, db, effect, &mut |db, inverse| {
+            if recording.undo.len() - start <= room {
+                encoded.clear();
+                inverse.encode(&mut encoded);
+                put_u64(&mut recording.undo, u64::from(db));
+                put_bytes(&mut recording.undo, &encoded);
+            }
+        });
+        let bytes = recording.undo.len() - start;
+        let is_applied = bytes <= room || recording.part.is_none();
+        match is_applied {
+            true => recording.starts.push(start),
+            false => recording.undo.truncate(start),
+        }
+        recording.has_failed = !is_applied;
+        self.count_recorded(bytes);
+        is_applied
+    }
+
+    #[cold]
+    pub(super) fn replay_transaction(&mut self, bytes: &[u8]) {
+        match decode(bytes) {
+            Some(record) => self.transactions.table.apply(record, monotonic_clock()),
+            None => tracing::error!("the record of a transaction cannot be read"),
+        }
+    }
+
+    /// The records that an image needs.
+    pub(crate) fn transaction_records(&self) -> Vec<Vec<u8>> {
+        self.transactions.table.records().map(|record| encode(&record)).collect()
+    }
+
+    /// Replaces all transactions by these records.
+    pub(crate) fn read_transactions(&mut self, records: &[Vec<u8>]) {
+        self.transactions.pending.clear();
+        self.transactions.table = Table::of(std::iter::empty(), monotonic_clock());
+        for record in records {
+            self.replay_transaction(record);
+        }
+    }
+}
+
+impl participant::Shard for Keyspace {
+    fn table(&mut self) -> &mut Table {
+        &mut self.transactions.table
+    }
+
+    fn log(&mut self, record: &Record) {
+        self.mark(&Effect::Transaction { bytes: &encode(record) });
+    }
+
+    fn undo(&mut self, mut undo: &[u8]) {
+        let notices = mem::take(&mut self.notices);
+        while let (Some(db), Some(bytes)) = (take_u64(&mut undo), take_bytes(&mut undo)) {
+            let effect = Effect::decode(bytes).expect("undo data consists of effects");
+            self.apply_in(db as u16, &effect, Flags::NONE);
+        }
+        self.notices = notices;
+    }
+
+    fn ended(&mut self, id: Id, is_committed: bool) {
+        if let Some(pending) = self.transactions.pending.remove(&id).filter(|_| is_committed) {
+            self.transactions.outbox.extend(pending.deferred);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! With `cross-slot-transactions atomic`: decides which single commands run as transactions, and receives the outcomes.
+
+use catalog::scripts::runs_script;
+use catalog::{Args, CommandSpec, Flag};
+use net::Token;
+
+use super::{denials, forward, session, transaction};
+use crate::coordinator::is_confined;
+use crate::hub::Outcome;
+use crate::link::queue::Recipient;
+use crate::relay::Relay;
+use crate::request::Request;
+use crate::routing::dispatch::Keys;
+use crate::scripts::parse_sha;
+
+/// Returns `false` if the command needs no transaction, and is the caller's to send.
+pub(super) fn perform(
+    relay: &mut Relay,
+    token: Token,
+    spec: &'static CommandSpec,
+    request: &Request<'_>,
+) -> bool {
+    let args = &request.args;
+    if !relay.router.dispatch.is_indivisible(spec) {
+        return false;
+    }
+    if may_spread(relay, spec, args) && !relay.clients.begins_alone(token, request) {
+        return true;
+    }
+    let blocks = spec.has(Flag::Blocking);
+    match Keys::of(spec, args, &relay.router.map) {
+        Keys::None | Keys::OneSlot(_) => return false,
+        Keys::OneShard(place) if !blocks && !relay.router.map.is_changing() => {
+            forward::to_shard(relay, token, spec, place, request.bytes);
+            return true;
+        }
+        Keys::OneShard(_) | Keys::Scattered => {}
+    }
+    if !relay.clients.begins_to_wait(token, spec, request, relay.env.now_ms) {
+        return true;
+    }
+    let Some(client) = relay.clients.get_mut(token) else { return true };
+    if let Err(denial) = client.session.check(spec, args) {
+        let error = denials::deny(relay, token, spec, args, denial);
+        relay.answer(token, |reply| reply.error(&error));
+        return true;
+    }
+    client.flow.is_blocked = blocks;
+    let (profile, to) = (client.profile, client.begin());
+    relay.coordinate(to, profile, request.bytes, None, blocks.then_some(token));
+    true
+}
+
+/// Whether the command runs a script that may use undeclared keys. Such a script may be undone and run again as a transaction,
+/// so no other request of its client may be in flight.
+pub(super) fn may_spread(relay: &Relay, spec: &CommandSpec, args: &Args<'_>) -> bool {
+    match spec.name {
+        "eval" | "eval_ro" => !is_confined(args.key(1)),
+        "evalsha" | "evalsha_ro" => {
+            let script =
+                parse_sha(args.key(1)).and_then(|sha| relay.env.hub.scripts().find(&sha).cloned());
+            script.is_none_or(|script| !is_confined(&script.text))
+        }
+        _ => runs_script(spec),
+    }
+}
+
+/// Delivers the reply of a coordinator, and updates the client's session.
+pub(crate) fn finish(relay: &mut Relay, outcome: &Outcome) {
+    let Outcome { gather, ref reply, selected, ends_watch } = *outcome;
+    relay.coordinators.unfinished -= 1;
+    if let Some(token) = relay.gathers.client_of(Recipient::Part { gather, part: 0 })
+        && let Some(client) = relay.clients.get_mut(token)
+    {
+        client.reading.note_transaction();
+        if let Some(db) = selected {
+            client.session.db = db;
+            session::update_profile(relay, token);
+        }
+        if ends_watch {
+            transaction::unwatch(relay, token);
+        }
+        // The shards do not track the reads of a coordinator.
+        relay.invalidate_after_reply(token);
+    }
+    relay.take_part(gather, 0, reply);
+}

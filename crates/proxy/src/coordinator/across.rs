@@ -1,0 +1,195 @@
+//! One command whose keys are in several shards, inside a transaction.
+//!
+//! | commands | method | cost |
+//! |---|---|---|
+//! | MSET, DEL, SUNIONSTORE, FLUSHDB, ... | the parts from `split` | as outside of a transaction |
+//! | LMOVE, SMOVE, pops from several keys | commands on single keys | one element |
+//! | all others, such as RENAME and BITOP | one shard runs the command on copies | the size of the values |
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use catalog::routing::{Routing, routing};
+use catalog::{Args, CommandSpec, KeyFlag};
+use transactions::coordinator::Links;
+use transactions::message::{Failure, Request, Response};
+
+use super::links::block_on;
+use super::plan;
+use super::run::{Replied, Run, error_reply};
+use crate::request::{CROSS_SLOT, Command};
+use crate::split::{Raw, is_nothing, reads_streams};
+
+/// The most bytes of values that one command may copy between shards.
+const COPY_BYTES_MAX: usize = 256 << 20;
+const TOO_LARGE: &str =
+    "ERR This command would copy more than 256 MiB between shards. Give its keys the same hash tag";
+
+fn is_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"-")
+}
+
+/// The command that gives a key the state which DUMP and PEXPIRETIME have shown.
+fn restore(key: &[u8], dump: &[u8], deadline: &[u8]) -> Vec<Vec<u8>> {
+    let deadline = Raw(deadline).integer().unwrap_or(0).max(0).to_string();
+    let words: &[&[u8]] = match Raw(dump).text() {
+        Ok(payload) => &[b"RESTORE", key, deadline.as_bytes(), payload, b"REPLACE", b"ABSTTL"],
+        Err(_) => &[b"DEL", key],
+    };
+    words.iter().map(|word| word.to_vec()).collect()
+}
+
+fn borrowed(words: &[Vec<u8>]) -> Vec<&[u8]> {
+    words.iter().map(Vec::as_slice).collect()
+}
+
+impl Run<'_> {
+    pub(super) fn across(&mut self, spec: &'static CommandSpec, command: &Command) -> Replied {
+        let args = command.args();
+        let is_split =
+            matches!(routing(spec), Routing::Split | Routing::AllShards) || reads_streams(spec);
+        if is_split && let Some(reply) = self.split(spec, command)? {
+            return Ok(reply);
+        }
+        match spec.name {
+            "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => self.move_element(spec, &args),
+            "smove" => self.move_member(&args),
+            "blpop" | "brpop" | "bzpopmin" | "bzpopmax" | "lmpop" | "zmpop" | "blmpop"
+            | "bzmpop" => self.pop_first(spec, &args),
+            "sort" | "sort_ro" => match catalog::pattern_slots(&args, drop) {
+                Some(denied) => Ok(error_reply(&denied)),
+                None if plan::locks_of(command).all => Ok(error_reply(&CROSS_SLOT)),
+                None => self.on_copies(spec, &args),
+            },
+            _ => self.on_copies(spec, &args),
+        }
+    }
+
+    fn move_element(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+        let (from, to, has_ends) = (args.key(1), args.key(2), spec.name.ends_with("lmove"));
+        let is_end = |at| args.is(at, "LEFT") || args.is(at, "RIGHT");
+        let is_valid = (!has_ends || is_end(3) && is_end(4))
+            && (!spec.name.starts_with('b')
+                || args.deadline(args.len() - 1, base::UnixMs(0)).is_ok());
+        if !is_valid || !Raw(&self.call(&[b"LLEN", from])?).integer().is_ok_and(|length| length > 0)
+        {
+            // Nothing moves, and the source's shard knows the reply.
+            let mut words = args.from(0);
+            words[2] = from;
+            return self.call(&words);
+        }
+        let length = self.call(&[b"LLEN", to])?;
+        if is_error(&length) {
+            return Ok(length);
+        }
+        let pop = if has_ends && args.is(3, "LEFT") { b"LPOP" } else { b"RPOP" };
+        let push = if has_ends && args.is(4, "RIGHT") { b"RPUSH" } else { b"LPUSH" };
+        let reply = self.call(&[pop, from])?;
+        if let Ok(element) = Raw(&reply).text() {
+            self.write(&[push, to, element])?;
+        }
+        Ok(reply)
+    }
+
+    fn move_member(&mut self, args: &Args<'_>) -> Replied {
+        let (from, to, member) = (args.key(1), args.key(2), args.key(3));
+        for key in [from, to] {
+            let size = self.call(&[b"SCARD", key])?;
+            if is_error(&size) || key == from && size == b":0\r\n" {
+                return Ok(size);
+            }
+        }
+        let reply = self.call(&[b"SREM", from, member])?;
+        if reply == b":1\r\n" {
+            self.write(&[b"SADD", to, member])?;
+        }
+        Ok(reply)
+    }
+
+    /// Tries one key after the other.
+    fn pop_first(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+        let (mut keys, mut words, mut reply) = (Vec::new(), args.from(0), Vec::new());
+        let _ = catalog::keys(spec, args, |at, _| keys.push(at));
+        let first = keys[0];
+        words.drain(first + 1..first + keys.len());
+        if spec.name.ends_with("mpop") {
+            words[first - 1] = b"1";
+        }
+        for at in keys {
+            words[first] = args.key(at);
+            reply = self.call(&words)?;
+            if !is_nothing(&reply) {
+                break;
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Copies the values to an empty keyspace, runs the command there, and writes the changed keys back.
+    fn on_copies(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+        let db_option = (3..args.len() - 1).rfind(|at| spec.name == "copy" && args.is(*at, "DB"));
+        let target_db = db_option.and_then(|at| self.database(args.int32(at + 1)).ok());
+        // Each key with its database, and whether the command may change the key.
+        let mut keys: BTreeMap<(u16, &[u8]), bool> = BTreeMap::new();
+        let _ = catalog::keys(spec, args, |at, flags| {
+            let db = target_db.filter(|_| at == 2).unwrap_or(self.db);
+            *keys.entry((db, args.key(at))).or_default() |= !flags.contains(KeyFlag::Ro);
+        });
+        let (mut commands, mut bytes) = (Vec::new(), 0);
+        for &(db, key) in keys.keys() {
+            let dump = self.in_db(db, |run| run.call(&[b"DUMP", key]))?;
+            bytes += dump.len();
+            if bytes > COPY_BYTES_MAX || is_error(&dump) {
+                return Err(Failure::Refused(TOO_LARGE.to_owned()));
+            }
+            if !is_nothing(&dump) {
+                let deadline = self.in_db(db, |run| run.call(&[b"PEXPIRETIME", key]))?;
+                commands.push(self.message(db, &borrowed(&restore(key, &dump, &deadline))));
+            }
+        }
+        keys.retain(|_, may_change| *may_change);
+        let look = |&(db, key): &(u16, &[u8])| {
+            [self.message(db, &[b"DUMP", key]), self.message(db, &[b"PEXPIRETIME", key])]
+        };
+        let (copies, looks): (usize, Vec<_>) =
+            (commands.len(), keys.keys().flat_map(look).collect());
+        commands
+            .extend([looks.clone(), vec![self.message(self.db, &args.from(0))], looks].concat());
+        let count = commands.len();
+        let replies = match block_on(self.attempt.links.call(self.home, Request::Compute(commands)))
+        {
+            Some(Response::Done { replies, .. }) if replies.len() == count => replies,
+            Some(Response::Failed(failure)) => return Err(failure),
+            _ => return Err(Failure::Unavailable),
+        };
+        let (before, after) = replies.split_at(copies + 2 * keys.len());
+        before.iter().chain(&after[1..]).try_for_each(|reply| expect_success(reply))?;
+        for (&(db, key), (before, after)) in
+            keys.keys().zip(before[copies..].chunks(2).zip(after[1..].chunks(2)))
+        {
+            if before != after {
+                self.in_db(db, |run| run.write(&borrowed(&restore(key, &after[0], &after[1]))))?;
+            }
+        }
+        Ok(after[0].clone())
+    }
+
+    fn in_db<T>(&mut self, db: u16, run: impl FnOnce(&mut Self) -> T) -> T {
+        let selected = mem::replace(&mut self.db, db);
+        let result = run(self);
+        self.db = selected;
+        result
+    }
+
+    /// Runs a write that must not fail, because another half of the same command may have run.
+    fn write(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        expect_success(&self.call(words)?)
+    }
+}
+
+fn expect_success(reply: &[u8]) -> Result<(), Failure> {
+    match reply.strip_prefix(b"-") {
+        Some(error) => Err(Failure::Refused(String::from_utf8_lossy(error).trim_end().to_owned())),
+        None => Ok(()),
+    }
+}

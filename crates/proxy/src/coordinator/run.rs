@@ -1,0 +1,212 @@
+//! Runs the commands of one attempt. Consecutive commands that each need one shard go out as one batch.
+
+use std::mem;
+
+use acl::User;
+use base::ShardId;
+use catalog::CommandSpec;
+use catalog::routing::{Routing, routing};
+use catalog::scripts::runs_script;
+use transactions::coordinator::{Attempt, Batch};
+use transactions::message::{self, Failure};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::response::encode_command;
+
+use super::links::{MasterLinks, block_on};
+use super::plan;
+use super::script::Interpreters;
+use crate::map::Map;
+use crate::request::{CROSS_SLOT, Command, parse_commands};
+use crate::routing::dispatch::Keys;
+use crate::settings::Settings;
+use crate::split::{self, NOT_SERVED, Next};
+
+/// A RESP reply, which may be an error, or the end of the attempt.
+pub(super) type Replied = Result<Vec<u8>, Failure>;
+
+pub(super) struct Run<'r> {
+    pub(super) attempt: Attempt<'r, MasterLinks>,
+    pub(super) map: &'r Map,
+    pub(super) settings: &'r Settings,
+    pub(super) user: &'r User,
+    /// The shard for commands without keys.
+    pub(super) home: ShardId,
+    pub(super) db: u16,
+    pub(super) protocol: Protocol,
+}
+
+pub(super) fn command_of(words: &[&[u8]]) -> Command {
+    let mut bytes = Vec::new();
+    encode_command(&mut bytes, words);
+    parse_commands(&bytes).pop().expect("a command has a name")
+}
+
+pub(super) fn error_reply(error: &ErrorReply) -> Vec<u8> {
+    let mut text = Vec::new();
+    ReplyWriter::new(&mut text, Protocol::Resp2).error(error);
+    text
+}
+
+impl Run<'_> {
+    /// Runs all commands of the client.
+    pub(super) fn all(
+        &mut self,
+        commands: &[Command],
+        interpreters: &mut Interpreters,
+    ) -> Result<Vec<Vec<u8>>, Failure> {
+        let (mut replies, mut simple) = (Vec::new(), Vec::new());
+        for command in commands {
+            let spec = supported(command)?;
+            let allowed = acl::check(self.user, Some(self.db), spec, &command.args());
+            if let Some(shard) = self.only_shard(spec, command)?.filter(|_| allowed.is_ok()) {
+                simple.push((shard, command));
+                continue;
+            }
+            replies.extend(self.send(&mem::take(&mut simple), false)?);
+            replies.push(match allowed {
+                Err(denial) => error_reply(&format!("NOPERM {}", denial.text_in_exec()).into()),
+                Ok(()) if runs_script(spec) => interpreters.run(self, spec, command)?,
+                Ok(()) => self.one(command)?,
+            });
+        }
+        replies.extend(self.send(&simple, true)?);
+        Ok(replies)
+    }
+
+    /// Runs a command that the coordinator has made.
+    pub(super) fn call(&mut self, words: &[&[u8]]) -> Replied {
+        self.one(&command_of(words))
+    }
+
+    /// Runs any command except a script.
+    pub(super) fn one(&mut self, command: &Command) -> Replied {
+        let (spec, args) = (supported(command)?, command.args());
+        if let Some(shard) = self.only_shard(spec, command)? {
+            return self.send_to(shard, command);
+        }
+        match spec.name {
+            "select" => Ok(match self.database(args.int32(1)) {
+                Ok(db) => {
+                    self.db = db;
+                    b"+OK\r\n".to_vec()
+                }
+                Err(error) => error_reply(&error),
+            }),
+            _ => self.across(spec, command),
+        }
+    }
+
+    pub(super) fn database(&self, number: Result<i32, ErrorReply>) -> Result<u16, ErrorReply> {
+        let db = u16::try_from(number?).ok().filter(|db| *db < self.settings.databases);
+        db.ok_or(ErrorReply::DB_OUT_OF_RANGE)
+    }
+
+    /// The shard that can run the command alone.
+    fn only_shard(
+        &self,
+        spec: &CommandSpec,
+        command: &Command,
+    ) -> Result<Option<ShardId>, Failure> {
+        let args = command.args();
+        let place = match spec.name {
+            "publish" | "spublish" => return plan::owner(args.key(1), self.map).map(Some),
+            "select" => None,
+            "sort" | "sort_ro" if catalog::pattern_slots(&args, drop).is_some() => None,
+            _ if runs_script(spec) || routing(spec) == Routing::AllShards => None,
+            _ => match Keys::of(spec, &args, self.map) {
+                Keys::None => return Ok(Some(self.home)),
+                Keys::OneSlot(slot) => Some(self.map.owner(slot).ok_or(Failure::Unavailable)?),
+                Keys::OneShard(place) => Some(place),
+                Keys::Scattered => None,
+            },
+        };
+        Ok(place.map(|place| self.map.shard(place).shard))
+    }
+
+    /// Runs a command in the parts that it has outside of a transaction, too. `None`: the command cannot be split.
+    pub(super) fn split(
+        &mut self,
+        spec: &'static CommandSpec,
+        command: &Command,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        let (mut split, mut parts) =
+            match split::begin(spec, &command.args(), self.map, self.protocol) {
+                Ok(begun) => begun,
+                Err(error) if error == CROSS_SLOT => return Ok(None),
+                Err(error) if error == NOT_SERVED => return Err(Failure::Unavailable),
+                Err(error) => return Ok(Some(error_reply(&error))),
+            };
+        split.version = self.settings.redis_version;
+        loop {
+            let mut replies = Vec::new();
+            for part in parts {
+                let (shard, commands) =
+                    (self.map.shard(part.shard).shard, parse_commands(&part.request));
+                replies.push(self.send_part(shard, &commands)?);
+            }
+            match split.next(replies) {
+                Next::Ask(more) => parts = more,
+                Next::Reply(reply) => return Ok(Some(reply)),
+            }
+        }
+    }
+
+    /// Sends one part of a split command. The part may be a MULTI, which is answered here.
+    fn send_part(&mut self, shard: ShardId, commands: &[Command]) -> Replied {
+        let (mut text, mut commands) = (Vec::new(), commands);
+        if let [first, queued @ .., _] = commands
+            && first.args().is(0, "MULTI")
+        {
+            let count = queued.len();
+            text = format!("+OK\r\n{}*{count}\r\n", "+QUEUED\r\n".repeat(count)).into_bytes();
+            commands = queued;
+        }
+        let commands: Vec<_> = commands.iter().map(|command| (shard, command)).collect();
+        text.extend(self.send(&commands, false)?.concat());
+        Ok(text)
+    }
+
+    pub(super) fn send_to(&mut self, shard: ShardId, command: &Command) -> Replied {
+        Ok(self.send(&[(shard, command)], false)?.swap_remove(0))
+    }
+
+    /// Sends each command to its shard, with its locks. Returns the replies in the order of the commands.
+    fn send(
+        &mut self,
+        commands: &[(ShardId, &Command)],
+        is_last: bool,
+    ) -> Result<Vec<Vec<u8>>, Failure> {
+        if commands.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (mut batch, mut places) = (Batch::new(), Vec::with_capacity(commands.len()));
+        for (shard, command) in commands {
+            let work = batch.entry(*shard).or_default();
+            places.push((shard, work.commands.len()));
+            // A shard only describes a script.
+            if !command.spec.is_some_and(runs_script) {
+                work.locks.add(plan::locks_of(command));
+            }
+            work.commands.push(self.message(self.db, &command.args().from(0)));
+        }
+        let mut replies = block_on(self.attempt.run(batch, is_last))?;
+        let take = |(shard, at): (&ShardId, usize)| {
+            mem::take(&mut replies.get_mut(shard).expect("each shard has replied")[at])
+        };
+        Ok(places.into_iter().map(take).collect())
+    }
+
+    pub(super) fn message(&self, db: u16, words: &[&[u8]]) -> message::Command {
+        let words = words.iter().map(|word| word.to_vec()).collect();
+        message::Command { db, is_resp3: self.protocol == Protocol::Resp3, words }
+    }
+}
+
+fn supported(command: &Command) -> Result<&'static CommandSpec, Failure> {
+    command.spec.filter(|spec| plan::is_supported(spec)).ok_or_else(|| {
+        let name = command.spec.map_or("this command", |spec| spec.name).replace('|', " ");
+        Failure::Refused(format!(
+            "ERR '{name}' cannot be part of a transaction over several shards"
+        ))
+    })
+}
