@@ -24,6 +24,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::RedisVersion,
     Capability::Upgrades,
     Capability::Migrations,
+    Capability::ProxyOrder,
     Capability::Transactions,
 ];
 
@@ -98,7 +99,9 @@ fn old_proxy(world: &mut World) {
 
 #[test]
 fn a_process_holds_back_only_the_capabilities_that_concern_it() {
-    use Capability::{RedisVersion, Release02, RouteQueries, SlotComparison};
+    use Capability::{
+        ProxyOrder, RedisVersion, Release02, RouteQueries, SlotComparison, Transactions,
+    };
     let of_agents = set(OF_AGENTS);
     let of_nodes = set(&[
         SlotComparison,
@@ -106,6 +109,8 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
         Capability::Regions,
         RedisVersion,
         Capability::Migrations,
+        ProxyOrder,
+        Transactions,
     ]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
     let cases: [(Change, _, _, _); 8] = [
@@ -113,7 +118,12 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
         (old_agent, NONE, "agent of host b", of_agents),
         (old_agent, ALL, "agent of host b", of_agents),
         (old_node, ALL, "node-2 on host b", of_nodes),
-        (old_proxy, ALL, "proxy-1 on host a", set(&[RouteQueries, RedisVersion])),
+        (
+            old_proxy,
+            ALL,
+            "proxy-1 on host a",
+            set(&[RouteQueries, RedisVersion, ProxyOrder, Transactions]),
+        ),
         (silent_agent, NONE, "agent of host b", of_agents | Release02),
         (silent_agent, ALL, "", NONE),
         (silent_server, ALL, "", NONE),

@@ -19,6 +19,7 @@ use crate::client::Inquiry;
 use crate::link::queue::Due;
 use crate::relay::Relay;
 use crate::request::Request;
+use crate::routing::Reach;
 use crate::routing::dispatch::Keys;
 use crate::routing::impact::Impact;
 use crate::settings::Order;
@@ -83,15 +84,18 @@ fn may_follow(
     let Some(client) = relay.clients.get_mut(token) else { return false };
     let map = &relay.router.map;
     let earlier = if client.replies.due() == 0 { Keys::None } else { client.flow.ordered };
-    let joined = slot.map_or(Keys::Scattered, |slot| earlier.with(slot, map));
-    let is_strict = impact >= Impact::Wakeup || relay.env.view.settings.order == Order::Full;
-    let must_wait = is_strict
-        && match joined {
-            Keys::None | Keys::OneSlot(_) => false,
-            // During a move, a shard has two links and may refuse some of its slots.
-            Keys::OneShard(_) => map.is_changing(),
-            Keys::Scattered => earlier != Keys::None,
-        };
+    let mut joined = slot.map_or(Keys::Scattered, |slot| earlier.with(slot, map));
+    let mut could_overtake = joined == Keys::Scattered && earlier != Keys::None;
+    if map.is_changing() && matches!(joined, Keys::OneShard(_)) {
+        // A command on a moving slot takes the shard's second link, as scripts do, and may be refused and run later.
+        let follows_moving = matches!(earlier, Keys::OneSlot(slot) if map.is_moving(slot));
+        if follows_moving || slot.is_some_and(|slot| map.is_moving(slot)) {
+            could_overtake = follows_moving || client.flow.reach != Some(Reach::All);
+            joined = Keys::Scattered;
+        }
+    }
+    let must_wait = could_overtake
+        && (impact >= Impact::Wakeup || relay.env.view.settings.order == Order::Full);
     if must_wait {
         client.deferred = Some(request.bytes.to_vec());
     } else {

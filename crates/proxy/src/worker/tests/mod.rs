@@ -279,14 +279,17 @@ fn who_has_blocked_for_long_waits_for_the_next_master_too() {
     bench.shards[2].say("-MOVED 15495 127.0.0.1:7001\r\n");
     bench.expect(&mut client, POPPED);
 
-    // The same where several shards are asked in turn.
+    // The same where several shards are asked in turn, because a node refuses the peek.
     bench.answers(0, |_| None);
     let mut replies = ["*-1\r\n", "-LOADING Redis is loading\r\n", POPPED].into_iter();
-    bench.answers(1, move |_| replies.next().map(str::to_owned));
+    bench.answers(
+        1,
+        move |words| if words.contains("PEEK") { None } else { replies.next().map(str::to_owned) },
+    );
     client.send(&["BLPOP a b 0"]);
     bench.until("the other is asked", |bench| bench.heard(0).len() == 1 && are_ready(bench));
     bench.skip(HOUR_MS);
-    bench.shards[0].say("*-1\r\n");
+    bench.shards[0].say("-ERR timeout is not a float or out of range\r\n");
     bench.expect(&mut client, POPPED);
 }
 

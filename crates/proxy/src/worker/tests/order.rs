@@ -1,12 +1,16 @@
 //! Which commands wait for the earlier commands of their connection at other shards.
 
+use base::Slot;
 use protocol::proxied::Note;
 
 use super::bench::Bench;
 
 /// Whether the last command waits while the first command, at the shard of `a`, has no reply.
 fn waits(order: &str, lines: &[&str]) -> bool {
-    let mut bench = Bench::new(&[("proxy-order", order)]);
+    waits_at(Bench::new(&[("proxy-order", order)]), lines)
+}
+
+fn waits_at(mut bench: Bench, lines: &[&str]) -> bool {
     bench.answers(2, |_| None);
     let mut client = bench.connect();
     client.send(lines);
@@ -30,6 +34,19 @@ fn wakeups_wait_for_earlier_writes_at_other_shards() {
     assert!(waits("wakeups", &["MSET a 1 b 1", "GET c", "RPUSH b 1"]));
     assert!(waits("wakeups", &["SET a 1", "MULTI", "RPUSH b 1", "EXEC"]));
     assert!(waits("wakeups", &["PUBLISH a 1", "PUBLISH b 2"]));
+}
+
+#[test]
+fn a_moving_slot_counts_as_another_shard() {
+    for (lines, expected) in [
+        (["SET a 1", "RPUSH foo 1"], true),
+        (["SET foo 1", "RPUSH a 1"], true),
+        (["SET a 1", "RPUSH {a}q 1"], false),
+    ] {
+        let mut bench = Bench::new(&[]);
+        bench.change_routes(|routes| routes.moving = [Slot::of(b"a")].into_iter().collect());
+        assert_eq!(waits_at(bench, &lines), expected, "{lines:?}");
+    }
 }
 
 #[test]
