@@ -64,7 +64,6 @@ fn through_a_proxy(spec: &CommandSpec) -> String {
         _ if spec.group == Group::Cluster => return refused(NO_CLUSTER),
         _ if spec.name == "script|debug" => return refused(&NO_DEBUGGER.text()),
         _ if is_missing(spec) || spec.name == "client|import-source" => "refused",
-        _ if is_about_clients(spec) => "this proxy",
         _ if matches!(spec.name, "debug" | "role") => "first shard",
         _ if matches!(spec.name, "client|capa" | "client|no-evict" | "client|no-touch") => {
             "no effect"

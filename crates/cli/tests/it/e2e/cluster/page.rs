@@ -105,7 +105,7 @@ enum Spread {
 /// How the error begins that a cell of the page promises; `None`: the command works.
 fn refusal(cell: &str, spread: Spread) -> Option<String> {
     match cell {
-        "works" | "transaction" | "this node" | "this proxy" | "first shard" | "no effect" => None,
+        "works" | "transaction" | "this node" | "first shard" | "no effect" => None,
         "one slot" if spread == Spread::OneSlot => None,
         "one slot" => Some("-CROSSSLOT ".to_owned()),
         "refused" => Some("-".to_owned()),
