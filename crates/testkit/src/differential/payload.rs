@@ -92,7 +92,8 @@ fn restored(
             &[b"RESTORE", name, deadlines.1.as_bytes(), payloads.1, b"ABSTTL"],
         )?;
         if !redis.is_line("OK") || !pollux.is_line("OK") {
-            return Ok(Err(asked.unlike(&[b"RESTORE", name, key], redis, pollux)));
+            let command: &[u8] = if name == OWN { b"RESTORE (own payload)" } else { b"RESTORE" };
+            return Ok(Err(asked.unlike(&[command, name, key], redis, pollux)));
         }
     }
     let question: [&[u8]; 5] = [b"DEBUG", b"DIGEST-VALUE", key, OWN, OTHER];

@@ -100,6 +100,13 @@ const ACCEPTED: &[Accepted] = &[
         Contain("nacked-count", "\"name\" \"\" \"seen-time\" :0 "),
         "in a payload of Pollux, released entries belong to the consumer with the empty name",
     ),
+    row(
+        REDIS,
+        "RESTORE (OWN PAYLOAD)",
+        Contain("-ERR Bad data format", "+OK"),
+        "Redis 8.8 refuses its own payload of a stream with an empty node",
+    )
+    .with_other_data(),
     row(VALKEY, "*", SameErrorCode, "Pollux has the error texts of Redis"),
     row(
         VALKEY,
