@@ -74,9 +74,9 @@ impl ExecutionContext<'_> {
         args: &Args<'_>,
     ) -> Option<After> {
         let mut locks = Locks::default();
-        add_locks(&mut locks, spec, args);
+        add_locks(&mut locks, spec, args, false);
         for command in queue(spec, self.node.front.clients.get(token)?) {
-            add_locks(&mut locks, command.spec, &command.args());
+            add_locks(&mut locks, command.spec, &command.args(), true);
         }
         let (table, now) = (&mut self.keys.transactions.table, monotonic_clock());
         if table.idle_ms(table.conflict(&locks, None)?, now) >= LOCK_PATIENCE_MS {
@@ -104,6 +104,7 @@ impl ExecutionContext<'_> {
     pub(super) fn serve_transaction(&mut self, token: Token, request: Request) -> After {
         let is_held =
             self.is_aside() || self.keys.waits_for_log || self.node.env.holds.hold_writes();
+        let is_final = matches!(&request, Request::Step(step) if step.then != Then::Continue);
         let (response, needs_successors) = match request {
             Request::Watch(id) => {
                 let (watches, clients) =
@@ -139,12 +140,17 @@ impl ExecutionContext<'_> {
         self.tell_news(Current::nobody());
         let (bytes, op) = (encode(&response), self.keys.newest_op());
         match (&self.node.replication, self.node.front.clients.get_mut(token)) {
-            (Some(role), Some(session)) if needs_successors => {
+            // The durability class of the instance holds, too.
+            (Some(role), Some(session))
+                if needs_successors || is_final && self.keys.waits_for_others =>
+            {
+                let promises_write = matches!(response, Response::Done { has_written: true, .. });
                 session.waits_for_op = op;
                 self.keys.commit();
                 self.node.participant.held.push(HeldResponse {
                     token,
                     epoch: role.epoch(),
+                    promises_write,
                     op,
                     bytes,
                 });
@@ -165,7 +171,8 @@ impl ExecutionContext<'_> {
         // A command about all keys needs all shards, and must not reach the copy that a move is making.
         let is_settled =
             sharding.routes().version <= step.header.routes && self.keys.taking.is_none();
-        if !has_keys || locks.all && !is_settled || sharding.is_handing_over() {
+        let has_user = self.node.front.acl.user(&step.user).is_some();
+        if !has_keys || !has_user || locks.all && !is_settled || sharding.is_handing_over() {
             return Admission::Fail(Failure::Unavailable);
         }
         participant::admit(
@@ -205,7 +212,7 @@ impl ExecutionContext<'_> {
         let result = participant::finish(self.keys, step, replies, undo, now);
         let op = self.keys.end_command();
         if is_final {
-            // The durability class of the instance holds, too.
+            // `appendfsync` holds for the response.
             session.waits_for_op = op;
         }
         self.node.front.clients.put_session(session);

@@ -204,6 +204,11 @@ impl Stream {
         }
     }
 
+    /// Effects are not translated while the stream is muted.
+    pub(crate) fn mute(&mut self, is_muted: bool) {
+        self.group.quoted = is_muted.then_some(0);
+    }
+
     /// The command that begins is told in its own words: until [`Stream::end_quote`] its effects are only counted. What
     /// leaves because its time has come, or to make room, is told as ever, in front of it.
     pub(crate) fn begin_quote(&mut self) {

@@ -14,10 +14,12 @@ use std::mem;
 
 use base::UnixMs;
 use catalog::{Args, CommandSpec, Flag};
+use store::Outcome;
 use transactions::message::{Id, Locks, decode, encode};
 use transactions::{Record, Table, participant};
 use wire::effect::Effect;
 use wire::record::Flags;
+use wire::stream::StreamId;
 use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
 
 use super::Keyspace;
@@ -87,11 +89,12 @@ pub(crate) struct Transactions {
     pub(crate) postponed: BTreeSet<(u16, Box<[u8]>)>,
 }
 
-/// Adds the locks that a command must wait for.
-pub(crate) fn add_locks(locks: &mut Locks, spec: &CommandSpec, args: &Args<'_>) {
+/// Adds the locks that a command must wait for. KEYS and SCAN wait only inside a script or a transaction (`is_inside`).
+pub(crate) fn add_locks(locks: &mut Locks, spec: &CommandSpec, args: &Args<'_>, is_inside: bool) {
     // If the arguments do not say where the keys are, the command itself fails.
     let _ = catalog::keys(spec, args, |at, _| _ = locks.keys.insert(args.key(at).to_vec()));
-    locks.all |= spec.keys.is_empty() && spec.has(Flag::Write);
+    locks.all |=
+        spec.keys.is_empty() && (spec.has(Flag::Write) || is_inside && spec.has(Flag::Readonly));
     if matches!(spec.name, "sort" | "sort_ro") {
         catalog::pattern_slots(args, |_| locks.all = true);
     }
@@ -103,7 +106,7 @@ impl Keyspace {
     pub(crate) fn is_locked(&self, spec: &CommandSpec, args: &Args<'_>) -> bool {
         self.transactions.table.has_parts() && {
             let mut locks = Locks::default();
-            add_locks(&mut locks, spec, args);
+            add_locks(&mut locks, spec, args, true);
             self.transactions.table.conflict(&locks, None).is_some()
         }
     }
@@ -227,6 +230,15 @@ impl Keyspace {
         is_applied
     }
 
+    /// Sends these streams to Redis replicas. An insertion is translated as a RESTORE of its stream.
+    fn send_whole(&mut self, streams: BTreeSet<(u16, &[u8])>) {
+        for (db, key) in streams {
+            let (effect, times) =
+                (Effect::StreamInsert { key, id: StreamId::MIN, pairs: Vec::new() }, self.times());
+            self.stream.note(db, &effect, Outcome(0), Flags::NONE, (&self.store, times));
+        }
+    }
+
     #[cold]
     pub(super) fn replay_transaction(&mut self, bytes: &[u8]) {
         match decode(bytes) {
@@ -261,10 +273,27 @@ impl participant::Shard for Keyspace {
 
     fn undo(&mut self, mut undo: &[u8]) {
         let notices = mem::take(&mut self.notices);
+        // No command of Redis takes an entry of a stream back, so Redis replicas get such a stream as a whole, once.
+        let mut streams = BTreeSet::new();
         while let (Some(db), Some(bytes)) = (take_u64(&mut undo), take_bytes(&mut undo)) {
             let effect = Effect::decode(bytes).expect("undo data consists of effects");
-            self.apply_in(db as u16, &effect, Flags::NONE);
+            let db = db as u16;
+            match effect {
+                _ if !self.stream.is_open() => {}
+                Effect::StreamInsert { key, .. } | Effect::StreamDelete { key, .. } => {
+                    _ = streams.insert((db, key))
+                }
+                Effect::Delete { key } => _ = streams.remove(&(db, key)),
+                Effect::Rename { .. } | Effect::Move { .. } | Effect::SwapDb { .. } => {
+                    self.send_whole(mem::take(&mut streams))
+                }
+                _ => {}
+            }
+            self.stream.mute(effect.only_key().is_some_and(|key| streams.contains(&(db, key))));
+            self.apply_in(db, &effect, Flags::NONE);
+            self.stream.mute(false);
         }
+        self.send_whole(streams);
         self.notices = notices;
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct HeldResponse {
     pub(crate) token: Token,
     pub(crate) epoch: Epoch,
     pub(crate) op: u64,
+    /// The response must not leave if the master has lost a copy that writes need.
+    pub(crate) promises_write: bool,
     pub(crate) bytes: Vec<u8>,
 }
 
@@ -83,7 +85,8 @@ impl Node {
     fn send_held_responses(&mut self, now: Tick) {
         let (Some(role), front) = (&self.replication, &mut self.front) else { return };
         self.participant.held.retain(|held| {
-            if role.epoch() != held.epoch || !role.has_lease(now) {
+            let is_refused = held.promises_write && role.refuse_write(now).is_some();
+            if role.epoch() != held.epoch || !role.has_lease(now) || is_refused {
                 front.close(held.token);
                 return false;
             }

@@ -1,5 +1,7 @@
 //! One shard of several: who answers for which slot, what proxies may say, and the slot map in the forms of Redis Cluster.
 
+mod transactions;
+
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,0 +1,98 @@
+//! A node's part in a transaction over shards, step by step. The test is the coordinator.
+
+use base::ShardId;
+use testkit::client::Client;
+use testkit::wait::until;
+use transactions::message::{
+    Command, Failure, Header, Id, Request, Response, State, Step, Then, Work, decode, encode,
+};
+
+use super::{LONG_MS, at, check, connect, shards, tell};
+use crate::shard::{Node, free_endpoint, one_node, text};
+
+/// The first step of transaction `number`, whose primary is this shard (0) or the silent shard (1).
+fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Request {
+    let mut work = Work::default();
+    for line in lines {
+        let words: Vec<Vec<u8>> = line.split(' ').map(Vec::from).collect();
+        work.locks.keys.insert(words[1].clone());
+        work.commands.push(Command { db: 0, is_resp3: false, words });
+    }
+    let header = Header { id: id(number), primary: ShardId(primary), routes: 1 };
+    Request::Step(Step {
+        header,
+        user: b"default".to_vec(),
+        is_first: true,
+        may_wait: false,
+        work,
+        then,
+    })
+}
+
+fn id(number: u64) -> Id {
+    Id { issuer: 1, number }
+}
+
+fn send(link: &mut Client, request: &Request) -> Response {
+    let reply = link.call(&[b"POLLUX", b"TRANSACTION", &encode(request)]).unwrap();
+    decode(reply.as_bytes().unwrap()).unwrap()
+}
+
+fn open(client: &mut Client) -> u64 {
+    client.info_field("everything", "pollux_open_transactions").unwrap()
+}
+
+#[test]
+fn the_writes_of_a_lost_or_silent_coordinator_are_undone_and_never_seen() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (mut client, mut waiter) = (agent.make_master(1, here, LONG_MS), connect(here));
+    check(&mut client, &[("SET bar old", "OK")]);
+    waiter.ask("BRPOPLPUSH hello hello 0");
+    until("the wait", || client.info_field::<u32>("clients", "blocked_clients").unwrap() == 1);
+    for (number, is_silent) in [(1, false), (2, true)] {
+        let mut link = node.proxy();
+        let written = send(
+            &mut link,
+            &step(number, 0, &["SET bar new", "RPUSH hello undone"], Then::Continue),
+        );
+        assert!(matches!(written, Response::Done { has_written: true, .. }), "{written:?}");
+        let _link = is_silent.then_some(link);
+        check(&mut client, &[("GET bar", "old")]);
+    }
+    client.say("RPUSH hello final");
+    assert_eq!(text(&waiter.hear()), "final");
+}
+
+#[test]
+fn prepared_parts_and_decisions_survive_in_checkpoint_and_log() {
+    let ((dir, node, mut agent), here) = (one_node(), free_endpoint());
+    let routes = shards("0-8191", &[at(1, here)], "8192-16383");
+    tell(&mut agent, 1, routes.clone());
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    check(&mut client, &[("SET bar old", "OK")]);
+    send(&mut link, &step(1, 1, &["DEL bar"], Then::Prepare));
+    send(
+        &mut link,
+        &step(2, 0, &["SET {bar}2 decided"], Then::Commit { writers: vec![ShardId(1)] }),
+    );
+    check(&mut client, &[("SAVE", "OK")]);
+    send(&mut link, &step(3, 1, &["SET hello new"], Then::Prepare));
+
+    let node: Node = node.restart(dir.path());
+    let mut agent = node.agent();
+    tell(&mut agent, 1, routes);
+    let (mut client, mut link) = (agent.make_master(2, here, LONG_MS), node.proxy());
+    let status = send(&mut link, &Request::Status((1..=4).map(id).collect()));
+    let Response::Status(states) = status else { panic!("{status:?}") };
+    assert_eq!(states, [State::Open, State::Committed, State::Open, State::Absent]);
+    let locked = send(&mut link, &step(5, 0, &["GET bar"], Then::Continue));
+    assert!(
+        matches!(locked, Response::Failed(Failure::Conflict(_) | Failure::Unavailable)),
+        "{locked:?}"
+    );
+    send(&mut link, &Request::End { id: id(1), is_committed: false });
+    send(&mut link, &Request::End { id: id(3), is_committed: true });
+    check(&mut client, &[("GET bar", "old"), ("GET {bar}2", "decided"), ("GET hello", "new")]);
+    assert_eq!(open(&mut client), 0);
+}
