@@ -47,6 +47,8 @@ pub(crate) struct Watch {
     /// The name by which a coordinator asks the shards about this WATCH.
     pub(crate) id: Id,
     pub(crate) keys: BTreeSet<Vec<u8>>,
+    /// The memory of `keys`, roughly. Beyond `client-query-buffer-limit` the WATCH counts as broken.
+    pub(crate) bytes: usize,
 }
 
 /// `PUBLISH` belongs to the shard of its channel, whatever the keys of the transaction are.

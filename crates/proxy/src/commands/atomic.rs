@@ -5,7 +5,7 @@ use catalog::{Args, CommandSpec, Flag};
 use net::Token;
 
 use super::{denials, forward, session, transaction};
-use crate::coordinator::is_confined;
+use crate::coordinator::{is_confined, reads_any_key};
 use crate::hub::Outcome;
 use crate::link::queue::Recipient;
 use crate::relay::Relay;
@@ -29,6 +29,7 @@ pub(super) fn perform(
     }
     let blocks = spec.has(Flag::Blocking);
     match Keys::of(spec, args, &relay.router.map) {
+        _ if reads_any_key(spec, args) => {}
         Keys::None | Keys::OneSlot(_) => return false,
         Keys::OneShard(place) if !blocks && !relay.router.map.is_changing() => {
             forward::to_shard(relay, token, spec, place, request.bytes);

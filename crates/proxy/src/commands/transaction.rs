@@ -22,16 +22,15 @@ use wire::resp::response::encode_command;
 
 use super::{atomic, denials};
 use crate::client::transaction::{Queued, Transaction, Watch, is_message, write_transaction};
-use crate::coordinator::is_supported;
+use crate::coordinator::{is_supported, reads_any_key};
 use crate::link::Purpose;
 use crate::link::queue::{Due, Recipient};
+use crate::pending::expansion::is_expandable;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
-use crate::pending::pieces::Pieces;
 use crate::relay::Relay;
 use crate::request::{CROSS_SLOT, Request};
-use crate::routing::dispatch::{Dispatch, Keys, only_reads};
+use crate::routing::dispatch::{Dispatch, Keys};
 use crate::settings::CrossSlot;
-use crate::split::Part;
 
 const NOT_IN_TRANSACTION: ErrorReply =
     ErrorReply::new("ERR Command not allowed inside a transaction");
@@ -79,14 +78,18 @@ fn note_needs(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Req
     let Some(transaction) = client.and_then(|client| client.transaction.as_mut()) else { return };
     let needs_all =
         relay.router.dispatch.of(spec) == Dispatch::All && relay.router.map.shards().len() > 1;
-    transaction.needs_coordinator |= needs_all || spec.name == "select";
+    transaction.needs_coordinator |=
+        needs_all || spec.name == "select" || reads_any_key(spec, args);
     transaction.may_spread |= may_spread;
-    let _ = catalog::keys(spec, args, |at, _| {
-        let slot = Slot::of(args.key(at));
+    let mut note = |slot| {
         if *transaction.slot.get_or_insert(slot) != slot {
             transaction.other_slots.insert(slot);
         }
-    });
+    };
+    let _ = catalog::keys(spec, args, |at, _| note(Slot::of(args.key(at))));
+    if matches!(spec.name, "sort" | "sort_ro") {
+        catalog::pattern_slots(args, note);
+    }
 }
 
 /// Whether a transaction must go to a coordinator.
@@ -138,12 +141,14 @@ fn check_queued(
     if !may_be_queued || spec.has(Flag::NoMulti) {
         return Err(NOT_IN_TRANSACTION);
     }
+    let takes_any_keys =
+        mode == CrossSlot::Atomic || mode == CrossSlot::InPieces && is_expandable(spec);
     let slot = match relay.router.dispatch.of(spec) {
         Dispatch::Key(at) => Some(Slot::of(request.args.key(usize::from(at)))),
         _ => match Keys::of(spec, &request.args, &relay.router.map) {
             Keys::None => None,
             Keys::OneSlot(slot) => Some(slot),
-            Keys::OneShard(_) | Keys::Scattered if mode == CrossSlot::Atomic => None,
+            Keys::OneShard(_) | Keys::Scattered if takes_any_keys => None,
             Keys::OneShard(_) | Keys::Scattered => return Err(CROSS_SLOT),
         },
     };
@@ -227,38 +232,15 @@ fn carry_out(relay: &mut Relay, token: Token, transaction: Transaction) {
     let watch = client.watch.take();
     let (profile, to) = (client.profile, client.begin());
     let Transaction { queue, slot, .. } = transaction;
-    let only_reads = queue.iter().all(|queued| only_reads(queued.spec));
-    let has_reads = queue.iter().any(|queued| queued.spec.has(Flag::Readonly));
-    let options = PartOptions { only_reads, dedicated_to: None, since_ms: relay.env.now_ms };
-    let home = watch
-        .as_ref()
-        .map(|watch| watch.slot)
-        .or(slot)
-        .and_then(|slot| relay.router.map.owner(slot));
-    let home = home.unwrap_or_else(|| relay.router.map.any());
-    let (plan, parts) = match Pieces::cut(&queue, &relay.router.map, home, watch.is_some()) {
-        Some((pieces, parts)) => {
-            client.flow.must_settle = true;
-            (Plan::Pieces(pieces), parts)
+    let link = watch.as_ref().and_then(|watch| watch.links.first().copied());
+    if let Some(id) = link {
+        if queue.iter().any(|queued| queued.spec.has(Flag::Readonly)) {
+            // The shard does not track reads on this link.
+            relay.invalidate_after_reply(token);
         }
-        None => {
-            let request = write_transaction(queue.iter().map(|queued| &*queued.request));
-            (Plan::Last, vec![Part { shard: home, request, replies: queue.len() + 2 }])
-        }
-    };
-    let answer = Answer { to, profile: relay.profiles.share(profile), options, plan };
-    match watch.and_then(|watch| watch.links.first().copied()) {
-        None => relay.gather(answer, parts),
-        Some(id) => {
-            if has_reads {
-                // The shard does not track reads on this link.
-                relay.invalidate_after_reply(token);
-            }
-            // The first parts go to the shard of the watched keys.
-            relay.links[id].purpose = Purpose::Exec { client: token };
-            relay.gather_by(answer, parts, Some(id));
-        }
+        relay.links[id].purpose = Purpose::Exec { client: token };
     }
+    relay.send_transaction(to, profile, queue, watch.map(|watch| watch.slot).or(slot), link);
 }
 
 /// `WATCH key ...`
@@ -289,7 +271,14 @@ pub(super) fn watch(
     let (profile, to) = (client.profile, client.begin());
     let mut watch = client.watch.take().unwrap_or_else(|| {
         let (slot, id) = (Slot::of(request.args.key(1)), relay.coordinators.watch_id.advance());
-        Box::new(Watch { slot, links: Vec::new(), is_broken: false, id, keys: BTreeSet::new() })
+        Box::new(Watch {
+            slot,
+            links: Vec::new(),
+            is_broken: false,
+            id,
+            keys: BTreeSet::new(),
+            bytes: 0,
+        })
     });
     let mut commands: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
     for key in request.args.iter_from(1) {
@@ -298,7 +287,10 @@ pub(super) fn watch(
             break;
         };
         commands.entry(place).or_insert_with(|| vec![request.args.key(0)]).push(key);
-        watch.keys.insert(key.to_vec());
+        if watch.keys.insert(key.to_vec()) {
+            watch.bytes += key.len() + size_of::<Vec<u8>>();
+            watch.is_broken |= watch.bytes > relay.env.view.settings.request_bytes_max;
+        }
     }
     let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
     let answer =

@@ -13,11 +13,12 @@ use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec, KeyFlag};
 use transactions::coordinator::Links;
 use transactions::message::{Failure, Request, Response};
+use wire::resp::reply::ErrorReply;
 
 use super::links::block_on;
 use super::plan;
 use super::run::{Replied, Run, error_reply};
-use crate::request::{CROSS_SLOT, Command};
+use crate::request::Command;
 use crate::split::{Raw, is_nothing, reads_streams};
 
 /// The most bytes of values that one command may copy between shards.
@@ -39,6 +40,26 @@ fn restore(key: &[u8], dump: &[u8], deadline: &[u8]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.to_vec()).collect()
 }
 
+/// The keys that the BY and GET patterns of SORT name for these elements.
+fn pattern_keys(args: &Args<'_>, elements: &[&[u8]]) -> Result<Vec<Vec<u8>>, Failure> {
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    for at in (3..args.len()).filter(|at| args.is(at - 1, "BY") || args.is(at - 1, "GET")) {
+        let mut halves = args.key(at).splitn(2, |byte| *byte == b'*');
+        let (Some(prefix), Some(rest)) = (halves.next(), halves.next()) else { continue };
+        // `->` begins the name of a field, if anything follows.
+        let end = rest.windows(3).position(|it| it.starts_with(b"->")).unwrap_or(rest.len());
+        for element in elements {
+            let key = [prefix, element, &rest[..end]].concat();
+            bytes += key.len() + size_of_val(&key);
+            if bytes > COPY_BYTES_MAX {
+                return Err(Failure::Refused(TOO_LARGE.to_owned()));
+            }
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
 fn borrowed(words: &[Vec<u8>]) -> Vec<&[u8]> {
     words.iter().map(Vec::as_slice).collect()
 }
@@ -56,12 +77,15 @@ impl Run<'_> {
             "smove" => self.move_member(&args),
             "blpop" | "brpop" | "bzpopmin" | "bzpopmax" | "lmpop" | "zmpop" | "blmpop"
             | "bzmpop" => self.pop_first(spec, &args),
-            "sort" | "sort_ro" => match catalog::pattern_slots(&args, drop) {
-                Some(denied) => Ok(error_reply(&denied)),
-                None if plan::locks_of(command).all => Ok(error_reply(&CROSS_SLOT)),
-                None => self.on_copies(spec, &args),
-            },
-            _ => self.on_copies(spec, &args),
+            "sort" | "sort_ro" if plan::locks_of(command).all => {
+                let elements = self.call(&[b"SORT_RO", args.key(1), b"BY", b"nosort"])?;
+                self.on_copies(
+                    spec,
+                    &args,
+                    &pattern_keys(&args, &Raw(&elements).texts().unwrap_or_default())?,
+                )
+            }
+            _ => self.on_copies(spec, &args, &[]),
         }
     }
 
@@ -115,6 +139,9 @@ impl Run<'_> {
         if spec.name.ends_with("mpop") {
             words[first - 1] = b"1";
         }
+        if !spec.accepts(words.len()) {
+            return Ok(error_reply(&ErrorReply::SYNTAX));
+        }
         for at in keys {
             words[first] = args.key(at);
             reply = self.call(&words)?;
@@ -126,11 +153,13 @@ impl Run<'_> {
     }
 
     /// Copies the values to an empty keyspace, runs the command there, and writes the changed keys back.
-    fn on_copies(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+    /// `others` are keys that the command reads without naming them.
+    fn on_copies(&mut self, spec: &CommandSpec, args: &Args<'_>, others: &[Vec<u8>]) -> Replied {
         let db_option = (3..args.len() - 1).rfind(|at| spec.name == "copy" && args.is(*at, "DB"));
         let target_db = db_option.and_then(|at| self.database(args.int32(at + 1)).ok());
         // Each key with its database, and whether the command may change the key.
-        let mut keys: BTreeMap<(u16, &[u8]), bool> = BTreeMap::new();
+        let mut keys: BTreeMap<(u16, &[u8]), bool> =
+            others.iter().map(|key| ((self.db, key.as_slice()), false)).collect();
         let _ = catalog::keys(spec, args, |at, flags| {
             let db = target_db.filter(|_| at == 2).unwrap_or(self.db);
             *keys.entry((db, args.key(at))).or_default() |= !flags.contains(KeyFlag::Ro);

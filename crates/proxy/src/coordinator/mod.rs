@@ -22,7 +22,7 @@ use std::{io, thread};
 
 use acl::User;
 use links::{MasterLinks, block_on};
-pub(crate) use plan::{is_confined, is_supported};
+pub(crate) use plan::{is_confined, is_supported, reads_any_key};
 use run::Run;
 use script::Interpreters;
 use transactions::coordinator::Attempt;

@@ -2,7 +2,7 @@
 
 use base::{ShardId, Slot};
 use catalog::routing::{Routing, routing};
-use catalog::{CommandSpec, Flag, Group};
+use catalog::{Args, CommandSpec, Flag, Group};
 use transactions::coordinator::Batch;
 use transactions::message::{Failure, Locks};
 
@@ -27,15 +27,23 @@ pub(crate) fn is_supported(spec: &CommandSpec) -> bool {
     }
 }
 
+/// Whether the command is a SORT with a pattern whose keys may be in any slot.
+pub(crate) fn reads_any_key(spec: &CommandSpec, args: &Args<'_>) -> bool {
+    matches!(spec.name, "sort" | "sort_ro") && catalog::pattern_slots(args, drop).is_some()
+}
+
 pub(super) fn locks_of(command: &Command) -> Locks {
     let (mut locks, args) = (Locks::default(), command.args());
     let Some(spec) = command.spec else { return locks };
-    // If the arguments do not say where the keys are, the command itself fails.
-    let _ = catalog::keys(spec, &args, |at, _| _ = locks.keys.insert(args.key(at).to_vec()));
+    if catalog::keys(spec, &args, |at, _| _ = locks.keys.insert(args.key(at).to_vec())).is_err() {
+        // The arguments do not say where the keys are, so the command fails at any shard.
+        return Locks::default();
+    }
     locks.all =
         routing(spec) == Routing::AllShards && (spec.has(Flag::Write) || spec.has(Flag::Readonly));
     if matches!(spec.name, "sort" | "sort_ro") {
         catalog::pattern_slots(&args, |_| locks.all = true);
+        locks.all |= reads_any_key(spec, &args);
     }
     locks
 }

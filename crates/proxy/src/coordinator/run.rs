@@ -111,7 +111,7 @@ impl Run<'_> {
         let place = match spec.name {
             "publish" | "spublish" => return plan::owner(args.key(1), self.map).map(Some),
             "select" => None,
-            "sort" | "sort_ro" if catalog::pattern_slots(&args, drop).is_some() => None,
+            _ if plan::reads_any_key(spec, &args) => None,
             _ if runs_script(spec) || routing(spec) == Routing::AllShards => None,
             _ => match Keys::of(spec, &args, self.map) {
                 Keys::None => return Ok(Some(self.home)),
@@ -136,6 +136,13 @@ impl Run<'_> {
                 Err(error) if error == NOT_SERVED => return Err(Failure::Unavailable),
                 Err(error) => return Ok(Some(error_reply(&error))),
             };
+        if let [only] = parts.as_slice()
+            && only.request == command.bytes
+            && Keys::of(spec, &command.args(), self.map) == Keys::Scattered
+        {
+            // The arguments are invalid, and no shard can lock all keys.
+            return Ok(None);
+        }
         split.version = self.settings.redis_version;
         loop {
             let mut replies = Vec::new();

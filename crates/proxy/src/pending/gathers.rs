@@ -15,6 +15,7 @@ use net::Token;
 use slab::Slab;
 
 use super::all_shards::AllShards;
+use super::expansion::Expansion;
 use super::pieces::Pieces;
 use super::rounds::Rounds;
 use crate::link::profile::ProfileId;
@@ -66,6 +67,8 @@ pub(crate) enum Plan {
     Last,
     /// The replies to a transaction that was carried out in pieces.
     Pieces(Pieces),
+    /// The reply to a transaction in which commands were split.
+    Expansion(Expansion),
     /// A blocking pop with keys in several shards.
     Rounds(Rounds),
     /// A command that waits for entries after the end of a stream.
@@ -74,7 +77,7 @@ pub(crate) enum Plan {
     Move { request: Vec<u8>, is_waiting: bool },
     /// OK, and then the reply. OK stands for the reply to a MULTI or CLIENT CACHING that no node has run.
     AfterOk,
-    /// The first error among the replies, or else OK.
+    /// The reply to WATCH: the first error, or else the first status. A lost link counts as OK.
     ErrorOrOk,
     /// All replies, concatenated.
     Sequence,
@@ -97,12 +100,16 @@ impl Plan {
                 Next::Reply(replies.get(1..).unwrap_or_default().concat())
             }
             Plan::Last => Next::Reply(last_reply(&replies.concat()).to_vec()),
+            Plan::Expansion(expansion) => Next::Reply(expansion.combine(replies.concat())),
             Plan::Pieces(pieces) => pieces.next(&replies),
             Plan::Rounds(rounds) => rounds.next(&replies),
             Plan::FromEnd(reading) => reading.next(replies.concat()),
             Plan::ErrorOrOk => {
-                let error = replies.into_iter().find(|reply| reply.starts_with(b"-"));
-                Next::Reply(error.unwrap_or_else(|| b"+OK\r\n".to_vec()))
+                let first =
+                    |kind| replies.iter().find(|reply| reply.first() == Some(&kind)).cloned();
+                Next::Reply(
+                    first(b'-').or_else(|| first(b'+')).unwrap_or_else(|| b"+OK\r\n".to_vec()),
+                )
             }
             Plan::AfterOk => Next::Reply([b"+OK\r\n".to_vec(), replies.concat()].concat()),
             Plan::Sequence | Plan::Move { .. } => Next::Reply(replies.concat()),

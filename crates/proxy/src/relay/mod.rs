@@ -18,6 +18,7 @@ mod gather;
 mod loss;
 pub(crate) mod messages;
 mod notes;
+mod pieces;
 mod receive;
 mod replicas;
 mod retry;

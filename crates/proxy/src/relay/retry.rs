@@ -22,9 +22,11 @@ use crate::link::queue::{Due, Recipient};
 use crate::link::{PATIENCE_MS, RETRY_MS};
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::pending::retries::Retry;
-use crate::pending::rounds;
+use crate::pending::{expansion, rounds};
 use crate::request::refusal::{Refusal, refusal};
-use crate::request::{Request, is_transaction, parse_commands, split_replies, timeout_reply};
+use crate::request::{
+    Command, Request, is_transaction, parse_commands, split_replies, timeout_reply,
+};
 use crate::routing::Destination;
 use crate::routing::dispatch::Dispatch;
 use crate::settings::CrossSlot;
@@ -157,6 +159,13 @@ impl Relay {
         }
     }
 
+    /// Whether the commands are a piece of a transaction that may become several pieces.
+    fn may_cut_again(&self, commands: &[Command], due: Due) -> bool {
+        self.env.view.settings.cross_slot == CrossSlot::InPieces
+            && commands[0].spec.is_some_and(|spec| spec.name == "multi")
+            && matches!(self.gathers.plans_above(due.to).next(), Some(Plan::Last | Plan::Pieces(_)))
+    }
+
     /// Sends a retry to the shard that has its keys now. Returns the retry if no shard has them.
     fn send_retry(&mut self, retry: Retry) -> Option<Retry> {
         let commands = parse_commands(&retry.request);
@@ -186,6 +195,11 @@ impl Relay {
                 );
                 if is_indivisible && self.env.view.settings.cross_slot == CrossSlot::Atomic {
                     self.coordinate(due.to, profile, request, None, dedicated_to);
+                } else if self.may_cut_again(&commands, due) {
+                    let mut queue: Vec<_> =
+                        commands.into_iter().skip(1).filter_map(expansion::queued).collect();
+                    queue.pop();
+                    self.send_transaction(due.to, profile, queue, None, None);
                 } else if let Some(spec) = only.filter(may_part) {
                     let Due { to, only_reads, since_ms, .. } = due;
                     let options = PartOptions { only_reads, dedicated_to, since_ms };

@@ -17,6 +17,8 @@ const DIALOGUES: &str = r##"
 MULTI; MSET @a 1 @b x; INCR @b; INCR @a; EXPIRE @b 100; MGET @a @b @c; DEL @a @c; PING; UNWATCH; EXEC; EXISTS @a @b
 MULTI; SET @a 1; SELECT 2; SET @b 2; SELECT 99; EXEC; MGET @a @b; SELECT 0; MGET @a @b
 MSET @a 1 @b 2; MULTI; DBSIZE; FLUSHDB; SET @c 3; KEYS *; SWAPDB 0 1; DBSIZE; EXEC; SELECT 1; GET @c
+MSETEX 2 @a 1 @b; LMPOP 3 @a @b LEFT; MULTI; ZUNIONSTORE @c 5 @b; GET @a; GET @b; EXEC
+RPUSH @a 1 2 3; MSET w1 9 w2 5; HSET {@b}2 f x; SORT @a BY w* GET # GET {@b}*->f; MULTI; SORT @a GET {@b}*->f; EXEC; SORT @a BY w* STORE @c; LRANGE @c 0 -1
 MULTI; SET @a 1; NOPE; SET @b 1; EXEC; EXISTS @a @b
 WATCH @a @b; SET @b 1; MULTI; SET @c 1; EXEC; WATCH @a; WATCH @b; MULTI; INCR @c; EXEC; WATCH @a @b; MULTI; EXEC
 SADD @a 1 2; SADD @b 2 3; MULTI; SINTERSTORE @c @a @b; SMOVE @a @c 1; SMOVE @a @c 9; SORT @c; EXEC
@@ -50,6 +52,23 @@ fn transactions_over_shards_behave_as_at_one_server() {
     a_pipeline_keeps_its_order_around_a_script(&instance);
     a_transaction_that_is_too_large_changes_nothing(&instance);
     scripts_have_the_rights_of_their_user(&instance);
+    pieces_take_commands_with_several_keys(&instance);
+}
+
+fn pieces_take_commands_with_several_keys(instance: &Instance<'_>) {
+    let (keys, mut client) = (instance.keys("pieces"), instance.client());
+    assert_eq!(client.say("CONFIG SET cross-slot-transactions yes"), ok());
+    let rename = format!("RENAME {} {}", keys[0], keys[1]);
+    eventually("the setting", || is_error(&client.say(&rename), "CROSSSLOT").then_some(()));
+    let dialogue = [
+        ("MULTI", ok()),
+        (&format!("MSET @ 1 {} 5", keys[1]), queued()),
+        ("INCR @", queued()),
+        (&format!("MGET {} @", keys[1]), queued()),
+        (&format!("DEL {}", keys.join(" ")), queued()),
+        ("EXEC", Array(vec![ok(), Integer(2), texts(&["5", "2"]), Integer(2)])),
+    ];
+    expect(&mut client, &keys[0], &dialogue);
 }
 
 fn replies_equal_those_of_one_server(instance: &Instance<'_>) {
@@ -138,6 +157,7 @@ fn scripts_have_the_rights_of_their_user(instance: &Instance<'_>) {
     assert!(is_error(&reply, "ERR ACL failure in script"), "{reply:?}");
     let dialogue = [
         ("SET @ 1", ok()),
+        (&format!("SORT {b} GET *"), error("ERR GET option of SORT denied")),
         (&format!("RENAME @ {c}"), error("NOPERM")),
         (&format!("RENAME @ {b}"), ok()),
     ];
