@@ -79,10 +79,9 @@ impl Bank {
     pub fn balances_at(&self, address: &str) -> io::Result<Vec<i64>> {
         balances(&mut connect(address)?, &self.accounts)
     }
-}
 
-impl Drop for Bank {
-    fn drop(&mut self) {
+    /// Stops the clients.
+    pub fn close(&mut self) {
         self.shared.is_over.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
             assert!(
@@ -90,6 +89,12 @@ impl Drop for Bank {
                 "a client of the bank has panicked"
             );
         }
+    }
+}
+
+impl Drop for Bank {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 

@@ -52,7 +52,8 @@ pub(crate) struct Options {
     /// Only mistakes whose description contains this word
     #[arg(long)]
     only: Option<String>,
-    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states or regions
+    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states, regions or
+    /// transactions
     #[arg(long)]
     check: Option<String>,
 }
@@ -113,6 +114,7 @@ impl Check {
             Check::Moves => "moves",
             Check::CrashStates => "crash-states",
             Check::Regions => "regions",
+            Check::Transactions => "transactions",
         }
     }
 
@@ -127,6 +129,7 @@ impl Check {
             Check::Fences | Check::Moves => ("kernel", &["moves::"]),
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
             Check::Regions => ("merge", &["simulation::regions_converge_through_all_faults"]),
+            Check::Transactions => ("transactions", &[]),
         }
     }
 
@@ -137,7 +140,7 @@ impl Check {
             Check::Mastership => Some(("SEEDS", "600")),
             Check::Replication => Some(("CUTS_SEEDS", "1000")),
             Check::CrashStates => Some(("CRASH_STATES", "10000")),
-            Check::Regions => Some(("SEEDS", "5000")),
+            Check::Regions | Check::Transactions => Some(("SEEDS", "5000")),
         }
     }
 

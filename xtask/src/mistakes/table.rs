@@ -22,6 +22,8 @@ pub(super) enum Check {
     CrashStates,
     /// `merge::it simulation`: three regions that all take writes.
     Regions,
+    /// `transactions::it`: a bank over three shards.
+    Transactions,
 }
 
 pub(super) struct Mistake {
@@ -399,5 +401,54 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "merge/src/key/groups.rs",
         right: "written <= self.horizon",
         wrong: "written <= self.stamp",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a part is prepared before all locks are taken",
+        file: "transactions/src/coordinator.rs",
+        right: "is_last && batch.is_empty() && is_other",
+        wrong: "is_last && is_other",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a step waits for locks in any order",
+        file: "transactions/src/coordinator.rs",
+        right: "*last < shard",
+        wrong: "*last < shard || true",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a commit without an answer counts as an abort",
+        file: "transactions/src/coordinator.rs",
+        right: "if decides { Failure::Unknown } else { Failure::Unavailable }",
+        wrong: "Failure::Unavailable",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a new master continues a part whose last steps it may lack",
+        file: "transactions/src/participant.rs",
+        right: "table.parts.get(&id).is_some_and(|part| part.is_live)",
+        wrong: "table.parts.contains_key(&id)",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a prepared part is aborted without asking the primary",
+        file: "transactions/src/participant.rs",
+        right: "!part.is_live && part.writes.is_empty()",
+        wrong: "!part.is_live",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a decision is forgotten while a part is open",
+        file: "transactions/src/participant.rs",
+        right: "*state != State::Open",
+        wrong: "*state != State::Open || true",
+    },
+    Mistake {
+        check: Check::Transactions,
+        what: "a commit is answered before the replicas have its records",
+        file: "transactions/src/participant.rs",
+        right: "(Response::Done { replies, has_written }, needs_successors)",
+        wrong: "(Response::Done { replies, has_written }, false)",
     },
 ];

@@ -429,10 +429,11 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
 /// Transactions over shards run during a scaling, a failover and a backup. The total must be 0 at all times, and in the backup.
 fn bank(operator: &mut Operator<'_>) -> Result<()> {
     let (storm, number) = (operator.storm, operator.counts.operations);
-    let bank = Bank::open(&format!("account-{number}"), &storm.endpoints);
+    let mut bank = Bank::open(&format!("account-{number}"), &storm.endpoints);
     shards(operator)?;
     failover(operator)?;
     let id = backup(operator)?;
+    bank.close();
     let port = restore_as_new(operator, &id)?;
     for port in [port, PORT] {
         let balances = operator.insist(|_| {

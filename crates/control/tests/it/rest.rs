@@ -307,8 +307,10 @@ async fn no_instance_gets_a_redis_version_while_a_host_lacks_the_parameter() {
     client.create_instance(&instance("first", 0, 7001)).await.expect("create");
     host.exchange(client).await.expect("orders");
     assert_eq!(host.orders.nodes[0].params["redis-version"], "7.4");
+    assert_eq!(host.orders.nodes[0].params["cross-slot-transactions"], "atomic");
 
-    host.capabilities = host.capabilities - api::Capability::RedisVersion;
+    host.capabilities =
+        host.capabilities - api::Capability::RedisVersion - api::Capability::Transactions;
     host.exchange(client).await.expect("orders");
     assert!(host.orders.nodes[0].params.is_empty());
     let mut versioned = instance("cache", 1, 7000);

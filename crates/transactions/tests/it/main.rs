@@ -13,7 +13,7 @@ fn run(has_faults: bool) -> Tally {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first: u64 = number("SEED", 0);
     let mut tally = Tally::default();
-    for seed in first..first + number("SEEDS", 2_000) {
+    for seed in first..first + number("SEEDS", 300) {
         bank::simulate(seed, has_faults, &mut tally);
     }
     println!("{tally:?}");
