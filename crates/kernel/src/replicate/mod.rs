@@ -527,11 +527,11 @@ impl Replication {
         around.env.holds.pause = None;
         match &self.role {
             _ if self.farewell.is_some() => {}
-            Role::Replica(_) => {
+            Role::None | Role::Replica(_) => {
                 around.front.unblock_all(ROLE_CHANGED);
                 around.front.dismiss_clients();
             }
-            Role::None | Role::Master(_) => around.front.close_clients(),
+            Role::Master(_) => around.front.close_clients(),
         }
         if let Role::Master(mastership) = &mut self.role {
             self.lease.revoke();

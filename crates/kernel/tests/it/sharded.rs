@@ -117,6 +117,17 @@ fn a_node_answers_for_the_slots_of_its_shard() {
     assert!(heard.starts_with("ERR Can not run script on cluster"), "{heard}");
 }
 
+/// A proxy that loses its link cannot know that its pending writes were refused.
+#[test]
+fn the_link_of_a_proxy_survives_the_first_role() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let mut link = node.proxy();
+    check(&mut link, &[("POLLUX SERVE default 0 2", "OK"), ("SET bar 1", NOT_SERVED)]);
+    agent.make_master(1, here, LONG_MS);
+    check(&mut link, &[("SET bar 1", "OK")]);
+}
+
 #[test]
 fn hotkeys_records_only_the_selected_slots() {
     let (_dir, _node, mut agent) = one_node();
