@@ -533,7 +533,13 @@ impl Driver {
             let retries = self.listeners.iter().filter_map(|listener| listener.retry_at);
             let retry = retries.min().map(|at| at.saturating_duration_since(Instant::now()));
             let (paced, blocked) = (self.pacing.patience(), self.blocking.patience());
-            [timeout, retry, self.next_deadline(), paced, blocked].into_iter().flatten().min()
+            match (retry, self.next_deadline(), paced, blocked) {
+                // The usual case, which every turn pays for.
+                (None, None, None, None) => timeout,
+                (_, deadline, ..) => {
+                    [timeout, retry, deadline, paced, blocked].into_iter().flatten().min()
+                }
+            }
         };
         self.is_woken |= self.poll.wait(self.ring.as_deref_mut(), timeout)?;
         if std::mem::take(&mut self.is_woken) {
