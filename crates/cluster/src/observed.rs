@@ -113,6 +113,8 @@ pub struct SeenHost {
     pub vips: Option<Vips>,
     /// Nodes that have a process or data there, with their instances as far as the agent knows them.
     pub nodes: BTreeMap<NodeId, Option<String>>,
+    /// The proxies that run on the host, including proxies that the state has dropped.
+    pub proxies: BTreeSet<ProxyId>,
     /// Sockets of other programs.
     pub listeners: Vec<SocketAddr>,
     /// What the clock of the host showed then.
@@ -257,6 +259,7 @@ impl Observed {
         if promoted_on.is_some_and(|number| report.agent.number() < number) {
             return Err(ReportRefused::OutOfOrder);
         }
+        let running = report.proxies.iter().filter(|told| told.process.running().is_some());
         let seen = SeenHost {
             agent: report.agent.clone(),
             place: report.place.clone(),
@@ -269,6 +272,7 @@ impl Observed {
                 .filter(|told| told.process != ProcessState::Removed)
                 .map(|told| (told.node, told.instance.clone()))
                 .collect(),
+            proxies: running.map(|told| told.proxy).collect(),
             listeners: report.listeners.clone(),
             time: report.time,
             isolation: report.isolation.clone(),

@@ -114,6 +114,7 @@ mod tests {
                 certificates: Vec::new(),
                 vips: None,
                 nodes: BTreeMap::new(),
+                proxies: [].into(),
                 listeners: Vec::new(),
                 time: Some(UnixMs(TODAY.0.saturating_add_signed(*ahead_ms))),
                 isolation: None,

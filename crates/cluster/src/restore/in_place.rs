@@ -4,6 +4,7 @@
 use api::{Edition, ScaleRequest, Spec};
 use base::{ProxyId, Tick, UnixMs};
 
+use crate::mastership::vip;
 use crate::observed::Observed;
 use crate::operations::model::{Phase, is_recent};
 use crate::placement::resources::open_hosts;
@@ -54,6 +55,34 @@ pub(crate) fn has_same_proxies(
 ) -> bool {
     let homes = proxy_homes(desired, observed, new, now);
     homes.is_none_or(|homes| rehome_proxy(desired, new, &homes).is_none())
+}
+
+/// Why clients may still miss the restored data after the exchange. Silent hosts do not count.
+///
+/// The proxies of both instances share the port, and the replaced masters acknowledge writes until they end.
+pub fn why_not_switched(
+    desired: &State,
+    observed: &Observed,
+    new: &Instance,
+    now: Tick,
+) -> Option<String> {
+    let id = desired.id_of(new);
+    let (_, former) = desired.newest_deleted(&new.name, |it| it.is_replaced && it.id() == id)?;
+    let is_heard = |host: &str| observed.host_silent_ms(host, now) < desired.timing.host_silent_ms;
+    for host in former.proxy_hosts.iter().filter(|host| is_heard(host)) {
+        let running = observed.hosts.get(host).map(|seen| &seen.proxies);
+        if running.is_none_or(|all| all.iter().any(|id| !desired.proxies.contains_key(id))) {
+            return Some(format!("a former proxy on host {host} has not ended"));
+        }
+    }
+    for (master, _) in former.shards.iter().filter_map(|shard| shard.mastership.holder()) {
+        let node = former.nodes.iter().find(|node| node.id == master);
+        if node.is_some_and(|node| is_heard(&node.host)) && !observed.is_at_rest(master) {
+            return Some(format!("the former master {master} has not ended"));
+        }
+    }
+    let is_opening = vip::opened(desired, observed, &new.name, 0, now) == Ok(false);
+    is_opening.then(|| "the endpoint is not open on every host".to_owned())
 }
 
 /// How a restored instance differs from the instance that it has replaced. `None`: there is no difference.

@@ -13,7 +13,7 @@ pub mod recycle_bin;
 pub(crate) mod state;
 
 pub use erasure::erasure;
-pub use in_place::{Resize, awaits_resize, has_lapsed, resize};
+pub use in_place::{Resize, awaits_resize, has_lapsed, resize, why_not_switched};
 pub(crate) use in_place::{has_same_proxies, proxy_homes, rehome_proxy};
 pub use inheritance::{Inheritance, inheritance};
 pub use keys::{add_memory, misfit};

@@ -12,6 +12,7 @@ use base::{NodeId, ShardId, SlotSet, Tick, UnixMs};
 use crate::backups::model::BackupChange;
 use crate::mastership::vip;
 use crate::observed::Observed;
+use crate::placement::model::Proxy;
 use crate::restore;
 use crate::restore::model::{Restoration, SeededShard};
 use crate::state::{Command, Instance, Shard, State};
@@ -214,7 +215,7 @@ fn is_as_safe(
         && shards(desired, new).all(has_enough)
 }
 
-/// Whether clients would be served at its endpoint.
+/// Whether clients would be served at the endpoint of the instance.
 pub fn serves(desired: &State, observed: &Observed, instance: &Instance, now: Tick) -> bool {
     let is_cluster = instance.edition == Edition::Cluster;
     let has_master = |shard: &Shard| {
@@ -223,9 +224,13 @@ pub fn serves(desired: &State, observed: &Observed, instance: &Instance, now: Ti
             master.phase == NodePhase::Ready && (is_cluster || observed.is_open(desired, master))
         })
     };
+    let is_at_endpoint = |proxy: &Proxy| {
+        let seen = observed.proxies.get(&proxy.id).filter(|seen| seen.serves());
+        let listens = seen.and_then(|seen| seen.state.as_ref()?.listens);
+        listens.is_some_and(|at| desired.endpoint_on(instance, &proxy.host).parse() == Ok(at))
+    };
     let is_reached = || {
-        let mut proxies = desired.proxies_of(&instance.name);
-        proxies.any(|proxy| observed.proxies.get(&proxy.id).is_some_and(|seen| seen.serves()))
+        desired.proxies_of(&instance.name).any(is_at_endpoint)
             && vip::status(observed, instance, now).is_none_or(|vip| !vip.hosts.is_empty())
     };
     shards(desired, instance).all(has_master) && (!is_cluster || is_reached())

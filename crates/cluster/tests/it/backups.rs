@@ -2,15 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{BackupPolicy, Edition, EventKind, OperationKind, Removal, Role, ScaleRequest, Seed};
-use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, UnixMs};
+use api::{
+    Agent, BackupPolicy, Edition, EventKind, HostReport, OperationKind, ProcessId, ProcessState,
+    ProxyOrder, ProxyReport, ProxyState, Removal, Role, ScaleRequest, Seed,
+};
+use base::{ClusterId, Epoch, NodeId, Position, ShardId, SlotSet, Tick, UnixMs};
 use cluster::alarms::model::{InstanceAlarmChange, RuleChange};
 use cluster::backups::model::BackupChange;
+use cluster::observed::Observed;
 use cluster::operations::model::{Operation, Phase};
-use cluster::orders::orders;
+use cluster::orders::{orders, proxy_orders};
 use cluster::resharding::model::SlotChange;
 use cluster::restore::model::{Keep, RecoveryChange, Restoration, SeededShard, Undeletion};
-use cluster::restore::{Resize, has_lapsed, recycle_bin, resize};
+use cluster::restore::{Resize, has_lapsed, recycle_bin, resize, why_not_switched};
 use cluster::state::{Applied, Command, Mastership, Rejected, State};
 
 use crate::sharded::{self, order, promote};
@@ -246,6 +250,58 @@ fn a_restored_instance_gets_the_size_that_its_predecessor_had_last() {
     let former = state.recycle_bin.values_mut().next().expect("the replaced instance");
     former.instance.edition = Edition::Standard;
     assert_eq!(resize(&state, "shop").and_then(|it| it.edition), Some(Edition::Standard));
+}
+
+#[test]
+fn clients_are_switched_over_when_only_the_restored_instance_can_answer() {
+    let mut state = sharded::world();
+    promote(&mut state, 0, 1);
+    change(&mut state, restoration("shop.restored", halves(), Some("shop"))).expect("restore");
+    let before = state.clone();
+    change(&mut state, BackupChange::Exchange { name: "shop.restored".into() }).expect("exchange");
+    let process = ProcessState::Running { process: ProcessId { pid: 1, started: 1 } };
+    let observe = |orders: &[ProxyOrder], master: &ProcessState| {
+        let mut observed = Observed::new(Tick(0));
+        let proxies = orders.iter().map(|order| ProxyReport {
+            proxy: order.proxy,
+            process: process.clone(),
+            state: Some(ProxyState { listens: Some(order.listen), ..ProxyState::default() }),
+            error: None,
+            last_exit: None,
+        });
+        for host in state.hosts.keys() {
+            let mut report =
+                HostReport::new(ClusterId(1), host, Agent { start: u64::MAX, ..Agent::default() });
+            report
+                .proxies
+                .extend(proxies.clone().filter(|it| before.proxies[&it.proxy].host == *host));
+            observed.accept(ClusterId(1), &state, &report, Tick(0)).expect("a report");
+        }
+        observed.at_rest.insert(NodeId(1), master.clone());
+        observed
+    };
+    let orders = |state: &State| {
+        Vec::from_iter(state.hosts.keys().flat_map(|host| proxy_orders(state, host)))
+    };
+    let (old, unmoved): (Vec<_>, Vec<_>) =
+        orders(&before).into_iter().partition(|it| it.instance == "shop");
+    let (moved, ended) = (orders(&state), ProcessState::Absent);
+    for (observed, silent_ms, expect) in [
+        (Observed::new(Tick(0)), 0, "a former proxy"),
+        (observe(&[&old[1..], &moved].concat(), &ended), 0, "a former proxy"),
+        (observe(&moved, &process), 0, "the former master"),
+        (observe(&unmoved, &ended), 0, "the endpoint is not open"),
+        (observe(&moved, &ended), 0, "switched"),
+        (observe(&old, &process), state.timing.host_silent_ms, "switched"),
+    ] {
+        let why = why_not_switched(
+            &state,
+            &observed,
+            &state.instances["shop"],
+            Tick(0).plus_ms(silent_ms),
+        );
+        assert!(why.as_deref().unwrap_or("switched").starts_with(expect), "{expect}: {why:?}");
+    }
 }
 
 #[test]

@@ -172,10 +172,21 @@ fn read_host(desired: &mut State, observed: &mut Observed, line: &str, now: Tick
     });
     let listeners =
         after("listens").map(|at| at.parse().expect("an address")).into_iter().collect();
-    let (certificates, nodes) = (Vec::new(), BTreeMap::new());
+    let (certificates, nodes, proxies) = (Vec::new(), BTreeMap::new(), [].into());
     let (time, isolation, cut) = (None, None, api::CutReport::default());
-    let seen =
-        SeenHost { agent, place, at, certificates, vips, nodes, listeners, time, isolation, cut };
+    let seen = SeenHost {
+        agent,
+        place,
+        at,
+        certificates,
+        vips,
+        nodes,
+        proxies,
+        listeners,
+        time,
+        isolation,
+        cut,
+    };
     observed.hosts.insert(name, seen);
 }
 

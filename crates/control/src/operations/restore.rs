@@ -22,7 +22,7 @@ use cluster::instances::fit;
 use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
 use cluster::restore::model::{RecoveryChange, Restoration};
 use cluster::restore::recovery::{self, Damage, Joined, Wish, stand_in};
-use cluster::restore::{Inheritance, has_lapsed, inheritance};
+use cluster::restore::{Inheritance, has_lapsed, inheritance, why_not_switched};
 use cluster::state::{Command, Instance, State};
 use futures_util::future::join_all;
 use serde::de::IgnoredAny;
@@ -490,7 +490,7 @@ pub(super) fn loading<'a>(runner: &Runner, state: &'a State) -> Option<&'a Insta
     state.instance_of(runner.operation.shard?).filter(|instance| !instance.deleting)
 }
 
-/// Waits until clients are served with the restored data. `new`: the first name of the new instance.
+/// Waits until clients are served with the restored data only. `new`: the first name of the new instance.
 pub(super) async fn until_served(runner: &Runner, new: &str) -> Result<Loaded, ApiError> {
     let mut troubled_since: Option<Instant> = None;
     let loaded = runner.until(|state, observed, now| {
@@ -499,12 +499,16 @@ pub(super) async fn until_served(runner: &Runner, new: &str) -> Result<Loaded, A
             return Err(conflict(text).hint("`pollux events` says why"));
         };
         let is_in_place = !state.replacing.contains_key(&instance.name);
-        if is_in_place && recovery::serves(state, observed, instance, now) {
+        let serves = is_in_place && recovery::serves(state, observed, instance, now);
+        let switching = why_not_switched(state, observed, instance, now).filter(|_| serves);
+        if serves && switching.is_none() {
             let endpoint = state.endpoints(instance).into_iter().next().unwrap_or_default();
             return Ok(Progress::Done(Loaded::Serves(endpoint)));
         }
         let recovery::Progress { percent, text, trouble, damage } =
             recovery::progress(state, observed, instance, now);
+        let text = switching.as_ref().map_or(text, |why| format!("switches clients over: {why}"));
+        let trouble = switching.or(trouble);
         troubled_since = trouble.as_ref().map(|_| troubled_since.unwrap_or_else(Instant::now));
         let is_lasting = troubled_since.is_some_and(|since| since.elapsed() > TROUBLE_MAX);
         Ok(match (damage, trouble.filter(|_| is_lasting)) {

@@ -9,7 +9,7 @@ use testkit::differential::{Peer, RedisServer, Script};
 use testkit::site::{Site, kill, signal};
 use testkit::wait::eventually;
 
-use super::load::detailed_contents;
+use super::load::{detailed_contents, words};
 use super::{POLLUX, json, redis, refused, send, text};
 
 /// Runs the commands, and returns the path of the server's RDB file.
@@ -48,7 +48,12 @@ fn restore_and_undo(site: &Site, shards: usize) {
     assert_eq!(list(&site.instance("default").unwrap()["shards"]).len(), shards);
     site.run_line("backup create default");
 
+    // An open transaction keeps a replaced proxy running for some seconds.
+    let (mut holder, replaced) = (site.client(), site.pids_of("proxy"));
+    assert_eq!(words(holder.say("MULTI")), ["OK"]);
+    assert_eq!(replaced.is_empty(), shards == 1);
     site.run_line("restore default --undo");
+    assert!(site.pids().iter().all(|pid| !replaced.contains(pid)), "a replaced proxy runs");
     assert_eq!(detailed_contents(&endpoint), before);
 }
 
