@@ -9,7 +9,6 @@ pub(super) const CHECKS: &[Check] = &[
     every_shard_has_every_type,
     replies_come_in_the_order_of_the_requests,
     keys_of_several_shards_in_one_command,
-    what_cannot_be_split_is_refused,
     sets_of_several_shards_are_combined_or_refused,
     scripts_run_where_their_keys_are,
     a_script_for_the_debugger_does_not_run,
@@ -99,7 +98,7 @@ fn keys_of_several_shards_in_one_command(instance: &Instance<'_>) {
     }
 }
 
-fn what_cannot_be_split_is_refused(instance: &Instance<'_>) {
+pub(super) fn what_cannot_be_split_is_refused(instance: &Instance<'_>) {
     let keys = instance.keys("apart");
     let (here, there) = (&keys[0], &keys[2]);
     let mut client = instance.client();
@@ -158,16 +157,18 @@ fn scripts_run_where_their_keys_are(instance: &Instance<'_>) {
     let loaded = client.call(&[b"FUNCTION", b"LOAD", b"REPLACE", library]).unwrap();
     assert_eq!(loaded, text("lib"));
     let keys = instance.keys("script");
+    let is_atomic = strings(&client.say("CONFIG GET cross-slot-transactions"))[1] == "atomic";
     for (shard, key) in keys.iter().enumerate() {
-        let other = &keys[(shard + 1) % keys.len()];
+        let other = instance.key((shard + 1) % keys.len(), "undeclared");
+        assert_eq!(client.say(&format!("SET {other} far")), ok());
         let read = format!("EVALSHA {hash} 1 @");
         let foreign = format!("EVAL return(redis.call('GET',ARGV[1])) 1 @ {other}");
         let dialogue = [
             ("EVAL return(redis.call('INCR',KEYS[1])) 1 @", Integer(1)),
             ("FCALL add 1 @", Integer(2)),
             (read.as_str(), text("2")),
-            // Another shard may have it, so nil could be wrong.
-            (foreign.as_str(), error("")),
+            // Another shard has the key, so nil would be wrong.
+            (foreign.as_str(), if is_atomic { text("far") } else { error("") }),
         ];
         expect(&mut client, key, &dialogue);
     }

@@ -27,16 +27,26 @@ use super::{POLLUX, clients};
 
 type Check = fn(&Instance<'_>);
 
-/// A check that fails does not keep the next ones from running. The panics say which have failed, and why.
-/// The instance has the setting of older instances; `transactions` and `page` test the setting `atomic`.
 #[test]
 fn clients_use_all_shards_as_if_they_were_one_server() {
-    let site = running(
-        POLLUX,
-        &["--shards", "3", "--proxies", "2", "--set", "cross-slot-transactions=no"],
+    run_checks(&[], &[]);
+}
+
+/// Instances of older releases have this setting.
+#[test]
+fn clients_use_all_shards_without_transactions_over_shards() {
+    run_checks(
+        &["--set", "cross-slot-transactions=no"],
+        &[commands::what_cannot_be_split_is_refused],
     );
+}
+
+/// A check that fails does not keep the next checks from running. The panics say which have failed, and why.
+fn run_checks(options: &[&str], further: &[Check]) {
+    let site = running(POLLUX, &[&["--shards", "3", "--proxies", "2"], options].concat());
     let instance = Instance::ready(&site, "default");
     let checks = [
+        further,
         commands::CHECKS,
         keyspace::CHECKS,
         sessions::CHECKS,

@@ -42,12 +42,27 @@ type Words = Vec<Vec<u8>>;
 
 #[test]
 fn commands_behave_as_their_page_says() {
+    check_page(PAGE, &[]);
+}
+
+#[test]
+fn transactions_over_shards_are_refused_with_the_setting_no() {
+    let msetnx = "| MSETNX | works | one slot |";
+    let page = PAGE
+        .replace(&format!("{msetnx} transaction"), &format!("{msetnx} one shard"))
+        .replace("| transaction |", "| one slot |");
+    assert!(page != PAGE, "the page marks no transaction");
+    check_page(&page, &["--set", "cross-slot-transactions=no"]);
+}
+
+fn check_page(page: &str, options: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
     let server = standalone(dir.path());
     let sizes = ["--shards", "3", "--proxies", "1", "--replicas", "0"];
-    let site = running(POLLUX, &[&sizes[..], &["--set", "enable-debug-command=yes"]].concat());
+    let site =
+        running(POLLUX, &[&sizes[..], options, &["--set", "enable-debug-command=yes"]].concat());
     let mut trial = Trial::new(&server, Instance::ready(&site, "default"));
-    let rows: Vec<Row> = PAGE.lines().filter_map(Row::parse).collect();
+    let rows: Vec<Row<'_>> = page.lines().filter_map(Row::parse).collect();
     let (mut tried, mut faults) = (BTreeSet::new(), Vec::new());
     for line in EXAMPLES.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let example = Example::parse(line);
@@ -76,16 +91,16 @@ pub(super) fn standalone(dir: &Path) -> Server {
 }
 
 /// What the page says of a command.
-struct Row {
-    command: &'static str,
-    standalone: &'static str,
-    at_a_node: &'static str,
-    through_a_proxy: &'static str,
+struct Row<'a> {
+    command: &'a str,
+    standalone: &'a str,
+    at_a_node: &'a str,
+    through_a_proxy: &'a str,
 }
 
-impl Row {
+impl Row<'_> {
     /// `None`: the line is none of these tables.
-    fn parse(line: &'static str) -> Option<Row> {
+    fn parse(line: &str) -> Option<Row<'_>> {
         let cells: Vec<&str> = line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ").collect();
         let [command, standalone, at_a_node, through_a_proxy] = cells[..] else { return None };
         let row = Row { command, standalone, at_a_node, through_a_proxy };
@@ -107,7 +122,8 @@ fn refusal(cell: &str, spread: Spread) -> Option<String> {
     match cell {
         "works" | "transaction" | "this node" | "first shard" | "no effect" => None,
         "one slot" if spread == Spread::OneSlot => None,
-        "one slot" => Some("-CROSSSLOT ".to_owned()),
+        "one shard" if spread != Spread::SeveralShards => None,
+        "one slot" | "one shard" => Some("-CROSSSLOT ".to_owned()),
         "refused" => Some("-".to_owned()),
         _ => match cell.strip_prefix("refused: ") {
             Some(reason) => Some(format!("-ERR {reason}\r\n")),
@@ -131,7 +147,7 @@ impl Example {
     }
 
     /// That of its last command.
-    fn row<'r>(&self, rows: &'r [Row]) -> Option<&'r Row> {
+    fn row<'r>(&self, rows: &'r [Row<'r>]) -> Option<&'r Row<'r>> {
         let (_, last) = self.text.rsplit_once("; ").unwrap_or(("", self.text));
         let find = |name: &str| rows.iter().find(|row| row.command.eq_ignore_ascii_case(name));
         let words: Vec<&str> = last.split(' ').collect();
@@ -211,7 +227,7 @@ impl<'a> Trial<'a> {
     }
 
     /// What is not as the page says.
-    fn check(&mut self, row: &Row, example: &Example, spread: Spread) -> Vec<String> {
+    fn check(&mut self, row: &Row<'_>, example: &Example, spread: Spread) -> Vec<String> {
         let (commands, keys) = self.commands(example, spread);
         let preparation = &commands[..commands.len() - 1];
         let is_tried = example.mark != "cluster";
@@ -310,7 +326,7 @@ impl<'a> Trial<'a> {
     }
 }
 
-fn is_like(model: &Outcome, found: &Outcome, row: &Row, example: &Example) -> bool {
+fn is_like(model: &Outcome, found: &Outcome, row: &Row<'_>, example: &Example) -> bool {
     match example.mark {
         "form" => is_same_kind(&model.reply, &found.reply),
         _ => is_same_reply(row.command, &model.reply, &found.reply),
