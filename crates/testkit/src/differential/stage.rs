@@ -10,6 +10,7 @@
 //! - Nothing is guessed from time: whether a client is parked is asked of `CLIENT LIST`, and what a subscriber has heard
 //!   ends with the answer to a PING.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use super::compare::{self, Promise, Release};
@@ -141,6 +142,8 @@ pub(super) struct Stage<'a> {
     heard_errors: usize,
     /// Every command may give the subscriber something to hear.
     tells_events: bool,
+    /// The keys for which PFADD has failed with INVALIDOBJ on both servers.
+    damaged_sketches: BTreeSet<Vec<u8>>,
 }
 
 impl<'a> Stage<'a> {
@@ -158,6 +161,7 @@ impl<'a> Stage<'a> {
             pings: 0,
             heard_errors: 0,
             tells_events: false,
+            damaged_sketches: BTreeSet::new(),
         })
     }
 
@@ -339,6 +343,13 @@ impl<'a> Stage<'a> {
             _ => report.count(&said, !redis.is_error()),
         }
         let is_same = same(self.release, actor, name, &to_redis, (&redis, &pollux))?;
+        if name == "PFADD" && redis.to_string().starts_with("-INVALIDOBJ") {
+            if is_same {
+                self.damaged_sketches.insert(step.args[1].clone());
+            } else if self.damaged_sketches.contains(&step.args[1]) {
+                return Ok(Some(Unlike::new(&format!("(fails again) {redis}"), &pollux)));
+            }
+        }
         let unlike = (!is_same).then(|| {
             let queued = actor.queued.as_deref().filter(|_| name == "EXEC");
             let inside =

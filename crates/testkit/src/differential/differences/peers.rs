@@ -204,7 +204,7 @@ const ACCEPTED: &[Accepted] = &[
     row(
         BOTH,
         "PFADD",
-        Contain("-INVALIDOBJ", ":"),
+        Contain("(fails again) -INVALIDOBJ", ":"),
         "the peers keep a part of an earlier PFADD that failed on a damaged sketch",
     )
     .with_other_data(),
