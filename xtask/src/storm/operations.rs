@@ -32,6 +32,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "zones", what: "a zone is failed over and back", weight: 1, run: zones },
     Operation { name: "failover", what: "a master hands over", weight: 2, run: failover },
     Operation { name: "parameter", what: "encodings change", weight: 1, run: parameter },
+    Operation {
+        name: "proxy-mode",
+        what: "the rules for order and transactions change",
+        weight: 1,
+        run: proxy_mode,
+    },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
     Operation { name: "in-place", what: "a restore in place", weight: 1, run: in_place },
@@ -236,6 +242,17 @@ pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
     let name = *operator.random.pick(&["hash", "set", "zset"]);
     let entries = *operator.random.pick(&[0, 4, 128]);
     operator.command(&format!("instance set {INSTANCE} {name}-max-listpack-entries={entries}"))
+}
+
+/// The order stays for the next operations. Transactions become atomic again, because the bank needs that.
+fn proxy_mode(operator: &mut Operator<'_>) -> Result<()> {
+    let order = *operator.random.pick(&["wakeups", "full", "shard"]);
+    let mode = *operator.random.pick(&["no", "yes"]);
+    operator.command(&format!(
+        "instance set {INSTANCE} proxy-order={order} cross-slot-transactions={mode}"
+    ))?;
+    shards(operator)?;
+    operator.command(&format!("instance set {INSTANCE} cross-slot-transactions=atomic"))
 }
 
 fn version(operator: &mut Operator<'_>) -> Result<()> {
