@@ -36,7 +36,7 @@ pub(crate) struct CommandLogs {
 }
 
 impl CommandLogs {
-    /// Replaces a proxy's link by its client in the entries with this ticket.
+    /// Sets the client's address and name in the entries with this ticket. Until then, these entries name the proxy.
     pub(crate) fn name_client(&mut self, ticket: u64, address: &str, name: &[u8]) {
         for log in [&mut self.slow, &mut self.large_requests, &mut self.large_replies] {
             let is_recent = |entry: &&mut Entry| entry.ticket.is_none_or(|own| own >= ticket);

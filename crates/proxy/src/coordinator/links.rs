@@ -17,15 +17,12 @@ use transactions::message::{Failure, Request, Response, decode, encode};
 use wire::resp::scan::ReplyScanner;
 
 use crate::env::Env;
-use crate::link::{PATIENCE_MS, reach, write_hello};
+use crate::link::{CONNECT_PATIENCE, PATIENCE_MS, reach, return_input, write_hello};
 use crate::map::Map;
 use crate::split::Raw;
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
 /// The time between two checks for a new master, while a response is due.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
-/// How many more bytes of an incomplete response are read before the response is scanned again.
-const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
 /// Runs a future that uses [`MasterLinks`].
 pub(super) fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -95,12 +92,11 @@ impl MasterLinks {
             }
             let input = self.net.take_input(token);
             let reply = scanner.find_end(&input).ok()?.map(|end| input[..end].to_vec());
-            let length = input.len();
-            self.net.put_input(token, input, reply.as_ref().map_or(0, Vec::len));
-            if reply.is_none() && length > 0 {
-                self.net.allow_input(token, length + PARTIAL_BYTES_MORE, scanner.expected());
+            if !input.is_empty() {
                 heard_ms = self.env.hub.now_ms();
             }
+            let used = reply.as_ref().map_or(0, Vec::len);
+            return_input(&mut self.net, token, input, used, scanner.expected());
             while let Some(event) = self.events.pop() {
                 if let Event::Ended { token } | Event::Closed { token, .. } = event {
                     self.close_where(|_, link| link.1 == token);

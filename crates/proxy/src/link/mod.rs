@@ -32,6 +32,10 @@ use crate::scripts::Sha;
 
 /// How long requests wait for a shard that has no master, ms.
 pub(crate) const PATIENCE_MS: u64 = 10_000;
+/// The timeout of one attempt to connect to a node.
+pub(crate) const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
+/// How many more bytes of an incomplete reply are read before the reply is scanned again.
+const PARTIAL_BYTES_MORE: usize = 1 << 20;
 /// The pause before a retry or a new attempt to connect, ms.
 pub(crate) const RETRY_MS: u64 = 20;
 /// How long a former master may still answer the requests that it has received, ms. Unless it hangs, a former master
@@ -223,6 +227,22 @@ pub(crate) fn reach(
     match connector {
         None => net.connect(node.address, &options, patience),
         Some(tls) => net.connect_tls(node.address, &options, patience, tls, &name),
+    }
+}
+
+/// Returns a node's input to the driver, without the first `used` bytes. `expected` is the length of an incomplete reply, or 0.
+#[inline]
+pub(crate) fn return_input(
+    net: &mut Driver,
+    token: Token,
+    input: Vec<u8>,
+    used: usize,
+    expected: usize,
+) {
+    let left = input.len() - used;
+    net.put_input(token, input, used);
+    if left > 0 {
+        net.allow_input(token, left + PARTIAL_BYTES_MORE, expected);
     }
 }
 

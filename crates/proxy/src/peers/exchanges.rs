@@ -3,7 +3,6 @@
 //! All proxies join at the nodes with the lowest ids. A node's role does not matter, so a failover changes nothing here.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use base::ShardId;
 use base::routes::{NodeRoute, Routes};
@@ -14,20 +13,17 @@ use trust::Role;
 use wire::resp::scan::ReplyScanner;
 
 use crate::conf::Conf;
-use crate::link::{PATIENCE_MS, reach, write_hello};
+use crate::link::{CONNECT_PATIENCE, PATIENCE_MS, reach, return_input, write_hello};
 
 const EXCHANGES_MAX: usize = 3;
-/// The time between two JOIN on a link, ms.
+/// A proxy sends JOIN with its number of clients to each exchange this often, ms.
 const JOIN_MS: u64 = 1000;
 /// The pause before a new attempt to connect, ms.
 const RECONNECT_MS: u64 = 200;
 /// An exchange that has not answered a JOIN for this long (ms) is used only if no other exchange answers.
 const SLOW_MS: u64 = 500;
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
 /// A link with more unsent bytes takes no further request.
 const UNSENT_BYTES_MAX: usize = 32 << 20;
-/// How many more bytes of an incomplete note are read before the note is scanned again.
-const PARTIAL_BYTES_MORE: usize = 1 << 20;
 
 #[derive(Debug)]
 struct Exchange {
@@ -159,11 +155,7 @@ impl Exchanges {
             }
             (at, exchange.asked_ms) = (at + length, None);
         }
-        let left = input.len() - at;
-        self.net.put_input(token, input, at);
-        if left > 0 {
-            self.net.allow_input(token, left + PARTIAL_BYTES_MORE, scanner.expected());
-        }
+        return_input(&mut self.net, token, input, at, scanner.expected());
         notes
     }
 

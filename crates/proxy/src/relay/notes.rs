@@ -62,7 +62,7 @@ impl Relay {
         self.profiles.release(profile);
     }
 
-    /// If the client of this link subscribes at several shards, lets these shards ask for receipts of their messages.
+    /// Tells the shards of a subscriber that this proxy can confirm their messages. A subscriber at one shard needs no receipts.
     pub(super) fn offer_receipts(&mut self, id: LinkId) {
         let purpose @ Purpose::Listen { client } = self.links[id].purpose else { return };
         let Some(client) = self.clients.get(client).filter(|_| !self.links[id].confirms) else {

@@ -8,12 +8,10 @@ use tracing::{debug, warn};
 
 use super::Relay;
 use crate::link::queue::Recipient;
-use crate::link::{LinkId, Purpose, RETRY_MS};
+use crate::link::{LinkId, Purpose, RETRY_MS, return_input};
 use crate::pending::retries::Retry;
 use crate::request::refusal_among;
 
-/// How many more bytes of an incomplete reply are read before the reply is scanned again.
-const PARTIAL_BYTES_MORE: usize = 1 << 20;
 /// Clients that have filled a queue continue when the queue is this short (bytes).
 const QUEUE_BYTES_LOW: usize = 8 << 20;
 
@@ -43,11 +41,7 @@ impl Relay {
                 }
             }
         };
-        let left = input.len() - at;
-        self.net.put_input(token, input, at);
-        if left > 0 {
-            self.net.allow_input(token, left + PARTIAL_BYTES_MORE, expected);
-        }
+        return_input(&mut self.net, token, input, at, expected);
         self.wake_waiting(id);
     }
 

@@ -10,7 +10,6 @@
 //! ```
 
 use std::mem;
-use std::time::Duration;
 
 use base::ShardId;
 use catalog::tracking::Mode;
@@ -27,15 +26,14 @@ use crate::client::tracking::tracking_options;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 use crate::link::{
-    Link, LinkId, NodeConnection, Purpose, RETRY_MS, reach, write_hello, write_read, write_serve,
+    CONNECT_PATIENCE, Link, LinkId, NodeConnection, Purpose, RETRY_MS, reach, write_hello,
+    write_read, write_serve,
 };
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::request::is_transaction;
 
 /// A client whose request makes a link's queue longer than this (bytes) must wait.
 pub(crate) const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// The timeout of one attempt to connect to a node.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
 /// The most unsent bytes that a connection is given. The rest stays in the queue, and has certainly not left the process.
 const HANDED_BYTES_MAX: usize = 1 << 20;
 const MONITOR: &[u8] = b"*1\r\n$7\r\nMONITOR\r\n";

@@ -39,7 +39,7 @@ impl ClientsReply {
         let mut out = Vec::new();
         let mut reply = ReplyWriter::new(&mut out, Protocol::Resp2);
         match self {
-            // An operator needs the list most when something has failed.
+            // CLIENT LIST succeeds even if a proxy does not answer, because operators need the list during failures.
             ClientsReply::Listed(protocol) => {
                 lines.sort_by_key(|line| id_of_line(line));
                 reply.set_protocol(protocol);
