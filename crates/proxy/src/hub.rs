@@ -41,6 +41,14 @@ pub(crate) struct View {
     pub(crate) pause: Option<Pause>,
 }
 
+impl View {
+    /// The version of the routes to name to nodes. A node may hold the same routes under a greater version, and no agent repeats
+    /// routes that differ only in their version.
+    pub(crate) fn confirmed_version(&self) -> u64 {
+        self.routes.version.max(self.health.confirmed)
+    }
+}
+
 /// What the prober has found out about the nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Health {

@@ -162,8 +162,13 @@ impl Coordinator {
         let home = declared.keys().next().copied().or(map.shards().first().map(|it| it.shard));
         let home = home.ok_or(Failure::Unavailable)?;
         let user = job.user.name().to_vec();
-        let attempt =
-            Attempt::new(&mut self.links, self.id.advance(), view.routes.version, user, declared);
+        let attempt = Attempt::new(
+            &mut self.links,
+            self.id.advance(),
+            view.confirmed_version(),
+            user,
+            declared,
+        );
         let mut run = Run {
             attempt,
             map: &map,

@@ -53,7 +53,7 @@ impl AllShards {
 
 /// The plan for `parts`, which hold the same request for each shard. Appends POLLUX MAP to each part.
 pub(crate) fn plan(split: SplitCommand, parts: &mut [Part], env: &Env, router: &Router) -> Plan {
-    let known = env.view.routes.version.max(env.view.health.confirmed).to_string();
+    let known = env.view.confirmed_version().to_string();
     for part in parts.iter_mut() {
         Verb::Map.encode(&mut part.request, &[known.as_bytes()]);
         part.replies += 1;

@@ -96,3 +96,19 @@ fn prepared_parts_and_decisions_survive_in_checkpoint_and_log() {
     check(&mut client, &[("GET bar", "old"), ("GET {bar}2", "decided"), ("GET hello", "new")]);
     assert_eq!(open(&mut client), 0);
 }
+
+#[test]
+fn a_coordinator_with_older_routes_may_lock_keys_but_not_the_shard() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 2, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (_client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    for (number, routes, all, runs) in
+        [(1, 1, false, true), (2, 1, true, false), (3, 2, true, true)]
+    {
+        let mut request = step(number, 0, &["GET bar"], Then::Commit { writers: Vec::new() });
+        let Request::Step(step) = &mut request else { unreachable!() };
+        (step.header.routes, step.work.locks.all) = (routes, all);
+        let response = send(&mut link, &request);
+        assert_eq!(matches!(response, Response::Done { .. }), runs, "{request:?}: {response:?}");
+    }
+}

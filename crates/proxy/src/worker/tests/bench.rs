@@ -10,6 +10,7 @@ use base::access::AccessRules;
 use base::routes::Routes;
 use base::{ClusterId, ProxyId};
 use net::{Admission, Driver};
+use transactions::message::{Request, decode};
 use wire::resp::reply::refusal_line;
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
@@ -165,6 +166,7 @@ fn receive(stream: &mut TcpStream, input: &mut Vec<u8>) -> bool {
     }
 }
 
+/// A step of a transaction becomes `STEP <version of the routes> <number of commands>`.
 fn next_request(input: &mut Vec<u8>) -> Option<String> {
     let mut parser = RequestParser::new();
     let Ok(Progress::Request { consumed }) = parser.parse(input, &RequestLimits::default()) else {
@@ -172,6 +174,14 @@ fn next_request(input: &mut Vec<u8>) -> Option<String> {
     };
     let request: Vec<u8> = input.drain(..consumed).collect();
     let words: Vec<&[u8]> = parser.args().iter().map(|arg| arg.of(&request)).collect();
+    if let [b"POLLUX", b"TRANSACTION", message] = words[..] {
+        return Some(match decode(message).unwrap() {
+            Request::Step(step) => {
+                format!("STEP {} {}", step.header.routes, step.work.commands.len())
+            }
+            _ => "END".to_owned(),
+        });
+    }
     Some(String::from_utf8(words.join(&b' ')).unwrap())
 }
 

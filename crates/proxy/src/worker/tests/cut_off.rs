@@ -1,6 +1,7 @@
 //! A proxy whose routes are old, or whose nodes are silent.
 
 use base::SlotSet;
+use transactions::message::{Response, encode};
 
 use super::UNKNOWN;
 use super::bench::Bench;
@@ -36,6 +37,37 @@ fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
     bench.change_routes(|routes| routes.shards = all);
     bench.expect(&mut client, ":3\r\n");
     assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
+}
+
+/// A node refuses to lock all keys for older routes, and no agent repeats routes that differ only in their version.
+#[test]
+fn a_transaction_claims_a_newer_version_only_for_the_same_shards() {
+    for knows_all in [true, false] {
+        let mut bench = Bench::new(&[("cross-slot-transactions", "atomic")]);
+        bench.shards[0].map = SAME;
+        if knows_all {
+            bench.pass_seconds_until("a probe", |bench| bench.hub.view().health.confirmed == 9);
+        } else {
+            forget_a_shard(&mut bench);
+            bench.pass_seconds_until("some probes", |bench| bench.hub.now_ms() > 5000);
+        }
+        (0..3).for_each(|shard| bench.answers(shard, count_one_key));
+        let mut client = bench.connect();
+        client.send(&["MULTI", "DBSIZE", "EXEC"]);
+        bench.expect(
+            &mut client,
+            &format!("+OK\r\n+QUEUED\r\n*1\r\n:{}\r\n", bench.routes.shards.len()),
+        );
+        let version = if knows_all { 9 } else { bench.routes.version };
+        assert_eq!(bench.heard(0)[0], format!("STEP {version} 1"));
+    }
+}
+
+/// A shard's response to a coordinator whose only command is DBSIZE.
+fn count_one_key(request: &str) -> Option<String> {
+    let replies = Vec::from_iter(request.ends_with(" 1").then(|| b":1\r\n".to_vec()));
+    let response = encode(&Response::Done { replies, has_written: false });
+    Some(format!("${}\r\n{}\r\n", response.len(), str::from_utf8(&response).ok()?))
 }
 
 fn page(text: &'static str) -> impl Fn(&str) -> Option<String> {

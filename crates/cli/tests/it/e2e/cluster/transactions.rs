@@ -167,7 +167,8 @@ fn scripts_have_the_rights_of_their_user(instance: &Instance<'_>) {
 #[test]
 fn the_total_of_a_bank_survives_failures_scaling_and_a_clone() {
     let mut site = running(POLLUX, &["--shards", "2", "--proxies", "1"]);
-    let bank = Bank::open("account", &[Instance::ready(&site, "default").endpoint]);
+    let endpoints = [Instance::ready(&site, "default").endpoint];
+    let bank = Bank::open("account", &endpoints);
     let go_on = |after: &str| {
         let before = bank.successes();
         eventually(after, || {
@@ -178,6 +179,9 @@ fn the_total_of_a_bank_survives_failures_scaling_and_a_clone() {
                 .all(|(now, before)| *now >= before + 20)
                 .then_some(())
         });
+        // KEYS locks all shards, which must agree with the proxy on the new routes.
+        let dialogue = [("MULTI", ok()), ("KEYS @", queued()), ("EXEC", Array(vec![texts(&[])]))];
+        expect(&mut Client::connect(&endpoints[0]).unwrap(), "missing", &dialogue);
     };
     go_on("the start");
     site.run_line("instance scale default --shards 3");
