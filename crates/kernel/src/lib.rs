@@ -61,6 +61,7 @@ mod moves;
 pub mod node;
 mod oom;
 mod pacer;
+mod parked_links;
 mod peekers;
 pub mod persist;
 pub mod process;

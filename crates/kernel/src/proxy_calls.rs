@@ -17,6 +17,8 @@ use net::{Driver, Token};
 use protocol::proxied::{ANSWER_MS, Census, Note};
 use wire::resp::reply::{Protocol, ReplyWriter};
 
+use crate::parked_links::ParkedLinks;
+
 /// A proxy that has not repeated JOIN for this long (ms) is forgotten.
 const MEMBER_MS: u64 = 10_000;
 /// With this many open calls, a new call ends at once.
@@ -70,6 +72,7 @@ pub(crate) struct ProxyCalls {
     unconfirmed: HashMap<Token, ProxyId>,
     /// How many messages confirming links have got.
     pub(crate) messages: u64,
+    pub(crate) parked: ParkedLinks,
     members: BTreeMap<ProxyId, Member>,
     /// Proxies that have missed a deadline, and have not answered since.
     late: BTreeSet<ProxyId>,
@@ -110,7 +113,7 @@ impl ProxyCalls {
         }
     }
 
-    /// Calls the `target`, or else all members except the asker.
+    /// Calls the `target`, or else all members except the asker. The clients of a target that has left may be at any member.
     pub(crate) fn ask(
         &mut self,
         net: &Driver,
@@ -119,6 +122,7 @@ impl ProxyCalls {
         words: Vec<Vec<u8>>,
         now: Tick,
     ) {
+        let target = target.filter(|target| self.members.contains_key(target));
         let members = self.members.iter().map(|(proxy, member)| (member.token, *proxy));
         let is_meant = |(token, proxy): &(Token, ProxyId)| {
             *token != from && target.is_none_or(|target| target == *proxy)
@@ -141,6 +145,23 @@ impl ProxyCalls {
         self.begin(net, (from, Asker::Publisher), links, Vec::new(), now);
     }
 
+    /// Gives the link `token` the messages and open calls of a client's parked link. Returns that parked link.
+    pub(crate) fn resume(&mut self, client: u64, token: Token, proxy: ProxyId) -> Option<Token> {
+        let (former, messages) = self.parked.take(client)?;
+        self.parked.remove(token);
+        self.outbox.push((token, messages));
+        if self.unconfirmed.remove(&former).is_some() {
+            self.unconfirmed.insert(token, proxy);
+        }
+        for (&number, call) in self.calls.iter_mut().filter(|it| it.1.asker == Asker::Publisher) {
+            if call.awaited.remove(&former).is_some() || call.awaited.contains_key(&token) {
+                call.awaited.insert(token, proxy);
+                self.outbox.push((token, Note::Call { number, words: Vec::new() }.encode()));
+            }
+        }
+        Some(former)
+    }
+
     fn begin(
         &mut self,
         net: &Driver,
@@ -155,7 +176,8 @@ impl ProxyCalls {
         let is_admitted = self.calls.len() < CALLS_MAX && has_room(from);
         awaited.retain(|token, _| is_admitted && has_room(*token));
         let note = Note::Call { number, words }.encode();
-        self.outbox.extend(awaited.keys().map(|token| (*token, note.clone())));
+        let called = awaited.keys().filter(|token| !self.parked.has(**token));
+        self.outbox.extend(called.map(|token| (*token, note.clone())));
         awaited.retain(|_, proxy| !self.late.contains(proxy));
         let is_complete = awaited.len() == count;
         let call = Call { from, asker, begun: now, awaited, is_complete, text: Vec::new() };
@@ -214,6 +236,7 @@ impl ProxyCalls {
     /// Forgets a link of a proxy. Calls stop waiting for that link.
     pub(crate) fn forget(&mut self, token: Token) {
         self.noted.remove(&token);
+        self.parked.remove(token);
         self.unconfirmed.remove(&token);
         let count = self.members.len();
         self.members.retain(|_, member| member.token != token);
@@ -261,6 +284,26 @@ mod tests {
 
     fn recipients(calls: &mut ProxyCalls) -> Vec<Token> {
         calls.outbox.drain(..).map(|(token, _)| token).collect()
+    }
+
+    #[test]
+    fn the_next_link_gets_all_parked_messages_or_none() {
+        let (net, [publisher, former, next]) = links();
+        let mut calls = ProxyCalls::default();
+        calls.confirming.insert(former, ProxyId(1));
+        calls.parked.park(former, Some(7));
+        calls.note_message(former);
+        calls.parked.keep(former, |kept| kept.push(b'a'));
+        calls.await_receipts(&net, publisher, Tick(0));
+        assert_eq!(calls.resume(8, next, ProxyId(2)), None);
+        assert_eq!(calls.resume(7, next, ProxyId(2)), Some(former));
+        calls.forget(former);
+        let call = Note::Call { number: 1, words: Vec::new() }.encode();
+        assert_eq!(calls.outbox, [(next, b"a".to_vec()), (next, call)]);
+
+        calls.parked.park(next, Some(7));
+        calls.parked.keep(next, |kept| *kept = vec![0; 65 << 20]);
+        assert_eq!(calls.resume(7, former, ProxyId(3)), None);
     }
 
     #[test]

@@ -273,12 +273,15 @@ impl Frontend {
     /// reply to its command.
     fn push(&mut self, env: &mut Environment, current: Current, token: Token, parts: &[&[u8]]) {
         let Some(protocol) = current.protocol(self, token) else { return };
+        self.proxies.note_message(token);
+        if self.proxies.parked.has(token) {
+            return self.proxies.parked.keep(token, |kept| push(kept, protocol, parts));
+        }
         self.touch(token);
         let Some(output) = self.net.output(token) else { return };
         let is_running = current.is_running(token);
         // The reply of the running command is put in front of what is in its buffer now.
         push(if is_running { output.buffer() } else { output.chunk() }, protocol, parts);
-        self.proxies.note_message(token);
         self.bound_told(env, token, true);
     }
 }

@@ -78,6 +78,12 @@ capabilities! {
     Transactions = "transactions", [Agent, Node, Proxy];
     /// The parameter `proxy-order`.
     ProxyOrder = "proxy-order", [Agent, Node, Proxy];
+    /// The parameter `proxy-cache-bytes`, and masters that wait for the caches of proxies.
+    ProxyCache = "proxy-cache", [Agent, Node, Proxy];
+    /// An address that moves between the hosts of an instance's proxies.
+    ProxyAddress = "proxy-address", [Agent];
+    /// Proxies hand their clients over, and an upgrade replaces a proxy instead of restarting it.
+    ProxyHandover = "proxy-handover", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -24,6 +24,8 @@ const OF_AGENTS: &[Capability] = &[
     Capability::RedisVersion,
     Capability::Upgrades,
     Capability::Migrations,
+    Capability::ProxyAddress,
+    Capability::ProxyHandover,
     Capability::ProxyOrder,
     Capability::Transactions,
 ];

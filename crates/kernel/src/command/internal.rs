@@ -44,7 +44,8 @@
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
-//!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED   by a proxy: see proxy_clients.rs
+//!   NOTES, CALLER, JOIN, ASK, ANSWER, CONFIRM, DELIVERED, PARK, RESUME   by a proxy: see proxy_clients.rs
+//!   CACHE <bytes>                                    by a proxy, on a link for nothing else: see crate::node::caches
 //!   TRANSACTION <bytes>                              by a proxy or a node: see crate::execute::transactions
 //!   GLOBAL <JSON of protocol::global::Call> [bytes]  by an agent, its channels or a gateway: see crate::regions
 //!   SHUTDOWN                                         everything executed is on disk, then exit 0
@@ -108,10 +109,10 @@ const MS_MAX: u64 = 600_000;
 
 /// Whether a verb is for proxies. They may use no other verb, and no other peer may use these.
 fn is_of_proxy(verb: Verb) -> bool {
-    use Verb::{Denied, Learn, Map, Missed, Position, Probe, Read, Script, Serve, Unblock};
+    use Verb::{Cache, Denied, Learn, Map, Missed, Position, Probe, Read, Script, Serve, Unblock};
     matches!(
         verb,
-        Serve | Position | Read | Unblock | Missed | Denied | Map | Probe | Script | Learn
+        Serve | Position | Read | Unblock | Missed | Denied | Map | Probe | Script | Learn | Cache
     ) || proxy_clients::has_verb(verb)
 }
 
@@ -154,6 +155,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Map => return proxies::map(cx, &words),
         Verb::Probe => return proxies::probe(cx, peer, &words),
         Verb::Script => return proxies::script(cx, &words),
+Verb::Cache => return proxies::cache(cx, &words),
         Verb::Learn => proxies::learn(cx, &words)?,
         verb @ (Verb::Notes
         | Verb::Caller
@@ -161,6 +163,8 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         | Verb::Ask
         | Verb::Answer
         | Verb::Confirm
+        | Verb::Park
+        | Verb::Resume
         | Verb::Delivered) => return proxy_clients::run(cx, peer, verb, &words),
         Verb::Routes => routes(cx, &words)?,
         Verb::State => return state(cx),

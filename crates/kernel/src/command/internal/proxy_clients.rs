@@ -8,6 +8,8 @@
 //!   ANSWER <number> <text>                 answers a call
 //!   CONFIRM                                the link's subscriber has links to other shards too
 //!   DELIVERED                              the reply waits until proxies have read the messages on such links
+//!   PARK [<client>]                        the node keeps the link's messages for this client, or drops them
+//!   RESUME <client>                        the link gets the kept messages and all later messages; the parked link is closed
 //! ```
 
 use protocol::Verb;
@@ -22,8 +24,8 @@ use crate::command::{CmdResult, NodeContext};
 use crate::proxy_calls::Asker;
 
 pub(super) fn has_verb(verb: Verb) -> bool {
-    use Verb::{Answer, Ask, Caller, Confirm, Delivered, Join, Notes};
-    matches!(verb, Notes | Caller | Join | Ask | Answer | Confirm | Delivered)
+    use Verb::{Answer, Ask, Caller, Confirm, Delivered, Join, Notes, Park, Resume};
+    matches!(verb, Notes | Caller | Join | Ask | Answer | Confirm | Delivered | Park | Resume)
 }
 
 pub(super) fn run(cx: &mut NodeContext<'_>, peer: Peer, verb: Verb, words: &[&[u8]]) -> CmdResult {
@@ -33,6 +35,12 @@ pub(super) fn run(cx: &mut NodeContext<'_>, peer: Peer, verb: Verb, words: &[&[u
         Verb::Notes => drop(front.proxies.noted.insert(token)),
         Verb::Confirm => drop(front.proxies.confirming.insert(token, proxy)),
         Verb::Delivered => front.proxies.await_receipts(&front.net, token, now),
+        Verb::Park if words.is_empty() => front.proxies.parked.park(token, None),
+        Verb::Park => front.proxies.parked.park(token, Some(word(words, 0, "client")?)),
+        Verb::Resume => {
+            let former = front.proxies.resume(word(words, 0, "client")?, token, proxy);
+            front.close(former.ok_or(ErrorReply::new("ERR no messages are kept for this client"))?);
+        }
         Verb::Caller => caller(cx, words)?,
         Verb::Join => {
             let number = |at| word::<u32>(words, at, "count").map(u64::from);
