@@ -47,6 +47,9 @@ use crate::tracking::Current;
 /// Other nodes send messages here for so long (ms) after the last direct client has unsubscribed: another one may come soon.
 const LINGER_MS: u64 = 60_000;
 
+/// The most bytes of held messages. Further messages are dropped, as they are when another node is slow.
+const HELD_BYTES_MAX: usize = 32 << 20;
+
 /// Its messages would come in a wrong order.
 const OUTDATED: ErrorReply = ErrorReply::new("ERR this node has a newer link with messages");
 
@@ -71,12 +74,19 @@ pub(crate) struct MessageBus {
     /// Clients whose subscription waits until the others know.
     waiting: Vec<Token>,
     received: u64,
+    /// Messages that wait with the replies until proxies have dropped changed keys from their caches.
+    held: Vec<Message>,
+    held_bytes: usize,
+    /// Messages that exceeded [`HELD_BYTES_MAX`].
+    dropped: u64,
 }
 
 impl MessageBus {
     /// Messages for other nodes, and how many have come from them.
     pub(crate) fn counts(&self) -> (BusCounts, u64) {
-        (self.outgoing.as_ref().map(Bus::counts).unwrap_or_default(), self.received)
+        let mut counts = self.outgoing.as_ref().map(Bus::counts).unwrap_or_default();
+        counts.dropped += self.dropped;
+        (counts, self.received)
     }
 }
 
@@ -192,9 +202,16 @@ impl Node {
         true
     }
 
-    fn publish(&mut self, current: Current, scope: Scope, channel: &[u8], message: &[u8]) -> usize {
+    fn publish(
+        &mut self,
+        keys: &Keyspace,
+        current: Current,
+        scope: Scope,
+        channel: &[u8],
+        message: &[u8],
+    ) -> usize {
         let audience = match scope {
-            Scope::Channel | Scope::Pattern => self.pass_on(channel, message),
+            Scope::Channel | Scope::Pattern => self.pass_on(keys, channel, message),
             Scope::ShardChannel => Audience::Everybody,
         };
         self.front.publish(&mut self.env, current, scope, channel, message, audience)
@@ -210,26 +227,49 @@ impl Node {
                 }
                 Deferred::Message { is_sharded, channel, text } => {
                     let scope = if is_sharded { Scope::ShardChannel } else { Scope::Channel };
-                    self.publish(current, scope, &channel, &text);
+                    self.publish(keys, current, scope, &channel, &text);
                 }
             }
         }
     }
 
     /// Sends a message to the nodes that are to deliver it; returns who is to hear it from this one.
-    fn pass_on(&mut self, channel: &[u8], text: &[u8]) -> Audience {
+    fn pass_on(&mut self, keys: &Keyspace, channel: &[u8], text: &[u8]) -> Audience {
         let Some(sharding) = &self.sharding else { return Audience::Everybody };
         let (home, version) = (sharding.home_elsewhere(channel), sharding.routes().version);
         let others = self.listening_nodes().filter(|node| Some(*node) != home);
         let others = others.map(|node| (node, Audience::Direct));
         let to: Vec<(NodeId, Audience)> =
             home.map(|home| (home, Audience::Everybody)).into_iter().chain(others).collect();
-        if !to.is_empty()
-            && let Some(bus) = self.outgoing()
-        {
-            bus.send(Message { to, version, channel: channel.into(), text: text.into() });
+        if !to.is_empty() {
+            self.send_or_hold(
+                keys,
+                Message { to, version, channel: channel.into(), text: text.into() },
+            );
         }
         if home.is_some() { Audience::Direct } else { Audience::Everybody }
+    }
+
+    /// A message may announce a write, so its subscribers must not find the old value in a cache.
+    fn send_or_hold(&mut self, keys: &Keyspace, message: Message) {
+        if self.bus.held_bytes > HELD_BYTES_MAX {
+            self.bus.dropped += 1;
+        } else if keys.interest.caches.hold().is_some() || !self.bus.held.is_empty() {
+            self.bus.held_bytes +=
+                size_of::<Message>() + message.channel.len() + message.text.len();
+            self.bus.held.push(message);
+        } else if let Some(bus) = self.outgoing() {
+            bus.send(message);
+        }
+    }
+
+    pub(crate) fn send_held_messages(&mut self) {
+        self.bus.held_bytes = 0;
+        for message in mem::take(&mut self.bus.held) {
+            if let Some(bus) = self.outgoing() {
+                bus.send(message);
+            }
+        }
     }
 
     /// Other nodes where direct clients listen.
@@ -296,7 +336,7 @@ impl NodeContext<'_> {
         }
         let current = Current::running(self.command.session);
         self.node.publish_deferred(self.command.keys, current);
-        self.node.publish(current, scope, channel, message)
+        self.node.publish(self.command.keys, current, scope, channel, message)
     }
 
     /// Has a direct client wait with its subscription until the other nodes know of it.

@@ -162,6 +162,12 @@ impl Moves {
         })
     }
 
+    /// Whether a fence is ordered or stands.
+    pub(crate) fn is_fencing(&self) -> bool {
+        self.fenced.is_some()
+            || self.all.iter().any(|it| it.order.task == MoveTask::Give { fenced: true })
+    }
+
     /// All slots that an order names.
     fn slots(&self) -> SlotSet {
         let mut all = SlotSet::default();
@@ -212,8 +218,10 @@ impl Moves {
     /// whether commands that were held may run.
     fn renew_fence(&mut self, sharding: Option<&mut Sharding>, keys: &mut Keyspace) -> bool {
         // A fence has an op of its own, behind which nothing may come while another one holds all writes.
-        // Transactions cannot follow their keys to another shard, so they end first.
-        let may_begin = keys.may_clean_up() && keys.transactions.table.is_empty();
+        // Transactions and the caches of proxies cannot follow their keys to another shard, so they end first.
+        let may_begin = keys.may_clean_up()
+            && keys.transactions.table.is_empty()
+            && keys.interest.caches.are_all_dropped();
         let mut is_changed = self.is_news;
         let mut begun = Vec::new();
         for Move { order, work, .. } in &mut self.all {

@@ -12,6 +12,7 @@
 //! `Moves`, `Follower` and `Replication` borrow the lower parts and the keyspace together, as `Surroundings`.
 //! Each of these parts owns its state, and knows only the parts below itself.
 
+mod caches;
 mod cuts;
 mod routes;
 pub(crate) mod transactions;

@@ -90,6 +90,9 @@ pub struct Stats {
     pub query_limit_closed: u64,
     pub output_limit_closed: u64,
     pub turns: u64,
+    /// Reads that proxies have answered from their caches, as far as they have reported.
+    pub(crate) proxy_cache_hits: u64,
+    pub(crate) proxy_cache_recalls: u64,
     /// Largest memory in use that was sampled, bytes.
     pub memory_peak_bytes: u64,
     pub(crate) memory_peak_at: Tick,

@@ -1,4 +1,4 @@
-//! The proxy: one address in front of an instance with several shards. It has no data and decides nothing.
+//! The proxy: one address in front of an instance with several shards. It owns no data and decides nothing.
 //!
 //! ```text
 //!   agent --POLLUX--> AgentPort --View--> Hub <--checked each turn-- Worker, Worker, ...

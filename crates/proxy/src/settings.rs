@@ -62,6 +62,8 @@ pub(crate) struct Settings {
     pub(crate) lua_offers_deprecated: bool,
     pub(crate) replica_reads: ReplicaReads,
     pub(crate) order: Order,
+    /// `proxy-cache-bytes`, of all workers together.
+    pub(crate) cache_bytes: usize,
     /// `proxy-threads`: how many workers take new clients.
     pub(crate) threads: usize,
     /// `net`, for workers that begin.
@@ -182,6 +184,7 @@ impl Settings {
                 "full" => Order::Full,
                 _ => Order::Wakeups,
             },
+            cache_bytes: values.number("proxy-cache-bytes"),
             replica_reads: ReplicaReads {
                 are_on: values.is_on("read-replicas"),
                 lag_ms_max: values.number("read-replicas-max-lag"),

@@ -52,8 +52,8 @@ pub(crate) struct Options {
     /// Only mistakes whose description contains this word
     #[arg(long)]
     only: Option<String>,
-    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states, regions or
-    /// transactions
+    /// Only the mistakes of one check: decisions, mastership, replication, cuts, images, fences, moves, crash-states, regions,
+    /// transactions or cache
     #[arg(long)]
     check: Option<String>,
 }
@@ -115,6 +115,7 @@ impl Check {
             Check::CrashStates => "crash-states",
             Check::Regions => "regions",
             Check::Transactions => "transactions",
+            Check::Cache => "cache",
         }
     }
 
@@ -130,6 +131,7 @@ impl Check {
             Check::CrashStates => ("binlog", &["crash::whatever_a_crash_leaves"]),
             Check::Regions => ("merge", &["simulation::regions_converge_through_all_faults"]),
             Check::Transactions => ("transactions", &[]),
+            Check::Cache => ("cache", &[]),
         }
     }
 
@@ -140,7 +142,7 @@ impl Check {
             Check::Mastership => Some(("SEEDS", "600")),
             Check::Replication => Some(("CUTS_SEEDS", "1000")),
             Check::CrashStates => Some(("CRASH_STATES", "10000")),
-            Check::Regions | Check::Transactions => Some(("SEEDS", "5000")),
+            Check::Regions | Check::Transactions | Check::Cache => Some(("SEEDS", "5000")),
         }
     }
 

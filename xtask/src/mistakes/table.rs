@@ -24,6 +24,8 @@ pub(super) enum Check {
     Regions,
     /// `transactions::it`: a bank over three shards.
     Transactions,
+    /// `cache::it`: proxies that cache hot keys.
+    Cache,
 }
 
 pub(super) struct Mistake {
@@ -450,5 +452,75 @@ pub(super) const MISTAKES: &[Mistake] = &[
         file: "transactions/src/participant.rs",
         right: "(Response::Done { replies, has_written }, needs_successors)",
         wrong: "(Response::Done { replies, has_written }, false)",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "replies do not wait for a recall",
+        file: "cache/src/holders.rs",
+        right: "Some((self.recalls, lease.until))",
+        wrong: "None",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "a new master does not wait for the caches of its predecessor",
+        file: "cache/src/holders.rs",
+        right: "Some(now.plus(LEASE))",
+        wrong: "Some(now)",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "the confirmation of an older recall ends the wait",
+        file: "cache/src/holders.rs",
+        right: "*newest <= number",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "the lease of a cache has no margin for clocks",
+        file: "cache/src/holders.rs",
+        right: "length - length / 10",
+        wrong: "length",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "a cached reply outlasts the expiry of its key",
+        file: "cache/src/holders.rs",
+        right: "lifetime(db, &key).min(REGISTRATION)",
+        wrong: "REGISTRATION",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "slots move while a recall is unconfirmed",
+        file: "cache/src/holders.rs",
+        right: "self.hold().is_none()",
+        wrong: "self.inherited.is_none()",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "overlapping recalls hold replies for longer than a lease",
+        file: "cache/src/holders.rs",
+        right: "self.holding_since.unwrap_or(now)",
+        wrong: "now",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "a cache answers without a lease",
+        file: "cache/src/replies.rs",
+        right: "now < lease.until",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "a late reply fills a newer entry of the cache",
+        file: "cache/src/replies.rs",
+        right: "entry.serial == ticket.serial",
+        wrong: "true",
+    },
+    Mistake {
+        check: Check::Cache,
+        what: "cached replies outlast their link",
+        file: "cache/src/replies.rs",
+        right: "self.remove_shard(lost)",
+        wrong: "()",
     },
 ];

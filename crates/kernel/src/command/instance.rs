@@ -12,6 +12,8 @@ use super::{NodeContext, Stop};
 
 /// Makes parameters and users those of the instance.
 pub(crate) fn adopt(cx: &mut NodeContext<'_>, told: &NodeSettings) -> Result<(), ErrorReply> {
+    // Users and parameters decide replies, too.
+    cx.command.keys.interest.caches.recall_all();
     let (next, mut problems) = cx.node.env.config.with_instance(&told.params);
     // No listener moves: the next master reads it when it opens the endpoint.
     cx.node.env.config.take_from(&next, &["tls-port"]);

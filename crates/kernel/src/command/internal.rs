@@ -155,7 +155,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Map => return proxies::map(cx, &words),
         Verb::Probe => return proxies::probe(cx, peer, &words),
         Verb::Script => return proxies::script(cx, &words),
-Verb::Cache => return proxies::cache(cx, &words),
+        Verb::Cache => return proxies::cache(cx, &words),
         Verb::Learn => proxies::learn(cx, &words)?,
         verb @ (Verb::Notes
         | Verb::Caller

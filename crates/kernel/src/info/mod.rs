@@ -350,6 +350,11 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.zeros(&["total_eviction_exceeded_time", "current_eviction_exceeded_time"]);
     out.field("keyspace_hits", tally.hits);
     out.field("keyspace_misses", tally.misses);
+    if node.sharding.is_some() {
+        out.field("proxy_cache_hits", stats.proxy_cache_hits);
+        out.field("proxy_cache_recalls", stats.proxy_cache_recalls);
+        out.field("proxy_cache_entries", cx.command.keys.interest.caches.registrations());
+    }
     out.field("pubsub_channels", node.front.pubsub.channels());
     out.field("pubsub_patterns", node.front.pubsub.patterns());
     out.field("pubsubshard_channels", node.front.pubsub.shard_channels());

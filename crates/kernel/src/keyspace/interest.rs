@@ -4,15 +4,17 @@
 //!   watched:  (db, key) -> clients      a change breaks their next EXEC
 //!   awaited:  (db, key) -> clients      an arrival makes the key "ready"; in order of arrival
 //!   tracked:  while any client does     every change is listed; `tracking` knows who is to hear of it
+//!   cached:   key -> proxies            a change recalls the key from their caches
 //! ```
 //!
 //! Invariants
-//! - Without interest a change costs two look-ups at an empty map, nothing else.
+//! - Without interest a change costs three comparisons, nothing else.
 //! - What one client or one key adds, and takes away again, costs a look-up, however many others there are.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use cache::Holders;
 use hashbrown::{HashMap, HashSet};
 use net::Token;
 
@@ -58,6 +60,8 @@ pub(crate) struct Interest {
     /// What happens is the doing of a client, not of time or of a lack of memory.
     is_by_client: bool,
     changes: Vec<Change>,
+    /// The proxies that cache keys.
+    pub(crate) caches: Holders<Token>,
 }
 
 impl Interest {
@@ -93,6 +97,9 @@ impl Interest {
         if self.is_tracking {
             self.list(key);
         }
+        if self.caches.registrations() > 0 {
+            self.caches.recall_key(key);
+        }
         if !self.watched.is_empty() {
             self.touched(db, key);
         }
@@ -106,7 +113,10 @@ impl Interest {
 
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.watched.is_empty() && self.awaited.is_empty() && !self.is_tracking
+        self.watched.is_empty()
+            && self.awaited.is_empty()
+            && !self.is_tracking
+            && !self.caches.is_active()
     }
 
     #[cold]
@@ -120,6 +130,7 @@ impl Interest {
 
     /// Whole databases were emptied.
     pub(crate) fn flushed(&mut self) {
+        self.caches.recall_all();
         if self.is_tracking {
             self.changes.push(Change::All);
         }

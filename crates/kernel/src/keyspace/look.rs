@@ -157,6 +157,14 @@ impl Keyspace {
         }
     }
 
+    /// When the key or one of its fields expires first. That time may be over.
+    pub(crate) fn first_deadline(&self, db: u16, key: &[u8]) -> Option<UnixMs> {
+        let entry = self.store.db(db).get(key)?;
+        let of_field =
+            if let Value::Hash(hash) = entry.value() { hash.first_deadline() } else { None };
+        entry.expiry().into_iter().chain(of_field).min()
+    }
+
     /// Whether the key is there, but due.
     pub(crate) fn is_expired(&self, db: u16, key: &[u8]) -> bool {
         self.store.db(db).get(key).is_some_and(|entry| self.is_due(entry))

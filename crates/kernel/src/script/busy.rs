@@ -176,7 +176,7 @@ impl NodeContext<'_> {
     /// Lets the replies leave that wait for nothing; the others wait for the end of the turn, as ever.
     fn send_replies(&mut self) {
         let passed = self.node.passed_op(self.command.keys);
-        let touched = std::mem::take(&mut self.node.front.touched);
+        let touched = self.node.take_touched(self.command.keys);
         for token in &touched {
             let Some(session) = self.node.front.clients.get(*token) else { continue };
             let is_leaving = session.is_leaving();
@@ -189,7 +189,7 @@ impl NodeContext<'_> {
                 }
             }
         }
-        self.node.front.touched = touched;
+        self.node.front.touched.extend(touched);
         self.node.front.net.flush();
     }
 }

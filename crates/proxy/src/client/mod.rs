@@ -108,6 +108,8 @@ pub(crate) struct Flow {
     pub(crate) inquiry: Inquiry,
     /// Where the requests in flight are that later requests may have to wait for (`proxy-order`).
     pub(crate) ordered: Keys,
+    /// How many cached reads in a row went to the shards, because earlier requests were in flight.
+    pub(crate) cache_bypasses: u8,
     /// The shard and time of the client's latest message that a subscriber at several shards may not have yet.
     pub(crate) unconfirmed: Option<(ShardId, u64)>,
     /// Which slots the requests in flight may touch, besides moving slots. Noted only during a slot move.

@@ -5,7 +5,9 @@ use catalog::{CommandSpec, Flag, Group, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
 
-use super::{atomic, connection, forward, one_shard, order, scripting, tracking, transaction};
+use super::{
+    atomic, cached, connection, forward, one_shard, order, scripting, tracking, transaction,
+};
 use crate::hub::Pause;
 use crate::link::positions::RequestKind;
 use crate::relay::Relay;
@@ -46,7 +48,11 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
     let dispatch = relay.router.dispatch.of(spec);
     if let Dispatch::Key(at) = dispatch {
         let slot = Slot::of(request.args.key(usize::from(at)));
-        if order::may_send_to(relay, token, spec, slot, request) {
+        if order::may_send_to(relay, token, spec, slot, request)
+            && !(relay.hot_keys.is_on()
+                && is_plain
+                && cached::perform(relay, token, spec, slot, request))
+        {
             forward::to_owner(relay, token, spec, slot, request.bytes);
         }
     } else if order::may_send(relay, token, spec, request) {

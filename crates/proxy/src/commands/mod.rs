@@ -5,6 +5,7 @@
 pub(crate) mod all_clients;
 pub(crate) mod atomic;
 pub(crate) mod blocking;
+mod cached;
 pub(crate) mod client_list;
 mod connection;
 mod denials;

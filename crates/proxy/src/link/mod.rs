@@ -7,6 +7,7 @@
 //!          > POLLUX HELLO ..., POLLUX SERVE ..., request, request, ...        without waiting for an answer
 //! ```
 
+pub(crate) mod cache;
 pub(crate) mod pool;
 pub(crate) mod positions;
 pub(crate) mod profile;

@@ -41,6 +41,8 @@ pub(crate) enum Recipient {
     Lookup(u64),
     /// The answer that the deferred request of this client waits for.
     Inquiry(Token),
+    /// An entry of the worker's cache.
+    Cache(cache::Ticket),
 }
 
 /// A reply that a node still owes.

@@ -34,6 +34,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use crate::client::table::Clients;
 use crate::coordinator::Coordinators;
 use crate::env::Env;
+use crate::link::cache::HotKeys;
 use crate::link::pool::Links;
 use crate::link::profile::Profiles;
 use crate::link::queue::Recipient;
@@ -52,6 +53,7 @@ pub(crate) struct Relay {
     pub(crate) links: Links,
     pub(crate) profiles: Profiles,
     pub(crate) replicas: Replicas,
+    pub(crate) hot_keys: HotKeys,
     pub(crate) gathers: Gathers,
     pub(crate) retries: Retries,
     pub(crate) coordinators: Coordinators,
@@ -71,6 +73,7 @@ impl Relay {
             links: Links::default(),
             profiles: Profiles::default(),
             replicas: Replicas::new(),
+            hot_keys: HotKeys::default(),
             gathers: Gathers::default(),
             retries: Retries::default(),
             coordinators: Coordinators::new(),
@@ -107,7 +110,11 @@ impl Relay {
                 self.lookups.receive(number, reply, &self.env, &mut self.clients)
             }
             Recipient::Inquiry(token) => self.clients.end_inquiry(token, reply),
-            Recipient::Position | Recipient::Nobody | Recipient::Follower => {}
+            Recipient::Cache(ticket) if !reply.starts_with(b"-") => {
+                self.hot_keys.cache.fill(ticket, reply)
+            }
+            Recipient::Cache(_) | Recipient::Position | Recipient::Nobody | Recipient::Follower => {
+            }
         }
     }
 

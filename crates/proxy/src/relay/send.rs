@@ -262,6 +262,9 @@ impl Relay {
         for id in &listed {
             self.hand_over(*id);
         }
+        if !self.hot_keys.cache.outbox.is_empty() {
+            self.hot_keys.send(&mut self.net, &self.env, &self.router);
+        }
         self.net.flush();
         listed.retain(|id| self.links.is_unfinished(*id, &self.net));
         self.links.to_send = listed;

@@ -32,6 +32,7 @@ impl Worker {
         routes::end_retired(&mut self.relay);
         routes::end_idle_links(&mut self.relay);
         self.relay.check_replicas();
+        self.relay.hot_keys.housekeep(&mut self.relay.net, self.relay.env.now_ms);
         tracking::connect_broadcast_trackers(&mut self.relay);
         self.check_clients();
         if self.relay.env.view.phase == Phase::Draining {

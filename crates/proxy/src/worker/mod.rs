@@ -117,7 +117,10 @@ impl Worker {
                 Event::AcceptFailed { error, .. } => warn!(%error, "cannot accept connections"),
                 Event::Ended { token } => match self.relay.links.by_token(token) {
                     Some(link) => self.relay.lose_link(link),
-                    None => self.relay.clients.note_end(token),
+                    None => {
+                        self.relay.hot_keys.lose(&mut self.relay.net, token, self.relay.env.now_ms);
+                        self.relay.clients.note_end(token);
+                    }
                 },
                 Event::Closed { token, reason } => self.note_closed(token, &reason),
                 Event::Woken => self.read_messages(),
@@ -127,8 +130,8 @@ impl Worker {
     }
 
     fn note_input(&mut self, token: Token, count: usize) {
-        self.relay.counts.bytes_in += count as u64;
         if let Some(client) = self.relay.clients.get_mut(token) {
+            self.relay.counts.bytes_in += count as u64;
             client.session.active_ms = self.relay.env.now_ms;
             let is_first = client.session.received_bytes == 0;
             client.session.received_bytes += count as u64;
@@ -136,11 +139,14 @@ impl Worker {
                 crate::commands::log_in_by_certificate(&mut self.relay, token);
             }
             self.relay.clients.list(token);
+        } else {
+            self.relay.hot_keys.receive(&mut self.relay.net, token, self.relay.env.now_ms);
         }
     }
 
     fn note_closed(&mut self, token: Token, reason: &CloseReason) {
         let Some(id) = self.relay.links.by_token(token) else {
+            self.relay.hot_keys.lose(&mut self.relay.net, token, self.relay.env.now_ms);
             return self.relay.forget_client(token);
         };
         if let CloseReason::Failed(error) = reason

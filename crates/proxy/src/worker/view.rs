@@ -38,6 +38,7 @@ impl Worker {
             apply_access(relay);
         }
         relay.apply_replica_settings();
+        relay.hot_keys.apply_settings(&mut relay.net, &relay.env);
         // Routes without shards are ignored: connected clients keep using the previous routes.
         let has_shards = !relay.env.view.routes.shards.is_empty();
         if has_shards && !Arc::ptr_eq(&former.routes, &relay.env.view.routes) {

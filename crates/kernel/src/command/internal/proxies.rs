@@ -1,4 +1,5 @@
-//! What a proxy asks so that the shards act as one server: whether its routes are old, and scripts that only some shards have.
+//! What a proxy asks so that the shards act as one server: whether its routes are old, scripts that only some shards have, and
+//! which keys it may cache.
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use protocol::handshake::Peer;
 use wire::resp::reply::ErrorReply;
 
 use super::{NOT_FOR_PROXIES, count, word};
+use crate::client::Counted;
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::command::{CmdResult, NodeContext};
 
@@ -72,5 +74,15 @@ pub(super) fn learn(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> Result<(), Err
     scripts.sandbox = Some(sandbox);
     // The client that sent a script with a mistake has got the error already.
     drop(added);
+    Ok(())
+}
+
+/// `CACHE <bytes>`. Notices bypass the barrier, so a link that serves clients may not ask for notices.
+pub(super) fn cache(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    count(words, 1)?;
+    let request = cache::Request::decode(words[0]).filter(|_| cx.command.session.is_internal);
+    let (request, token) = (request.ok_or(ErrorReply::SYNTAX)?, cx.command.session.token);
+    cx.node.front.clients.count_as(token, Counted::Proxied);
+    cx.node.serve_cache(cx.command.keys, token, request);
     Ok(())
 }
