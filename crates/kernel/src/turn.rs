@@ -36,7 +36,6 @@ use crate::input::{CLIENT_COMMANDS_MAX, Input, Rest};
 use crate::keyspace::Keyspace;
 use crate::limits::{Limits, MASTER_BULK_BYTES_MAX};
 use crate::node::Node;
-use crate::node::transactions::Participant;
 use crate::peekers::peek_of;
 use crate::stats::{Counts, Waits};
 use crate::tracking::Current;
@@ -188,7 +187,7 @@ impl Executor {
             let role = replication.map_or(Duration::MAX, |role| {
                 match self.node.participant.is_idle(&self.keys) {
                     true => role.patience(tick),
-                    false => role.patience(tick).min(Participant::PATIENCE),
+                    false => role.patience(tick).min(self.node.participant.patience()),
                 }
             });
             let disks = if self.node.front.blocking.quorums().is_empty() {

@@ -42,8 +42,8 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// The version of the routes to name to nodes. A node may hold the same routes under a greater version, and no agent repeats
-    /// routes that differ only in their version.
+    /// The highest version under which the proxy's routes are known to be current.
+    /// Agents do not forward routes that differ only in their version, so a node's version may be higher than `routes.version`.
     pub(crate) fn confirmed_version(&self) -> u64 {
         self.routes.version.max(self.health.confirmed)
     }
@@ -358,7 +358,11 @@ impl Hub {
 
     /// Leaves a message for a worker.
     pub(crate) fn post(&self, worker: usize, message: Message) {
-        lock(&self.mailbox(worker).messages).push(message);
+        self.post_all(worker, [message]);
+    }
+
+    pub(crate) fn post_all(&self, worker: usize, messages: impl IntoIterator<Item = Message>) {
+        lock(&self.mailbox(worker).messages).extend(messages);
         self.wake(worker);
     }
 

@@ -1,6 +1,6 @@
 //! The coordinator's side of one attempt. The coordinator stores nothing, and may die at any point.
 //!
-//! The functions are `async` so that the simulation can interleave coordinators. A proxy's links block, and need no runtime.
+//! The functions are `async` so that one thread can interleave transactions, in a proxy and in the simulation.
 //!
 //! Invariants
 //! - A step waits for locks only at a shard with a higher id than all shards so far. So there is no deadlock.
@@ -19,8 +19,6 @@ use crate::participant::STALLED_MS;
 pub trait Links {
     /// `None`: the connection was lost, and the request may have run.
     fn call(&mut self, shard: ShardId, request: Request) -> impl Future<Output = Option<Response>>;
-    /// Closes all connections. The shards then finish the open parts among themselves.
-    fn disconnect(&mut self);
     fn now(&self) -> Tick;
 }
 
@@ -34,8 +32,8 @@ struct Part {
 }
 
 #[derive(Debug)]
-pub struct Attempt<'l, L> {
-    pub links: &'l mut L,
+pub struct Attempt<L> {
+    pub links: L,
     id: Id,
     routes: u64,
     user: Vec<u8>,
@@ -46,9 +44,9 @@ pub struct Attempt<'l, L> {
     parts: BTreeMap<ShardId, Part>,
 }
 
-impl<'l, L: Links> Attempt<'l, L> {
+impl<L: Links> Attempt<L> {
     /// `routes`: the version of the routes by which the caller assigns keys to shards.
-    pub fn new(links: &'l mut L, id: Id, routes: u64, user: Vec<u8>, declared: Batch) -> Self {
+    pub fn new(links: L, id: Id, routes: u64, user: Vec<u8>, declared: Batch) -> Self {
         Attempt { links, id, routes, user, declared, primary: None, parts: BTreeMap::new() }
     }
 
@@ -90,14 +88,13 @@ impl<'l, L: Links> Attempt<'l, L> {
             Ok(value) => self.commit().await.map(|()| value),
             failed => failed,
         };
-        let mut is_clean = !matches!(result, Err(Failure::Unknown));
+        let last = match &result {
+            Err(Failure::Unknown) => Request::Abandon(self.id),
+            known => Request::End { id: self.id, is_committed: known.is_ok() },
+        };
         for shard in self.parts.into_keys() {
-            let end = Request::End { id: self.id, is_committed: result.is_ok() };
-            is_clean = is_clean
-                && matches!(self.links.call(shard, end).await, Some(Response::Done { .. }));
-        }
-        if !is_clean {
-            self.links.disconnect();
+            // A shard that misses this request recovers its part.
+            self.links.call(shard, last.clone()).await;
         }
         result
     }

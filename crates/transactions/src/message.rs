@@ -95,6 +95,14 @@ pub enum Then {
     },
 }
 
+/// A request or its response. Transactions share a connection, and their responses come in any order.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Numbered<T> {
+    /// The sender of the request chooses the number, and the response repeats that number.
+    pub number: usize,
+    pub message: T,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
     Step(Step),
@@ -109,6 +117,14 @@ pub enum Request {
     Watch(Id),
     /// Runs commands on an empty keyspace that is discarded afterwards.
     Compute(Vec<Command>),
+    /// The coordinator does not know the outcome. The shard finds out from the primary.
+    Abandon(Id),
+}
+
+impl Request {
+    pub fn encode(&self, number: usize) -> Vec<u8> {
+        encode(&Numbered { number, message: self })
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

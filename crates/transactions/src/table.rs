@@ -125,6 +125,11 @@ impl Table {
         self.paused_until[pause as usize].is_some()
     }
 
+    /// The next result of [`Table::take_released`], as far as that result is known.
+    pub fn has_released(&self) -> bool {
+        self.has_released
+    }
+
     /// Whether a lock or a pause has ended since the last call. Waiting requests should then try again.
     pub fn take_released(&mut self, now: Tick) -> bool {
         for until in &mut self.paused_until {
@@ -133,7 +138,7 @@ impl Table {
         std::mem::take(&mut self.has_released)
     }
 
-    /// The coordinator's connection has ended. The part takes no more steps.
+    /// The coordinator has left the part, or its connection has ended. The part takes no more steps.
     pub fn disconnect(&mut self, id: Id) {
         if let Some(part) = self.parts.get_mut(&id) {
             part.is_live = false;

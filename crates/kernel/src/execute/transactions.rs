@@ -11,7 +11,8 @@ use protocol::Verb;
 use protocol::handshake::Peer;
 use transactions::Pause;
 use transactions::message::{
-    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Request, Response, Step, Then, decode, encode,
+    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Numbered, Request, Response, Step, Then,
+    decode, encode,
 };
 use transactions::participant::{self, Admission, PAUSE_MS};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -25,13 +26,15 @@ use crate::command::transaction::{has_watch_changed, run_queued};
 use crate::command::{Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop};
 use crate::eviction::Room;
 use crate::keyspace::{Keyspace, add_locks};
-use crate::node::transactions::HeldResponse;
+use crate::node::transactions::{Caller, HeldResponse, WaitingStep};
 use crate::script::run::call_handler;
 use crate::sharding::NOT_SERVED;
 use crate::tracking::Current;
 
 /// A command waits for a lock until the holder has been idle for this long, ms. A waiting command stops its whole link.
 const LOCK_PATIENCE_MS: u64 = 5_000;
+/// A step waits for this long, ms. A coordinator closes its connection after twice that time without a response.
+const STEP_PATIENCE_MS: u64 = 5_000;
 
 const IN_GLOBAL: &str = "CROSSSLOT A global instance has no transactions over several shards";
 const TOO_LARGE: &str = "ERR A transaction over several shards can remove or overwrite at most 64 MiB in each shard. \
@@ -89,23 +92,37 @@ impl ExecutionContext<'_> {
     }
 
     /// The request in `POLLUX TRANSACTION`, if this peer may send that request.
-    pub(super) fn transaction_request(&self, token: Token, args: &Args<'_>) -> Option<Request> {
+    pub(super) fn transaction_request(
+        &self,
+        token: Token,
+        args: &Args<'_>,
+    ) -> Option<Numbered<Request>> {
         if args.len() != 3 || !args.is(0, Verb::COMMAND) || !args.is(1, Verb::Transaction.name()) {
             return None;
         }
         match (self.node.front.clients.get(token)?.introduced?.0, decode(args.key(2))?) {
-            (Peer::Proxy(_), request) | (Peer::Node(_), request @ Request::Status(_)) => {
+            (Peer::Proxy(_), request)
+            | (Peer::Node(_), request @ Numbered { message: Request::Status(_), .. }) => {
                 Some(request)
             }
             _ => None,
         }
     }
 
-    pub(super) fn serve_transaction(&mut self, token: Token, request: Request) -> After {
-        let is_held =
-            self.is_aside() || self.keys.waits_for_log || self.node.env.holds.hold_writes();
-        let is_final = matches!(&request, Request::Step(step) if step.then != Then::Continue);
-        let (response, needs_successors) = match request {
+    pub(super) fn serve_transaction(&mut self, token: Token, request: Numbered<Request>) -> After {
+        let (caller, now) = (Caller { token, number: request.number }, monotonic_clock());
+        if !matches!(request.message, Request::Watch(_)) {
+            if self.are_steps_held() {
+                return After::Held;
+            }
+            self.resume_steps();
+        }
+        let is_master = self.node.may_mark(self.keys, now);
+        let (response, needs_successors) = match request.message {
+            Request::Step(step) => {
+                self.try_step(WaitingStep { caller, step, since: now });
+                return After::Next;
+            }
             Request::Watch(id) => {
                 let (watches, clients) =
                     (&mut self.node.participant.watches, &self.node.front.clients);
@@ -114,8 +131,17 @@ impl ExecutionContext<'_> {
                 }
                 (Response::OK, false)
             }
-            _ if is_held => return After::Held,
-            _ if !self.node.may_mark(self.keys, monotonic_clock()) => {
+            Request::End { id, is_committed } if is_master => {
+                self.keys.begin_command();
+                participant::end(self.keys, id, is_committed);
+                self.keys.end_command();
+                (Response::OK, false)
+            }
+            Request::End { id, .. } | Request::Abandon(id) => {
+                self.keys.transactions.table.disconnect(id);
+                (Response::OK, false)
+            }
+            _ if !is_master || self.node.front.clients.get(token).is_none() => {
                 (Response::Failed(Failure::Unavailable), false)
             }
             Request::Status(ids) => {
@@ -123,30 +149,60 @@ impl ExecutionContext<'_> {
                 (Response::Status(states.collect()), true)
             }
             Request::Compute(commands) => (self.compute(token, &commands), false),
-            Request::End { id, is_committed } => {
-                self.keys.begin_command();
-                participant::end(self.keys, id, is_committed);
-                self.keys.end_command();
-                (Response::OK, false)
-            }
-            Request::Step(step) => match self.admit_step(&step) {
-                Admission::Run => self.run_step(token, step),
-                Admission::Wait => return After::HeldForKey,
-                Admission::Fail(failure) => (Response::Failed(failure), false),
-            },
         };
+        self.respond(caller, &response, needs_successors);
+        After::Next
+    }
+
+    fn are_steps_held(&self) -> bool {
+        self.is_aside() || self.keys.waits_for_log || self.node.env.holds.hold_writes()
+    }
+
+    /// Tries the waiting steps again, oldest first, if the previous turn has released locks.
+    pub(crate) fn resume_steps(&mut self) {
+        if mem::take(&mut self.node.participant.may_resume) && !self.are_steps_held() {
+            for waiting in mem::take(&mut self.node.participant.waiting) {
+                self.try_step(waiting);
+            }
+        }
+    }
+
+    /// Runs a step, refuses the step, or queues the step. Later requests of the connection do not wait.
+    fn try_step(&mut self, waiting: WaitingStep) {
+        let (caller, now) = (waiting.caller, monotonic_clock());
+        if self.node.front.clients.get(caller.token).is_none() {
+            return;
+        }
+        let may_run =
+            self.node.may_mark(self.keys, now) && now.ms_since(waiting.since) < STEP_PATIENCE_MS;
+        let admission = if may_run {
+            self.admit_step(&waiting.step)
+        } else {
+            Admission::Fail(Failure::Unavailable)
+        };
+        match admission {
+            Admission::Run => {
+                // The durability class of the instance holds, too.
+                let is_durable = waiting.step.then != Then::Continue && self.keys.waits_for_others;
+                let (response, needs_successors) = self.run_step(caller.token, waiting.step);
+                self.respond(caller, &response, needs_successors || is_durable);
+            }
+            Admission::Wait => self.node.participant.waiting.push(waiting),
+            Admission::Fail(failure) => self.respond(caller, &Response::Failed(failure), false),
+        }
+    }
+
+    fn respond(&mut self, caller: Caller, response: &Response, needs_successors: bool) {
+        let Caller { token, number } = caller;
+        self.node.front.touch(token);
         self.keys.commit_if_large();
         self.node.publish_deferred(self.keys, Current::nobody());
         self.tell_news(Current::nobody());
-        let (bytes, op) = (encode(&response), self.keys.newest_op());
+        let (bytes, op) = (encode(&Numbered { number, message: response }), self.keys.newest_op());
         match (&self.node.replication, self.node.front.clients.get_mut(token)) {
-            // The durability class of the instance holds, too.
-            (Some(role), Some(session))
-                if needs_successors || is_final && self.keys.waits_for_others =>
-            {
+            (Some(role), Some(session)) if needs_successors => {
                 let promises_write = matches!(response, Response::Done { has_written: true, .. });
                 session.waits_for_op = op;
-                self.keys.commit();
                 self.node.participant.held.push(HeldResponse {
                     token,
                     epoch: role.epoch(),
@@ -157,7 +213,6 @@ impl ExecutionContext<'_> {
             }
             _ => self.answer(token, |reply| reply.bulk(&bytes)),
         }
-        After::Next
     }
 
     fn admit_step(&mut self, step: &Step) -> Admission {
@@ -174,6 +229,10 @@ impl ExecutionContext<'_> {
         let has_user = self.node.front.acl.user(&step.user).is_some();
         if !has_keys || !has_user || locks.all && !is_settled || sharding.is_handing_over() {
             return Admission::Fail(Failure::Unavailable);
+        }
+        if step.may_wait && self.keys.transactions.table.has_released() {
+            // Commands and steps that have waited for the released locks go first.
+            return Admission::Wait;
         }
         participant::admit(
             &mut self.keys.transactions.table,

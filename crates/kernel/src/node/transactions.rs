@@ -8,7 +8,7 @@ use net::Token;
 use protocol::Verb;
 use replication::slots::{Question, SlotsTarget};
 use transactions::Pause;
-use transactions::message::{Header, Id, Request, Response, State, decode, encode};
+use transactions::message::{Header, Id, Numbered, Request, Response, State, Step, decode};
 use transactions::participant::{self, QUESTIONS_MAX};
 use wire::resp::reply::{Protocol, ReplyWriter};
 use wire::resp::response;
@@ -21,6 +21,21 @@ use crate::tracking::Current;
 const ROUND_MS: u64 = 20;
 /// The time between two requests for confirmations that nothing waits for, ms.
 const CONFIRM_MS: u64 = 500;
+
+/// The connection and the number of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller {
+    pub(crate) token: Token,
+    pub(crate) number: usize,
+}
+
+/// A step that does not have its locks yet.
+#[derive(Debug)]
+pub(crate) struct WaitingStep {
+    pub(crate) caller: Caller,
+    pub(crate) step: Step,
+    pub(crate) since: Tick,
+}
 
 /// A response that leaves when the in-sync set has `op`.
 #[derive(Debug)]
@@ -40,6 +55,9 @@ pub(crate) struct Participant {
     /// The name of each connection's WATCH.
     pub(crate) watches: HashMap<Token, Id>,
     pub(crate) held: Vec<HeldResponse>,
+    pub(crate) waiting: Vec<WaitingStep>,
+    /// The waiting steps try again in the next turn, after the commands that have waited.
+    pub(crate) may_resume: bool,
     /// When the last step ran.
     pub(crate) stepped_at: Option<Tick>,
     questions: BTreeMap<ShardId, (Vec<Header>, Question<response::Response>)>,
@@ -49,11 +67,13 @@ pub(crate) struct Participant {
 
 impl Participant {
     /// How long the executor may sleep while the participant has work.
-    pub(crate) const PATIENCE: Duration = Duration::from_millis(ROUND_MS);
+    pub(crate) fn patience(&self) -> Duration {
+        Duration::from_millis(if self.may_resume { 0 } else { ROUND_MS })
+    }
 
     #[inline]
     pub(crate) fn is_idle(&self, keys: &Keyspace) -> bool {
-        self.held.is_empty() && keys.transactions.table.is_idle()
+        self.held.is_empty() && self.waiting.is_empty() && keys.transactions.table.is_idle()
     }
 }
 
@@ -62,28 +82,33 @@ impl Node {
     #[cold]
     pub(crate) fn tend_transactions(&mut self, keys: &mut Keyspace, now: Tick) -> bool {
         self.send_held_responses(now);
-        let table = &mut keys.transactions.table;
-        self.participant.coordinators.retain(|id, token| {
-            if self.front.clients.get(*token).is_none() {
-                table.disconnect(*id);
-            }
-            table.state(*id) == State::Open
-        });
         let is_round = now >= self.participant.next_round;
         if is_round {
             self.participant.next_round = now.plus_ms(ROUND_MS);
+            let table = &mut keys.transactions.table;
+            self.participant.coordinators.retain(|id, token| {
+                if self.front.clients.get(*token).is_none() {
+                    table.disconnect(*id);
+                }
+                table.state(*id) == State::Open
+            });
             if self.may_mark(keys, now) {
                 self.recover_transactions(keys, now);
                 self.publish_deferred(keys, Current::nobody());
             }
         }
         // In each round, so that requests notice a part that has stalled.
-        keys.transactions.table.take_released(now)
-            || is_round && keys.transactions.table.has_parts()
+        let (table, has_waiting) =
+            (&mut keys.transactions.table, !self.participant.waiting.is_empty());
+        let may_retry = table.take_released(now) || is_round && (table.has_parts() || has_waiting);
+        self.participant.may_resume = may_retry && has_waiting;
+        may_retry
     }
 
     fn send_held_responses(&mut self, now: Tick) {
         let (Some(role), front) = (&self.replication, &mut self.front) else { return };
+        // The responses are in the order of their ops.
+        let mut is_replicated = true;
         self.participant.held.retain(|held| {
             let is_refused = held.promises_write && role.refuse_write(now).is_some();
             if role.epoch() != held.epoch || !role.has_lease(now) || is_refused {
@@ -91,7 +116,8 @@ impl Node {
                 return false;
             }
             let Some(output) = front.net.output(held.token) else { return false };
-            if !role.is_held_by_set(held.op) {
+            is_replicated = is_replicated && role.is_held_by_set(held.op);
+            if !is_replicated {
                 return true;
             }
             ReplyWriter::new(output.chunk(), Protocol::Resp2).bulk(&held.bytes);
@@ -108,7 +134,7 @@ impl Node {
         }
         self.participant.questions.retain(|shard, (headers, question)| {
             let Some(answer) = question.outcome() else { return true };
-            if let Some(Response::Status(states)) =
+            if let Some(Numbered { message: Response::Status(states), .. }) =
                 answer.ok().and_then(|it| decode(it.as_bytes()?))
             {
                 resolve(keys, *shard, headers.iter().copied().zip(states), now);
@@ -140,7 +166,7 @@ impl Node {
             let (identity, epoch) = (role.identity().clone(), role.epoch());
             let target =
                 SlotsTarget { identity, epoch, shard, node: master.node, address: master.address };
-            let request = encode(&Request::Status(headers.iter().map(|it| it.id).collect()));
+            let request = Request::Status(headers.iter().map(|it| it.id).collect()).encode(0);
             let words = vec![Verb::COMMAND.into(), Verb::Transaction.name().into(), request];
             match Question::send(target, words, self.front.net.wake_handle()) {
                 Ok(question) => _ = self.participant.questions.insert(shard, (headers, question)),

@@ -27,6 +27,7 @@ impl Executor {
 
     #[cold]
     fn tend_transactions(&mut self) {
+        self.context().resume_steps();
         if self.node.tend_transactions(&mut self.keys, monotonic_clock()) {
             for (db, key) in std::mem::take(&mut self.keys.transactions.postponed) {
                 self.keys.interest.arrived(db, &key);

@@ -310,8 +310,7 @@ pub(super) fn watch(
             watch.links.push(id);
         }
         if known.is_none() && is_atomic {
-            Verb::Transaction
-                .encode(&mut request, &[&message::encode(&message::Request::Watch(watch.id))]);
+            Verb::Transaction.encode(&mut request, &[&message::Request::Watch(watch.id).encode(0)]);
             relay.push(id, Due::own(request.len(), relay.env.now_ms), &request);
             request.clear();
         }

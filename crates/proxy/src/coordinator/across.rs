@@ -15,7 +15,6 @@ use transactions::coordinator::Links;
 use transactions::message::{Failure, Request, Response};
 use wire::resp::reply::ErrorReply;
 
-use super::links::block_on;
 use super::plan;
 use super::run::{Replied, Run, error_reply};
 use crate::request::Command;
@@ -65,73 +64,79 @@ fn borrowed(words: &[Vec<u8>]) -> Vec<&[u8]> {
 }
 
 impl Run<'_> {
-    pub(super) fn across(&mut self, spec: &'static CommandSpec, command: &Command) -> Replied {
+    pub(super) async fn across(
+        &mut self,
+        spec: &'static CommandSpec,
+        command: &Command,
+    ) -> Replied {
         let args = command.args();
         let is_split =
             matches!(routing(spec), Routing::Split | Routing::AllShards) || reads_streams(spec);
-        if is_split && let Some(reply) = self.split(spec, command)? {
+        if is_split && let Some(reply) = self.split(spec, command).await? {
             return Ok(reply);
         }
         match spec.name {
-            "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => self.move_element(spec, &args),
-            "smove" => self.move_member(&args),
+            "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => self.move_element(spec, &args).await,
+            "smove" => self.move_member(&args).await,
             "blpop" | "brpop" | "bzpopmin" | "bzpopmax" | "lmpop" | "zmpop" | "blmpop"
-            | "bzmpop" => self.pop_first(spec, &args),
+            | "bzmpop" => self.pop_first(spec, &args).await,
             "sort" | "sort_ro" if plan::locks_of(command).all => {
-                let elements = self.call(&[b"SORT_RO", args.key(1), b"BY", b"nosort"])?;
+                let elements = self.call(&[b"SORT_RO", args.key(1), b"BY", b"nosort"]).await?;
                 self.on_copies(
                     spec,
                     &args,
                     &pattern_keys(&args, &Raw(&elements).texts().unwrap_or_default())?,
                 )
+                .await
             }
-            _ => self.on_copies(spec, &args, &[]),
+            _ => self.on_copies(spec, &args, &[]).await,
         }
     }
 
-    fn move_element(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+    async fn move_element(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
         let (from, to, has_ends) = (args.key(1), args.key(2), spec.name.ends_with("lmove"));
         let is_end = |at| args.is(at, "LEFT") || args.is(at, "RIGHT");
         let is_valid = (!has_ends || is_end(3) && is_end(4))
             && (!spec.name.starts_with('b')
                 || args.deadline(args.len() - 1, base::UnixMs(0)).is_ok());
-        if !is_valid || !Raw(&self.call(&[b"LLEN", from])?).integer().is_ok_and(|length| length > 0)
+        if !is_valid
+            || !Raw(&self.call(&[b"LLEN", from]).await?).integer().is_ok_and(|length| length > 0)
         {
             // Nothing moves, and the source's shard knows the reply.
             let mut words = args.from(0);
             words[2] = from;
-            return self.call(&words);
+            return self.call(&words).await;
         }
-        let length = self.call(&[b"LLEN", to])?;
+        let length = self.call(&[b"LLEN", to]).await?;
         if is_error(&length) {
             return Ok(length);
         }
         let pop = if has_ends && args.is(3, "LEFT") { b"LPOP" } else { b"RPOP" };
         let push = if has_ends && args.is(4, "RIGHT") { b"RPUSH" } else { b"LPUSH" };
-        let reply = self.call(&[pop, from])?;
+        let reply = self.call(&[pop, from]).await?;
         if let Ok(element) = Raw(&reply).text() {
-            self.write(&[push, to, element])?;
+            self.write(&[push, to, element]).await?;
         }
         Ok(reply)
     }
 
-    fn move_member(&mut self, args: &Args<'_>) -> Replied {
+    async fn move_member(&mut self, args: &Args<'_>) -> Replied {
         let (from, to, member) = (args.key(1), args.key(2), args.key(3));
         for key in [from, to] {
-            let size = self.call(&[b"SCARD", key])?;
+            let size = self.call(&[b"SCARD", key]).await?;
             if is_error(&size) || key == from && size == b":0\r\n" {
                 return Ok(size);
             }
         }
-        let reply = self.call(&[b"SREM", from, member])?;
+        let reply = self.call(&[b"SREM", from, member]).await?;
         if reply == b":1\r\n" {
-            self.write(&[b"SADD", to, member])?;
+            self.write(&[b"SADD", to, member]).await?;
         }
         Ok(reply)
     }
 
     /// Tries one key after the other.
-    fn pop_first(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
+    async fn pop_first(&mut self, spec: &CommandSpec, args: &Args<'_>) -> Replied {
         let (mut keys, mut words, mut reply) = (Vec::new(), args.from(0), Vec::new());
         let _ = catalog::keys(spec, args, |at, _| keys.push(at));
         let first = keys[0];
@@ -144,7 +149,7 @@ impl Run<'_> {
         }
         for at in keys {
             words[first] = args.key(at);
-            reply = self.call(&words)?;
+            reply = self.call(&words).await?;
             if !is_nothing(&reply) {
                 break;
             }
@@ -154,7 +159,12 @@ impl Run<'_> {
 
     /// Copies the values to an empty keyspace, runs the command there, and writes the changed keys back.
     /// `others` are keys that the command reads without naming them.
-    fn on_copies(&mut self, spec: &CommandSpec, args: &Args<'_>, others: &[Vec<u8>]) -> Replied {
+    async fn on_copies(
+        &mut self,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+        others: &[Vec<u8>],
+    ) -> Replied {
         let db_option = (3..args.len() - 1).rfind(|at| spec.name == "copy" && args.is(*at, "DB"));
         let target_db = db_option.and_then(|at| self.database(args.int32(at + 1)).ok());
         // Each key with its database, and whether the command may change the key.
@@ -166,13 +176,13 @@ impl Run<'_> {
         });
         let (mut commands, mut bytes) = (Vec::new(), 0);
         for &(db, key) in keys.keys() {
-            let dump = self.in_db(db, |run| run.call(&[b"DUMP", key]))?;
+            let dump = self.call_in(db, &[b"DUMP", key]).await?;
             bytes += dump.len();
             if bytes > COPY_BYTES_MAX || is_error(&dump) {
                 return Err(Failure::Refused(TOO_LARGE.to_owned()));
             }
             if !is_nothing(&dump) {
-                let deadline = self.in_db(db, |run| run.call(&[b"PEXPIRETIME", key]))?;
+                let deadline = self.call_in(db, &[b"PEXPIRETIME", key]).await?;
                 commands.push(self.message(db, &borrowed(&restore(key, &dump, &deadline))));
             }
         }
@@ -185,8 +195,7 @@ impl Run<'_> {
         commands
             .extend([looks.clone(), vec![self.message(self.db, &args.from(0))], looks].concat());
         let count = commands.len();
-        let replies = match block_on(self.attempt.links.call(self.home, Request::Compute(commands)))
-        {
+        let replies = match self.attempt.links.call(self.home, Request::Compute(commands)).await {
             Some(Response::Done { replies, .. }) if replies.len() == count => replies,
             Some(Response::Failed(failure)) => return Err(failure),
             _ => return Err(Failure::Unavailable),
@@ -197,22 +206,23 @@ impl Run<'_> {
             keys.keys().zip(before[copies..].chunks(2).zip(after[1..].chunks(2)))
         {
             if before != after {
-                self.in_db(db, |run| run.write(&borrowed(&restore(key, &after[0], &after[1]))))?;
+                let words = restore(key, &after[0], &after[1]);
+                expect_success(&self.call_in(db, &borrowed(&words)).await?)?;
             }
         }
         Ok(after[0].clone())
     }
 
-    fn in_db<T>(&mut self, db: u16, run: impl FnOnce(&mut Self) -> T) -> T {
+    async fn call_in(&mut self, db: u16, words: &[&[u8]]) -> Replied {
         let selected = mem::replace(&mut self.db, db);
-        let result = run(self);
+        let result = self.call(words).await;
         self.db = selected;
         result
     }
 
     /// Runs a write that must not fail, because another half of the same command may have run.
-    fn write(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
-        expect_success(&self.call(words)?)
+    async fn write(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        expect_success(&self.call(words).await?)
     }
 }
 

@@ -12,7 +12,7 @@ use transactions::message::{self, Failure};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::response::encode_command;
 
-use super::links::{MasterLinks, block_on};
+use super::links::Caller;
 use super::plan;
 use super::script::Interpreters;
 use crate::map::Map;
@@ -25,7 +25,7 @@ use crate::split::{self, NOT_SERVED, Next};
 pub(super) type Replied = Result<Vec<u8>, Failure>;
 
 pub(super) struct Run<'r> {
-    pub(super) attempt: Attempt<'r, MasterLinks>,
+    pub(super) attempt: Attempt<Caller<'r>>,
     pub(super) map: &'r Map,
     pub(super) settings: &'r Settings,
     pub(super) user: &'r User,
@@ -49,7 +49,7 @@ pub(super) fn error_reply(error: &ErrorReply) -> Vec<u8> {
 
 impl Run<'_> {
     /// Runs all commands of the client.
-    pub(super) fn all(
+    pub(super) async fn all(
         &mut self,
         commands: &[Command],
         interpreters: &mut Interpreters,
@@ -62,27 +62,27 @@ impl Run<'_> {
                 simple.push((shard, command));
                 continue;
             }
-            replies.extend(self.send(&mem::take(&mut simple), false)?);
+            replies.extend(self.send(&mem::take(&mut simple), false).await?);
             replies.push(match allowed {
                 Err(denial) => error_reply(&format!("NOPERM {}", denial.text_in_exec()).into()),
                 Ok(()) if runs_script(spec) => interpreters.run(self, spec, command)?,
-                Ok(()) => self.one(command)?,
+                Ok(()) => self.one(command).await?,
             });
         }
-        replies.extend(self.send(&simple, true)?);
+        replies.extend(self.send(&simple, true).await?);
         Ok(replies)
     }
 
     /// Runs a command that the coordinator has made.
-    pub(super) fn call(&mut self, words: &[&[u8]]) -> Replied {
-        self.one(&command_of(words))
+    pub(super) async fn call(&mut self, words: &[&[u8]]) -> Replied {
+        self.one(&command_of(words)).await
     }
 
     /// Runs any command except a script.
-    pub(super) fn one(&mut self, command: &Command) -> Replied {
+    pub(super) async fn one(&mut self, command: &Command) -> Replied {
         let (spec, args) = (supported(command)?, command.args());
         if let Some(shard) = self.only_shard(spec, command)? {
-            return self.send_to(shard, command);
+            return self.send_to(shard, command).await;
         }
         match spec.name {
             "select" => Ok(match self.database(args.int32(1)) {
@@ -92,7 +92,7 @@ impl Run<'_> {
                 }
                 Err(error) => error_reply(&error),
             }),
-            _ => self.across(spec, command),
+            _ => Box::pin(self.across(spec, command)).await,
         }
     }
 
@@ -124,7 +124,7 @@ impl Run<'_> {
     }
 
     /// Runs a command in the parts that it has outside of a transaction, too. `None`: the command cannot be split.
-    pub(super) fn split(
+    pub(super) async fn split(
         &mut self,
         spec: &'static CommandSpec,
         command: &Command,
@@ -149,7 +149,7 @@ impl Run<'_> {
             for part in parts {
                 let (shard, commands) =
                     (self.map.shard(part.shard).shard, parse_commands(&part.request));
-                replies.push(self.send_part(shard, &commands)?);
+                replies.push(self.send_part(shard, &commands).await?);
             }
             match split.next(replies) {
                 Next::Ask(more) => parts = more,
@@ -159,7 +159,7 @@ impl Run<'_> {
     }
 
     /// Sends one part of a split command. The part may be a MULTI, which is answered here.
-    fn send_part(&mut self, shard: ShardId, commands: &[Command]) -> Replied {
+    async fn send_part(&mut self, shard: ShardId, commands: &[Command]) -> Replied {
         let (mut text, mut commands) = (Vec::new(), commands);
         if let [first, queued @ .., _] = commands
             && first.args().is(0, "MULTI")
@@ -169,16 +169,16 @@ impl Run<'_> {
             commands = queued;
         }
         let commands: Vec<_> = commands.iter().map(|command| (shard, command)).collect();
-        text.extend(self.send(&commands, false)?.concat());
+        text.extend(self.send(&commands, false).await?.concat());
         Ok(text)
     }
 
-    pub(super) fn send_to(&mut self, shard: ShardId, command: &Command) -> Replied {
-        Ok(self.send(&[(shard, command)], false)?.swap_remove(0))
+    pub(super) async fn send_to(&mut self, shard: ShardId, command: &Command) -> Replied {
+        Ok(self.send(&[(shard, command)], false).await?.swap_remove(0))
     }
 
     /// Sends each command to its shard, with its locks. Returns the replies in the order of the commands.
-    fn send(
+    async fn send(
         &mut self,
         commands: &[(ShardId, &Command)],
         is_last: bool,
@@ -196,7 +196,7 @@ impl Run<'_> {
             }
             work.commands.push(self.message(self.db, &command.args().from(0)));
         }
-        let mut replies = block_on(self.attempt.run(batch, is_last))?;
+        let mut replies = self.attempt.run(batch, is_last).await?;
         let take = |(shard, at): (&ShardId, usize)| {
             mem::take(&mut replies.get_mut(shard).expect("each shard has replied")[at])
         };

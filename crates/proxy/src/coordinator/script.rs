@@ -11,7 +11,6 @@ use lua::{Dialect, FunctionRef, Host, LogLevel, Purpose, Refused, Registration, 
 use transactions::message::Failure;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
-use super::links::block_on;
 use super::run::{Replied, Run, command_of, error_reply};
 use crate::request::Command;
 use crate::scripts::{Sha, parse_sha, sha_of};
@@ -54,7 +53,7 @@ impl Interpreters {
         let (args, is_function) = (command.args(), spec.name.starts_with("fcall"));
         let count = args.int(2).ok().and_then(|count| usize::try_from(count).ok());
         let Some(count) = count.filter(|count| *count <= args.len() - 3) else {
-            return run.send_to(run.home, command);
+            return run.attempt.links.block_on(run.send_to(run.home, command));
         };
         let place = &mut self.0[usize::from(is_function)];
         place.take_if(|it| it.settings != run.settings.version);
@@ -108,7 +107,7 @@ impl Interpreter {
         let (sha, text) = match spec.name.trim_end_matches("_ro") {
             "eval" => (Some(sha_of(word)), None),
             "evalsha" => {
-                let mut scripts = run.attempt.links.env.hub.scripts();
+                let mut scripts = run.attempt.links.hub.scripts();
                 let found =
                     parse_sha(word).and_then(|sha| Some((sha, scripts.find(&sha)?.clone())));
                 let Some((sha, script)) = found else { return Ok(Err(NO_SCRIPT)) };
@@ -123,7 +122,7 @@ impl Interpreter {
         }
         let name = spec.name.replace("sha", "");
         let question = command_of(&[name.as_bytes(), text.as_deref().unwrap_or(word), b"0"]);
-        let description = run.send_to(run.home, &question)?;
+        let description = run.attempt.links.block_on(run.send_to(run.home, &question))?;
         let key = (sha.unwrap_or_else(|| sha_of(&description)), is_read_only);
         if let Some(compiled) = self.compiled.get(&key) {
             return Ok(Ok(compiled.clone()));
@@ -175,7 +174,7 @@ fn parse(words: &Words) -> Command {
 
 impl<'h, 'r> ScriptHost<'h, 'r> {
     fn new(run: &'h mut Run<'r>, is_read_only: bool) -> Self {
-        let until_ms = run.attempt.links.env.hub.now_ms() + SCRIPT_MS_MAX;
+        let until_ms = run.attempt.links.hub.now_ms() + SCRIPT_MS_MAX;
         ScriptHost { run, is_read_only, until_ms, state: Ok(()), registered: Vec::new() }
     }
 
@@ -201,8 +200,8 @@ impl<'h, 'r> ScriptHost<'h, 'r> {
 impl Host for ScriptHost<'_, '_> {
     fn look(&mut self) -> Option<&'static str> {
         if self.state.is_ok() {
-            self.state = match self.run.attempt.links.env.hub.now_ms() < self.until_ms {
-                true => block_on(self.run.attempt.keep_alive()),
+            self.state = match self.run.attempt.links.hub.now_ms() < self.until_ms {
+                true => self.run.attempt.links.block_on(self.run.attempt.keep_alive()),
                 false => Err(Failure::Refused(TOO_SLOW.to_owned())),
             };
         }
@@ -215,7 +214,12 @@ impl Host for ScriptHost<'_, '_> {
             return Err(Refused::Error(format!("-{refusal}")));
         }
         if self.state.is_ok() {
-            self.state = self.run.one(&command).map(|text| reply.extend(text));
+            self.state = self
+                .run
+                .attempt
+                .links
+                .block_on(self.run.one(&command))
+                .map(|text| reply.extend(text));
         }
         self.look().map_or(Ok(()), |why| Err(Refused::Killed(why)))
     }

@@ -64,7 +64,7 @@ impl Bank<'_> {
 
     /// Runs the changes as a MULTI, or as a script that declares no keys. Returns the sum of the replies, if the outcome is known.
     async fn transact(&self, number: usize, changes: &[(Vec<u8>, i64)]) -> Option<i64> {
-        let mut links = Caller { world: &self.world, number };
+        let links = Caller { world: &self.world, number };
         let mut id = Id { issuer: self.rng.borrow_mut().next_u64(), number: 0 };
         let size = if self.below(2) == 0 { changes.len() } else { 1 };
         let mut declared = Batch::new();
@@ -72,8 +72,7 @@ impl Bank<'_> {
             declared.entry(shard_of(&changes[0].0)).or_default().locks.all = true;
         }
         loop {
-            let mut attempt =
-                Attempt::new(&mut links, id.advance(), 0, Vec::new(), declared.clone());
+            let mut attempt = Attempt::new(links, id.advance(), 0, Vec::new(), declared.clone());
             let result = async {
                 let mut sum = 0;
                 for chunk in changes.chunks(size) {

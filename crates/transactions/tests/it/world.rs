@@ -88,6 +88,10 @@ impl Shard {
                 participant::end(self, id, is_committed);
                 return Some((Response::OK, false));
             }
+            Request::Abandon(id) => {
+                self.table.disconnect(id);
+                return Some((Response::OK, false));
+            }
             Request::Status(ids) => {
                 let states = ids.into_iter().map(|id| self.table.state(id));
                 return Some((Response::Status(states.collect()), true));
@@ -198,6 +202,7 @@ impl World {
 
 const NOBODY: usize = usize::MAX;
 
+#[derive(Clone, Copy)]
 pub(crate) struct Caller<'w> {
     pub(crate) world: &'w RefCell<World>,
     pub(crate) number: usize,
@@ -216,10 +221,6 @@ impl Links for Caller<'_> {
             Poll::Ready(response)
         })
         .await
-    }
-
-    fn disconnect(&mut self) {
-        self.world.borrow_mut().disconnect(self.number);
     }
 
     fn now(&self) -> Tick {

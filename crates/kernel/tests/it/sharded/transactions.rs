@@ -1,17 +1,18 @@
 //! A node's part in a transaction over shards, step by step. The test is the coordinator.
 
 use base::ShardId;
+use protocol::Verb;
 use testkit::client::Client;
 use testkit::wait::until;
 use transactions::message::{
-    Command, Failure, Header, Id, Request, Response, State, Step, Then, Work, decode, encode,
+    Command, Failure, Header, Id, Numbered, Request, Response, State, Step, Then, Work, decode,
 };
 
 use super::{LONG_MS, at, check, connect, shards, tell};
 use crate::shard::{Node, free_endpoint, one_node, text};
 
 /// The first step of transaction `number`, whose primary is this shard (0) or the silent shard (1).
-fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Request {
+pub(super) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Request {
     let mut work = Work::default();
     for line in lines {
         let words: Vec<Vec<u8>> = line.split(' ').map(Vec::from).collect();
@@ -33,9 +34,13 @@ fn id(number: u64) -> Id {
     Id { issuer: 1, number }
 }
 
-fn send(link: &mut Client, request: &Request) -> Response {
-    let reply = link.call(&[b"POLLUX", b"TRANSACTION", &encode(request)]).unwrap();
-    decode(reply.as_bytes().unwrap()).unwrap()
+pub(super) fn send(link: &mut Client, request: &Request) -> Response {
+    link.send_command(&[b"POLLUX", b"TRANSACTION", &request.encode(0)]).unwrap();
+    receive(link).message
+}
+
+fn receive(link: &mut Client) -> Numbered<Response> {
+    decode(link.hear().as_bytes().unwrap()).unwrap()
 }
 
 fn open(client: &mut Client) -> u64 {
@@ -111,4 +116,49 @@ fn a_coordinator_with_older_routes_may_lock_keys_but_not_the_shard() {
         let response = send(&mut link, &request);
         assert_eq!(matches!(response, Response::Done { .. }), runs, "{request:?}: {response:?}");
     }
+}
+
+#[test]
+fn a_waiting_step_stops_no_other_step_and_keeps_its_place_in_the_queue() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    send(&mut link, &step(1, 1, &["APPEND bar holder,"], Then::Continue));
+    client.ask_all(&["PING", "APPEND bar command,"]);
+    assert_eq!(text(&client.hear()), "PONG");
+    let patient = |number, line| {
+        let mut request = step(number, 0, &[line], Then::Commit { writers: Vec::new() });
+        let Request::Step(step) = &mut request else { unreachable!() };
+        step.may_wait = true;
+        request
+    };
+    let requests = [
+        // Shows that the holder has not stalled.
+        step(1, 1, &[], Then::Continue),
+        patient(2, "APPEND bar early,"),
+        patient(3, "SET hello free"),
+        Request::End { id: id(1), is_committed: true },
+        patient(4, "APPEND bar late"),
+    ];
+    let mut bytes = Vec::new();
+    for (number, request) in requests.iter().enumerate() {
+        Verb::Transaction.encode(&mut bytes, &[&request.encode(number)]);
+    }
+    link.send(&bytes).unwrap();
+    assert_eq!(requests.map(|_| receive(&mut link).number), [0, 2, 3, 1, 4]);
+    client.hear();
+    check(&mut client, &[("GET bar", "holder,command,early,late")]);
+}
+
+#[test]
+fn an_abandoned_part_keeps_its_locks_only_if_it_has_written() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (mut client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    for (number, line) in [(1, "SET hello new"), (2, "GET bar")] {
+        send(&mut link, &step(number, 1, &[line], Then::Prepare));
+        send(&mut link, &Request::Abandon(id(number)));
+    }
+    check(&mut client, &[("SET bar free", "OK")]);
+    assert_eq!(open(&mut client), 1);
 }

@@ -10,7 +10,7 @@ use base::access::AccessRules;
 use base::routes::Routes;
 use base::{ClusterId, ProxyId};
 use net::{Admission, Driver};
-use transactions::message::{Request, decode};
+use transactions::message::{Numbered, Request, decode};
 use wire::resp::reply::refusal_line;
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
@@ -175,7 +175,7 @@ fn next_request(input: &mut Vec<u8>) -> Option<String> {
     let request: Vec<u8> = input.drain(..consumed).collect();
     let words: Vec<&[u8]> = parser.args().iter().map(|arg| arg.of(&request)).collect();
     if let [b"POLLUX", b"TRANSACTION", message] = words[..] {
-        return Some(match decode(message).unwrap() {
+        return Some(match decode::<Numbered<_>>(message).unwrap().message {
             Request::Step(step) => {
                 format!("STEP {} {}", step.header.routes, step.work.commands.len())
             }

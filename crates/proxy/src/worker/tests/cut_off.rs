@@ -1,7 +1,7 @@
 //! A proxy whose routes are old, or whose nodes are silent.
 
 use base::SlotSet;
-use transactions::message::{Response, encode};
+use transactions::message::{Numbered, Response, encode};
 
 use super::UNKNOWN;
 use super::bench::Bench;
@@ -39,7 +39,7 @@ fn a_command_for_all_shards_waits_for_one_that_the_routes_lack() {
     assert!((0..3).all(|shard| bench.heard(shard) == ["DBSIZE"]), "each is asked once");
 }
 
-/// A node refuses to lock all keys for older routes, and no agent repeats routes that differ only in their version.
+/// A node refuses to lock all keys if the proxy's routes have a lower version, even if the routes are equal.
 #[test]
 fn a_transaction_claims_a_newer_version_only_for_the_same_shards() {
     for knows_all in [true, false] {
@@ -66,7 +66,8 @@ fn a_transaction_claims_a_newer_version_only_for_the_same_shards() {
 /// A shard's response to a coordinator whose only command is DBSIZE.
 fn count_one_key(request: &str) -> Option<String> {
     let replies = Vec::from_iter(request.ends_with(" 1").then(|| b":1\r\n".to_vec()));
-    let response = encode(&Response::Done { replies, has_written: false });
+    let response =
+        encode(&Numbered { number: 0, message: Response::Done { replies, has_written: false } });
     Some(format!("${}\r\n{}\r\n", response.len(), str::from_utf8(&response).ok()?))
 }
 

@@ -50,6 +50,7 @@ fn transactions_over_shards_behave_as_at_one_server() {
     an_undone_script_publishes_nothing(&instance);
     a_move_between_shards_waits_for_its_element(&instance);
     a_pipeline_keeps_its_order_around_a_script(&instance);
+    each_of_many_clients_gets_its_own_reply(&instance);
     a_transaction_that_is_too_large_changes_nothing(&instance);
     scripts_have_the_rights_of_their_user(&instance);
     pieces_take_commands_with_several_keys(&instance);
@@ -126,6 +127,29 @@ fn a_pipeline_keeps_its_order_around_a_script(instance: &Instance<'_>) {
     (1..=40).for_each(|number| assert_eq!(client.hear(), Integer(number)));
 }
 
+/// There are more clients than a coordinator interleaves, and all clients need the same locks.
+fn each_of_many_clients_gets_its_own_reply(instance: &Instance<'_>) {
+    let keys = instance.keys("crowd");
+    let mut clients: Vec<Client> = (0..100).map(|_| instance.client()).collect();
+    let [first, second] = [1, 2].map(|shard| format!("INCR {}", keys[shard]));
+    for (number, client) in clients.iter_mut().enumerate() {
+        client.ask_all(&[
+            "MULTI",
+            &format!("INCRBY own:{number} {number}"),
+            &first,
+            &second,
+            "EXEC",
+        ]);
+    }
+    for (number, client) in (0..).zip(&mut clients) {
+        let replies = [(); 5].map(|()| client.hear());
+        let is_right =
+            matches!(&replies[4], Array(all) if all[0] == Integer(number) && all[1] == all[2]);
+        assert!(is_right, "client {number}: {replies:?}");
+    }
+    assert_eq!(clients[0].say(&first), Integer(101));
+}
+
 fn a_transaction_that_is_too_large_changes_nothing(instance: &Instance<'_>) {
     let (keys, mut client) = (instance.keys("large"), instance.client());
     let (set, get) = (format!("SET {} 1", keys[0]), format!("GET {}", keys[0]));
@@ -179,7 +203,7 @@ fn the_total_of_a_bank_survives_failures_scaling_and_a_clone() {
                 .all(|(now, before)| *now >= before + 20)
                 .then_some(())
         });
-        // KEYS locks all shards, which must agree with the proxy on the new routes.
+        // KEYS locks all shards. A shard grants that lock only if the proxy's routes are current.
         let dialogue = [("MULTI", ok()), ("KEYS @", queued()), ("EXEC", Array(vec![texts(&[])]))];
         expect(&mut Client::connect(&endpoints[0]).unwrap(), "missing", &dialogue);
     };

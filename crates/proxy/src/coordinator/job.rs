@@ -1,0 +1,138 @@
+//! One transaction, from its request to its reply: attempts, until an attempt has an outcome.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use acl::User;
+use catalog::scripts::runs_script;
+use transactions::coordinator::Attempt;
+use transactions::message::{Failure, Id, Locks};
+use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+
+use super::links::Caller;
+use super::plan;
+use super::run::Run;
+use super::script::Interpreters;
+use crate::hub::Outcome;
+use crate::link::PATIENCE_MS;
+use crate::request::Command;
+
+const NOT_CARRIED_OUT: ErrorReply = ErrorReply::new(
+    "CLUSTERDOWN the shards have not taken the transaction for 10 s: it was not carried out",
+);
+const UNKNOWN: ErrorReply = ErrorReply::new(
+    "CLUSTERDOWN a shard was lost while the transaction committed: it may have been carried out, and if so as a whole",
+);
+
+#[derive(Debug)]
+pub(crate) struct Job {
+    /// The gather that waits for the reply.
+    pub(crate) gather: usize,
+    pub(crate) user: Arc<User>,
+    pub(crate) db: u16,
+    pub(crate) protocol: Protocol,
+    pub(crate) commands: Vec<Command>,
+    /// The commands came between MULTI and EXEC. Otherwise there is one command.
+    pub(crate) is_exec: bool,
+    pub(crate) watch: Option<(Id, BTreeSet<Vec<u8>>)>,
+    pub(crate) since_ms: u64,
+}
+
+impl Job {
+    pub(super) fn has_script(&self) -> bool {
+        self.commands.iter().any(|command| command.spec.is_some_and(runs_script))
+    }
+}
+
+pub(super) fn first_id() -> Id {
+    let issuer = base::random::bytes().expect("the system has random numbers");
+    Id { issuer: u64::from_le_bytes(issuer), number: 0 }
+}
+
+/// Runs one job at a time.
+pub(super) struct Runner<'c> {
+    pub(super) caller: Caller<'c>,
+    interpreters: Box<Interpreters>,
+    /// The id of the last attempt.
+    id: Id,
+}
+
+impl<'c> Runner<'c> {
+    pub(super) fn new(caller: Caller<'c>) -> Self {
+        Runner { caller, interpreters: Box::default(), id: first_id() }
+    }
+
+    pub(super) async fn outcome(&mut self, job: Job) -> Outcome {
+        let (reply, db) =
+            self.run(&job).await.unwrap_or_else(|failure| (reply_to(&job, failure), job.db));
+        let selected = (db != job.db).then_some(db);
+        Outcome { gather: job.gather, reply, selected, ends_watch: job.watch.is_some() }
+    }
+
+    /// Makes attempts until the transaction has an outcome. Returns the reply, and the database that is selected afterwards.
+    async fn run(&mut self, job: &Job) -> Result<(Vec<u8>, u16), Failure> {
+        let mut locks = Locks::default();
+        locks.keys.extend(job.watch.iter().flat_map(|(_, keys)| keys).cloned());
+        job.commands.iter().for_each(|command| locks.add(plan::locks_of(command)));
+        loop {
+            match self.attempt(job, &locks).await {
+                Err(Failure::Conflict(more)) => locks.add(more),
+                Err(Failure::Unavailable) => self.caller.back_off().await,
+                outcome => return outcome,
+            }
+            if self.caller.hub.now_ms() > job.since_ms + PATIENCE_MS {
+                return Err(Failure::Unavailable);
+            }
+        }
+    }
+
+    async fn attempt(&mut self, job: &Job, locks: &Locks) -> Result<(Vec<u8>, u16), Failure> {
+        let (view, map) = self.caller.links.borrow_mut().refresh();
+        let mut declared = plan::distribute(locks, &map)?;
+        if let Some((id, keys)) = &job.watch {
+            for key in keys {
+                let work = declared.entry(plan::owner(key, &map)?).or_default();
+                work.watch.get_or_insert((*id, Vec::new())).1.push(key.clone());
+            }
+        }
+        let home = declared.keys().next().copied().or(map.shards().first().map(|it| it.shard));
+        let home = home.ok_or(Failure::Unavailable)?;
+        let user = job.user.name().to_vec();
+        let attempt =
+            Attempt::new(self.caller, self.id.advance(), view.confirmed_version(), user, declared);
+        let mut run = Run {
+            attempt,
+            map: &map,
+            settings: &view.settings,
+            user: &job.user,
+            home,
+            db: job.db,
+            protocol: job.protocol,
+        };
+        let reply = run.all(&job.commands, &mut self.interpreters).await.map(|replies| {
+            let mut text = Vec::new();
+            if job.is_exec {
+                ReplyWriter::new(&mut text, job.protocol).array(replies.len());
+            }
+            text.extend(replies.concat());
+            (text, run.db)
+        });
+        run.attempt.finish(reply).await
+    }
+}
+
+fn reply_to(job: &Job, failure: Failure) -> Vec<u8> {
+    let mut text = Vec::new();
+    let mut reply = ReplyWriter::new(&mut text, job.protocol);
+    match failure {
+        Failure::Changed => reply.null_array(),
+        Failure::Conflict(_) | Failure::Unavailable => reply.error(&NOT_CARRIED_OUT),
+        Failure::Unknown => reply.error(&UNKNOWN),
+        Failure::Refused(why) if job.is_exec => {
+            let why = why.strip_prefix("ERR ").unwrap_or(&why);
+            reply.error(&format!("EXECABORT Transaction discarded because of: {why}").into());
+        }
+        Failure::Refused(why) => reply.error(&why.into()),
+    }
+    text
+}
