@@ -46,4 +46,4 @@ pub use states::{NO_DEBUGGER, NOT_DEBUGGED, debug_scripts, is_never_queued, refu
 pub use syntax::Syntax;
 pub use table::{COMMAND_COUNT, COMMANDS};
 pub use unknown::{is_http, unknown_command, unknown_subcommand};
-pub use wait::{block_at, wait_ms};
+pub use wait::{block_at, timeout_at, wait_ms};

@@ -20,17 +20,22 @@ pub fn block_at(args: &Args<'_>) -> Option<usize> {
     None
 }
 
+/// Where a command has its timeout, and whether the unit is seconds instead of milliseconds.
+pub fn timeout_at(spec: &CommandSpec, args: &Args<'_>) -> Option<(usize, bool)> {
+    match spec.name {
+        "wait" => Some((2, false)),
+        "waitaof" => Some((3, false)),
+        "xread" | "xreadgroup" => Some((block_at(args)?, false)),
+        "blmpop" | "bzmpop" => Some((1, true)),
+        _ => spec.has(Flag::Blocking).then(|| (args.len() - 1, true)),
+    }
+}
+
 /// The longest time that the command waits, ms. `None`: for ever, or not at all, or the time is no number.
 pub fn wait_ms(spec: &CommandSpec, args: &Args<'_>) -> Option<u64> {
-    let ms_at = |at: usize| args.int(at).ok().and_then(|ms| u64::try_from(ms).ok());
-    let seconds_at = |at: usize| args.deadline(at, UnixMs(0)).ok().flatten().map(|end| end.0);
-    let ms = match spec.name {
-        "wait" => ms_at(2),
-        "waitaof" => ms_at(3),
-        "xread" | "xreadgroup" => block_at(args).and_then(ms_at),
-        "blmpop" | "bzmpop" => seconds_at(1),
-        _ if spec.has(Flag::Blocking) => seconds_at(args.len() - 1),
-        _ => None,
+    let ms = match timeout_at(spec, args)? {
+        (at, true) => args.deadline(at, UnixMs(0)).ok().flatten().map(|end| end.0),
+        (at, false) => args.int(at).ok().and_then(|ms| u64::try_from(ms).ok()),
     };
     ms.filter(|ms| *ms > 0)
 }

@@ -7,7 +7,8 @@
 //!   > POLLUX SETTINGS <JSON: ProxyOrder>               +OK  or -ERR why
 //!   > POLLUX ROUTES <JSON: Routes>                     +OK
 //!   > POLLUX ACCESS <JSON: AccessRules>                +OK: who may connect from now on
-//!   > POLLUX DRAIN                                     +OK: takes no new clients, ends with the last one, or after 10 s
+//!   > POLLUX DRAIN [<proxy-N> ...]                     +OK: takes no new clients, ends with the last one, or after 10 s.
+//!                                                      One of the named proxies gets the clients
 //!   > POLLUX SHUTDOWN                                  +OK
 //! ```
 //!
@@ -32,6 +33,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 
 use crate::conf::Conf;
+use crate::handover;
 use crate::hub::{Hub, Phase};
 use crate::settings::Settings;
 
@@ -98,7 +100,8 @@ impl AgentPort {
         self.net.flush();
         self.read_certificates_again();
         if let Some(since) = self.draining_since {
-            let are_all_gone = self.hub.clients.load(Ordering::Relaxed) == 0;
+            let are_all_gone =
+                self.hub.clients.load(Ordering::Relaxed) == 0 && !self.hub.busy.has_clones();
             if are_all_gone || since.elapsed() >= DRAIN_MAX {
                 return Ok(false);
             }
@@ -205,10 +208,13 @@ impl AgentPort {
                 self.hub.change(|view| view.routes = routes);
             }
             Some(Verb::Access) => self.take_access(&json(args)?),
+            Some(Verb::Drain) if self.draining_since.is_some() => {}
             Some(Verb::Drain) => {
                 info!("takes no new clients, and ends with the last one");
-                self.draining_since.get_or_insert_with(Instant::now);
-                self.hub.change(|view| view.phase = Phase::Draining);
+                self.draining_since = Some(Instant::now());
+                let successors =
+                    args.iter_from(2).filter_map(|word| str::from_utf8(word).ok()?.parse().ok());
+                handover::begin(&self.conf, &self.hub, successors.collect());
             }
             Some(Verb::Shutdown) => self.hub.change(|view| view.phase = Phase::Ended),
             _ => {
@@ -292,7 +298,7 @@ impl AgentPort {
             routes: view.routes.version,
             settings: view.settings.version,
             access: Some(view.access.version()),
-            draining: view.phase != Phase::Serving,
+            draining: self.draining_since.is_some() || view.phase != Phase::Serving,
             error: report.trouble,
             capabilities: Capabilities::ALL,
             used_commands: self.hub.used_commands(),

@@ -8,15 +8,16 @@
 //!   workers --report--> Report { listens, trouble }, clients       --> POLLUX STATE
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::mem;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 #[cfg(test)]
 use std::time::Duration;
 use std::time::Instant;
 
+use base::access::AccessRules;
 use base::metric::Figures;
 use base::routes::Routes;
 use base::{NodeId, ProxyId};
@@ -24,8 +25,10 @@ use catalog::client_filter::ClientFilter;
 use catalog::{COMMANDS, CommandSpec, Flag};
 use net::{Admission, Token, Wake};
 use protocol::proxied::{CLIENT_ID_BITS, Census, proxy_of_client};
+use wire::resp::reply::refusal_line;
 
 use crate::metrics::Counts;
+use crate::saved::{Busy, SavedConnection};
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
 
@@ -42,6 +45,17 @@ pub(crate) struct View {
 }
 
 impl View {
+    pub(crate) fn without_orders() -> View {
+        View {
+            routes: Arc::new(Routes::default()),
+            settings: Arc::new(Settings::none()),
+            access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
+            health: Arc::default(),
+            phase: Phase::Serving,
+            pause: None,
+        }
+    }
+
     /// The highest version under which the proxy's routes are known to be current.
     /// Agents do not forward routes that differ only in their version, so a node's version may be higher than `routes.version`.
     pub(crate) fn confirmed_version(&self) -> u64 {
@@ -63,6 +77,8 @@ pub(crate) struct Health {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
     Serving,
+    /// Like `Draining`, but clients without TLS go to another proxy.
+    HandingOver,
     /// No new clients, and the others are closed as soon as they have nothing to wait for.
     Draining,
     /// All clients are closed.
@@ -151,6 +167,8 @@ pub(crate) struct Outcome {
 pub(crate) enum Message {
     /// From a coordinator of this worker.
     Transaction(Outcome),
+    /// A client of a removed proxy.
+    Adopt(Box<SavedConnection>),
     /// CLIENT LIST or CLIENT KILL.
     Filter {
         to: ReplyTo,
@@ -207,6 +225,11 @@ pub(crate) struct Hub {
     reads: Mutex<BTreeMap<NodeId, u64>>,
     /// The worker and the connection of each client, by its CLIENT ID.
     places: Mutex<HashMap<u64, (usize, Token)>>,
+    /// The ids of the clients that may get the invalidations of other clients.
+    redirect_targets: Mutex<HashSet<u64>>,
+    /// Takes the connections for the successor, from [`Phase::HandingOver`] on.
+    pub(crate) outbox: OnceLock<mpsc::Sender<SavedConnection>>,
+    pub(crate) busy: Busy,
     scripts: Mutex<Scripts>,
     /// Wakes the peers thread, once that thread exists.
     pub(crate) peers_wake: OnceLock<Wake>,
@@ -234,6 +257,9 @@ impl Hub {
             last_client_id: AtomicU64::new(0),
             reads: Mutex::default(),
             places: Mutex::default(),
+            redirect_targets: Mutex::default(),
+            outbox: OnceLock::new(),
+            busy: Busy::default(),
             scripts: Mutex::default(),
             peers_wake: OnceLock::new(),
             peer_messages: Mutex::default(),
@@ -304,11 +330,13 @@ impl Hub {
         self.mailboxes().count()
     }
 
-    /// The id for a new client of this worker. Ids are unique in the instance, and later clients have larger ids.
-    pub(crate) fn number_client(&self, worker: usize, token: Token) -> u64 {
-        let id = self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1;
+    /// The id for a new client. Ids are unique in the instance, and later clients have larger ids.
+    pub(crate) fn number_client(&self) -> u64 {
+        self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(crate) fn place_client(&self, id: u64, worker: usize, token: Token) {
         lock(&self.places).insert(id, (worker, token));
-        id
     }
 
     /// The worker and the connection of a client.
@@ -316,8 +344,21 @@ impl Hub {
         lock(&self.places).get(&id).copied()
     }
 
+    /// Like [`Hub::find_client`], and notes that the client gets the invalidations of another client.
+    pub(crate) fn find_redirect_target(&self, id: u64) -> Option<(usize, Token)> {
+        let places = lock(&self.places);
+        let place = *places.get(&id)?;
+        lock(&self.redirect_targets).insert(id);
+        Some(place)
+    }
+
+    pub(crate) fn is_redirect_target(&self, id: u64) -> bool {
+        lock(&self.redirect_targets).contains(&id)
+    }
+
     pub(crate) fn forget_client(&self, id: u64) {
         lock(&self.places).remove(&id);
+        lock(&self.redirect_targets).remove(&id);
         self.clients.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -347,6 +388,15 @@ impl Hub {
         self.version.fetch_add(1, Ordering::Release);
         self.wake_peers();
         (0..self.workers()).for_each(|worker| self.wake(worker));
+    }
+
+    /// Changes the phase, unless the proxy has ended.
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.change(|view| {
+            if view.phase != Phase::Ended {
+                view.phase = phase;
+            }
+        });
     }
 
     fn wake(&self, worker: usize) {
@@ -399,10 +449,17 @@ impl Hub {
         *lock(&self.others) = others;
     }
 
+    /// Whether a client with this id cannot be at another proxy.
+    pub(crate) fn is_only_home_of(&self, id: u64) -> bool {
+        let own = proxy_of_client(self.last_client_id.load(Ordering::Relaxed));
+        proxy_of_client(id) == own && self.outbox.get().is_none()
+    }
+
     /// The other proxy that must be asked about the client with this id.
     pub(crate) fn other_proxy_of(&self, id: u64) -> Option<ProxyId> {
         let own = proxy_of_client(self.last_client_id.load(Ordering::Relaxed));
-        Some(proxy_of_client(id)).filter(|proxy| *proxy != own && self.others().proxies > 0)
+        let is_elsewhere = self.others().proxies > 0 && self.find_client(id).is_none();
+        Some(proxy_of_client(id)).filter(|proxy| *proxy != own && is_elsewhere)
     }
 
     pub(crate) fn take_messages(&self, worker: usize) -> Vec<Message> {

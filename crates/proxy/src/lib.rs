@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `worker` | the event loop of a thread: accepts clients, parses input, applies new routes, runs timeouts |
 //! | `peers` | the thread that reaches the clients of the instance's other proxies |
+//! | `handover` | the threads that carry the clients of a removed proxy to another proxy |
 //! | `commands` | runs one request of a client |
 //! | `relay` | sends requests to shards, delivers replies, retries, handles lost links |
 //! | `coordinator` | threads that run transactions over several shards |
@@ -28,6 +29,7 @@ mod commands;
 mod conf;
 mod coordinator;
 mod env;
+mod handover;
 mod hub;
 mod link;
 mod map;
@@ -39,6 +41,7 @@ mod process;
 mod relay;
 mod request;
 mod routing;
+mod saved;
 mod scripts;
 mod settings;
 mod split;

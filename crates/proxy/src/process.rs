@@ -7,15 +7,13 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use base::access::AccessRules;
-use base::routes::Routes;
-use net::{Admission, Backend, Driver, TcpOptions, Wake};
+use net::{Backend, Driver, TcpOptions, Wake};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{info, warn};
-use wire::resp::reply::refusal_line;
 
 use crate::agent_port::AgentPort;
 use crate::conf::Conf;
+use crate::handover;
 use crate::hub::{Hub, Phase, View};
 use crate::peers::Peers;
 use crate::prober::Prober;
@@ -81,15 +79,7 @@ impl Proxy {
         let listener = net.listen(loopback, &TcpOptions::default()).map_err(ProxyError::Listen)?;
         let address = net.local_address(listener).unwrap_or(loopback);
         info!(proxy = %conf.proxy, dir = %dir.display(), %address, "waiting for orders");
-        let view = View {
-            routes: Arc::new(Routes::default()),
-            settings: Arc::new(Settings::none()),
-            access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
-            health: Arc::default(),
-            phase: Phase::Serving,
-            pause: None,
-        };
-        let hub = Arc::new(Hub::new(view).of(conf.proxy));
+        let hub = Arc::new(Hub::new(View::without_orders()).of(conf.proxy));
         let conf = Arc::new(conf);
         let wake = net.wake_handle();
         let port = AgentPort::new(net, Arc::clone(&conf), Arc::clone(&hub), clients_max);
@@ -110,6 +100,9 @@ impl Proxy {
         let mut prober = Prober::new(Arc::clone(&self.conf), Arc::clone(&self.hub))?;
         let peers = Peers::new(Arc::clone(&self.conf), Arc::clone(&self.hub))?;
         let peers = thread::Builder::new().name("peers".to_owned()).spawn(move || peers.run())?;
+        if let Err(error) = handover::listen(Arc::clone(&self.conf), Arc::clone(&self.hub)) {
+            warn!(%error, "cannot take the clients of other proxies");
+        }
         while self.port.turn(LOOK)? {
             prober.turn()?;
             let settings = Arc::clone(&self.hub.view().settings);

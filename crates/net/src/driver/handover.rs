@@ -6,26 +6,25 @@
 //!   successor                        connects, checks whose process it is, gets the descriptor (SCM_RIGHTS)
 //! ```
 //!
-//! Abstract names belong to the network namespace, as the address does. Both sides deal with processes of their own user only.
+//! A listener that shares its address needs no successor. But closing it resets the connections in its queue, so that queue is
+//! emptied first.
 
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd as _;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr as UnixAddr, UnixListener, UnixStream};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
-};
+use base::Network;
 use socket2::SockRef;
 
-use super::Driver;
+use super::{Driver, Event};
+use crate::filter;
 use crate::listener::{Bound, ListenerId, TcpOptions};
+use crate::passing::{PassingListener, PassingStream};
 use crate::tls::TlsAcceptor;
+
+/// The longest time for emptying the queue of a listener.
+const EMPTYING_MAX: Duration = Duration::from_secs(1);
 
 impl Driver {
     /// As [`Driver::unlisten`], but the socket stays open for the process that takes it over with [`Driver::take_over`], for
@@ -35,6 +34,26 @@ impl Driver {
         let socket = listener.map(|listener| listener.socket.share()).transpose();
         self.unlisten(id);
         socket?.flatten().map_or(Ok(()), |socket| offer(socket, patience))
+    }
+
+    /// Makes the system drop new attempts to connect to this listener, which clients repeat. Begun handshakes still complete.
+    pub fn stop_queueing(&mut self, id: ListenerId) -> io::Result<()> {
+        let listener = self.listeners.iter().find(|listener| listener.id == id);
+        let Some(Bound::Tcp(socket)) = listener.map(|it| &it.socket) else { return Ok(()) };
+        let everybody = Network::new(socket.local_addr()?.ip(), 0);
+        filter::attach(&SockRef::from(socket), everybody.as_slice())
+    }
+
+    /// As [`Driver::unlisten`], but accepts the queued connections first.
+    pub fn unlisten_after_queue(&mut self, id: ListenerId, events: &mut Vec<Event>) {
+        let begun = Instant::now();
+        loop {
+            let before = events.len();
+            self.accept(id, EMPTYING_MAX, events);
+            if events.len() == before || begun.elapsed() > EMPTYING_MAX {
+                return self.unlisten(id);
+            }
+        }
     }
 
     /// Goes on at `address` with the socket of a process that hands it over; `None`: nobody does. Waits for `patience`
@@ -67,68 +86,38 @@ impl Bound {
     }
 }
 
-fn name(address: SocketAddr) -> io::Result<UnixAddr> {
-    UnixAddr::from_abstract_name(format!("pollux/endpoint/{address}"))
-}
-
-/// Whether the process at the other end runs for the same user as this one.
-fn is_ours(stream: &UnixStream) -> io::Result<bool> {
-    Ok(rustix::net::sockopt::socket_peercred(stream)?.uid == rustix::process::geteuid())
+fn name(address: SocketAddr) -> String {
+    format!("pollux/endpoint/{address}")
 }
 
 /// Keeps `socket` open until a successor has it, for `patience` at most. Does not wait.
 fn offer(socket: TcpListener, patience: Duration) -> io::Result<()> {
-    let door = UnixListener::bind_addr(&name(socket.local_addr()?)?)?;
+    let listener = PassingListener::bind(&name(socket.local_addr()?))?;
     let until = Instant::now() + patience;
     thread::Builder::new().name("endpoint".to_owned()).spawn(move || {
         // Nobody came, or it failed: the address is free from here on, and the successor binds it.
-        let _ = give(&door, &socket, until);
+        let _ = give(&listener, &socket, until);
     })?;
     Ok(())
 }
 
-fn give(door: &UnixListener, socket: &TcpListener, until: Instant) -> io::Result<()> {
+fn give(listener: &PassingListener, socket: &TcpListener, until: Instant) -> io::Result<()> {
     loop {
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Ok(());
         }
-        // Holds for `accept` as well.
-        SockRef::from(door).set_read_timeout(Some(left))?;
-        let (successor, _) = door.accept()?;
-        if !is_ours(&successor)? {
-            continue;
+        if let Some(successor) = listener.accept(Some(left))? {
+            return successor.send_socket(socket.as_fd());
         }
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        let descriptors = [socket.as_fd()];
-        control.push(SendAncillaryMessage::ScmRights(&descriptors));
-        // A descriptor travels with at least one byte.
-        sendmsg(&successor, &[IoSlice::new(b"s")], &mut control, SendFlags::NOSIGNAL)?;
-        return Ok(());
     }
 }
 
 /// The socket that listens at `address`, if somebody offers it. Waits for `patience` at most.
 fn take_over(address: SocketAddr, patience: Duration) -> io::Result<Option<TcpListener>> {
-    let owner = match UnixStream::connect_addr(&name(address)?) {
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(None),
-        connected => connected?,
-    };
-    if !is_ours(&owner)? {
-        return Ok(None);
-    }
-    owner.set_read_timeout(Some(patience))?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let mut byte = [0];
-    recvmsg(&owner, &mut [IoSliceMut::new(&mut byte)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
-    let descriptors = control.drain().filter_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors),
-        _ => None,
-    });
-    let mut sockets = descriptors.flatten().map(TcpListener::from);
-    Ok(sockets.find(|socket| socket.local_addr().is_ok_and(|local| local == address)))
+    let Some(owner) = PassingStream::connect(&name(address), patience)? else { return Ok(None) };
+    let socket = owner.receive_socket()?.map(TcpListener::from);
+    Ok(socket.filter(|socket| socket.local_addr().is_ok_and(|local| local == address)))
 }
 
 #[cfg(test)]
@@ -136,7 +125,6 @@ mod tests {
     use std::net::TcpStream;
 
     use super::*;
-    use crate::Event;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -158,6 +146,20 @@ mod tests {
             matches!(events[..], [Event::Accepted { listener, .. }] if listener == taken),
             "{events:?}"
         );
+    }
+
+    #[test]
+    fn a_listener_that_ends_accepts_its_queue_and_no_later_client() {
+        let mut driver = Driver::new().unwrap();
+        let id = driver.listen("127.0.0.1:0".parse().unwrap(), &TcpOptions::default()).unwrap();
+        let address = driver.local_address(id).unwrap();
+        let clients = [(); 40].map(|()| TcpStream::connect(address).unwrap());
+        driver.stop_queueing(id).unwrap();
+        let late = TcpStream::connect_timeout(&address, Duration::from_millis(50));
+        assert_eq!(late.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        let mut events = Vec::new();
+        driver.unlisten_after_queue(id, &mut events);
+        assert_eq!(events.len(), clients.len());
     }
 
     #[test]

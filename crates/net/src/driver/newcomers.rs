@@ -143,7 +143,12 @@ impl Driver {
     }
 
     /// Takes connections from the queue of a listener. A failure ends neither the listener nor the others.
-    fn accept(&mut self, id: ListenerId, time_to_refuse: Duration, events: &mut Vec<Event>) {
+    pub(super) fn accept(
+        &mut self,
+        id: ListenerId,
+        time_to_refuse: Duration,
+        events: &mut Vec<Event>,
+    ) {
         let begun = Instant::now();
         let mut taken = 0;
         loop {

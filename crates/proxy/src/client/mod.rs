@@ -1,6 +1,7 @@
 //! What the proxy remembers of a client between two requests.
 
 pub(crate) mod replies;
+mod saving;
 pub(crate) mod subscriptions;
 pub(crate) mod table;
 pub(crate) mod tracking;
@@ -28,6 +29,7 @@ use crate::link::queue::Recipient;
 use crate::metrics::Begun;
 use crate::routing::Reach;
 use crate::routing::dispatch::Keys;
+pub(crate) use crate::saved::ReplyMode;
 use crate::settings::{OutputLimit, Settings};
 
 /// CLIENT LIST reports up to this many bytes of output as `obl`, and the rest as `omem`. Monitoring tools watch `omem`.
@@ -104,6 +106,10 @@ pub(crate) struct Flow {
     pub(crate) waits_until_ms: Option<u64>,
     /// When that command began, on the same clock.
     pub(crate) waits_since_ms: u64,
+    /// The number and the bytes of that command.
+    pub(crate) wait_request: (u64, Vec<u8>),
+    /// A handover has ended the wait. Unless the wait had a result, `wait_request` runs again.
+    pub(crate) is_interrupted: bool,
     pub(crate) search: Search,
     pub(crate) inquiry: Inquiry,
     /// Where the requests in flight are that later requests may have to wait for (`proxy-order`).
@@ -164,16 +170,6 @@ pub(crate) struct Session {
     pub(crate) received_bytes: u64,
     /// CLIENT CAPA REDIRECT. A proxy never redirects, so only CLIENT LIST uses this flag.
     pub(crate) follows_redirects: bool,
-}
-
-/// CLIENT REPLY.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum ReplyMode {
-    #[default]
-    On,
-    Off,
-    /// The next command gets no reply.
-    SkipNext,
 }
 
 impl Flow {
@@ -262,6 +258,13 @@ impl Client {
         // For metrics, an unknown command counts in the class of the previous command.
         let begun = Begun::new(self.session.last_command, self.flow.read_us);
         Recipient::Client { token: self.token, number: self.replies.ask(), is_silent, begun }
+    }
+
+    /// Begins work that the client has not requested, and that ends without a reply. Later requests wait for that work.
+    pub(crate) fn begin_silent(&mut self) -> Recipient {
+        self.settle();
+        let begun = Begun::new(None, self.flow.read_us);
+        Recipient::Client { token: self.token, number: self.replies.ask(), is_silent: true, begun }
     }
 
     /// Whether the next request may be processed. `map_epoch` is the current epoch of the router.

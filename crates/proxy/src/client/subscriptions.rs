@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use base::Slot;
 
 use crate::map::Map;
+use crate::saved::Placement;
 use crate::split::KEY_EVENTS;
 
 type Names = BTreeSet<Box<[u8]>>;
@@ -18,6 +19,8 @@ pub(crate) struct Subscriptions {
     /// A subscription is not confirmed yet: messages wait in `held`.
     pub(crate) is_confirming: bool,
     pub(crate) held: Vec<u8>,
+    /// The shards that keep the messages for the next proxy.
+    pub(crate) parked: Option<Placement>,
 }
 
 impl Subscriptions {
@@ -47,6 +50,24 @@ impl Subscriptions {
             Scope::Pattern => &mut self.patterns,
             Scope::ShardChannel => &mut self.shard_channels,
         }
+    }
+
+    pub(crate) fn placement(&self, map: &Map) -> Placement {
+        let indexes = |place| {
+            let names = Scope::ALL.into_iter().flat_map(|scope| {
+                self.names(scope).iter().map(move |name| scope.is_at(name, map, place))
+            });
+            names.enumerate().filter_map(|(index, is_here)| is_here.then_some(index)).collect()
+        };
+        let mut placement: Placement = map
+            .shards()
+            .iter()
+            .enumerate()
+            .map(|(place, route)| (route.shard, indexes(place)))
+            .collect();
+        placement.retain(|(_, indexes)| !indexes.is_empty());
+        placement.sort();
+        placement
     }
 
     /// The subscriptions that the shard at `place` must have for this client.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use catalog::{Args, CommandSpec, Group, wait_ms};
+use catalog::{CommandSpec, Group, timeout_at, wait_ms};
 use net::Token;
 
 use super::{Client, Inquiry};
@@ -105,6 +105,13 @@ impl Clients {
         }
     }
 
+    /// Frees the copy of a blocking command that has ended.
+    pub(crate) fn trim(&mut self, token: Token) {
+        if let Some(client) = self.get_mut(token).filter(|client| client.replies.due() == 0) {
+            client.flow.wait_request.1 = Vec::new();
+        }
+    }
+
     pub(crate) fn note_end(&mut self, token: Token) {
         if let Some(client) = self.get_mut(token) {
             client.flow.has_ended = true;
@@ -162,15 +169,19 @@ impl Clients {
     ) -> bool {
         let begins = self.begins_alone(token, request);
         if begins {
-            self.note_wait(token, spec, &request.args, now_ms);
+            self.note_wait(token, spec, request, now_ms);
         }
         begins
     }
 
-    fn note_wait(&mut self, token: Token, spec: &CommandSpec, args: &Args<'_>, now_ms: u64) {
-        let until_ms = wait_ms(spec, args).map(|ms| now_ms.saturating_add(ms));
+    fn note_wait(&mut self, token: Token, spec: &CommandSpec, request: &Request<'_>, now_ms: u64) {
+        let until_ms = wait_ms(spec, &request.args).map(|ms| now_ms.saturating_add(ms));
         if let Some(client) = self.get_mut(token) {
             (client.flow.waits_since_ms, client.flow.waits_until_ms) = (now_ms, until_ms);
+            if timeout_at(spec, &request.args).is_some() {
+                client.flow.wait_request.0 = client.replies.asked();
+                request.bytes.clone_into(&mut client.flow.wait_request.1);
+            }
         }
     }
 

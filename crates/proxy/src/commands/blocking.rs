@@ -11,13 +11,14 @@
 use catalog::{Args, CommandSpec};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
+use wire::resp::response::encode_command;
 
 use super::forward;
 use crate::link::{Link, LinkId, Purpose};
 use crate::pending::gathers::Plan;
-use crate::pending::rounds::Rounds;
+use crate::pending::rounds::{Rounds, seconds};
 use crate::relay::Relay;
-use crate::request::{CROSS_SLOT, Request, may_wait};
+use crate::request::{CROSS_SLOT, Request, may_wait, parse_commands};
 use crate::routing::dispatch::Keys;
 use crate::split::reads_streams;
 
@@ -104,6 +105,49 @@ pub(crate) fn unblock(relay: &mut Relay, token: Token, with_error: bool) -> bool
     relay.gathers.end_rounds(token);
     relay.end_waits(token);
     true
+}
+
+/// CLIENT UNBLOCK, which also ends a wait that would go on at the next proxy.
+pub(crate) fn unblock_for_good(relay: &mut Relay, token: Token, with_error: bool) -> bool {
+    if let Some(client) = relay.clients.get_mut(token) {
+        client.flow.is_interrupted = false;
+    }
+    unblock(relay, token, with_error)
+}
+
+/// Ends the wait of a client, so that the next proxy can repeat the command. `None`: there is no such wait yet.
+pub(crate) fn interrupt(relay: &mut Relay, token: Token) -> Option<()> {
+    let client = relay.clients.get(token).filter(|client| client.is_waiting())?;
+    let (number, request) = &client.flow.wait_request;
+    if number + 1 != client.replies.asked() || relay.clients.is_overdue(token, relay.env.now_ms) {
+        return None;
+    }
+    let command = parse_commands(request).pop()?;
+    let (spec, args, timeout) = (command.spec?, command.args(), client.flow.waits_until_ms);
+    let (at, is_in_seconds) = catalog::timeout_at(spec, &args)?;
+    let timeout = timeout
+        .map(|until_ms| until_ms - relay.env.now_ms)
+        .map(|ms| if is_in_seconds { seconds(ms) } else { ms.to_string() });
+    let (mut words, mut request) = (args.from(0), Vec::new());
+    if let Some(timeout) = &timeout {
+        words[at] = timeout.as_bytes();
+    }
+    if spec.name == "xread" {
+        // A repeated `$` or `+` would skip the entries that arrive in between.
+        let (ends, mut keys) = (relay.gathers.stream_ends(token), Vec::new());
+        catalog::keys(spec, &args, |at, _| keys.push(at)).ok()?;
+        for key in &keys {
+            let id = words.get_mut(key + keys.len())?;
+            if matches!(*id, b"$" | b"+") {
+                *id = ends.get(args.key(*key))?;
+            }
+        }
+    }
+    encode_command(&mut request, &words);
+    let flow = &mut relay.clients.get_mut(token)?.flow;
+    (flow.wait_request.1, flow.is_interrupted) = (request, true);
+    relay.interpose(token, Plan::Interrupted);
+    unblock(relay, token, false).then_some(())
 }
 
 /// Ends the waits that no node has ended in time.

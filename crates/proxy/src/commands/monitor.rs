@@ -11,9 +11,12 @@ use crate::request::Request;
 /// Sends a client every command of these shards, until the client disconnects.
 pub(super) fn start(relay: &mut Relay, token: Token, places: Vec<usize>, request: &Request<'_>) {
     let Some(client) = relay.clients.get(token) else { return };
-    if relay.links.has_monitor(&client.links) || !relay.clients.begins_alone(token, request) {
-        return;
+    if !relay.links.has_monitor(&client.links) && relay.clients.begins_alone(token, request) {
+        open_links(relay, token, places);
     }
+}
+
+pub(super) fn open_links(relay: &mut Relay, token: Token, places: Vec<usize>) {
     let Some(client) = relay.clients.get_mut(token) else { return };
     let (to, profile) = (client.begin(), client.profile);
     let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };

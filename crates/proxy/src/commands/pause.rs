@@ -6,7 +6,7 @@ use wire::resp::reply::ErrorReply;
 use crate::hub::{Hub, Pause};
 
 /// Begins a pause at this proxy, or ends the pause.
-pub(super) fn apply(hub: &Hub, pause: Option<Pause>) {
+pub(crate) fn apply(hub: &Hub, pause: Option<Pause>) {
     hub.change(|view| {
         // A new CLIENT PAUSE can only make the current pause longer or stricter.
         let old = view.pause.filter(|old| old.until_ms > hub.now_ms());

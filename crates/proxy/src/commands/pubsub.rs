@@ -23,15 +23,17 @@ use std::mem;
 use base::ShardId;
 use catalog::CommandSpec;
 use net::Token;
+use protocol::Verb;
 use wire::resp::reply::{Protocol, ReplyWriter};
 
 use crate::client::subscriptions::Scope;
-use crate::link::queue::Recipient;
+use crate::link::queue::{Due, Recipient};
 use crate::link::{Link, LinkId, Purpose};
 use crate::map::Map;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::relay::Relay;
 use crate::request::Request;
+use crate::saved::Placement;
 
 /// SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE.
 pub(super) fn subscribe(
@@ -186,6 +188,55 @@ fn listen_at(relay: &mut Relay, token: Token, place: usize) -> Option<LinkId> {
     relay.profiles.release(profile);
     relay.clients.get_mut(token)?.links.push(id);
     Some(id)
+}
+
+/// Makes the shards keep the client's messages for the next proxy. Earlier messages arrive before the replies.
+pub(crate) fn park(relay: &mut Relay, token: Token) -> Option<()> {
+    let subscriptions = relay.clients.get_mut(token)?.subscriptions.as_mut()?;
+    subscriptions.parked = Some(subscriptions.placement(&relay.router.channel_map));
+    // A link without subscriptions may still bring the last messages of a channel that has moved.
+    let mut links = relay.clients.get(token)?.links.clone();
+    links.retain(|id| matches!(relay.links[*id].purpose, Purpose::Listen { .. }));
+    send_to_all(relay, token, Verb::Park, &links)
+}
+
+/// Subscribes a client that comes from another proxy, and fetches the messages that the shards have kept.
+pub(super) fn resume(relay: &mut Relay, token: Token, parked: &Placement) -> Option<()> {
+    let (mut links, mut mute) = (Vec::new(), Vec::new());
+    // Until RESUME, a message on the new link would be a second copy.
+    Verb::Park.encode(&mut mute, &[]);
+    for (shard, _) in parked {
+        let place = relay.router.channel_map.place_of(*shard)?;
+        let link = listen_at(relay, token, place)?;
+        relay.push(link, Due::own(mute.len(), relay.env.now_ms), &mute);
+        let subscriptions = relay.clients.get(token)?.subscriptions.as_ref()?;
+        for (scope, names) in subscriptions.wanted_at(&relay.router.channel_map, place) {
+            let names: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
+            relay.send_subscriptions(link, Recipient::Nobody, scope, true, &names);
+        }
+        links.push(link);
+    }
+    send_to_all(relay, token, Verb::Resume, &links)
+}
+
+/// Sends a verb with the client's id on each link. The client waits for the replies, and is closed after an error.
+fn send_to_all(relay: &mut Relay, token: Token, verb: Verb, links: &[LinkId]) -> Option<()> {
+    let client = relay.clients.get_mut(token).filter(|_| !links.is_empty())?;
+    let mut request = Vec::new();
+    verb.encode(&mut request, &[client.id.to_string().as_bytes()]);
+    client.flow.read_us = relay.env.now_us;
+    let (to, profile) = (client.begin_silent(), relay.profiles.share(client.profile));
+    let options = PartOptions { only_reads: true, dedicated_to: None, since_ms: relay.env.now_ms };
+    let gather =
+        relay.gathers.insert(Answer { to, profile, options, plan: Plan::OkOrClose }, links.len());
+    for (part, link) in links.iter().enumerate() {
+        let due = Due {
+            to: Recipient::Part { gather, part },
+            ..Due::own(request.len(), relay.env.now_ms)
+        };
+        relay.push(*link, due, &request);
+    }
+    Some(())
 }
 
 /// After slots have moved, moves each subscription to the shard that publishes its messages now.

@@ -50,7 +50,7 @@ pub(super) fn client_tracking(relay: &mut Relay, token: Token, request: &Request
         Err(error) => return relay.answer(token, |reply| reply.error(&error)),
     };
     let command = command(&tracked);
-    let redirect = tracked.redirect.and_then(|id| hub.find_client(id));
+    let redirect = tracked.redirect.and_then(|id| hub.find_redirect_target(id));
     if let (Some(id), None, Inquiry::None) = (tracked.redirect, redirect, inquiry)
         && hub.other_proxy_of(id).is_some()
     {

@@ -200,8 +200,16 @@ impl Peers {
     }
 
     fn invalidate(&mut self, redirect: Redirect, keys: &[u8], since_ms: u64) {
+        // A handover may have brought the recipient to this proxy, or to a third proxy.
+        if let Some((worker, to)) = self.hub.find_redirect_target(redirect.to) {
+            return self.hub.post(
+                worker,
+                Message::Changed { from: Some(redirect.from), to, keys: keys.to_vec() },
+            );
+        }
+        let target = (since_ms == self.now_ms).then(|| proxy_of_client(redirect.to));
         let sequel = Sequel::Invalidation { redirect, since_ms };
-        self.call(Some(proxy_of_client(redirect.to)), INVALIDATE_CALL, redirect.to, keys, sequel);
+        self.call(target, INVALIDATE_CALL, redirect.to, keys, sequel);
     }
 
     fn call(&mut self, target: Option<ProxyId>, kind: &[u8], id: u64, body: &[u8], sequel: Sequel) {
@@ -222,7 +230,7 @@ impl Peers {
     fn finish(&mut self, sequel: Sequel, text: Vec<u8>) {
         match sequel {
             Sequel::Reply(to) => self.hub.reply(to, text),
-            Sequel::Invalidation { .. } if text == YES => {}
+            Sequel::Invalidation { .. } if text.starts_with(YES) => {}
             Sequel::Invalidation { redirect, since_ms } => {
                 if text == NO || self.now_ms - since_ms > REPEAT_MS_MAX {
                     let (worker, client) = redirect.from;
@@ -258,7 +266,11 @@ impl Peers {
     fn serve(&mut self, link: Token, number: u64, words: &[Vec<u8>]) -> Option<()> {
         let [kind, id, body] = words else { return None };
         let id = u64::try_from(parse_i64(id)?).ok()?;
-        match (kind.as_slice(), self.hub.find_client(id)) {
+        let target = (kind != COMMAND_CALL).then(|| self.hub.find_redirect_target(id)).flatten();
+        match (kind.as_slice(), target) {
+            (FIND_CALL | INVALIDATE_CALL, None) if !self.hub.is_only_home_of(id) => {
+                self.answer(link, number, b"")
+            }
             (FIND_CALL | INVALIDATE_CALL, None) => self.answer(link, number, NO),
             (FIND_CALL, Some(_)) => self.answer(link, number, YES),
             (INVALIDATE_CALL, Some((worker, to))) => {

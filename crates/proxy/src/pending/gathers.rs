@@ -9,6 +9,7 @@
 //!
 //! The recipient may be another gather: a part whose slots have since moved to several shards is split again.
 
+use std::collections::HashMap;
 use std::{iter, mem};
 
 use net::Token;
@@ -85,6 +86,10 @@ pub(crate) enum Plan {
     Fixed(Vec<u8>),
     /// The reply, or this text if the reply is null.
     IfNull(Vec<u8>),
+    /// The reply to a wait that a handover has ended. Without a result, the command runs again.
+    Interrupted,
+    /// Like `ErrorOrOk`, but an error closes the client.
+    OkOrClose,
     /// The results of workers and other proxies for a subcommand of CLIENT.
     ClientsReply(ClientsReply),
 }
@@ -104,7 +109,7 @@ impl Plan {
             Plan::Pieces(pieces) => pieces.next(&replies),
             Plan::Rounds(rounds) => rounds.next(&replies),
             Plan::FromEnd(reading) => reading.next(replies.concat()),
-            Plan::ErrorOrOk => {
+            Plan::ErrorOrOk | Plan::OkOrClose => {
                 let first =
                     |kind| replies.iter().find(|reply| reply.first() == Some(&kind)).cloned();
                 Next::Reply(
@@ -112,7 +117,7 @@ impl Plan {
                 )
             }
             Plan::AfterOk => Next::Reply([b"+OK\r\n".to_vec(), replies.concat()].concat()),
-            Plan::Sequence | Plan::Move { .. } => Next::Reply(replies.concat()),
+            Plan::Sequence | Plan::Interrupted | Plan::Move { .. } => Next::Reply(replies.concat()),
             Plan::Fixed(text) => Next::Reply(mem::take(text)),
             Plan::IfNull(text) => {
                 let reply = replies.concat();
@@ -156,6 +161,18 @@ impl Gathers {
             to = answer.to;
             Some(&answer.plan)
         })
+    }
+
+    /// The IDs that stand for `$` and `+` in the XREAD of a blocked client, by stream.
+    pub(crate) fn stream_ends(&self, token: Token) -> HashMap<&[u8], &[u8]> {
+        let readings =
+            self.open.iter().filter_map(|(_, Gather { answer, .. })| match &answer.plan {
+                Plan::FromEnd(reading) if answer.options.dedicated_to == Some(token) => {
+                    Some(reading)
+                }
+                _ => None,
+            });
+        readings.flat_map(FromEnd::ends).collect()
     }
 
     /// Makes a client's blocking command end after its current round.

@@ -9,6 +9,7 @@ use net::Token;
 use wire::resp::reply::ErrorReply;
 
 use super::Relay;
+use crate::client::ReplyMode;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 use crate::link::{LinkId, PATIENCE_MS, Purpose, UNBLOCK};
@@ -186,6 +187,11 @@ impl Relay {
                     answer.options.since_ms = self.env.now_ms;
                     return self.gather(answer, parts);
                 }
+                Next::Reply(reply)
+                    if matches!(answer.plan, Plan::Interrupted | Plan::OkOrClose) =>
+                {
+                    self.end_handover_step(&answer, reply)
+                }
                 Next::Reply(reply) => reply,
             };
             self.profiles.release(answer.profile);
@@ -197,6 +203,27 @@ impl Relay {
             }
             gather = above;
         }
+    }
+
+    /// Applies [`Plan::Interrupted`] or [`Plan::OkOrClose`] to the client. Returns the bytes that the client gets.
+    #[cold]
+    fn end_handover_step(&mut self, answer: &Answer, reply: Vec<u8>) -> Vec<u8> {
+        let Recipient::Client { token, is_silent, .. } = answer.to else { return reply };
+        if matches!(answer.plan, Plan::OkOrClose) && reply.starts_with(b"-") {
+            tracing::warn!("client closed: a shard has not kept its messages in a handover");
+            self.clients.dismiss(token, self.env.now_ms);
+        }
+        let Some(client) = self.clients.get_mut(token) else { return reply };
+        // WAIT is not blocked in this sense, and can always run again.
+        let has_result = client.flow.is_blocked && !split::is_nothing(&reply);
+        if !mem::take(&mut client.flow.is_interrupted) || has_result {
+            return reply;
+        }
+        client.deferred = Some(mem::take(&mut client.flow.wait_request.1));
+        if is_silent && client.session.reply_mode == ReplyMode::On {
+            client.session.reply_mode = ReplyMode::SkipNext;
+        }
+        Vec::new()
     }
 
     /// Keeps an answer until the next routes or the next beat.

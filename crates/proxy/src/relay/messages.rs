@@ -190,6 +190,13 @@ impl Relay {
     pub(crate) fn break_redirect(&mut self, token: Token) {
         let Some(client) = self.clients.get_mut(token) else { return };
         let Some(tracking) = &mut client.tracking else { return };
+        if self.env.hub.outbox.get().is_some() {
+            // The recipient may have gone to the next proxy, where the peers thread finds it.
+            if tracking.redirect.take().is_some() {
+                self.invalidate(token, EVERYTHING);
+            }
+            return;
+        }
         tracking.tracked.is_redirect_broken = true;
         if client.session.protocol == Protocol::Resp3 {
             let mut text = Vec::new();

@@ -71,6 +71,12 @@ impl FromEnd {
         self.is_over = true;
     }
 
+    /// The streams with a symbol, each with the ID that has replaced the symbol. Empty until the shard has answered.
+    pub(crate) fn ends(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let known = self.streams.iter().filter(|_| self.are_ends_known);
+        known.map(|(key, id)| (&*self.words[*key], &*self.words[*id]))
+    }
+
     pub(crate) fn next(&mut self, reply: Vec<u8>) -> Next {
         if self.are_ends_known {
             return Next::Reply(reply);

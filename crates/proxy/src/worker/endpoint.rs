@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
-use net::{Address, Driver, ListenerId, TcpOptions, TlsAcceptor, Token};
+use net::{Address, Driver, Event, ListenerId, TcpOptions, TlsAcceptor, Token};
 use tracing::{info, warn};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 use wire::resp::request::RequestParser;
@@ -34,7 +34,6 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    #[cfg(test)]
     pub(crate) fn listeners(&self) -> [Option<ListenerId>; 2] {
         [self.plain, self.encrypted].map(|open| open.map(|(_, listener)| listener))
     }
@@ -42,6 +41,9 @@ impl Endpoint {
     /// Opens and closes listeners to match the settings. Called again at each beat. The worker does not listen before it has
     /// routes.
     pub(super) fn update(&mut self, net: &mut Driver, env: &Env) {
+        if env.view.phase == Phase::HandingOver {
+            return;
+        }
         let settings = &env.view.settings;
         let is_wanted = env.view.phase == Phase::Serving
             && !env.view.routes.shards.is_empty()
@@ -67,6 +69,19 @@ impl Endpoint {
             warn!(problem, "not all clients can be served");
         }
         self.trouble = trouble;
+    }
+
+    /// Closes the listeners, and admits the connections in their queues.
+    pub(super) fn close(&mut self, relay: &mut Relay) {
+        let mut events = Vec::new();
+        for (_, listener) in [self.plain.take(), self.encrypted.take()].into_iter().flatten() {
+            relay.net.unlisten_after_queue(listener, &mut events);
+        }
+        for event in events {
+            if let Event::Accepted { token, peer, .. } = event {
+                accept(relay, token, peer);
+            }
+        }
     }
 
     /// The address that is reported to the agent. With `port 0` only the TLS port is open, but the plain address is reported.
@@ -157,16 +172,29 @@ pub(super) fn accept(relay: &mut Relay, token: Token, peer: Address) {
         return relay.net.close_after_flush(token);
     }
     relay.counts.connections += 1;
+    let session = Session::new(&settings.acl, relay.env.wall_clock(), relay.env.now_ms);
+    let id = relay.env.hub.number_client();
+    add_client(relay, token, id, peer, session);
+}
+
+/// Makes a connection a client. The caller has counted the client in the hub.
+pub(super) fn add_client(
+    relay: &mut Relay,
+    token: Token,
+    id: u64,
+    peer: Address,
+    session: Session,
+) {
+    relay.env.hub.place_client(id, relay.env.number, token);
     relay.net.set_paced(token, true);
     relay.net.keep_input(token);
-    let session = Session::new(&settings.acl, relay.env.wall_clock(), relay.env.now_ms);
     if session.is_authenticated {
         relay.net.set_known(token);
     }
     let profile = relay.profiles.hold(session.user.name(), session.db, session.protocol);
     relay.clients.insert(Client {
         token,
-        id: relay.env.hub.number_client(relay.env.number, token),
+        id,
         local: relay.net.local(token).unwrap_or_else(|| peer.clone()),
         peer,
         parser: RequestParser::new(),

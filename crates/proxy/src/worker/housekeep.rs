@@ -35,7 +35,8 @@ impl Worker {
         self.relay.hot_keys.housekeep(&mut self.relay.net, self.relay.env.now_ms);
         tracking::connect_broadcast_trackers(&mut self.relay);
         self.check_clients();
-        if self.relay.env.view.phase == Phase::Draining {
+        if matches!(self.relay.env.view.phase, Phase::HandingOver | Phase::Draining) {
+            self.check_handover();
             drain(&mut self.relay);
         }
         let unfit = self.relay.env.view.health.unfit.map(str::to_owned);
@@ -74,6 +75,7 @@ impl Worker {
                 self.relay.close_client(token);
             } else if silent_ms >= TRIM_AFTER_MS {
                 self.relay.net.trim(token);
+                self.relay.clients.trim(token);
             }
         }
     }
@@ -105,6 +107,7 @@ fn is_stuck(relay: &Relay, client: &Client) -> bool {
 fn drain(relay: &mut Relay) {
     let is_free = |client: &&Client| {
         client.replies.due() == 0
+            && (relay.env.view.phase == Phase::Draining || relay.net.is_encrypted(client.token))
             && client.transaction.is_none()
             && client.flow.search == Search::None
             && client.flow.inquiry != Inquiry::Running

@@ -15,6 +15,7 @@
 //! - The memory of each client, shard and request is bounded. A client that reaches a bound waits; other clients do not.
 
 mod endpoint;
+mod handover;
 mod housekeep;
 mod input;
 mod routes;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use endpoint::Endpoint;
+use handover::Handover;
 use net::{CloseReason, Driver, Event, Token};
 use tracing::warn;
 
@@ -45,6 +47,7 @@ const BEAT_MS: u64 = 100;
 pub(crate) struct Worker {
     relay: Relay,
     endpoint: Endpoint,
+    handover: Handover,
     /// The version of the view that was applied last.
     view_version: u64,
     events: Vec<Event>,
@@ -59,6 +62,7 @@ impl Worker {
         net.set_pace(env.view.settings.pace.clone());
         net.set_admission(Some(Arc::clone(&env.view.access)));
         Worker {
+            handover: Handover::new(&env.hub),
             relay: Relay::new(net, env),
             endpoint: Endpoint::default(),
             // No view has this version, so the first turn applies the current view.
@@ -86,6 +90,9 @@ impl Worker {
         self.apply_view();
         self.read_events();
         routes::follow_masters(&mut self.relay);
+        if self.relay.env.view.phase == Phase::HandingOver {
+            self.hand_over_ready();
+        }
         input::process_ready(&mut self.relay);
         self.relay.flush();
         self.housekeep();
@@ -165,13 +172,15 @@ impl Worker {
         for message in self.relay.env.hub.take_messages(self.relay.env.number) {
             match message {
                 Message::Transaction(outcome) => atomic::finish(&mut self.relay, &outcome),
+                Message::Adopt(connection) => self.adopt(*connection),
                 Message::Filter { to, filter } => {
                     let text = client_list::apply_filter(&mut self.relay, &filter);
                     self.relay.env.hub.reply(to, text);
                 }
                 Message::Reply { gather, part, text } => self.relay.take_part(gather, part, &text),
                 Message::Unblock { to, client, with_error } => {
-                    let was_waiting = blocking::unblock(&mut self.relay, client, with_error);
+                    let was_waiting =
+                        blocking::unblock_for_good(&mut self.relay, client, with_error);
                     self.relay.env.hub.reply(to, count_line(usize::from(was_waiting)));
                 }
                 Message::Changed { from, to, keys } => self.relay.take_redirected(from, to, &keys),

@@ -105,7 +105,7 @@ fn apply_users(relay: &mut Relay) {
 }
 
 /// Whether the client's user allows all of the client's subscriptions.
-fn may_listen(client: &Client, acl: &Acl) -> bool {
+pub(super) fn may_listen(client: &Client, acl: &Acl) -> bool {
     let (Some(subscriptions), Some(user)) =
         (&client.subscriptions, acl.user(client.session.user.name()))
     else {
