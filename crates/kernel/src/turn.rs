@@ -8,6 +8,7 @@
 //! - Commands of one connection run, and are answered, in the order in which they came.
 //! - A reply leaves after the barrier of the newest op that its client has written; where replies wait for other nodes, of the
 //!   newest op that it can show.
+//! - No reply leaves while a proxy may still answer from its cache with a value that has changed.
 //! - Nothing in a turn waits, except `accept` for something to do.
 
 mod parts;
@@ -154,7 +155,7 @@ impl Executor {
         self.commit();
         self.reply();
         self.housekeep();
-        if self.has_more_to_say() {
+        if self.has_more_to_say() || self.keys.interest.caches.has_notices() {
             // What is told of evicted keys must not wait in memory, where it would evict more of them.
             self.reply();
         }
@@ -164,7 +165,8 @@ impl Executor {
 
     /// Whether the end of the turn, behind its replies, has left something that others are to hear.
     fn has_more_to_say(&self) -> bool {
-        !self.node.front.touched.is_empty() || self.node.front.tracking.has_broadcasts()
+        !self.node.front.touched.is_empty() && self.keys.interest.caches.hold().is_none()
+            || self.node.front.tracking.has_broadcasts()
     }
 
     /// How long the turn may wait for something to do.
@@ -185,9 +187,16 @@ impl Executor {
             let beat = self.housekeeper.time_to_next(&self.node, now);
             let replication = self.node.replication.as_ref();
             let role = replication.map_or(Duration::MAX, |role| {
+                let recall = self
+                    .keys
+                    .interest
+                    .caches
+                    .hold()
+                    .map_or(Duration::MAX, |until| until.since(tick));
+                let patience = role.patience(tick).min(recall);
                 match self.node.participant.is_idle(&self.keys) {
-                    true => role.patience(tick),
-                    false => role.patience(tick).min(self.node.participant.patience()),
+                    true => patience,
+                    false => patience.min(self.node.participant.patience()),
                 }
             });
             let disks = if self.node.front.blocking.quorums().is_empty() {
@@ -594,12 +603,14 @@ impl Executor {
             self.node.front.broadcast(&mut self.node.env);
         }
         let passed = self.node.passed_op(&self.keys);
-        let mut touched = std::mem::take(&mut self.node.front.touched);
+        let mut touched = self.node.take_touched(&mut self.keys);
         for token in touched.drain(..) {
             self.release(token, passed);
             self.measure(token);
         }
-        self.node.front.touched = touched;
+        if self.node.front.touched.is_empty() {
+            self.node.front.touched = touched;
+        }
         self.bound_measured();
         let net = &mut self.node.front.net;
         self.node.front.barrier.pass(passed, |token, end| {

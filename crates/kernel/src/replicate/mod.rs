@@ -563,6 +563,8 @@ impl Replication {
         }
         if around.sharding.is_some() {
             around.env.holds.owes_slots = true;
+            // Also without `proxy-cache-bytes`: a proxy may have other settings than this node.
+            around.keys.interest.caches.begin_mastership(monotonic_clock());
             // What the former master has promised for a cut holds for this one, too.
             around.env.holds.cut_until = around.keys.newest_cut().held_until();
         }

@@ -1,5 +1,6 @@
 //! One shard of several: who answers for which slot, what proxies may say, and the slot map in the forms of Redis Cluster.
 
+mod caches;
 mod transactions;
 
 use std::io::{Read as _, Write as _};
