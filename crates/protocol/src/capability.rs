@@ -76,7 +76,7 @@ capabilities! {
     Migrations = "migrations", [Agent, Node];
     /// Atomic transactions over several shards: their verb, and their records in the log.
     Transactions = "transactions", [Agent, Node, Proxy];
-    /// The parameter `proxy-order`.
+    /// The parameters `proxy-order` and `proxy-disconnect-on-failure`.
     ProxyOrder = "proxy-order", [Agent, Node, Proxy];
     /// The parameter `proxy-cache-bytes`, and masters that wait for the caches of proxies.
     ProxyCache = "proxy-cache", [Agent, Node, Proxy];

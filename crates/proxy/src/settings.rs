@@ -62,6 +62,7 @@ pub(crate) struct Settings {
     pub(crate) lua_offers_deprecated: bool,
     pub(crate) replica_reads: ReplicaReads,
     pub(crate) order: Order,
+    pub(crate) disconnects_on_failure: bool,
     /// `proxy-cache-bytes`, of all workers together.
     pub(crate) cache_bytes: usize,
     /// `proxy-threads`: how many workers take new clients.
@@ -184,6 +185,7 @@ impl Settings {
                 "full" => Order::Full,
                 _ => Order::Wakeups,
             },
+            disconnects_on_failure: values.is_on("proxy-disconnect-on-failure"),
             cache_bytes: values.number("proxy-cache-bytes"),
             replica_reads: ReplicaReads {
                 are_on: values.is_on("read-replicas"),

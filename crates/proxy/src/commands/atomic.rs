@@ -84,5 +84,8 @@ pub(crate) fn finish(relay: &mut Relay, outcome: &Outcome) {
         // The shards do not track the reads of a coordinator.
         relay.invalidate_after_reply(token);
     }
+    if reply.starts_with(b"-CLUSTERDOWN ") {
+        relay.disconnect_on_failure(Recipient::Part { gather, part: 0 });
+    }
     relay.take_part(gather, 0, reply);
 }

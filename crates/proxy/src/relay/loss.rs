@@ -8,7 +8,7 @@ use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::Relay;
 use crate::link::profile::Key;
-use crate::link::queue::Recipient;
+use crate::link::queue::{Due, Recipient};
 use crate::link::{LinkId, PATIENCE_MS, Purpose, RETRY_MS};
 use crate::pending::retries::Retry;
 
@@ -33,7 +33,7 @@ impl Relay {
             let text = format!("ERR {shard} was lost: the command may have been carried out");
             let error = ErrorReply::from(text);
             for due in lost {
-                self.deliver_error(due.to, due.replies, &error);
+                self.fail(due, &error);
             }
         }
         if is_retired {
@@ -58,6 +58,21 @@ impl Relay {
         self.end_long_wait(id);
     }
 
+    /// Ends a request that has failed because a master was lost.
+    pub(super) fn fail(&mut self, due: Due, error: &ErrorReply) {
+        self.disconnect_on_failure(due.to);
+        self.deliver_error(due.to, due.replies, error);
+    }
+
+    /// Closes the client as a single server that fails would, if `proxy-disconnect-on-failure` is set.
+    pub(crate) fn disconnect_on_failure(&mut self, to: Recipient) {
+        if self.env.view.settings.disconnects_on_failure
+            && let Some(client) = self.gathers.client_of(to)
+        {
+            self.hang_up(client);
+        }
+    }
+
     /// Closes a link for good. Requests that are safe to repeat become retries.
     pub(crate) fn remove_link(&mut self, id: LinkId) {
         // The link may be gone already: losing another link of the same client may have closed that client.
@@ -80,7 +95,7 @@ impl Relay {
         }
         let gone = ErrorReply::new("ERR the shard was left: the command may have been carried out");
         for due in lost {
-            self.deliver_error(due.to, due.replies, &gone);
+            self.fail(due, &gone);
         }
         let (shard, dedicated_to) = (Some(link.shard), link.purpose.client());
         let owner = link.purpose.owner();
@@ -127,7 +142,7 @@ impl Relay {
                 "CLUSTERDOWN {shard} has had no master for {} s: the command was not carried out",
                 PATIENCE_MS / 1000
             );
-            self.deliver_error(due.to, due.replies, &ErrorReply::from(text));
+            self.fail(due, &ErrorReply::from(text));
         }
         self.wake_waiting(id);
         self.release_if_done(id);

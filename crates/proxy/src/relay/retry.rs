@@ -150,7 +150,7 @@ impl Relay {
                     "CLUSTERDOWN no shard has taken the command for {} s: it was not carried out",
                     PATIENCE_MS / 1000
                 ));
-                self.deliver_error(retry.due.to, retry.due.replies, &error);
+                self.fail(retry.due, &error);
             } else if let Some(retry) = self.send_retry(retry) {
                 self.retry_later(retry);
                 continue;

@@ -179,3 +179,27 @@ fn a_proxy_at_a_routed_address_stops_listening_when_no_master_has_a_lease() {
     bench.shards[0].has_no_lease = false;
     bench.pass_seconds_until("it listens again", listens);
 }
+
+#[test]
+fn with_the_setting_only_clients_whose_commands_fail_lose_their_connections() {
+    let mut bench = Bench::new(&[
+        ("proxy-disconnect-on-failure", "yes"),
+        ("cross-slot-transactions", "atomic"),
+    ]);
+    bench.answers(0, |_| None);
+    let mut clients = ["GET b", "INCR b", "MSET a 1 b 2", "RENAME b a"].map(|line| {
+        let mut client = bench.connect();
+        client.send(&[line]);
+        client
+    });
+    bench.until("all are asked", |bench| bench.heard(0).len() == 4);
+    bench.answers(0, |words| words.starts_with("GET").then(|| "+read\r\n".to_owned()));
+    bench.shards[0].hang_up();
+    let [reader, writer, split, transaction] = &mut clients;
+    bench.expect(reader, "+read\r\n");
+    bench.expect_end(writer);
+    bench.expect_end(split);
+    bench.until("the second attempt", |bench| bench.heard(0).len() == 6);
+    bench.skip(11_000);
+    bench.expect_end(transaction);
+}
