@@ -4,7 +4,7 @@ from huey import PriorityRedisHuey, RedisHuey
 
 import work
 
-# Without `store_intermediate_errors=False` who waits for a job can read the error of a try that is to be repeated.
+# Without `store_intermediate_errors=False` a caller can read the error of an attempt that will be repeated.
 plain = RedisHuey("plain", url=work.URL, store_intermediate_errors=False)
 urgent = PriorityRedisHuey("urgent", url=work.URL, store_intermediate_errors=False)
 

@@ -5,8 +5,6 @@ from celery import Celery
 import work
 
 app = Celery("pollux", broker=work.URL, backend=work.URL)
-app.conf.broker_connection_retry_on_startup = True
-app.conf.task_acks_late = True
 
 
 @app.task

@@ -1,9 +1,4 @@
-"""What the workers of each framework do; imported by them and by queues.py.
-
-REDIS_URL says where the server is. Each job adds its number to the set `done:<framework>`, so that a job that is run
-twice, or never, is seen.
-
-"""
+"""The jobs of all Python frameworks."""
 
 import os
 
