@@ -12,7 +12,7 @@ use std::mem;
 
 use base::{ShardId, Tick};
 
-use crate::message::{Failure, Header, Id, Request, Response, Step, Then, Work};
+use crate::message::{Client, Failure, Header, Id, Request, Response, Step, Then, Work};
 use crate::participant::STALLED_MS;
 
 /// A coordinator's connections to the masters.
@@ -36,7 +36,7 @@ pub struct Attempt<L> {
     pub links: L,
     id: Id,
     routes: u64,
-    user: Vec<u8>,
+    client: Client,
     /// The locks and watches that go with the first batch.
     declared: Batch,
     /// The primary, and the time of its last step.
@@ -46,8 +46,8 @@ pub struct Attempt<L> {
 
 impl<L: Links> Attempt<L> {
     /// `routes`: the version of the routes by which the caller assigns keys to shards.
-    pub fn new(links: L, id: Id, routes: u64, user: Vec<u8>, declared: Batch) -> Self {
-        Attempt { links, id, routes, user, declared, primary: None, parts: BTreeMap::new() }
+    pub fn new(links: L, id: Id, routes: u64, client: Client, declared: Batch) -> Self {
+        Attempt { links, id, routes, client, declared, primary: None, parts: BTreeMap::new() }
     }
 
     /// Runs commands, and returns the replies of each shard. `is_last`: no batch follows, which saves a round trip.
@@ -131,7 +131,7 @@ impl<L: Links> Attempt<L> {
             matches!(then, Then::Commit { .. }) && self.parts.values().any(|it| it.has_written);
         let step = Step {
             header: Header { id: self.id, primary, routes: self.routes },
-            user: self.user.clone(),
+            client: self.client.clone(),
             is_first: !self.parts.contains_key(&shard),
             may_wait: self.parts.last_key_value().is_none_or(|(last, _)| *last < shard),
             work,

@@ -3,6 +3,7 @@
 //! Invariant: postcard encodes by position, so a released type never changes. New variants go at the end.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
 use base::ShardId;
 use serde::de::DeserializeOwned;
@@ -70,11 +71,20 @@ pub struct Work {
     pub commands: Vec<Command>,
 }
 
+/// The client of a transaction, as MONITOR and the slow log show that client.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Client {
+    /// The coordinator has checked this user's rights.
+    pub user: Vec<u8>,
+    /// `None`: the client has left.
+    pub address: Option<SocketAddr>,
+    pub name: Vec<u8>,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Step {
     pub header: Header,
-    /// The user of the client. The coordinator has checked that user's rights.
-    pub user: Vec<u8>,
+    pub client: Client,
     /// The step begins the part.
     pub is_first: bool,
     /// Waiting for a lock cannot cause a deadlock.

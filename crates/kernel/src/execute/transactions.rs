@@ -6,7 +6,7 @@ use std::mem;
 use base::Slot;
 use catalog::scripts::runs_script;
 use catalog::{CommandSpec, Flag};
-use net::Token;
+use net::{Address, Token};
 use protocol::Verb;
 use protocol::handshake::Peer;
 use transactions::Pause;
@@ -226,7 +226,7 @@ impl ExecutionContext<'_> {
         // A command about all keys needs all shards, and must not reach the copy that a move is making.
         let is_settled =
             sharding.routes().version <= step.header.routes && self.keys.taking.is_none();
-        let has_user = self.node.front.acl.user(&step.user).is_some();
+        let has_user = self.node.front.acl.user(&step.client.user).is_some();
         if !has_keys || !has_user || locks.all && !is_settled || sharding.is_handing_over() {
             return Admission::Fail(Failure::Unavailable);
         }
@@ -242,7 +242,7 @@ impl ExecutionContext<'_> {
         )
     }
 
-    fn run_step(&mut self, token: Token, step: Step) -> (Response, bool) {
+    fn run_step(&mut self, token: Token, mut step: Step) -> (Response, bool) {
         let id = step.header.id;
         self.node.participant.coordinators.insert(id, token);
         self.node.is_full = self.make_room() == Room::None;
@@ -251,7 +251,7 @@ impl ExecutionContext<'_> {
             step.work.watch.as_ref().is_none_or(|(id, keys)| self.is_unchanged(*id, keys));
         let mut session =
             self.node.front.clients.take_session(token).expect("looked up by the caller");
-        if let Some(user) = self.node.front.acl.user(&step.user) {
+        if let Some(user) = self.node.front.acl.user(&step.client.user) {
             session.log_in(user);
         }
         self.keys.begin_command();
@@ -259,6 +259,9 @@ impl ExecutionContext<'_> {
         self.keys.shown_us = wall_clock_micros();
         let was_proxied = mem::replace(&mut session.is_proxied, true);
         session.runs_transaction = true;
+        let own_address =
+            step.client.address.map(|it| mem::replace(&mut session.peer, Address::Ip(it)));
+        mem::swap(&mut session.name, &mut step.client.name);
         let replies = match is_unchanged {
             true => {
                 step.work.commands.iter().map(|it| self.run_command(&mut session, it)).collect()
@@ -266,6 +269,10 @@ impl ExecutionContext<'_> {
             false => Err(Failure::Changed),
         };
         (session.is_proxied, session.runs_transaction) = (was_proxied, false);
+        mem::swap(&mut session.name, &mut step.client.name);
+        if let Some(address) = own_address {
+            session.peer = address;
+        }
         let (undo, now) = (self.keys.end_step(id), monotonic_clock());
         let is_final = step.then != Then::Continue;
         let result = participant::finish(self.keys, step, replies, undo, now);

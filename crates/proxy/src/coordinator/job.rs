@@ -6,7 +6,7 @@ use std::sync::Arc;
 use acl::User;
 use catalog::scripts::runs_script;
 use transactions::coordinator::Attempt;
-use transactions::message::{Failure, Id, Locks};
+use transactions::message::{Client, Failure, Id, Locks};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
 use super::links::Caller;
@@ -29,6 +29,7 @@ pub(crate) struct Job {
     /// The gather that waits for the reply.
     pub(crate) gather: usize,
     pub(crate) user: Arc<User>,
+    pub(crate) client: Client,
     pub(crate) db: u16,
     pub(crate) protocol: Protocol,
     pub(crate) commands: Vec<Command>,
@@ -97,9 +98,13 @@ impl<'c> Runner<'c> {
         }
         let home = declared.keys().next().copied().or(map.shards().first().map(|it| it.shard));
         let home = home.ok_or(Failure::Unavailable)?;
-        let user = job.user.name().to_vec();
-        let attempt =
-            Attempt::new(self.caller, self.id.advance(), view.confirmed_version(), user, declared);
+        let attempt = Attempt::new(
+            self.caller,
+            self.id.advance(),
+            view.confirmed_version(),
+            job.client.clone(),
+            declared,
+        );
         let mut run = Run {
             attempt,
             map: &map,

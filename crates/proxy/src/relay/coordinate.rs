@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use net::Token;
 use protocol::proxied::Peek;
-use transactions::message::Id;
+use transactions::message::{self, Id};
 use wire::resp::reply::ErrorReply;
 use wire::resp::response::encode_command;
 
@@ -21,6 +21,9 @@ use crate::link::queue::Recipient;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::request::{Command, parse_commands, timeout_reply};
 use crate::split::{Part, is_nothing};
+
+/// Each step repeats the client's name, so a longer name is cut (bytes).
+const NAME_BYTES_MAX: usize = 256;
 
 impl Relay {
     /// Runs a command, or the commands from MULTI to EXEC, as a transaction. `blocked`: the client, if its command may block.
@@ -49,10 +52,15 @@ impl Relay {
         let options = PartOptions { only_reads: false, dedicated_to: blocked, since_ms };
         let profile = self.profiles.share(profile);
         let gather = self.gathers.insert(Answer { to, profile, options, plan }, 1);
+        let mut shown =
+            message::Client { user: user.name().to_vec(), ..message::Client::default() };
         if let Some(client) = self.gathers.client_of(to).and_then(|it| self.clients.get_mut(it)) {
             client.flow.must_settle = true;
+            shown.address = client.peer.ip();
+            shown.name.extend(client.session.name.iter().take(NAME_BYTES_MAX));
         }
-        let job = Job { gather, user, db, protocol, commands, is_exec, watch, since_ms };
+        let job =
+            Job { gather, user, client: shown, db, protocol, commands, is_exec, watch, since_ms };
         if let Err(error) = self.coordinators.submit(&self.env, job) {
             let error = format!("ERR The proxy cannot start a transaction: {error}");
             self.deliver_error(Recipient::Part { gather, part: 0 }, 1, &error.into());

@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use base::ShardId;
 use store::Rng;
 use transactions::coordinator::{Attempt, Batch, Links};
-use transactions::message::{Failure, Id, Locks, Request, Response, decode};
+use transactions::message::{Client, Failure, Id, Locks, Request, Response, decode};
 use transactions::{Pause, participant};
 
 use crate::world::{Caller, World, add};
@@ -72,7 +72,8 @@ impl Bank<'_> {
             declared.entry(shard_of(&changes[0].0)).or_default().locks.all = true;
         }
         loop {
-            let mut attempt = Attempt::new(links, id.advance(), 0, Vec::new(), declared.clone());
+            let mut attempt =
+                Attempt::new(links, id.advance(), 0, Client::default(), declared.clone());
             let result = async {
                 let mut sum = 0;
                 for chunk in changes.chunks(size) {

@@ -5,7 +5,8 @@ use protocol::Verb;
 use testkit::client::Client;
 use testkit::wait::until;
 use transactions::message::{
-    Command, Failure, Header, Id, Numbered, Request, Response, State, Step, Then, Work, decode,
+    self, Command, Failure, Header, Id, Numbered, Request, Response, State, Step, Then, Work,
+    decode,
 };
 
 use super::{LONG_MS, at, check, connect, shards, tell};
@@ -22,7 +23,7 @@ pub(super) fn step(number: u64, primary: u32, lines: &[&str], then: Then) -> Req
     let header = Header { id: id(number), primary: ShardId(primary), routes: 1 };
     Request::Step(Step {
         header,
-        user: b"default".to_vec(),
+        client: message::Client { user: b"default".to_vec(), ..message::Client::default() },
         is_first: true,
         may_wait: false,
         work,

@@ -142,12 +142,21 @@ fn logs_name_the_client(instance: &Instance<'_>) {
             let (line, word) = (string(&monitor.hear()), command.split(' ').next().unwrap());
             assert!(line.contains(&format!("[0 {address}] \"{word}\"")), "{line}");
         }
+        let other = instance.key(1, "logged");
+        for command in ["MULTI", &format!("DECR {key}"), &format!("DECR {other}"), "EXEC"] {
+            client.say(command);
+        }
+        for line in [monitor.hear(), monitor.hear()] {
+            assert!(string(&line).contains(&format!("[0 {address}] \"DECR\"")), "{line:?}");
+        }
         let Array(entries) = client.say("SLOWLOG GET -1") else { panic!("a list") };
-        let expected = [texts(&["INCR", &key]), text(&address), text(name)];
-        assert!(
-            entries.iter().any(|it| matches!(it, Array(fields) if fields[3..] == expected)),
-            "{entries:?}"
-        );
+        for command in [["INCR", &key], ["DECR", &other]] {
+            let expected = [texts(&command), text(&address), text(name)];
+            assert!(
+                entries.iter().any(|it| matches!(it, Array(fields) if fields[3..] == expected)),
+                "{entries:?}"
+            );
+        }
     }
 }
 
