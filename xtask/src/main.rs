@@ -17,6 +17,7 @@ mod flood;
 mod follow;
 mod footprint;
 mod full_load;
+mod hot_key;
 mod instructions;
 mod load;
 mod mastership;
@@ -66,6 +67,7 @@ enum Task {
     Flood(flood::Options),
     Follow(follow::Options),
     Footprint(footprint::Options),
+    HotKey(hot_key::Options),
     Instructions(instructions::Options),
     #[command(name = awake::TASK, hide = true)]
     KeepAwake,
@@ -115,6 +117,7 @@ fn main() -> ExitCode {
         Task::Flood(options) => awake::during(|| flood::run(root, options)),
         Task::Follow(options) => follow::run(root, options),
         Task::Footprint(options) => footprint::run(root, options),
+        Task::HotKey(options) => awake::during(|| hot_key::run(root, options)),
         Task::Instructions(options) => instructions::run(root, options),
         Task::KeepAwake => awake::run(),
         Task::Load(options) => load::run(root, options),
@@ -172,6 +175,7 @@ mod tests {
             "faults",
             "flood",
             "footprint",
+            "hot-key",
             "instructions",
             "load",
             "moves",

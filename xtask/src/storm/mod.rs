@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   writers     all types, through proxies and directly --> ledger <-- compared after each operation
+//!   readers     hot keys, from the caches of proxies                   no read is stale
 //!   operator    scale, edition, drain, failover, backup, restore ...   one after the other
 //!   faults      kill, stop, cut, slow line, slow disk, clock ...       one after the other, at the same time
 //!   afterwards  health becomes "well" by itself; every listed backup is restored and compared
@@ -11,6 +12,7 @@
 
 mod config_servers;
 mod faults;
+mod hot_keys;
 mod import;
 mod interruptions;
 mod ledger;
@@ -30,6 +32,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use hot_keys::HotKeys;
 use ledger::{Ledger, Time};
 use operations::{OPERATIONS, Operation};
 use operator::{Counts, Operator};
@@ -246,6 +249,7 @@ fn play(
         storm.fail(format!("{error:#}"));
         return (operator.counts, 0);
     }
+    let hot_keys = &HotKeys::default();
     let faults = thread::scope(|scope| {
         let _ending = Ending(storm);
         for _ in 0..options.busy {
@@ -257,6 +261,10 @@ fn play(
         }
         let seed = seeds.next_u64();
         let faults = scope.spawn(move || faults::run(storm, machines, kinds, seed));
+        for address in &storm.endpoints {
+            let seed = seeds.next_u64();
+            scope.spawn(move || hot_keys.run(storm, address, seed));
+        }
         let time = Duration::from_secs(60 * options.minutes);
         if let Err(error) = operations::run(&mut operator, chosen, time) {
             storm.fail(format!("{error:#}"));
@@ -264,6 +272,7 @@ fn play(
         storm.is_over.store(true, Ordering::Relaxed);
         faults.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
+    hot_keys.conclude(storm);
     if !storm.has_failed()
         && let Err(error) = afterwards(&mut operator)
     {
@@ -291,7 +300,7 @@ fn create(operator: &mut Operator<'_>) -> Result<()> {
     // Small logs make checkpoints frequent. The operator's own mistakes need no event.
     operator.run(&format!(
         "instance create {INSTANCE} --port {PORT} --edition cluster --shards 2 --proxies 2 --replicas 1 --durability sync \
-         --set protected-mode=no --set auto-aof-rewrite-min-size=1mb --set mass-removal-percent=0"
+         --set protected-mode=no --set auto-aof-rewrite-min-size=1mb --set mass-removal-percent=0 --set proxy-cache-bytes=1mb"
     ))?;
     operator.command(&format!("backup policy {INSTANCE} {}", operator.store))?;
     for rule in ALARMS_OF_THE_PAST {
