@@ -464,6 +464,7 @@ impl Keepers {
             reports: self.keepers.values().map(|handle| handle.report.clone()).collect(),
             heard: self.heard,
             routed: self.orders.as_ref().map(|orders| orders.routed.clone()).unwrap_or_default(),
+            proxy_vips: self.orders.as_ref().map(|it| it.proxy_vips.clone()).unwrap_or_default(),
             proxies: self.proxies.watch(),
         };
         self.addresses.instruct(brief);

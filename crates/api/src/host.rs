@@ -314,6 +314,9 @@ pub struct HostOrders {
     /// Routed addresses that this host is to have while a master or a proxy serves at them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub routed: BTreeSet<Ipv4Addr>,
+    /// Addresses in the network of the hosts that this host alone is to have while a proxy serves at them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub proxy_vips: BTreeSet<Ipv4Addr>,
     /// The slot maps of instances of the cluster edition that have nodes or proxies on this host, by name. An instance that is named
     /// neither here nor in `same_routes` goes on with the map that it has.
     #[serde(default)]
@@ -380,6 +383,7 @@ impl HostOrders {
             nodes: Vec::new(),
             proxies: Vec::new(),
             routed: BTreeSet::new(),
+            proxy_vips: BTreeSet::new(),
             routes: BTreeMap::new(),
             same_routes: BTreeMap::new(),
             access: BTreeMap::new(),

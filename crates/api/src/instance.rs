@@ -140,10 +140,6 @@ pub enum ValidationError {
     #[error("the {0} edition has one shard and no proxies: only the cluster edition has more")]
     OneShard(Edition),
     #[error(
-        "proxies of the cluster edition have the addresses of their hosts: none goes from host to host, except a routed address (--routed)"
-    )]
-    ClusterVip,
-    #[error(
         "the specification says the edition and how many replicas, shards and proxies there are: leave these out"
     )]
     Shaped,
@@ -181,7 +177,6 @@ impl CreateInstance {
             return Err(ValidationError::Params);
         }
         self.edition.check(self.durability)?;
-        self.edition.check_bind(&self.bind)?;
         self.check_size()?;
         ZonePair::parse(&self.zones)?;
         let replicas = self.edition.replicas(self.replicas)?;
@@ -267,14 +262,6 @@ impl Edition {
     pub fn check(self, durability: Durability) -> Result<(), ValidationError> {
         match (self, durability) {
             (Edition::Single, Durability::Strict) => Err(ValidationError::Strict),
-            (Edition::Single | Edition::Standard | Edition::Cluster, _) => Ok(()),
-        }
-    }
-
-    /// Refuses an address that this edition cannot have. `bind` has passed [`check_bind`].
-    pub fn check_bind(self, bind: &str) -> Result<(), ValidationError> {
-        match (self, bind.starts_with(VIP)) {
-            (Edition::Cluster, true) => Err(ValidationError::ClusterVip),
             (Edition::Single | Edition::Standard | Edition::Cluster, _) => Ok(()),
         }
     }

@@ -150,7 +150,7 @@ pub fn proxy_orders(desired: &State, host: &str) -> Vec<ProxyOrder> {
         }
         let mut params = desired.params_of_proxies(instance);
         // As in redis.conf, `-` marks an address that the host may lack. Users cannot set `bind` for an instance.
-        params.extend(instance.routed().map(|address| ("bind".to_owned(), format!("-{address}"))));
+        params.extend(instance.vip().map(|address| ("bind".to_owned(), format!("-{address}"))));
         Some(ProxyOrder {
             proxy: proxy.id,
             instance: instance.name.clone(),

@@ -33,6 +33,8 @@ const OFFER_BYTES_MAX: u64 = 1 << 20;
 /// The bound for the state, the input and the output of one client, each.
 const PART_BYTES_MAX: u64 = 8 << 30;
 const SENDERS_MAX: usize = 64;
+/// The refusal after which the sender asks again. Other versions compare this text.
+const LAGS: &str = "the successor has older settings";
 
 /// A released format, like the types of [`crate::saved`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,7 +55,7 @@ impl Offer {
         } else if !view.routes.shards.iter().any(|route| self.shards.contains(&route.shard)) {
             Err("the instance differs")
         } else if view.settings.version < self.settings {
-            Err("the successor has older settings")
+            Err(LAGS)
         } else if view.phase != Phase::Serving {
             Err("the successor ends too")
         } else {
@@ -93,15 +95,12 @@ pub(crate) fn begin(conf: &Conf, hub: &Arc<Hub>, mut successors: Vec<ProxyId>) {
 }
 
 fn send_all(hub: &Hub, names: &[String], offer: &Offer) -> io::Result<()> {
-    let (begun, mut attempts) = (Instant::now(), 0);
-    let stream = loop {
-        match propose(&names[attempts % names.len()], offer) {
-            Ok(stream) => break stream,
-            Err(error) if begun.elapsed() >= PATIENCE => return Err(error),
-            Err(_) => thread::sleep(RETRY),
-        }
-        attempts += 1;
-    };
+    let until = Instant::now() + PATIENCE;
+    let mut found = Err(io::ErrorKind::NotFound.into());
+    for name in names {
+        found = found.or_else(|_| propose(name, offer, until));
+    }
+    let stream = found?;
     let (outbox, connections) = mpsc::channel();
     assert!(hub.outbox.set(outbox).is_ok(), "a proxy drains once");
     hub.enter(Phase::HandingOver);
@@ -114,15 +113,22 @@ fn send_all(hub: &Hub, names: &[String], offer: &Offer) -> io::Result<()> {
     Ok(())
 }
 
-fn propose(name: &str, offer: &Offer) -> io::Result<PassingStream> {
-    let stream = PassingStream::connect(name, PATIENCE)?.ok_or(io::ErrorKind::ConnectionRefused)?;
-    stream.send(&serde_json::to_vec(offer)?)?;
-    let refusal = stream.receive(OFFER_BYTES_MAX)?;
-    if !refusal.is_empty() {
-        return Err(io::Error::other(String::from_utf8_lossy(&refusal)));
+/// Only a successor that lags is asked again, because this proxy still takes clients meanwhile.
+fn propose(name: &str, offer: &Offer, until: Instant) -> io::Result<PassingStream> {
+    while Instant::now() < until {
+        let stream =
+            PassingStream::connect(name, PATIENCE)?.ok_or(io::ErrorKind::ConnectionRefused)?;
+        stream.send(&serde_json::to_vec(offer)?)?;
+        match &*String::from_utf8_lossy(&stream.receive(OFFER_BYTES_MAX)?) {
+            "" => {
+                info!(to = name, "hands its clients over");
+                return Ok(stream);
+            }
+            LAGS => thread::sleep(RETRY),
+            refusal => return Err(io::Error::other(refusal)),
+        }
     }
-    info!(to = name, "hands its clients over");
-    Ok(stream)
+    Err(io::ErrorKind::TimedOut.into())
 }
 
 /// Takes the clients of other proxies until the process ends.

@@ -37,6 +37,8 @@ pub(super) struct Instruction {
     pub draining: bool,
     /// The host has a routed address for the proxy.
     pub is_routed: bool,
+    /// The proxies of this host that may take the clients of a removed proxy.
+    pub successors: Vec<ProxyId>,
     pub loss: Loss,
     /// An upgrade ends this process, so that the next process gets the program of this agent.
     pub restart: Option<ProcessId>,
@@ -146,8 +148,8 @@ impl Keeper {
             Some(_) if has_successor(instruction, &self.host.name) => Ending::Drain,
             Some(_) => Ending::Shutdown,
         };
-        let Instruction { order, routes, access, .. } = instruction.clone();
-        self.courier.instruct(Assignment { order, routes, access, ending });
+        let Instruction { order, routes, access, successors, .. } = instruction.clone();
+        self.courier.instruct(Assignment { order, routes, access, ending, successors });
         if !self.courier.is_sent()
             && let Some(process) = self.life.process()
         {
@@ -191,7 +193,7 @@ fn has_successor(instruction: &Instruction, host: &str) -> bool {
         // Clients that know only this address wait for the next process.
         return false;
     }
-    if instruction.is_routed {
+    if instruction.is_routed && instruction.successors.is_empty() {
         // The route leads new clients here for as long as the proxy runs.
         return false;
     }

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Invariant
-//! - A proxy that the orders do not name lets its clients finish, ends, and then its directory is removed.
+//! - A proxy that the orders do not name hands its clients over or lets them finish. Then it ends, and its directory is removed.
 
 mod keeper;
 mod protocol;
@@ -106,7 +106,7 @@ impl Proxies {
     ) {
         let ordered: &[ProxyOrder] = orders.map_or(&[], |orders| orders.proxies.as_slice());
         for order in ordered {
-            let mut routed = orders.iter().flat_map(|orders| &orders.routed);
+            let mut routed = orders.iter().flat_map(|it| it.routed.union(&it.proxy_vips));
             let kept = self.keep(order.proxy);
             kept.instance.clone_from(&order.instance);
             kept.is_routed = routed.any(|address| IpAddr::V4(*address) == order.listen.ip());
@@ -114,7 +114,11 @@ impl Proxies {
         let find = |proxy: &ProxyId| ordered.iter().find(|order| order.proxy == *proxy);
         self.kept.retain(|proxy, kept| find(proxy).is_some() || !kept.is_removed());
         for (proxy, kept) in &self.kept {
+            // A proxy that restarts would give the ids of its former clients to new clients.
+            let hands_over = find(proxy).is_none() && !draining;
+            let successors = ordered.iter().filter(|it| hands_over && it.instance == kept.instance);
             let instruction = Instruction {
+                successors: successors.map(|order| order.proxy).collect(),
                 revision: orders.map_or(0, |orders| orders.revision),
                 order: find(proxy).cloned().map(Arc::new),
                 routes: routes.get(&kept.instance).cloned(),

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use api::{AccessRules, ProxyOrder, ProxyState};
+use base::ProxyId;
 use base::routes::Routes;
 use protocol::Verb;
 use tokio::sync::watch;
@@ -36,6 +37,8 @@ pub(super) struct Assignment {
     /// Who may connect. `None`: that is still to come.
     pub access: Option<Arc<AccessRules>>,
     pub ending: Ending,
+    /// The proxies that may take the clients in a drain.
+    pub successors: Vec<ProxyId>,
 }
 
 /// What one process has accepted.
@@ -50,7 +53,7 @@ enum Command {
     Routes(Arc<Routes>),
     Access(Arc<AccessRules>),
     Settings(Arc<ProxyOrder>),
-    Drain,
+    Drain(Vec<ProxyId>),
     Shutdown,
 }
 
@@ -70,7 +73,7 @@ impl Command {
                 json = serde_json::to_string(&**order).expect("an order is plain data");
                 (Verb::Settings, &[&json])
             }
-            Command::Drain => (Verb::Drain, &[]),
+            Command::Drain(successors) => return Verb::Drain.words(successors),
             Command::Shutdown => (Verb::Shutdown, &[]),
         };
         verb.words(args)
@@ -86,7 +89,7 @@ impl std::fmt::Display for Command {
             Command::Settings(order) => {
                 write!(f, "SETTINGS of version {}, listen {}", order.settings, order.listen)
             }
-            Command::Drain => f.write_str("DRAIN"),
+            Command::Drain(_) => f.write_str("DRAIN"),
             Command::Shutdown => f.write_str("SHUTDOWN"),
         }
     }
@@ -113,7 +116,10 @@ fn commands(assignment: &Assignment, state: &ProxyState, said: &Said) -> Vec<Com
         (Ending::No, Some(order)) if !is_followed(order, state, said) => {
             commands.push(Command::Settings(Arc::clone(order)));
         }
-        (Ending::Drain, _) if !state.draining => commands.push(Command::Drain),
+        // Before the routes, which may already be those of a new instance with the same name.
+        (Ending::Drain, _) if !state.draining => {
+            commands.insert(0, Command::Drain(assignment.successors.clone()))
+        }
         (Ending::Shutdown, _) => commands.push(Command::Shutdown),
         (Ending::No | Ending::Drain, _) => {}
     }
@@ -218,7 +224,7 @@ impl ProxyProtocol {
             Command::Routes(routes) => self.said.routes = Some(routes),
             Command::Settings(order) => self.said.order = Some(order),
             // Its state shows them.
-            Command::Access(_) | Command::Drain | Command::Shutdown => {}
+            Command::Access(_) | Command::Drain(_) | Command::Shutdown => {}
         }
     }
 
@@ -265,8 +271,6 @@ impl Protocol for ProxyProtocol {
 mod tests {
     use std::net::SocketAddr;
 
-    use base::ProxyId;
-
     use super::*;
 
     const LISTEN: &str = "127.0.0.1:6379";
@@ -298,7 +302,7 @@ mod tests {
             order: Some(Arc::clone(order)),
             routes: Some(Arc::clone(routes)),
             access: Some(Arc::default()),
-            ending: Ending::No,
+            ..Assignment::default()
         };
         let told = "SETTINGS of version 1, listen 127.0.0.1:6379";
         let new = ordered(&first, &routes);
@@ -340,7 +344,7 @@ mod tests {
     #[test]
     fn a_proxy_that_ends_is_told_so_once_and_still_hears_of_new_masters() {
         let routes = Some(Arc::new(Routes { version: 4, ..Routes::default() }));
-        let leaving = Assignment { order: None, routes, access: None, ending: Ending::Drain };
+        let leaving = Assignment { routes, ending: Ending::Drain, ..Assignment::default() };
         let mut state = state(4, 1, Some(LISTEN));
         check(&leaving, &state, &Said::default(), &["DRAIN"]);
         state.draining = true;

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A routed address goes to the loopback interface instead, without ARP, and routing software announces it from there. In the
-//! cluster edition it follows proxies (proxies.rs).
+//! cluster edition both kinds of address follow proxies (proxies.rs).
 //!
 //! Invariants
 //! - A host has the address of a master only while the endpoint is open there and somebody has said lately that its master may act
@@ -57,13 +57,15 @@ pub(crate) struct Brief {
     pub heard: Tick,
     /// The routed addresses that the host may have.
     pub routed: BTreeSet<Ipv4Addr>,
+    /// The addresses in the network of the hosts that the host may have for its proxies.
+    pub proxy_vips: BTreeSet<Ipv4Addr>,
     /// All proxies of the host.
     pub proxies: Vec<Watched>,
 }
 
 impl Brief {
     fn is_empty(&self) -> bool {
-        self.ordered.is_empty() && self.routed.is_empty()
+        self.ordered.is_empty() && self.routed.is_empty() && self.proxy_vips.is_empty()
     }
 }
 

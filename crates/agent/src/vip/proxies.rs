@@ -1,4 +1,4 @@
-//! The routed addresses at which proxies of this host serve.
+//! The moving and routed addresses at which proxies of this host serve.
 //!
 //! A proxy that ends keeps its address while it has clients. Without the address, their replies and the end of their connections
 //! could not be sent.
@@ -52,8 +52,8 @@ impl Sightings {
             let Some(address) = address.filter(|_| now.ms_since(answered) < SILENT_MS) else {
                 continue;
             };
-            // A proxy that stays, on a host that may not have the address, is in the standby zone.
-            let is_allowed = brief.routed.contains(&address);
+            // A proxy that stays, on a host that may not have the address, is a standby.
+            let is_allowed = brief.routed.contains(&address) || brief.proxy_vips.contains(&address);
             if is_allowed || !proxy.is_ordered {
                 open.insert(address);
             }

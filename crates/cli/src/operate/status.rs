@@ -106,9 +106,12 @@ fn instance_text(instance: &InstanceStatus) -> String {
         "{} ({}{deleting}{becomes})  endpoint {}  durability {}\n",
         instance.name, instance.edition, instance.endpoint, instance.durability
     );
-    if let Some(vip) = instance.vip.as_ref().filter(|vip| vip.routed) {
+    if let Some(vip) =
+        instance.vip.as_ref().filter(|vip| vip.routed || !instance.proxies.is_empty())
+    {
         let hosts = if vip.hosts.is_empty() { "no host".to_owned() } else { vip.hosts.join(", ") };
-        text.push_str(&format!("  routed address {} on {hosts}\n", vip.address));
+        let kind = if vip.routed { "routed " } else { "" };
+        text.push_str(&format!("  {kind}address {} on {hosts}\n", vip.address));
     }
     if let Some(global) = &instance.global {
         text.push_str(&format!("  {}\n", super::global::summary(global)));

@@ -13,6 +13,7 @@ use crate::operations::model::{OperationCommand, Phase};
 use crate::resharding::model::SlotChange;
 use crate::restore::model::{RecoveryChange, ShardChange};
 use crate::state::{AdministrationChange, Command};
+use crate::upgrades::model::{Step, UpgradeChange};
 use crate::users::model::PeopleChange;
 use crate::zones::model::ZoneChange;
 
@@ -27,6 +28,11 @@ impl Command {
                 if endpoint.starts_with(ROUTED) =>
             {
                 Capability::RoutedAddress.into()
+            }
+            Command::CreateInstance { endpoint, edition: api::Edition::Cluster, .. }
+                if endpoint.starts_with(base::endpoint::VIP) =>
+            {
+                Capability::ProxyAddress.into()
             }
             Command::JoinHost { .. }
             | Command::AdmitHost { .. }
@@ -168,6 +174,11 @@ impl Command {
             ) => Capability::InstanceAlarms.into(),
             Command::ChangeMigration { .. } => Capability::Migrations.into(),
             Command::ChangeGlobal(_) => Capability::Regions.into(),
+            Command::ChangeUpgrade(change)
+                if matches!(**change, UpgradeChange::Take(Step::ReplaceProxy { .. })) =>
+            {
+                Capabilities::from(Capability::Upgrades) | Capability::ProxyHandover
+            }
             Command::ChangeUpgrade(_) => Capability::Upgrades.into(),
             Command::PromoteOnNewTimeline { .. } => Capability::ForcedTimeline.into(),
             Command::SetCapabilities { .. } => Capability::CommonSet.into(),

@@ -117,7 +117,7 @@ impl State {
         if edition == Edition::Cluster {
             return instance.vip().filter(|_| instance.routed().is_none()).map(|vip| {
                 format!(
-                    "proxies have the addresses of their hosts, and {vip} goes from host to host: `pollux instance set {name} --vip none` first"
+                    "{vip} cannot pass from the master to proxies: `pollux instance set {name} --vip none` first, and set the address again afterwards"
                 )
             });
         }

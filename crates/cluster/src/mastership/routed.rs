@@ -1,4 +1,5 @@
-//! Which hosts may have the routed address of an instance. Pure, and a function of the state alone, as all orders are.
+//! Which hosts may have the routed address of an instance, or the address that moves between its proxies.
+//! Pure, and a function of the state alone, as all orders are.
 //!
 //! This is only a permission. An agent takes the address while a process on its host serves there, and no longer.
 
@@ -17,9 +18,15 @@ pub fn addresses(desired: &State, host: &str) -> BTreeSet<Ipv4Addr> {
     desired.instances.values().filter_map(address).collect()
 }
 
+/// The addresses that move between the hosts of proxies, and belong on `host`.
+pub fn proxy_vips(desired: &State, host: &str) -> BTreeSet<Ipv4Addr> {
+    let address = |it: &Instance| it.proxy_vip().filter(|_| hosts(desired, it).contains(host));
+    desired.instances.values().filter_map(address).collect()
+}
+
 /// The hosts that may have the address of the instance.
 pub(crate) fn hosts<'a>(desired: &'a State, instance: &'a Instance) -> BTreeSet<&'a str> {
-    if desired.unsure.contains(&instance.name) {
+    if desired.unsure.contains(&instance.name) && instance.proxy_vip().is_none() {
         // After a restore of the config servers, only the agents know what serves.
         return desired.hosts.keys().map(String::as_str).collect();
     }
@@ -30,7 +37,12 @@ pub(crate) fn hosts<'a>(desired: &'a State, instance: &'a Instance) -> BTreeSet<
     let zone = active_zone(desired, instance);
     let is_near = |proxy: &Proxy| zone == Some(zone_of(desired, &proxy.host));
     let is_served_near = proxies().any(|proxy| proxy.serves && is_near(proxy));
-    proxies().filter(|proxy| !is_served_near || is_near(proxy)).map(|it| &*it.host).collect()
+    let eligible = proxies().filter(|proxy| !is_served_near || is_near(proxy));
+    if instance.proxy_vip().is_none() {
+        return eligible.map(|proxy| &*proxy.host).collect();
+    }
+    let first = eligible.map(|proxy| (!proxy.serves, proxy.rank, &*proxy.host)).min();
+    first.into_iter().map(|(.., host)| host).collect()
 }
 
 /// The host of each master of the instance.

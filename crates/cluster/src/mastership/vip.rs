@@ -60,7 +60,7 @@ pub(crate) fn status(observed: &Observed, instance: &Instance, now: Tick) -> Opt
     Some(VipStatus { address, routed: instance.routed().is_some(), hosts })
 }
 
-/// Why hosts lack the routed address of the instance. [`concern`] has the other reasons of a master.
+/// Why hosts lack the routed address of the instance, or the address of its proxies. [`concern`] has the other reasons of a master.
 pub(crate) fn routed_concerns(
     desired: &State,
     observed: &Observed,
@@ -68,7 +68,9 @@ pub(crate) fn routed_concerns(
     now: Tick,
 ) -> Vec<String> {
     let is_sure = |_: &Ipv4Addr| !desired.unsure.contains(&instance.name);
-    let Some(address) = instance.routed().filter(is_sure) else { return Vec::new() };
+    let Some(address) = instance.routed().or(instance.proxy_vip()).filter(is_sure) else {
+        return Vec::new();
+    };
     if instance.edition != Edition::Cluster {
         let is_silent =
             |host: &&str| observed.host_silent_ms(host, now) >= desired.timing.host_silent_ms;
@@ -80,10 +82,11 @@ pub(crate) fn routed_concerns(
         return routed::hosts(desired, instance).into_iter().filter(is_silent).map(text).collect();
     }
     let concern = |host: &str| {
-        let why = obstacle_on(observed, host, (address, true)).or_else(|| {
-            let why = observed.hosts.get(host)?.vips.as_ref()?.troubles.get(&address)?;
-            Some(format!("host {host} does not get {address}: {why}"))
-        })?;
+        let why =
+            obstacle_on(observed, host, (address, instance.routed().is_some())).or_else(|| {
+                let why = observed.hosts.get(host)?.vips.as_ref()?.troubles.get(&address)?;
+                Some(format!("host {host} does not get {address}: {why}"))
+            })?;
         Some(format!("clients do not reach the proxies on one host: {why}"))
     };
     let hosts: BTreeSet<&str> = desired.proxies_of(&instance.name).map(|it| &*it.host).collect();
@@ -138,7 +141,7 @@ pub fn opened(
             None => return Ok(false),
         }
         let vips = observed.hosts.get(&proxy.host).and_then(|seen| seen.vips.as_ref());
-        if let Some((address, vips)) = known.routed().zip(vips)
+        if let Some((address, vips)) = known.vip().zip(vips)
             && routed::hosts(desired, known).contains(proxy.host.as_str())
             && !vips.held.contains(&address)
         {

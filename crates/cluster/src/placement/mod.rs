@@ -5,7 +5,7 @@ pub(crate) mod choice;
 pub(crate) mod facts;
 pub mod model;
 pub mod ports;
-pub(crate) mod proxies;
+pub mod proxies;
 pub(crate) mod refill;
 pub mod relocation;
 pub mod resources;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   too few on such hosts?  --> AddProxy on the best one --> its agent starts it
-//!   one too many, and enough others serve?  --> RemoveProxy --> it lets its clients finish
+//!   one too many, and enough others serve?  --> RemoveProxy --> its clients go to a proxy of its host, or finish
 //! ```
 //!
 //! A proxy that dies is started again by its agent. Clients that ask for an address are told of those that serve ([`Proxy::serves`]).
@@ -21,6 +21,7 @@ use crate::placement::ports;
 use crate::placement::resources::{open_hosts, why_leave};
 use crate::restore;
 use crate::state::{Command, Instance, State};
+use crate::upgrades::model::Step;
 
 /// A proxy that does not serve for so long, ms, is not named to clients any more. Its agent starts it in less.
 const IDLE_MS: u64 = 1_000;
@@ -36,7 +37,10 @@ pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Comma
             && desired.conversions.get(&instance.name) != Some(&Conversion::ToStandard)
     };
     let living = desired.instances.values().filter(is_kept);
-    let moves = living.filter_map(|instance| rearrange(desired, observed, instance, now));
+    let moves = living.filter_map(|instance| match outdated(desired, instance) {
+        Some((old, newest)) => replace(desired, old, newest),
+        None => rearrange(desired, observed, instance, now),
+    });
     // One at a time: two new proxies would want the same number.
     notes.chain(moves.take(1)).collect()
 }
@@ -54,6 +58,46 @@ fn note(desired: &State, observed: &Observed, proxy: &Proxy, now: Tick) -> Optio
         }
     };
     (proxy.serves != serves).then_some(Command::NoteProxy { proxy: proxy.id, serves })
+}
+
+/// Whether a new proxy on the same host could take the clients of this proxy.
+pub(crate) fn is_replaceable(desired: &State, proxy: &Proxy) -> bool {
+    proxy.serves && !desired.is_draining(&proxy.host)
+}
+
+/// The proxy that an upgrade replaces now, and the newest proxy before that step.
+fn outdated<'a>(desired: &'a State, instance: &Instance) -> Option<(&'a Proxy, ProxyId)> {
+    let Some(Step::ReplaceProxy { old, newest }) = desired.upgrades.open.as_ref()?.step else {
+        return None;
+    };
+    let old = desired.proxies.get(&old)?;
+    (old.instance == instance.name && is_replaceable(desired, old)).then_some((old, newest))
+}
+
+/// Adds a proxy beside `old`, and removes `old` when the new proxy serves.
+fn replace(desired: &State, old: &Proxy, newest: ProxyId) -> Option<Command> {
+    let reason = format!("an upgrade replaces {}", old.id);
+    match desired.proxies_of(&old.instance).find(|new| new.host == old.host && new.id > newest) {
+        Some(new) => new.serves.then_some(Command::RemoveProxy { proxy: old.id, reason }),
+        None => Some(Command::AddProxy {
+            proxy: ProxyId(desired.proxies_made + 1),
+            instance: old.instance.clone(),
+            host: old.host.clone(),
+            reason,
+        }),
+    }
+}
+
+/// The removed proxies that still run on hosts that report. Their instances are no longer known.
+pub fn ending(desired: &State, observed: &Observed, now: Tick) -> impl Iterator<Item = ProxyId> {
+    let hosts = observed
+        .hosts
+        .iter()
+        .filter(move |(host, _)| observed.host_silent_ms(host, now) <= FRESH_MS);
+    hosts
+        .flat_map(|(_, seen)| &seen.proxies)
+        .copied()
+        .filter(|id| !desired.proxies.contains_key(id))
 }
 
 /// The next step towards proxies that stand as they should.

@@ -159,7 +159,7 @@ mod tests {
             let mut desired = State::default();
             for (id, host) in (0..).map(ProxyId).zip(hosts) {
                 let (instance, host) = ("new".to_owned(), (*host).to_owned());
-                desired.proxies.insert(id, Proxy { id, instance, host, serves: true });
+                desired.proxies.insert(id, Proxy { id, instance, host, serves: true, rank: None });
             }
             let step = match rehome_proxy(&desired, &new, &["a", "a"]) {
                 Some(Command::AddProxy { host, .. }) => format!("add on {host}"),

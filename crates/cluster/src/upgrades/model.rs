@@ -77,13 +77,18 @@ pub enum Step {
     Service(Service),
     Proxy(ProxyId, ProcessId),
     Node(NodeId, ProcessId),
+    /// A new proxy on the same host takes the clients of `old`. Its id is greater than `newest`.
+    ReplaceProxy {
+        old: ProxyId,
+        newest: ProxyId,
+    },
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Service(service) => service.fmt(f),
-            Step::Proxy(proxy, _) => proxy.fmt(f),
+            Step::Proxy(proxy, _) | Step::ReplaceProxy { old: proxy, .. } => proxy.fmt(f),
             Step::Node(node, _) => node.fmt(f),
         }
     }

@@ -3,14 +3,17 @@
 //! Both directions have the same order: config servers, agents, proxies, replicas, masters.
 //! Each step forward needs a healthy cluster. A step back needs only the health of the processes that it affects.
 
-use api::{Cause, LastExit, ProcessId, ProgramOrder, ProgramState, ProgramTask, UpgradeStage};
-use base::Tick;
+use api::{
+    Capability, Cause, LastExit, ProcessId, ProgramOrder, ProgramState, ProgramTask, UpgradeStage,
+};
+use base::{ProxyId, Tick};
 
 use super::health::Survey;
 use super::model::{Service, Step, Upgrade};
 use crate::mastership::successor::successor;
 use crate::mastership::switchover::TIMEOUT_DEFAULT_MS;
 use crate::observed::Observed;
+use crate::placement::proxies;
 use crate::state::{Command, Mastership, Node, Shard, State};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,7 +46,7 @@ pub fn order(desired: &State, service: &Service) -> Option<ProgramOrder> {
 /// The host and the process of the node or proxy that the newest step restarts.
 fn restarting(desired: &State) -> Option<(&str, ProcessId)> {
     match desired.upgrades.open.as_ref()?.step.as_ref()? {
-        Step::Service(_) => None,
+        Step::Service(_) | Step::ReplaceProxy { .. } => None,
         Step::Proxy(id, process) => Some((&desired.proxies.get(id)?.host, *process)),
         Step::Node(id, process) => Some((&desired.nodes.get(id)?.host, *process)),
     }
@@ -219,6 +222,10 @@ impl Planner<'_> {
                 let has_ended = seen.is_some_and(|seen| seen.process.proves_death_of(*old));
                 (has_ended, self.survey.proxy_trouble(*id))
             }
+            Step::ReplaceProxy { old, .. } => {
+                let mut ending = proxies::ending(desired, observed, self.survey.now);
+                (!desired.proxies.contains_key(old) && ending.all(|id| id != *old), None)
+            }
             Step::Node(id, old) => {
                 let shard = self.survey.shards().find(|shard| shard.nodes.contains(id))?;
                 let seen = observed.nodes.get(id);
@@ -235,7 +242,14 @@ impl Planner<'_> {
         let proxies = survey.desired.proxies.values();
         let mut proxies = proxies.filter(|it| self.is_outdated(&it.host, &it.id) == Some(true));
         if let Some(step) = proxies.find_map(|proxy| {
-            Some(Step::Proxy(proxy.id, survey.observed.proxies.get(&proxy.id)?.process.running()?))
+            let process = survey.observed.proxies.get(&proxy.id)?.process.running()?;
+            let hands_over = self.open.terms.allowed.has(Capability::ProxyHandover)
+                && proxies::is_replaceable(survey.desired, proxy);
+            Some(if hands_over && !is_forced {
+                Step::ReplaceProxy { old: proxy.id, newest: ProxyId(survey.desired.proxies_made) }
+            } else {
+                Step::Proxy(proxy.id, process)
+            })
         }) {
             return Some(Next::Take(step));
         }

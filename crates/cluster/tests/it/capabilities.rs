@@ -26,6 +26,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::Migrations,
     Capability::ProxyAddress,
     Capability::ProxyHandover,
+    Capability::ProxyCache,
     Capability::ProxyOrder,
     Capability::Transactions,
 ];
@@ -112,6 +113,8 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
         RedisVersion,
         Capability::Migrations,
         ProxyOrder,
+        Capability::ProxyHandover,
+        Capability::ProxyCache,
         Transactions,
     ]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
@@ -124,7 +127,14 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
             old_proxy,
             ALL,
             "proxy-1 on host a",
-            set(&[RouteQueries, RedisVersion, ProxyOrder, Transactions]),
+            set(&[
+                RouteQueries,
+                Capability::ProxyHandover,
+                Capability::ProxyCache,
+                RedisVersion,
+                ProxyOrder,
+                Transactions,
+            ]),
         ),
         (silent_agent, NONE, "agent of host b", of_agents | Release02),
         (silent_agent, ALL, "", NONE),

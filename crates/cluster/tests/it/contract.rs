@@ -88,7 +88,6 @@ fn the_cluster_edition_has_a_size() {
         (r#""edition":"cluster","shards":0"#, "shards: 1 to 1024"),
         (r#""edition":"cluster","proxies":1025"#, "proxies: 1 to 1024"),
         (r#""edition":"cluster","replicas":0,"durability":"strict""#, "needs a replica"),
-        (r#""edition":"cluster","bind":"vip:10.0.0.9""#, "none goes from host to host"),
         (r#""shards":3"#, "only the cluster edition"),
     ] {
         let refused = check(rest).expect_err("refused").to_string();

@@ -55,6 +55,31 @@ fn proxies_share_a_routed_address_and_nodes_keep_the_addresses_of_their_hosts() 
 }
 
 #[test]
+fn one_host_has_the_address_of_proxies_until_its_last_proxy_fails() {
+    let mut state = hosts(&["a", "b"]);
+    apply(&mut state, create_cluster(1, 4, &[])).expect("create");
+    let client = order(&state, 1).client;
+    apply(&mut state, set("vip:10.0.0.100:6400")).expect("set");
+    assert_eq!(order(&state, 1).client, client);
+    assert_eq!(proxy_orders(&state, "b")[0].params["bind"], "-10.0.0.100");
+    assert_eq!(state.proxy_endpoints(&state.instances["shop"]), ["10.0.0.100:6400"]);
+    for (host, at, serves, holder) in [
+        ("a", 0, true, "a"),
+        ("b", 0, true, "a"),
+        ("a", 1, true, "a"),
+        ("a", 0, false, "a"),
+        ("a", 1, false, "b"),
+        ("a", 0, true, "b"),
+        ("b", 0, false, "a"),
+    ] {
+        let proxy = state.proxies_on(host).nth(at).expect("two proxies on each host").id;
+        apply(&mut state, Command::NoteProxy { proxy, serves }).expect("note");
+        let holders = state.hosts.keys().filter(|it| !routed::proxy_vips(&state, it).is_empty());
+        assert_eq!(holders.collect::<Vec<_>>(), [holder], "{proxy} serves: {serves}");
+    }
+}
+
+#[test]
 fn the_standby_zone_gets_the_address_when_no_proxy_serves_beside_the_masters() {
     let mut state = hosts(&["a", "b"]);
     state.hosts.iter_mut().for_each(|(name, host)| host.place.zone.clone_from(name));

@@ -141,6 +141,19 @@ fn each_step_forward_needs_a_healthy_cluster() {
 }
 
 #[test]
+fn a_proxy_is_replaced_only_if_the_previous_version_hands_clients_over() {
+    let step = |lacking: Capability| {
+        let mut world = begun("", 4);
+        report(&mut world, "nnnn", "proxy-1");
+        let mut open = world.desired.upgrades.open.clone().expect("an upgrade");
+        open.terms.allowed = Capabilities::ALL - lacking;
+        plan::next(&world.desired, &world.observed, &open, false, world.now).1
+    };
+    assert!(matches!(step(Capability::Zones), Next::Take(Step::ReplaceProxy { .. })));
+    assert!(matches!(step(Capability::ProxyHandover), Next::Take(Step::Proxy(..))));
+}
+
+#[test]
 fn the_way_back_goes_on_in_an_unhealthy_cluster() {
     for (switched, letters, facts, expect) in [
         (0, "rr-x", "behind", "done"),

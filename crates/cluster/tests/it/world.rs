@@ -197,7 +197,7 @@ fn read_proxy(desired: &mut State, observed: &mut Observed, id: ProxyId, line: &
     let serves = words.contains(&"serves") || words.contains(&"idle");
     desired.hosts.entry(host.clone()).or_default();
     desired.proxies_made = desired.proxies_made.max(id.0);
-    desired.proxies.insert(id, Proxy { id, instance: "a".into(), host, serves });
+    desired.proxies.insert(id, Proxy { id, instance: "a".into(), host, serves, rank: None });
     let idle_ms: Option<u64> = match words.contains(&"down") {
         true => Some(0),
         false => after("idle").map(|ms| ms.parse().expect("ms")),

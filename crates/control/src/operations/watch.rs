@@ -7,6 +7,7 @@ use base::Tick;
 use cluster::import::progress::{FirstCopy, file_cutover};
 use cluster::observed::Observed;
 use cluster::operations::model::{Outcome, Phase, ZoneSwitch};
+use cluster::placement::proxies;
 use cluster::resharding::scaling;
 use cluster::restore::awaits_resize;
 use cluster::state::{Command, State};
@@ -73,6 +74,10 @@ pub(super) async fn scaling(runner: &Runner, wanted: &ScaleRequest) -> Result<()
             .map_err(|error| ApiError { message: given_up().unwrap_or(error.message), ..error })?;
         let is_ending = state.scalings.get(name).is_some_and(|it| it.given_up.is_some());
         let is_wanted = scaling::plan(state, instance, wanted).is_ok_and(|it| it.steps.is_empty());
+        let ending = wanted.proxies.and_then(|_| proxies::ending(state, observed, now).next());
+        if let (Progress::Done(_), Some(proxy)) = (&progress, ending) {
+            return Ok(Progress::Waiting(99, format!("{proxy} lets its clients go")));
+        }
         Ok(match progress {
             Progress::Waiting(..) if !is_wanted && !is_ending => {
                 replaced(format!("a later change has given {name} another size"))

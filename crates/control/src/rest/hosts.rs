@@ -93,6 +93,7 @@ pub(super) async fn sync(
                 .collect(),
             proxies: proxy_orders(state, &host),
             routed: cluster::mastership::routed::addresses(state, &host),
+            proxy_vips: cluster::mastership::routed::proxy_vips(state, &host),
             routes: maps.new,
             same_routes: maps.same,
             access: access.new,

@@ -105,6 +105,7 @@ pub(super) async fn creation(
     }
     specs::check_params(limits.as_ref(), params.iter().map(|(name, value)| (&**name, value)))?;
     check_vip(app, &request.bind)?;
+    check_proxy_vip(app, request.edition, &request.bind)?;
     free::check_name(&app.controller, &request.name)?;
     free::check_endpoint(&app.controller, &request.name, &request.endpoint(), &params)?;
     free::check_port(&app.controller, &request.endpoint()).await?;
@@ -247,8 +248,8 @@ fn new_endpoint(
     let state = app.controller.consensus.state();
     let instance = state.instances.get(name).ok_or_else(|| no_instance(name))?;
     let mut wanted = instance.clone();
-    if let Some(Err(error)) = request.bind.as_ref().map(|bind| instance.edition.check_bind(bind)) {
-        return Err(ApiError::new(ErrorCode::Invalid, error.to_string()));
+    if let Some(bind) = &request.bind {
+        check_proxy_vip(app, instance.edition, bind)?;
     }
     if let Some(endpoint) = request.bind.as_ref().and_then(|bind| wanted.rebound(bind)) {
         wanted.endpoint = endpoint;
@@ -282,6 +283,13 @@ async fn move_endpoint(app: &App, name: &str, endpoint: String) -> Result<(), Ap
     }
     Err(ApiError::new(ErrorCode::Conflict, format!("{name} keeps its endpoint: {why}"))
         .hint("free the port on the host of the master, or choose another one"))
+}
+
+fn check_proxy_vip(app: &App, edition: Edition, bind: &str) -> Result<(), ApiError> {
+    if edition != Edition::Cluster || !bind.starts_with(VIP) {
+        return Ok(());
+    }
+    changing::check_capability(app, Capability::ProxyAddress, "--vip for proxies")
 }
 
 /// Refuses an address that could not go with a master to every host.

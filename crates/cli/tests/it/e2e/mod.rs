@@ -15,6 +15,7 @@ mod full_sync;
 mod hosts;
 mod import;
 mod import_operation;
+mod load;
 mod migrate;
 mod names;
 mod network;

@@ -13,6 +13,7 @@ use testkit::site::{Site, is_in_sync, pid};
 use testkit::wait::{eventually, until};
 
 use super::POLLUX;
+use super::load;
 
 struct Builds(tempfile::TempDir);
 
@@ -108,6 +109,12 @@ fn three_hosts_go_there_and_back_under_load() {
     });
     let go_on = || oracles.iter().for_each(|(_, oracle)| oracle.wait_for(100));
     go_on();
+    // Each of these clients is at the only proxy of its host, and never connects again.
+    let shop = site.instance("shop").expect("an instance");
+    let counters = [0, 1].map(|at| {
+        let client = Client::connect(shop["proxies"][at]["address"].as_str().expect("an address"));
+        load::count(client.expect("a client"), &[format!("counter{at}")])
+    });
 
     let newer = builds.broken_for("nothing");
     site.run(&["upgrade", "--to", &newer]);
@@ -121,6 +128,7 @@ fn three_hosts_go_there_and_back_under_load() {
     assert_fails(site, &["upgrade", "--to", &broken], "ended with code 9");
     assert_eq!(running(site, &builds.path("pollux")), 14);
     go_on();
+    counters.into_iter().for_each(|check| check());
 
     for (name, oracle) in oracles {
         println!(

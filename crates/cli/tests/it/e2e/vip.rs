@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use testkit::client::{Client, Response};
 use testkit::history::clients::{Clients, Plan};
 use testkit::history::judge::{Claim, judge};
 use testkit::machines::{CLIENTS, Machines, NAMES};
@@ -115,4 +116,41 @@ fn an_address_goes_with_its_master_from_host_to_host() {
     let last = machines.wait_ready(PATIENCE).unwrap().remove(0);
     assert_eq!(holders(&machines, OTHER), [last.host]);
     assert_eq!(holders(&machines, ADDRESS), [0; 0]);
+}
+
+#[test]
+fn an_address_stays_with_one_host_whose_proxy_serves() {
+    let Some(mut machines) = needs("three hosts", Machines::found(POLLUX)) else { return };
+    let create = format!(
+        "instance create shop --edition cluster --shards 1 --proxies 3 --port {PORT} --vip {ADDRESS} --set protected-mode=no"
+    );
+    machines.run(&create.split(' ').collect::<Vec<_>>()).unwrap();
+    let serving_host = |machines: &mut Machines| {
+        let write = || {
+            Client::connect_within(&format!("{ADDRESS}:{PORT}"), Duration::from_secs(3))?
+                .call(&[b"INCR", b"n"])
+        };
+        let holder = |machines: &Machines| {
+            let reply = machines.network.on(CLIENTS, write);
+            let holders = holders(machines, ADDRESS);
+            assert!(holders.len() <= 1, "hosts {holders:?} have the address");
+            holders.first().copied().filter(|_| matches!(reply, Ok(Response::Integer(_))))
+        };
+        machines.wait("a write at the address", PATIENCE, holder).unwrap()
+    };
+    machines.wait_ready(PATIENCE).unwrap();
+    let first = serving_host(&mut machines);
+    machines.signal_all(first, Signal::STOP);
+    let begun = Instant::now();
+    let second = serving_host(&mut machines);
+    println!("writes went on after {} ms", begun.elapsed().as_millis());
+    assert_ne!(second, first);
+    machines.signal_all(first, Signal::CONT);
+    machines.wait_ready(PATIENCE).unwrap();
+    assert_eq!(serving_host(&mut machines), second, "the address does not move back");
+
+    machines.run(&["instance", "set", "shop", "--vip", OTHER]).unwrap();
+    assert_eq!(holders(&machines, OTHER).len(), 1);
+    let is_gone = |machines: &Machines| holders(machines, ADDRESS).is_empty().then_some(());
+    machines.wait("the end of the former address", PATIENCE, is_gone).unwrap();
 }

@@ -70,7 +70,7 @@ impl State {
     fn adopt_proxies(&mut self, name: &str, running: &BTreeMap<ProxyId, String>) {
         for (id, host) in running.iter().filter(|(_, host)| self.hosts.contains_key(*host)) {
             let (instance, host) = (name.to_owned(), host.clone());
-            self.proxies.insert(*id, Proxy { id: *id, instance, host, serves: true });
+            self.proxies.insert(*id, Proxy { id: *id, instance, host, serves: true, rank: None });
             self.proxies_made = self.proxies_made.max(id.0);
         }
         let count = u16::try_from(self.proxies_of(name).count()).unwrap_or(u16::MAX);

@@ -27,6 +27,11 @@ impl Instance {
         self.vip().filter(|_| self.endpoint.starts_with(ROUTED))
     }
 
+    /// The address of its endpoint, if that address moves between the hosts of proxies in one network.
+    pub fn proxy_vip(&self) -> Option<Ipv4Addr> {
+        self.vip().filter(|_| self.edition == api::Edition::Cluster && self.routed().is_none())
+    }
+
     /// Port of its endpoint.
     pub fn port(&self) -> Option<u16> {
         self.endpoint.rsplit_once(':').and_then(|(_, port)| port.parse().ok())
@@ -106,13 +111,13 @@ impl State {
         let is_served = self.proxies_of(&instance.name).any(|proxy| proxy.serves);
         let named = self.proxies_of(&instance.name).filter(|proxy| proxy.serves || !is_served);
         let hosts: BTreeSet<&str> = named.map(|proxy| proxy.host.as_str()).collect();
-        let count = if instance.routed().is_some() { 1 } else { hosts.len() };
+        let count = if instance.vip().is_some() { 1 } else { hosts.len() };
         hosts.into_iter().take(count).map(|host| self.proxies_at(instance, host)).collect()
     }
 
     /// `ip:port` at which clients reach the proxies of the instance on `host`.
     pub(crate) fn proxies_at(&self, instance: &Instance, host: &str) -> String {
-        match self.reached_on(instance, host).filter(|_| instance.routed().is_none()) {
+        match self.reached_on(instance, host).filter(|_| instance.vip().is_none()) {
             Some(address) => address.to_string(),
             None => self.endpoint_on(instance, host),
         }
@@ -121,7 +126,7 @@ impl State {
     /// The endpoint on `host`; where it is at all addresses of the host, or at a routed one, the address by which other hosts know it.
     pub(crate) fn reached_on(&self, instance: &Instance, host: &str) -> Option<SocketAddr> {
         let mut endpoint: SocketAddr = self.endpoint_on(instance, host).parse().ok()?;
-        if endpoint.ip().is_unspecified() || instance.routed().is_some() {
+        if endpoint.ip().is_unspecified() || instance.routed().or(instance.proxy_vip()).is_some() {
             let address = self.hosts.get(host).and_then(|host| host.place.address);
             endpoint.set_ip(address.unwrap_or(Ipv4Addr::LOCALHOST.into()));
         }

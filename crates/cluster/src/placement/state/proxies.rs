@@ -14,7 +14,7 @@ impl State {
     pub(crate) fn insert_proxy(&mut self, instance: &str, host: String) -> ProxyId {
         self.proxies_made += 1;
         let id = ProxyId(self.proxies_made);
-        let proxy = Proxy { id, instance: instance.to_owned(), host, serves: false };
+        let proxy = Proxy { id, instance: instance.to_owned(), host, serves: false, rank: None };
         self.proxies.insert(id, proxy);
         id
     }
@@ -37,15 +37,31 @@ impl State {
                 Ok(Some(self.leave_instance_event(at, EventKind::NodeRetired, name, message)))
             }
             Command::NoteProxy { proxy, serves } => {
+                let rank = self.next_rank(*proxy);
                 let known = self.proxies.get_mut(proxy);
                 let known = known.ok_or_else(|| Rejected::NotFound(proxy.to_string()))?;
                 if known.serves == *serves {
                     return Err(Rejected::Conflict(format!("{proxy} is so already")));
                 }
                 known.serves = *serves;
+                if *serves {
+                    known.rank = rank;
+                }
                 Ok(None)
             }
             other => unreachable!("{other:?} is about no proxy"),
+        }
+    }
+
+    /// The rank of a proxy that begins to serve. A host that returns goes to the end of the line, because each move of the address
+    /// cuts all clients.
+    fn next_rank(&self, id: ProxyId) -> Option<u64> {
+        let proxy = self.proxies.get(&id)?;
+        self.instances.get(&proxy.instance)?.proxy_vip()?;
+        let serving = || self.proxies_of(&proxy.instance).filter(|other| other.serves);
+        match serving().find(|other| other.host == proxy.host) {
+            Some(neighbour) => neighbour.rank,
+            None => Some(serving().filter_map(|other| other.rank).max().map_or(0, |last| last + 1)),
         }
     }
 

@@ -194,7 +194,8 @@ impl State {
     ) -> Result<(), Rejected> {
         let known = self.check_known(replaced)?;
         let address = known.vip().filter(|_| known.routed().is_none());
-        if let Some(address) = address.filter(|_| new.edition == Edition::Cluster) {
+        let gets_proxies = new.edition == Edition::Cluster && known.edition != Edition::Cluster;
+        if let Some(address) = address.filter(|_| gets_proxies) {
             return Err(Rejected::Conflict(format!(
                 "{replaced} was of the cluster edition then, whose proxies cannot have {address}: restore it as a new instance"
             )));

@@ -62,5 +62,5 @@ fn a_lost_invalidation_is_repeated_for_all_keys() {
     });
     expect_verb(&mut bench, &mut peers, &format!("proxy-2 INVALIDATE {to} keys"));
     bench.skip(5000);
-    expect_verb(&mut bench, &mut peers, &format!("proxy-2 INVALIDATE {to} $-1\r\n"));
+    expect_verb(&mut bench, &mut peers, &format!("* INVALIDATE {to} $-1\r\n"));
 }

@@ -1,5 +1,7 @@
 //! Other numbers of shards and another edition, while clients of many kinds write.
 
+mod handover;
+
 use testkit::cluster::running;
 use testkit::dataset::Dataset;
 use testkit::site::Site;

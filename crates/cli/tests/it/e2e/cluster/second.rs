@@ -96,8 +96,7 @@ fn proxies_and_replicas_come_and_go(shop: &Instance<'_>) {
     shop.wait_ready();
     shop.site.run_line("instance scale shop --proxies 1");
     wait_proxies(1);
-    // The removed proxies may still listen.
-    let mut client = shop.client_at(shop.proxies()[0]);
+    let mut client = shop.client();
     let dialogue = [("AUTH sesame", ok()), ("GET @", text("kept"))];
     expect(&mut client, &shop.key(1, "kept"), &dialogue);
 }
