@@ -14,7 +14,7 @@ use base::Tick;
 use crate::{KEY_BYTES_MAX, LEASE, Map, Notice, Request, Ticket};
 
 /// How long a registration lasts. The next read then reaches the master, so eviction sees that the key is in use.
-const REGISTRATION: Duration = Duration::from_secs(1);
+const REGISTRATION: Duration = Duration::from_secs(3);
 /// Further registrations are refused.
 const REGISTRATIONS_MAX: usize = 8192;
 /// The time between two searches for expired registrations, ms.

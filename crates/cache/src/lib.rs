@@ -22,7 +22,7 @@ pub use replies::{Cache, Lookup};
 
 /// How long a proxy may use its cache without news from the master. Masters of all versions wait this long for the leases of
 /// their predecessors, so the value must never grow.
-pub const LEASE: Duration = Duration::from_millis(20);
+pub const LEASE: Duration = Duration::from_millis(50);
 /// Longer keys are not cached (bytes).
 pub const KEY_BYTES_MAX: usize = 256;
 

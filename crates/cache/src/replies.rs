@@ -58,7 +58,7 @@ struct Lease {
 impl Lease {
     fn renew(&mut self, now: Tick) -> Option<Request> {
         (now >= self.next_renewal).then(|| {
-            self.next_renewal = now.plus(LEASE / 2);
+            self.next_renewal = now.plus(LEASE * 3 / 5);
             Request::Renew { sent: now.0, hits: mem::take(&mut self.hits) }
         })
     }

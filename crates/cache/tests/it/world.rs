@@ -115,7 +115,7 @@ impl World<'_> {
     }
 
     pub(crate) fn run(mut self) {
-        let step_max = (MS / 20) << self.rng.below(5);
+        let step_max = (MS / 8) << self.rng.below(5);
         let (write_odds, fault_odds) = (1 << self.rng.below(9), 2 << self.rng.below(5));
         for _ in 0..STEPS {
             self.now += self.rng.below(step_max);
@@ -174,7 +174,7 @@ impl World<'_> {
         value.is_locked = self.rng.below(4) == 0;
         if !value.is_locked {
             value.version += 1;
-            value.expires = (self.rng.below(3) == 0).then(|| self.now + self.rng.below(150 * MS));
+            value.expires = (self.rng.below(3) == 0).then(|| self.now + self.rng.below(400 * MS));
             self.reply(key, None);
         }
     }
@@ -203,7 +203,7 @@ impl World<'_> {
     }
 
     fn fail(&mut self, at: usize) {
-        let (now, until) = (self.now, self.now + self.rng.below(60 * MS));
+        let (now, until) = (self.now, self.now + self.rng.below(150 * MS));
         match self.rng.below(12) {
             0 => self.master().is_stopped = true,
             1 => {
