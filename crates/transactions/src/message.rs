@@ -114,6 +114,7 @@ pub struct Numbered<T> {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "most requests are steps")]
 pub enum Request {
     Step(Step),
     /// Ends a part whose outcome the coordinator knows.
