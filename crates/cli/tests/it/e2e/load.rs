@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use testkit::client::{Client, Response};
 
@@ -29,10 +30,11 @@ pub(super) fn repeat(mut round: impl FnMut(i64) + Send + 'static) -> Sequel {
     })
 }
 
-/// Increments counters in pipelines. A lost or repeated command shows in the next reply.
-pub(super) fn count(mut client: Client, keys: &[String]) -> Sequel {
+/// Increments counters in pipelines. A lost or repeated command shows in the next reply. The `pause` limits the load.
+pub(super) fn count(mut client: Client, keys: &[String], pause: Duration) -> Sequel {
     let commands: Vec<String> = keys.iter().map(|key| format!("INCR {key}")).collect();
     repeat(move |number| {
+        thread::sleep(pause);
         client.ask_all(&commands);
         commands.iter().for_each(|_| assert_eq!(client.hear(), Response::Integer(number)));
     })

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use testkit::client::Client;
@@ -113,7 +114,7 @@ fn three_hosts_go_there_and_back_under_load() {
     let shop = site.instance("shop").expect("an instance");
     let counters = [0, 1].map(|at| {
         let client = Client::connect(shop["proxies"][at]["address"].as_str().expect("an address"));
-        load::count(client.expect("a client"), &[format!("counter{at}")])
+        load::count(client.expect("a client"), &[format!("counter{at}")], Duration::from_millis(20))
     });
 
     let newer = builds.broken_for("nothing");

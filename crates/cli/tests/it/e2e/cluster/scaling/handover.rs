@@ -1,5 +1,6 @@
 //! A removed proxy hands its clients to another proxy of its host. No client here ever connects again.
 
+use std::time::Duration;
 use std::{iter, thread};
 
 use testkit::client::{Client, Response};
@@ -137,7 +138,7 @@ fn caches(scene: &Scene<'_>) -> Sequel {
 
 fn counters(scene: &Scene<'_>) -> Sequel {
     let keys: Vec<String> = (0..100).map(|number| format!("counter{number}")).collect();
-    count(scene.moving(&[]), &keys)
+    count(scene.moving(&[]), &keys, Duration::ZERO)
 }
 
 /// Each message arrives once and in order: from one shard without a pause, and from two shards in turn.
