@@ -2,6 +2,7 @@
 //!
 //! A cluster takes some seconds to start, so all checks that break nothing share one. Each has its own keys.
 
+mod cache;
 mod commands;
 mod direct;
 mod failures;
