@@ -569,10 +569,7 @@ impl Keyspace {
             | Effect::Cut { .. }
             | Effect::Transaction { .. }
             | Effect::Note { .. } => {}
-            Effect::SwapDb { a, b } => {
-                interest.caches.recall_all();
-                [*a, *b].into_iter().for_each(|db| interest.arrived_all(db));
-            }
+            Effect::SwapDb { a, b } => interest.swapped(*a, *b),
             Effect::ListPush { key, .. }
             | Effect::ZsetAdd { key, .. }
             | Effect::StreamAdd { key, .. }

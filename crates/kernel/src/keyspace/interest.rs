@@ -136,6 +136,13 @@ impl Interest {
         }
     }
 
+    /// Two databases were exchanged.
+    pub(crate) fn swapped(&mut self, a: u16, b: u16) {
+        self.caches.recall_all();
+        self.arrived_all(a);
+        self.arrived_all(b);
+    }
+
     /// Whether changes are listed from now on.
     pub(crate) fn set_tracking(&mut self, is_tracking: bool) {
         self.is_tracking = is_tracking;
