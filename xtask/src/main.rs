@@ -34,6 +34,7 @@ mod stalls;
 mod storm;
 mod suite;
 mod tidy;
+mod transactions;
 mod upgrade;
 
 use std::path::{Path, PathBuf};
@@ -89,6 +90,7 @@ enum Task {
     Switchover(mastership::Options),
     /// Check what rustfmt and clippy cannot: imports, file lengths, module docs, words, links
     Tidy,
+    Transactions(transactions::Options),
     Upgrade(upgrade::Options),
 }
 
@@ -133,6 +135,7 @@ fn main() -> ExitCode {
         Task::Suite(options) => suite::run(root, options),
         Task::Switchover(options) => mastership::switchover(root, options),
         Task::Tidy => tidy::run(root),
+        Task::Transactions(options) => transactions::run(root, options),
         Task::Upgrade(options) => upgrade::run(root, options),
     };
     match outcome {
