@@ -460,6 +460,20 @@ fn bank(operator: &mut Operator<'_>) -> Result<()> {
         })?;
         ensure!(balances.iter().sum::<i64>() == 0, "the accounts at port {port} hold {balances:?}");
     }
+    // KEYS locks all shards. That needs the routes after the scaling and the failover.
+    let script = "redis.call('select', 1) local total = 0 \
+                  for _, key in ipairs(redis.call('keys', ARGV[1])) do total = total + redis.call('get', key) end \
+                  return total";
+    let pattern = format!("account-{number}:*");
+    let total = operator.insist(|_| {
+        let words = ["EVAL", script, "0", &pattern].map(str::as_bytes);
+        let mut replies =
+            storm.endpoints.iter().filter_map(|it| Client::connect(it).ok()?.call(&words).ok());
+        replies
+            .find(|reply| matches!(reply, Response::Integer(_)))
+            .context("no proxy can lock all shards")
+    })?;
+    ensure!(total == Response::Integer(0), "a script over all shards has read the total {total:?}");
     let (wrong, successes) = (bank.wrong_totals(), bank.successes());
     ensure!(wrong.is_empty(), "audits have read the totals {wrong:?}");
     ensure!(
