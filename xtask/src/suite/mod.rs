@@ -63,13 +63,13 @@ impl Mode {
     }
 
     /// What the suite is told besides. By their tags it leaves out tests
-    /// - whose keys are in several slots, or in several databases (`cluster:skip`),
+    /// - whose keys are in several slots, or in several databases (`cluster:skip`), only at a node,
     /// - that follow the server as a replica (`needs:repl`): an instance has replicas of its own,
     /// - that use DEBUG (`needs:debug`): through a proxy it reaches the first shard only.
     fn options(self) -> &'static [&'static str] {
         match self {
             Mode::External | Mode::Spawn => &[],
-            Mode::Proxy => &["--ignore-digest", "--tags", "-cluster:skip -needs:repl -needs:debug"],
+            Mode::Proxy => &["--ignore-digest", "--tags", "-needs:repl -needs:debug"],
             Mode::Nodes => &["--cluster-mode", "--tags", "-needs:repl"],
         }
     }
