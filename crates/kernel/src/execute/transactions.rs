@@ -154,8 +154,12 @@ impl ExecutionContext<'_> {
         After::Next
     }
 
+    /// A planned failover refuses steps instead. The coordinator would otherwise turn to the new master without a response,
+    /// and could not know the outcome of its commit.
     fn are_steps_held(&self) -> bool {
-        self.is_aside() || self.keys.waits_for_log || self.node.env.holds.hold_writes()
+        let holds = &self.node.env.holds;
+        self.is_aside()
+            || holds.fence_until.is_none() && (self.keys.waits_for_log || holds.hold_writes())
     }
 
     /// Tries the waiting steps again, oldest first, if the previous turn has released locks.

@@ -163,3 +163,14 @@ fn an_abandoned_part_keeps_its_locks_only_if_it_has_written() {
     check(&mut client, &[("SET bar free", "OK")]);
     assert_eq!(open(&mut client), 1);
 }
+
+#[test]
+fn a_planned_failover_refuses_a_commit_at_once() {
+    let ((_dir, node, mut agent), here) = (one_node(), free_endpoint());
+    tell(&mut agent, 1, shards("0-8191", &[at(1, here)], "8192-16383"));
+    let (_client, mut link) = (agent.make_master(1, here, LONG_MS), node.proxy());
+    agent.order("FENCE 1 60000");
+    let response =
+        send(&mut link, &step(1, 0, &["SET bar new"], Then::Commit { writers: vec![ShardId(1)] }));
+    assert!(matches!(response, Response::Failed(Failure::Unavailable)), "{response:?}");
+}
