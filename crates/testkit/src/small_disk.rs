@@ -90,6 +90,10 @@ impl SmallDisk {
         // Who lives there may write meanwhile.
         loop {
             let left = RealDisk.free_bytes(&self.inside()).expect("it has a size");
+            // The disk may be full already, and fallocate(2) refuses a length of 0.
+            if left <= free {
+                break;
+            }
             let taken = 512 * file.metadata().expect("it is there").blocks();
             match RealDisk.reserve(&file, (taken + left).saturating_sub(free)) {
                 Err(error) if binlog::is_full(&error) => {}

@@ -260,7 +260,11 @@ fn play(
             scope.spawn(|| writer.run());
         }
         let seed = seeds.next_u64();
-        let faults = scope.spawn(move || faults::run(storm, machines, kinds, seed));
+        let faults = scope.spawn(move || {
+            // A fault that panics is never lifted.
+            let _ending = Ending(storm);
+            faults::run(storm, machines, kinds, seed)
+        });
         for address in &storm.endpoints {
             let seed = seeds.next_u64();
             scope.spawn(move || hot_keys.run(storm, address, seed));
