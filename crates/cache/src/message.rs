@@ -16,7 +16,7 @@ pub enum Request {
     Register { ticket: Ticket, db: u16, key: Vec<u8>, sent: u64 },
     /// Asks for a lease, and reports the hits since the last report.
     Renew { sent: u64, hits: u32 },
-    /// The proxy has followed all recalls up to this number.
+    /// The proxy has dropped the keys of all recalls up to this number.
     Dropped(u64),
 }
 

@@ -21,7 +21,7 @@ impl Scene<'_> {
         self.instance.client_at(self.proxies[0])
     }
 
-    /// A client of the last proxy, after these commands.
+    /// Connects to the proxy that will be removed, and runs the commands.
     fn moving(&self, commands: &[&str]) -> Client {
         let mut client = self.instance.client_at(self.proxies[2]);
         for command in commands {
