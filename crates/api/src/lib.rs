@@ -134,7 +134,7 @@ pub use settings::{InstanceSettings, ParameterInfo, SettingsChange};
 pub use spec::{ChangeSpec, Spec};
 pub use status::{
     CapabilityStatus, ClusterStatus, HostStatus, HostWord, InstanceStatus, MemberStatus,
-    MissingCapabilities, NodeStatus, ShardStatus, StateWord, Status,
+    MissingCapabilities, NodeStatus, Regrouping, ShardStatus, StateWord, Status,
 };
 pub use store_name::StoreName;
 pub use summons::Summons;

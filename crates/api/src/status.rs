@@ -94,6 +94,9 @@ pub struct InstanceStatus {
     /// It gets another number of shards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling: Option<ScalingStatus>,
+    /// Keys are being moved after a change of `keep-together`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regrouping: Option<Box<Regrouping>>,
     /// Only in the answer to a change: what it does to the data, such as evicting keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
@@ -118,6 +121,15 @@ pub struct InstanceStatus {
     /// Without the names of keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<Box<crate::MigrationStatus>>,
+}
+
+/// How far a change of `keep-together` is.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Regrouping {
+    pub done_percent: usize,
+    /// Why the change does not go on at the moment. Clients are served all the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
 }
 
 impl InstanceStatus {

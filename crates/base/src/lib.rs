@@ -15,6 +15,7 @@ pub mod endpoint;
 pub mod extended;
 pub mod file;
 pub mod glob;
+mod grouping;
 pub mod hex;
 pub mod id;
 pub mod limits;
@@ -42,6 +43,7 @@ pub const LOST_AND_FOUND: &str = "lost+found";
 
 pub use durability::{Durability, InSyncSet};
 pub use endpoint::Endpoint;
+pub use grouping::{Grouping, KeyGroups};
 pub use id::{ClusterId, Identity, Incarnation, NodeId, ProxyId, ShardId};
 pub use network::Network;
 pub use opid::{Epoch, OpId, Position};

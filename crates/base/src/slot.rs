@@ -1,5 +1,7 @@
 //! Hash slots, the unit of placement in every edition.
 
+use std::ops::Range;
+
 use crate::crc16::crc16;
 
 /// One of 16,384 hash slots.
@@ -12,6 +14,11 @@ impl Slot {
     /// `None` from [`Slot::COUNT`] on.
     pub fn new(value: u16) -> Option<Slot> {
         (usize::from(value) < Slot::COUNT).then_some(Slot(value))
+    }
+
+    /// The slots with these indexes.
+    pub fn range(indexes: Range<usize>) -> impl Iterator<Item = Slot> {
+        indexes.map_while(|index| Slot::new(u16::try_from(index).ok()?))
     }
 
     pub fn get(self) -> u16 {
@@ -35,16 +42,19 @@ impl Slot {
         u64::from(self.0) << Slot::CURSOR_SHIFT
     }
 
-    /// The slot of a key: CRC-16 of its hash tag (the bytes between the first `{` and the next `}`,
+    /// The plain slot of a key, and the slot of a channel: CRC-16 of its hash tag (the bytes between the first `{` and the next `}`,
     /// when there is at least one), else of the whole key. Source: Redis Cluster specification.
+    ///
+    /// For a key of an instance, use [`Grouping::slot_of`](crate::Grouping::slot_of).
     #[inline]
     pub fn of(key: &[u8]) -> Slot {
         Slot(crc16(hash_tag(key)) & 0x3fff)
     }
 }
 
+/// The hashed part of a key: its hash tag, or else the whole key.
 #[inline]
-fn hash_tag(key: &[u8]) -> &[u8] {
+pub(crate) fn hash_tag(key: &[u8]) -> &[u8] {
     if !has_open_brace(key) {
         return key;
     }

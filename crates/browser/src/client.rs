@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{ApiError, Edition, ErrorCode};
-use base::{NodeId, ShardId, Slot, UnixMs};
+use base::{Grouping, NodeId, ShardId, Slot, UnixMs};
+use cluster::instances::key_groups;
 use cluster::state::State;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
@@ -100,6 +101,13 @@ impl InstanceClient {
     /// The shards with slots, in order.
     pub(crate) fn shards(&self) -> Result<Vec<ShardId>, ApiError> {
         self.browser.with(|state, _, _| shards_of(state, &self.instance))?
+    }
+
+    /// Says which slot each key has.
+    pub(crate) fn grouping(&self) -> Result<Grouping, ApiError> {
+        self.browser.with(|state, observed, now| {
+            Ok(key_groups::grouping(state, observed, instance(state, &self.instance)?, now))
+        })?
     }
 
     pub(crate) fn shard_with(&self, slot: Slot) -> Result<ShardId, ApiError> {

@@ -230,10 +230,13 @@ pub async fn execute(
 }
 
 async fn send(client: &InstanceClient, typed: &TypedCommand) -> Result<(String, Reply), ApiError> {
-    let shards = client.shards()?;
+    let (shards, grouping) = (client.shards()?, client.grouping()?);
     let mut slots: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
     for at in typed.keys() {
-        slots.entry(Slot::of(&typed.words[at])).or_default().push(at);
+        slots
+            .entry(catalog::routing::slot_of_name(typed.spec, &typed.words[at], &grouping))
+            .or_default()
+            .push(at);
     }
     let is_split =
         slots.len() > 1 && can_be_split(typed.spec) && client.edition()? == Edition::Cluster;
@@ -345,7 +348,7 @@ async fn check_size(client: &InstanceClient, typed: &TypedCommand) -> Result<(),
     }
     let key = typed.words[1].as_slice();
     let usage = Batch::of(&[b"MEMORY", b"USAGE", key]);
-    let selector = Selector::Slot(Slot::of(key));
+    let selector = Selector::Slot(client.grouping()?.slot_of(key));
     let received = client.send(selector, SendOptions::new(typed.db, Access::Read), &usage).await?;
     let bytes = number(&received.first());
     if bytes <= VALUE_BYTES_MAX {

@@ -188,7 +188,8 @@ fn is_name(pattern: &[u8]) -> bool {
 }
 
 async fn by_name(client: &InstanceClient, search: &Search) -> Result<KeyPage, ApiError> {
-    let (selector, keys) = (Selector::Slot(Slot::of(&search.pattern)), [search.pattern.clone()]);
+    let (selector, keys) =
+        (Selector::Slot(client.grouping()?.slot_of(&search.pattern)), [search.pattern.clone()]);
     let mut page = KeyPage { scanned: 1, ..KeyPage::default() };
     describe(client, search.db, selector, &keys, &mut page).await?;
     page.keys.retain(|info| search.kind.is_empty() || info.kind == search.kind);

@@ -15,7 +15,6 @@ use api::{
     ApiError, Bytes, CutItem, ErrorCode, HashItem, Items, ListItem, ScoredItem, StreamGroup,
     StreamItem, ValuePage,
 };
-use base::Slot;
 use wire::resp::response::Response;
 
 use crate::client::{InstanceClient, NodeReplies, SendOptions};
@@ -217,7 +216,9 @@ impl Reader<'_> {
             bytes_max: PAGE_BYTES_MAX,
             ..SendOptions::new(self.part.db, Access::Read)
         };
-        self.client.send(Selector::Slot(Slot::of(&self.part.key)), options, batch).await
+        self.client
+            .send(Selector::Slot(self.client.grouping()?.slot_of(&self.part.key)), options, batch)
+            .await
     }
 
     /// A cursor that is a number.

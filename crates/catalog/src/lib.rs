@@ -37,7 +37,7 @@ pub use channels::{Channels, channels};
 pub use find::{find, find_full, find_subcommand};
 pub use hello::{Hello, HelloReply, check_name};
 pub use keys::{Arguments, KeysError, keys};
-pub use patterns::pattern_slots;
+pub use patterns::tagged_patterns;
 pub use spec::{
     Argument, ArgumentKind, Begin, Categories, Category, CommandId, CommandSpec, Docs, Find, Flag,
     Flags, Group, KeyFlag, KeyFlags, KeySpec,

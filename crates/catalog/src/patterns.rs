@@ -1,6 +1,5 @@
 //! The patterns of SORT: keys that it reads, and that stand in no argument.
 
-use base::Slot;
 use wire::resp::reply::ErrorReply;
 
 use crate::Args;
@@ -12,9 +11,9 @@ const GET_DENIED: ErrorReply = ErrorReply::new(
     "ERR GET option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
 );
 
-/// Calls `found` with the slot of each pattern of `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] ...`. Returns the
-/// refusal of the first one whose keys may have different slots.
-pub fn pattern_slots(args: &Args<'_>, mut found: impl FnMut(Slot)) -> Option<ErrorReply> {
+/// Calls `found` with each pattern that has the slot of all of its keys, in `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] ...`.
+/// Returns the refusal of the first pattern whose keys may have different slots.
+pub fn tagged_patterns(args: &Args<'_>, mut found: impl FnMut(&[u8])) -> Option<ErrorReply> {
     let mut denied = None;
     let mut at = 2;
     while at + 1 < args.len() {
@@ -23,8 +22,8 @@ pub fn pattern_slots(args: &Args<'_>, mut found: impl FnMut(Slot)) -> Option<Err
             let pattern = args.key(at + 1);
             // Without a star it names no key.
             if pattern.contains(&b'*') {
-                match slot_of(pattern) {
-                    Some(slot) => found(slot),
+                match tag_of(pattern) {
+                    Some(_) => found(pattern),
                     None if is_by => denied = denied.or(Some(BY_DENIED)),
                     None => denied = denied.or(Some(GET_DENIED)),
                 }
@@ -41,12 +40,12 @@ pub fn pattern_slots(args: &Args<'_>, mut found: impl FnMut(Slot)) -> Option<Err
     denied
 }
 
-/// The slot of all keys that a pattern forms: there is one if the hash tag stands before the first star.
-fn slot_of(pattern: &[u8]) -> Option<Slot> {
+/// The hash tag of all keys that a pattern forms. The tag must stand before the first star.
+fn tag_of(pattern: &[u8]) -> Option<&[u8]> {
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let open = pattern[..star].iter().position(|byte| *byte == b'{')?;
     let length = pattern[open + 1..star].iter().position(|byte| *byte == b'}')?;
-    (length > 0).then(|| Slot::of(pattern))
+    (length > 0).then(|| &pattern[open + 1..][..length])
 }
 
 #[cfg(test)]
@@ -55,8 +54,8 @@ mod tests {
 
     #[test]
     fn only_a_tag_before_the_star_says_the_slot() {
-        let tagged = Some(Slot::of(b"tag"));
-        for (pattern, slot) in [
+        let tagged = Some(b"tag".as_slice());
+        for (pattern, tag) in [
             ("{tag}:*", tagged),
             ("a{tag}*->field", tagged),
             ("weight_*", None),
@@ -64,7 +63,7 @@ mod tests {
             ("{t*g}", None),
             ("{}{tag}*", None),
         ] {
-            assert_eq!(slot_of(pattern.as_bytes()), slot, "{pattern}");
+            assert_eq!(tag_of(pattern.as_bytes()), tag, "{pattern}");
         }
     }
 }

@@ -11,11 +11,11 @@
 
 use std::sync::LazyLock;
 
-use base::Slot;
 use base::number::{parse_cursor, parse_i64};
+use base::{Grouping, Slot};
 use wire::resp::reply::ErrorReply;
 
-use crate::spec::{Category, CommandSpec, Flag};
+use crate::spec::{Category, CommandSpec, Flag, Group};
 use crate::{Args, COMMANDS, find, find_subcommand};
 
 /// Which shards a command needs, as a proxy sees it.
@@ -223,6 +223,15 @@ pub fn for_one_shard(args: &Args<'_>, shards: usize) -> Option<Result<ForOneShar
         ErrorReply::from(text)
     });
     Some(shard.map(|shard| ForOneShard { spec, shard }))
+}
+
+/// The slot of a key or a channel that the command names. Channels and the cursors of CLUSTERSCAN are in no key group.
+#[inline]
+pub fn slot_of_name(spec: &CommandSpec, name: &[u8], grouping: &Grouping) -> Slot {
+    match grouping.is_empty() || matches!(spec.group, Group::Pubsub | Group::Cluster) {
+        true => Slot::of(name),
+        false => grouping.slot_of(name),
+    }
 }
 
 #[cfg(test)]

@@ -125,6 +125,9 @@ impl Encoder {
         if let Some(slots) = info.slots.filter(|slots| slots.len() < Slot::COUNT) {
             trunk.aux(aux::SLOTS, slots.to_string().as_bytes());
         }
+        if !store.grouping().is_empty() {
+            trunk.aux(aux::GROUPING, store.grouping().to_string().as_bytes());
+        }
         trunk.aux("redis-ver", RedisVersion::BASELINE.to_string().as_bytes());
         for (_, code) in store.libraries().iter() {
             trunk.function(code);

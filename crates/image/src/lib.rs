@@ -51,6 +51,8 @@ mod aux {
     pub(super) const CREATED: &str = "ctime";
     /// Slots that the shard has at this position, as `0-5460,10923`. Left out where it has all.
     pub(super) const SLOTS: &str = "pollux-slots";
+    /// The key groups at this position, if there are any.
+    pub(super) const GROUPING: &str = "pollux-keep-together";
     /// A part of the stamps of a shard of a global instance. Only a node reads them.
     pub(super) const STAMPS: &str = "pollux-stamps";
     /// One record of an unfinished transaction over several shards. Only a node reads these records.

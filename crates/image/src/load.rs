@@ -37,6 +37,7 @@ use std::time::Duration;
 use base::{Position, UnixMs};
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use store::{Graveyard, Store};
+use wire::effect::Effect;
 use wire::rdb::load::{MODULE_AUX, Misfit};
 
 use super::facts::Facts;
@@ -78,6 +79,8 @@ pub enum LoadError {
     InvalidValue { key: String, offset: u64 },
     #[error("the library of functions at byte {offset} cannot be loaded: {why}")]
     Library { why: String, offset: u64 },
+    #[error("the snapshot cannot be used: {0}")]
+    Grouping(store::ApplyError),
     #[error("the snapshot is of another position ({found:?}) than its name says")]
     OtherPosition { found: Option<Position> },
 }
@@ -309,6 +312,14 @@ impl FileLoader {
     fn take(&mut self, store: &mut Store, built: Built) -> Result<(), LoadError> {
         for notice in built.notices {
             match notice {
+                // Key groups belong to the history of one instance, so an imported file does not bring them along.
+                Notice::Aux { name, value }
+                    if name == aux::GROUPING.as_bytes() && self.clock.own.is_some() =>
+                {
+                    store
+                        .apply(0, &Effect::SetGrouping { text: &value })
+                        .map_err(LoadError::Grouping)?;
+                }
                 Notice::Aux { name, value } => self.aux(&name, &value),
                 // A key of a database that does not exist is an error later.
                 Notice::Sizes { db, .. } if db >= store.databases() => {}

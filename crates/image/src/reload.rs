@@ -37,6 +37,7 @@ pub fn reload(store: &mut Store, now: UnixMs) -> Result<(), ReloadError> {
     fresh.set_access(*store.access());
     let bytes = file.len() as u64;
     let mut loader = FileLoader::from_reader(Box::new(Cursor::new(file)), bytes);
+    loader.continue_from(position);
     while loader.step(&mut fresh)?.is_none() {}
     mem::replace(store, fresh).abandon();
     Ok(())

@@ -25,7 +25,7 @@ pub(crate) fn measure(
     let took = count_call(node, spec, ended);
     let bytes = node.top_keys.count(keys, spec, args);
     if let Some(recording) = &mut node.top_keys.recording {
-        recording.count(spec, args, took, bytes);
+        recording.count(keys, spec, args, took, bytes);
     }
     let limits = &node.env.limits;
     if took >= limits.noteworthy || bytes >= limits.noteworthy_bytes { Some(took) } else { None }

@@ -136,7 +136,8 @@ impl AdmissionContext<'_> {
             return Admission::Deny(denial);
         }
         if let Some(sharding) = self.sharding
-            && let Some(elsewhere) = sharding.refuse(spec, args, session, self.slot)
+            && let Some(elsewhere) =
+                sharding.refuse(spec, args, session, keys.grouping(), self.slot)
         {
             return Admission::Redirect(elsewhere);
         }
@@ -172,7 +173,7 @@ impl AdmissionContext<'_> {
         if (keys.waits_for_log || !self.holds.is_empty()) && self.is_held(spec, args, session) {
             return Admission::Hold;
         }
-        if self.sharding.is_some_and(|sharding| sharding.holds(spec, args, session)) {
+        if self.sharding.is_some_and(|it| it.holds(spec, args, session, keys.grouping())) {
             return Admission::HoldForKey;
         }
         if !self.migrations.is_empty() && self.migrations.concern(spec, args, session) {

@@ -295,7 +295,8 @@ impl Batch {
             return;
         }
         let first = group.keys.get(first).map(|(_, place)| *place);
-        request.slot = first.map(|place| place.slot);
+        // A grouping may change before the request runs.
+        request.slot = first.filter(|_| keys.grouping().is_empty()).map(|place| place.slot);
         let Some(place) = first else { return };
         if spec.elements != (0, 0) {
             group.collections.push((group.end, place));

@@ -397,6 +397,25 @@ fn ns(time: UnixMs) -> u64 {
     time.0.saturating_mul(NS)
 }
 
+/// The clocks of two hosts that differ by no more than this (ms) count as equal: deadlines keep their exact times.
+const CLOCKS_EQUAL_MS: i64 = 100;
+
+/// The time of this shard minus that of the giving one, ms.
+///
+/// The giving shard's time was `there` at some moment between `asked` and `answered`, which are times of this shard. `leads_ms` is the
+/// answer if both hosts have the same clock. Where the measurement rules that out, a deadline is rather too late, by a round trip at
+/// most, than too early.
+pub(crate) fn shift_ms(
+    leads_ms: i64,
+    there: Option<UnixMs>,
+    (asked, answered): (UnixMs, UnixMs),
+) -> i64 {
+    let Some(there) = there else { return leads_ms };
+    let [least, most] = [asked, answered].map(|here| here.0.wrapping_sub(there.0).cast_signed());
+    let possible = least.saturating_sub(CLOCKS_EQUAL_MS)..=most.saturating_add(CLOCKS_EQUAL_MS);
+    if possible.contains(&leads_ms) { leads_ms } else { most }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,6 +5,7 @@
 //! ```
 
 use catalog::scripts::may_replicate;
+mod regroup;
 mod transactions;
 
 use acl::Denial;
@@ -138,7 +139,7 @@ impl ExecutionContext<'_> {
                 let error = to_master(&self.node.env, session, error);
                 self.refuse(token, Some(spec), args, &error)
             }
-            Admission::Redirect(error) => self.redirect(token, spec, args, &error),
+            Admission::Redirect(error) => self.redirect_when_final(token, spec, args, &error),
             Admission::Dismiss(error) => {
                 session.has_ended = true;
                 self.refuse(token, Some(spec), args, &error)
@@ -605,7 +606,8 @@ impl ExecutionContext<'_> {
                     let awaited = blocked.on.awaited;
                     let is_served = self.keys.is_served(arrived.db, &arrived.key, awaited);
                     let sharding = self.node.sharding.as_deref();
-                    let is_held = sharding.is_some_and(|it| it.holds_parked(&blocked.command));
+                    let is_held = sharding
+                        .is_some_and(|it| it.holds_parked(&blocked.command, self.keys.grouping()));
                     if is_served
                         && !is_held
                         && !self.node.front.migrations.postpone(&blocked.command)

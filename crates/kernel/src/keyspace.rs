@@ -27,6 +27,7 @@ mod look;
 mod marks;
 mod notify;
 mod parts;
+mod regroup;
 mod removed;
 mod reserved;
 mod slots;
@@ -35,7 +36,7 @@ mod tentative;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use base::{SlotSet, UnixMs};
+use base::{Grouping, SlotSet, Tick, UnixMs};
 use binlog::{Appender, Room};
 use protocol::message::Reservation;
 use store::evict::Evictor;
@@ -126,6 +127,8 @@ pub struct Keyspace {
     served: Option<Arc<SlotSet>>,
     /// Slots that are being copied to here.
     pub(crate) taking: Option<Box<slots::Taking>>,
+    /// When a client last flushed or swapped databases.
+    pub(crate) whole_changed_at: Option<Tick>,
     pub(crate) interest: Interest,
     notices: notify::Notices,
     /// What replicas of Redis are sent.
@@ -183,6 +186,7 @@ impl Keyspace {
             own_deadlines: HashSet::new(),
             served: None,
             taking: None,
+            whole_changed_at: None,
             interest: Interest::default(),
             notices: notify::Notices::default(),
             stream: Stream::default(),
@@ -239,6 +243,17 @@ impl Keyspace {
     /// The data, for commands that look at more than a key (SCAN, DBSIZE, RANDOMKEY, INFO).
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Says which slot each key has.
+    #[inline]
+    pub(crate) fn grouping(&self) -> &Grouping {
+        self.store.grouping()
+    }
+
+    #[inline]
+    pub(crate) fn place(&self, key: &[u8]) -> Place {
+        Place { slot: self.grouping().slot_of(key), hash: store::dict::hash_of(key) }
     }
 
     /// For loading, snapshots and settings; commands use [`Keyspace::apply`].
@@ -371,7 +386,7 @@ impl Keyspace {
     /// Stage one of a prefetch: computes where `key` belongs and fetches the head of its table.
     #[inline]
     pub(crate) fn prefetch_table(&self, db: u16, key: &[u8]) -> Place {
-        let place = Place::of(key);
+        let place = self.place(key);
         self.store.db(db).prefetch_table(place.slot);
         place
     }
@@ -530,6 +545,7 @@ impl Keyspace {
 
     /// Tells who watches or waits for the keys of an effect.
     #[inline]
+    #[expect(clippy::too_many_lines, reason = "one arm for each effect")]
     fn note_after(&mut self, db: u16, effect: &Effect<'_>) {
         if self.interest.is_empty() {
             return;
@@ -569,6 +585,8 @@ impl Keyspace {
             | Effect::Cut { .. }
             | Effect::Transaction { .. }
             | Effect::Note { .. } => {}
+            // Clients and proxies may have cached the absence of a key that is now in another shard.
+            Effect::SetGrouping { .. } => interest.flushed(),
             Effect::SwapDb { a, b } => interest.swapped(*a, *b),
             Effect::ListPush { key, .. }
             | Effect::ZsetAdd { key, .. }

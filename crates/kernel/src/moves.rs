@@ -206,6 +206,8 @@ impl Moves {
                 }
                 MoveTask::Drop if is_served => *work = None,
                 _ if work.is_some() => {}
+                // The grouping must be final. No later transaction changes the grouping while there are moves.
+                _ if keys.transactions.table.is_all_locked() => {}
                 MoveTask::Give { .. } => *work = Some(Work::Give(Give::new(keys.newest_op()))),
                 MoveTask::Take { .. } => *work = Some(Work::Take(Box::default())),
                 MoveTask::Drop if *has_taken => *work = Some(Work::Drop(Release::at_once(keys))),

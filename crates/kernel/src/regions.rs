@@ -43,6 +43,7 @@ pub(crate) struct Regions {
     followed: Option<(u64, u64)>,
     marked_at: Tick,
     collect_at: Tick,
+    has_warned_of_groups: bool,
     rest: Option<Duration>,
     merged_writes: u64,
     conflicts: VecDeque<Conflict>,
@@ -165,6 +166,17 @@ impl Regions {
             let is_outdated = present.is_some_and(|present| present.timeline > member.timeline)
                 && order.origin == Origin::Return;
             if is_outdated || order.origin == Origin::Established && !own.is_empty() {
+                return;
+            }
+            // Regions exchange keys by their plain slots, so former key groups must be dissolved first.
+            if !keys.grouping().is_empty() || keys.transactions.table.is_all_locked() {
+                if !keys.grouping().is_empty()
+                    && !std::mem::replace(&mut self.has_warned_of_groups, true)
+                {
+                    tracing::error!(
+                        "this region cannot begin until the cluster edition has dissolved its key groups (keep-together)"
+                    );
+                }
                 return;
             }
             let patterns = order.keys.iter().map(String::as_bytes).collect();

@@ -19,9 +19,9 @@ mod whole;
 use std::net::SocketAddr;
 
 use base::routes::{NodeRoute, Routes, ShardRoute};
-use base::{NodeId, Slot, SlotSet};
+use base::{Grouping, NodeId, Slot, SlotSet};
 use binlog::Owner;
-use catalog::routing::{Routing, routing, slot_of_scan};
+use catalog::routing::{Routing, routing, slot_of_name, slot_of_scan};
 use catalog::scripts::may_replicate;
 use catalog::{Args, CommandSpec, Flag, Group};
 use failures::Failures;
@@ -89,7 +89,7 @@ impl Subject {
         }
     }
 
-    fn add(&mut self, spec: &CommandSpec, args: &Args<'_>, own: &SlotSet) {
+    fn add(&mut self, spec: &CommandSpec, args: &Args<'_>, own: &SlotSet, grouping: &Grouping) {
         let channels = catalog::channels(spec, args.len());
         self.is_for_master |= spec.has(Flag::Write);
         self.is_about_data |= spec.has(Flag::Write)
@@ -103,7 +103,7 @@ impl Subject {
             channels.at.for_each(|at| self.note(Slot::of(args.key(at)), own));
         }
         // Arguments that do not say what their keys are end in an error of the command itself.
-        let _ = catalog::keys(spec, args, |at, _| self.note(Slot::of(args.key(at)), own));
+        let _ = catalog::keys(spec, args, |at, _| self.note(grouping.slot_of(args.key(at)), own));
         if let Some(slot) = slot_of_scan(spec, args) {
             self.note(slot, own);
         }
@@ -112,7 +112,7 @@ impl Subject {
             self.note(Slot::of(args.key(1)), own);
         }
         if matches!(spec.name, "sort" | "sort_ro") {
-            let denied = catalog::pattern_slots(args, |slot| self.note(slot, own));
+            let denied = catalog::tagged_patterns(args, |it| self.note(grouping.slot_of(it), own));
             self.denied = self.denied.take().or(denied);
         }
     }
@@ -217,20 +217,23 @@ impl Sharding {
         own_node(&self.routes, &self.owner).map(|node| node.client)
     }
 
-    /// What a client hears whose command is not for this node; `None`: it may run. `slot`: that of its first key, if somebody has
-    /// found it out already.
+    /// What a client hears whose command is not for this node; `None`: it may run. `slot`: the plain slot of its first key,
+    /// if that slot is known.
     #[inline]
     pub(crate) fn refuse(
         &self,
         spec: &CommandSpec,
         args: &Args<'_>,
         session: &Session,
+        grouping: &Grouping,
         slot: Option<Slot>,
     ) -> Option<ErrorReply> {
         if self.standing == Standing::Master {
             match only_key(spec).or_else(|| channel_of_proxy(spec, session)) {
                 Some(at) => {
-                    let slot = slot.unwrap_or_else(|| Slot::of(args.key(at)));
+                    let slot = slot
+                        .filter(|_| grouping.is_empty())
+                        .unwrap_or_else(|| slot_of_name(spec, args.key(at), grouping));
                     if self.slots.contains(slot) {
                         return None;
                     }
@@ -243,7 +246,7 @@ impl Sharding {
                 None => {}
             }
         }
-        self.look_closely(spec, args, session)
+        self.look_closely(spec, args, session, grouping)
     }
 
     fn look_closely(
@@ -251,6 +254,7 @@ impl Sharding {
         spec: &CommandSpec,
         args: &Args<'_>,
         session: &Session,
+        grouping: &Grouping,
     ) -> Option<ErrorReply> {
         if let Some(refusal) = never(spec, session) {
             return Some(refusal);
@@ -259,13 +263,13 @@ impl Sharding {
         match &session.transaction {
             Some(transaction) if spec.name == "exec" => {
                 for queued in &transaction.queue {
-                    let whole = self.refuse_whole(queued.spec, &queued.args(), session);
+                    let whole = self.refuse_whole(queued.spec, &queued.args(), session, grouping);
                     subject.denied = subject.denied.take().or(whole);
-                    subject.add(queued.spec, &queued.args(), self.own());
+                    subject.add(queued.spec, &queued.args(), self.own(), grouping);
                 }
             }
             _ => {
-                subject.add(spec, args, self.own());
+                subject.add(spec, args, self.own(), grouping);
                 if let Some(at) = channel_of_proxy(spec, session) {
                     subject.note(Slot::of(args.key(at)), self.own());
                 }
@@ -311,10 +315,20 @@ impl Sharding {
     }
 
     /// Ends the waits for keys in the slots that `is_gone` selects. The waiting clients receive a redirection.
-    pub(crate) fn redirect_blocked(&self, front: &mut Frontend, is_gone: impl Fn(Slot) -> bool) {
+    pub(crate) fn redirect_blocked(
+        &self,
+        front: &mut Frontend,
+        grouping: &Grouping,
+        is_gone: impl Fn(Slot) -> bool,
+    ) {
         for session in front.clients.iter() {
-            let keys = session.blocked.iter().flat_map(|blocked| &blocked.on.keys);
-            if let Some(slot) = keys.map(|key| Slot::of(key)).find(|slot| is_gone(*slot)) {
+            let Some(blocked) = &session.blocked else { continue };
+            // The destination of a BLMOVE counts too: a woken command runs without another check of its slots.
+            let (args, mut gone) = (blocked.command.args(), None);
+            let _ = catalog::keys(blocked.command.spec, &args, |at, _| {
+                gone = gone.or(Some(grouping.slot_of(args.key(at))).filter(|slot| is_gone(*slot)));
+            });
+            if let Some(slot) = gone {
                 let error = Some(self.redirect(slot));
                 front.requests.push(Request::Unblock { token: session.token, error });
             }
@@ -337,15 +351,16 @@ impl Sharding {
         spec: &CommandSpec,
         args: &Args<'_>,
         session: &Session,
+        grouping: &Grouping,
         home: Option<&mut Option<Slot>>,
     ) -> Option<ErrorReply> {
         if let Some(refusal) =
-            never(spec, session).or_else(|| self.refuse_whole(spec, args, session))
+            never(spec, session).or_else(|| self.refuse_whole(spec, args, session, grouping))
         {
             return Some(refusal);
         }
         let mut subject = Subject::default();
-        subject.add(spec, args, self.own());
+        subject.add(spec, args, self.own(), grouping);
         let first = subject.first?;
         let is_split = subject.is_crossing && !session.is_proxied;
         if is_split || subject.foreign.is_some() || !self.may_answer(&subject, session) {

@@ -108,7 +108,8 @@ pub fn rule<'a>(effect: &Effect<'a>) -> Rule<'a> {
         | Effect::Owns { .. }
         | Effect::Cut { .. }
         | Effect::Transaction { .. }
-| Effect::Note { .. } => Rule::Local,
+        | Effect::SetGrouping { .. }
+        | Effect::Note { .. } => Rule::Local,
     }
 }
 

@@ -84,6 +84,8 @@ capabilities! {
     ProxyAddress = "proxy-address", [Agent];
     /// Proxies hand their clients over, and an upgrade replaces a proxy instead of restarting it.
     ProxyHandover = "proxy-handover", [Agent, Node, Proxy];
+    /// The parameter `keep-together`, and its effect in the log.
+    KeyGroups = "key-groups", [Agent, Node, Proxy];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -28,7 +28,7 @@ verbs! {
     Position = "POSITION", Read = "READ", Serve = "SERVE", Unblock = "UNBLOCK", Missed = "MISSED",
     Denied = "DENIED", Map = "MAP", Probe = "PROBE", Script = "SCRIPT", Learn = "LEARN",
     Notes = "NOTES", Caller = "CALLER", Join = "JOIN", Ask = "ASK", Answer = "ANSWER",
-    Confirm = "CONFIRM", Delivered = "DELIVERED", Park = "PARK", Resume = "RESUME",
+    Confirm = "CONFIRM", Delivered = "DELIVERED", Park = "PARK", Resume = "RESUME", Grouping = "GROUPING",
     // From a proxy or a node to a node: see the crate `transactions`.
     Transaction = "TRANSACTION",
     // From a proxy to a node: see the crate `cache`.

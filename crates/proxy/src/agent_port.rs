@@ -302,6 +302,9 @@ impl AgentPort {
             error: report.trouble,
             capabilities: Capabilities::ALL,
             used_commands: self.hub.used_commands(),
+            grouping: view.health.grouping.as_ref().map(ToString::to_string),
+            regroup_error: view.regroup_error().cloned(),
+            spread_queues: self.hub.spread_queues().0.clone(),
         }
     }
 }

@@ -20,7 +20,7 @@ use std::time::Instant;
 use base::access::AccessRules;
 use base::metric::Figures;
 use base::routes::Routes;
-use base::{NodeId, ProxyId};
+use base::{Grouping, KeyGroups, NodeId, ProxyId};
 use catalog::client_filter::ClientFilter;
 use catalog::{COMMANDS, CommandSpec, Flag};
 use net::{Admission, Token, Wake};
@@ -28,6 +28,7 @@ use protocol::proxied::{CLIENT_ID_BITS, Census, proxy_of_client};
 use wire::resp::reply::refusal_line;
 
 use crate::metrics::Counts;
+use crate::queues::SpreadQueues;
 use crate::saved::{Busy, SavedConnection};
 use crate::scripts::Scripts;
 use crate::settings::{Settings, THREADS_MAX};
@@ -42,6 +43,8 @@ pub(crate) struct View {
     pub(crate) health: Arc<Health>,
     pub(crate) phase: Phase,
     pub(crate) pause: Option<Pause>,
+    /// The groups that a master has refused, with the reason. Cleared when the grouping changes.
+    pub(crate) regroup_refusal: Option<(KeyGroups, String)>,
 }
 
 impl View {
@@ -53,7 +56,21 @@ impl View {
             health: Arc::default(),
             phase: Phase::Serving,
             pause: None,
+            regroup_refusal: None,
         }
+    }
+
+    /// Until a master has answered, the parameter is the best guess.
+    pub(crate) fn grouping(&self) -> Grouping {
+        self.health.grouping.clone().unwrap_or_else(|| self.settings.keep_together.clone().into())
+    }
+
+    /// Why the present value of `keep-together` is not in force.
+    pub(crate) fn regroup_error(&self) -> Option<&String> {
+        self.regroup_refusal
+            .as_ref()
+            .filter(|(groups, _)| *groups == self.settings.keep_together)
+            .map(|(_, why)| why)
     }
 
     /// The highest version under which the proxy's routes are known to be current.
@@ -70,6 +87,8 @@ pub(crate) struct Health {
     pub(crate) silent: Vec<NodeId>,
     /// A version of the routes that names the same shards and masters as the routes of this proxy.
     pub(crate) confirmed: u64,
+    /// The grouping of the first master that has answered lately.
+    pub(crate) grouping: Option<Grouping>,
     /// Why the proxy must not serve clients.
     pub(crate) unfit: Option<&'static str>,
 }
@@ -231,6 +250,7 @@ pub(crate) struct Hub {
     pub(crate) outbox: OnceLock<mpsc::Sender<SavedConnection>>,
     pub(crate) busy: Busy,
     scripts: Mutex<Scripts>,
+    spread_queues: Mutex<SpreadQueues>,
     /// Wakes the peers thread, once that thread exists.
     pub(crate) peers_wake: OnceLock<Wake>,
     peer_messages: Mutex<Vec<PeerMessage>>,
@@ -261,6 +281,7 @@ impl Hub {
             outbox: OnceLock::new(),
             busy: Busy::default(),
             scripts: Mutex::default(),
+            spread_queues: Mutex::default(),
             peers_wake: OnceLock::new(),
             peer_messages: Mutex::default(),
             others: Mutex::default(),
@@ -364,6 +385,10 @@ impl Hub {
 
     pub(crate) fn scripts(&self) -> MutexGuard<'_, Scripts> {
         lock(&self.scripts)
+    }
+
+    pub(crate) fn spread_queues(&self) -> MutexGuard<'_, SpreadQueues> {
+        lock(&self.spread_queues)
     }
 
     pub(crate) fn view(&self) -> Arc<View> {

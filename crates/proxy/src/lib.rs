@@ -38,6 +38,7 @@ mod peers;
 mod pending;
 mod prober;
 mod process;
+mod queues;
 mod relay;
 mod request;
 mod routing;

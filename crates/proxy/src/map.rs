@@ -13,7 +13,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use base::routes::{NodeRoute, Routes, ShardRoute};
-use base::{Incarnation, NodeId, ShardId, Slot, SlotSet};
+use base::{Grouping, Incarnation, NodeId, ShardId, Slot, SlotSet};
+use catalog::CommandSpec;
+use catalog::routing::slot_of_name;
 
 use crate::split::{Raw, Shards};
 
@@ -30,6 +32,7 @@ pub(crate) struct Map {
     moving: SlotSet,
     /// Whether each shard has moving slots. Empty if no shard has any.
     givers: Vec<bool>,
+    pub(crate) grouping: Grouping,
 }
 
 impl Map {
@@ -41,7 +44,29 @@ impl Map {
         let gives = |route: &ShardRoute| route.slots.meets(&routes.moving);
         let givers: Vec<bool> = routes.shards.iter().map(gives).collect();
         let givers = if givers.contains(&true) { givers } else { Vec::new() };
-        Map { owners, shards: routes.shards.clone(), moving: routes.moving.clone(), givers }
+        Map {
+            owners,
+            shards: routes.shards.clone(),
+            moving: routes.moving.clone(),
+            givers,
+            grouping: Grouping::NONE,
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn with_grouping(self, grouping: Grouping) -> Map {
+        Map { grouping, ..self }
+    }
+
+    #[inline]
+    pub(crate) fn slot_of(&self, key: &[u8]) -> Slot {
+        self.grouping.slot_of(key)
+    }
+
+    /// The slot of a key or a channel that the command names.
+    #[inline]
+    pub(crate) fn slot_of_name(&self, spec: &CommandSpec, name: &[u8]) -> Slot {
+        slot_of_name(spec, name, &self.grouping)
     }
 
     /// Whether a shard gives slots away.
@@ -134,6 +159,10 @@ impl Shards for Map {
         self.shards.len()
     }
 
+    fn slot_of(&self, key: &[u8]) -> Slot {
+        self.grouping.slot_of(key)
+    }
+
     fn of(&self, slot: Slot) -> Option<usize> {
         self.owner(slot)
     }
@@ -142,9 +171,14 @@ impl Shards for Map {
 /// Slot and address of `MOVED <slot> <ip>:<port>`; Redis writes an IPv6 address without brackets.
 pub(crate) fn parse_moved(error: &str) -> Option<(Slot, SocketAddr)> {
     let (slot, address) = error.strip_prefix("MOVED ")?.split_once(' ')?;
-    let (ip, port) = address.rsplit_once(':')?;
+    let (ip, port) = address.split(' ').next()?.rsplit_once(':')?;
     let ip: IpAddr = ip.trim_matches(['[', ']']).parse().ok()?;
     Some((slot.parse().ok().and_then(Slot::new)?, SocketAddr::new(ip, port.parse().ok()?)))
+}
+
+/// The grouping that a master appends to a MOVED reply for a proxy.
+pub(crate) fn parse_moved_grouping(reply: &[u8]) -> Option<Grouping> {
+    Grouping::parse(reply.strip_prefix(b"-MOVED ")?.splitn(3, |byte| *byte == b' ').nth(2)?)
 }
 
 /// The shards of some routes, each with its master.

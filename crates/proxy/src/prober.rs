@@ -11,6 +11,8 @@
 //! A routed address draws clients to its host, so such a proxy also asks nodes for `POLLUX POSITION`. A master without a lease
 //! refuses that, and counts like a silent one after 5 s: the masters of a site that is cut off still answer its own proxies.
 //!
+//! Each probe also asks for `POLLUX GROUPING`. While `keep-together` changes, there is a probe in each turn.
+//!
 //! Invariant: the absence of the agent or of the config servers is no reason by itself. Only what nodes say counts.
 
 use std::io::{self, ErrorKind};
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::routes::{NodeRoute, Routes};
-use base::{NodeId, ShardId};
+use base::{Grouping, NodeId, ShardId};
 use net::{Backend, CloseReason, Driver, Event, TlsConnector, Token};
 use protocol::Verb;
 use tracing::{info, warn};
@@ -30,11 +32,14 @@ use crate::conf::Conf;
 use crate::hub::{Health, Hub};
 use crate::link::{PATIENCE_MS, reach, write_hello};
 use crate::map::{Layout, parse_layout};
+use crate::split::Raw;
 
 /// Between two probes of a node, ms.
 const PROBE_MS: u64 = 1000;
 /// What a node has said of its routes counts for this long, ms.
 const FRESH_MS: u64 = 5000;
+/// A master's grouping counts for this long, ms.
+const GROUPING_FRESH_MS: u64 = 1500;
 /// A master that has refused to serve for this long, ms, is not about to get its lease back.
 const REFUSING_MS: u64 = 5000;
 /// A connection needs several turns, which are up to 100 ms apart.
@@ -70,6 +75,8 @@ struct Probe {
     differs: Option<u64>,
     /// For how long it has refused `POLLUX POSITION`, ms.
     refusing_ms: Option<u64>,
+    /// The grouping of a master, and the time of that answer.
+    grouping: Option<(Grouping, u64)>,
 }
 
 impl Probe {
@@ -84,6 +91,7 @@ impl Probe {
             is_refused: false,
             differs: None,
             refusing_ms: None,
+            grouping: None,
         }
     }
 
@@ -146,19 +154,45 @@ impl Prober {
         let mut events = Vec::new();
         self.net.wait(Some(Duration::ZERO), &mut events)?;
         events.iter().for_each(|event| self.note(event));
-        self.ask(view.settings.is_routed);
+        let is_regrouping = view.regroup_error().is_none() && self.is_regroup_due();
+        self.ask(view.settings.is_routed, if is_regrouping { 0 } else { PROBE_MS });
         self.net.flush();
         let differs = |probe: &Probe| {
             probe.unanswered_ms < FRESH_MS && probe.differs.is_some_and(|it| it > self.confirmed)
         };
         let is_outdated = self.probes.iter().any(differs);
         self.outdated_ms = if is_outdated { self.outdated_ms + passed_ms } else { 0 };
-        let health = self.health();
+        let health = self.health(&view.health);
         if health != *view.health {
             log_change(&view.health, &health);
-            self.hub.change(|view| view.health = Arc::new(health));
+            self.hub.change(|view| {
+                view.regroup_refusal.take_if(|_| health.grouping != view.health.grouping);
+                view.health = Arc::new(health);
+            });
         }
         Ok(())
+    }
+
+    /// The grouping of each shard with slots, if its master has answered lately.
+    fn groupings(&self) -> impl Iterator<Item = Option<&Grouping>> {
+        self.routes.shards.iter().filter(|route| !route.slots.is_empty()).map(|route| {
+            let master = route.master.as_ref()?.node;
+            let (grouping, at_ms) =
+                self.probes.iter().find(|it| it.node.node == master)?.grouping.as_ref()?;
+            (self.now_ms - at_ms < GROUPING_FRESH_MS).then_some(grouping)
+        })
+    }
+
+    /// Whether keys must move for `keep-together`, and a round can succeed.
+    pub(crate) fn is_regroup_due(&self) -> bool {
+        let settings = &self.hub.view().settings;
+        settings.is_told
+            && self.routes.moving.is_empty()
+            && self
+                .groupings()
+                .flatten()
+                .any(|it| it.first_difference(&settings.keep_together).is_some())
+            && self.groupings().all(|it| it.is_some())
     }
 
     fn follow(&mut self, routes: &Arc<Routes>) {
@@ -205,6 +239,13 @@ impl Prober {
                 probe.refusing_ms = reply.starts_with(b"-").then_some(since);
                 continue;
             }
+            // Only GROUPING is answered with a string. An error says nothing about the routes.
+            if let Some(grouping) = Raw(reply).text().ok().and_then(Grouping::parse) {
+                probe.grouping = Some((grouping, self.now_ms));
+                continue;
+            } else if reply.starts_with(b"-") {
+                continue;
+            }
             // The reply to the greeting has no layout.
             probe.differs = match parse_layout(reply) {
                 Some((version, theirs)) if theirs == layout(&self.routes) => {
@@ -217,14 +258,14 @@ impl Prober {
         self.net.put_input(token, input, at);
     }
 
-    fn ask(&mut self, is_routed: bool) {
+    fn ask(&mut self, is_routed: bool, interval_ms: u64) {
         let down = self.probes.iter().filter(|probe| probe.is_down());
         let mut words = Verb::Probe.words([self.confirmed]);
         words.extend(down.map(|probe| probe.node.node.to_string()));
         let words: Vec<&[u8]> = words.iter().map(String::as_bytes).collect();
         for probe in &mut self.probes {
             // A connection that hangs is replaced: TCP would retry less and less often.
-            let pause_ms = if probe.due > 0 { PATIENCE_MS } else { PROBE_MS };
+            let pause_ms = if probe.due > 0 { PATIENCE_MS } else { interval_ms };
             if probe.asked_ms.is_some_and(|asked_ms| self.now_ms - asked_ms < pause_ms) {
                 continue;
             }
@@ -248,15 +289,16 @@ impl Prober {
                 write_hello(output.chunk(), own, probe.shard, &probe.node);
             }
             encode_command(output.chunk(), &words);
+            Verb::Grouping.encode(output.chunk(), &[]);
             if is_routed {
                 Verb::Position.encode(output.chunk(), &[]);
             }
             output.release();
-            probe.due = 1 + u32::from(is_new) + u32::from(is_routed);
+            probe.due = 2 + u32::from(is_new) + u32::from(is_routed);
         }
     }
 
-    fn health(&self) -> Health {
+    fn health(&self, former: &Health) -> Health {
         let silent = self.probes.iter().filter(|probe| probe.is_down() && !probe.is_refused);
         let mut silent: Vec<NodeId> = silent.map(|probe| probe.node.node).collect();
         silent.sort_unstable();
@@ -273,7 +315,8 @@ impl Prober {
         let no_master = are_all(&|node| is_silent(node) || is_refusing(node)).then_some(NO_MASTER);
         let outdated = (self.outdated_ms >= PATIENCE_MS).then_some(OUTDATED);
         let unfit = outdated.or(cut_off).or(no_master);
-        Health { silent, confirmed: self.confirmed, unfit }
+        let grouping = self.groupings().flatten().next().or(former.grouping.as_ref()).cloned();
+        Health { silent, confirmed: self.confirmed, grouping, unfit }
     }
 }
 

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use crate::agent_port::AgentPort;
 use crate::conf::Conf;
+use crate::coordinator::Regrouper;
 use crate::handover;
 use crate::hub::{Hub, Phase, View};
 use crate::peers::Peers;
@@ -103,8 +104,10 @@ impl Proxy {
         if let Err(error) = handover::listen(Arc::clone(&self.conf), Arc::clone(&self.hub)) {
             warn!(%error, "cannot take the clients of other proxies");
         }
+        let mut regrouper = Regrouper::default();
         while self.port.turn(LOOK)? {
             prober.turn()?;
+            regrouper.turn(&self.conf, &self.hub, prober.is_regroup_due());
             let settings = Arc::clone(&self.hub.view().settings);
             if settings.is_told {
                 self.start_workers(&settings)?;

@@ -56,6 +56,7 @@ pub(crate) struct Settings {
     pub(crate) keepalive: Duration,
     pub(crate) backlog: u32,
     pub(crate) cross_slot: CrossSlot,
+    pub(crate) keep_together: base::KeyGroups,
     /// `lua-memory-limit`
     pub(crate) lua_bytes_max: usize,
     /// `lua-enable-deprecated-api`
@@ -178,6 +179,7 @@ impl Settings {
                 "yes" => CrossSlot::InPieces,
                 _ => CrossSlot::Refused,
             },
+            keep_together: values.key_groups(),
             lua_bytes_max: values.number("lua-memory-limit"),
             lua_offers_deprecated: values.is_on("lua-enable-deprecated-api"),
             order: match values.text("proxy-order") {

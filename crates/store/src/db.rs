@@ -15,7 +15,7 @@
 //! - `find_mut`, `assign`, `insert`, `take`, `set_expiry` and `flush` are the only ways to change an entry; each tells a
 //!   running snapshot first.
 
-use base::{Slot, SlotSet, UnixMs};
+use base::{Grouping, Slot, SlotSet, UnixMs};
 use wire::effect::Expiry;
 
 use crate::Rng;
@@ -121,10 +121,15 @@ impl Db {
         self.slots.table(slot).map_or(0, Table::len)
     }
 
+    #[inline]
+    pub fn place(&self, key: &[u8]) -> Place {
+        self.slots.place(key)
+    }
+
     /// The entry of a key, whether it is due or not.
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<&Entry> {
-        self.slots.find(Place::of(key), key)
+        self.slots.find(self.slots.place(key), key)
     }
 
     /// As [`get`](Self::get) for a caller who knows the key's place.
@@ -353,13 +358,13 @@ impl Db {
     /// Sets the access clock of a key and returns whether it is there. The clock is no part of the data, so no
     /// snapshot needs to know.
     pub(crate) fn set_clock(&mut self, key: &[u8], clock: u32) -> bool {
-        let entry = self.slots.find_mut(Place::of(key), key);
+        let entry = self.slots.find_mut(self.slots.place(key), key);
         entry.map(|entry| entry.set_clock(clock)).is_some()
     }
 
     /// A consumer of a stream has asked for entries. Like the access clock of a key, that is no part of the data.
     pub(crate) fn see_consumer(&mut self, key: &[u8], group: &[u8], consumer: &[u8], at: UnixMs) {
-        let entry = self.slots.find_mut(Place::of(key), key);
+        let entry = self.slots.find_mut(self.slots.place(key), key);
         if let Some(stream) = entry.and_then(Entry::stream_mut) {
             crate::apply::stream::see_consumer(stream, group, consumer, at);
         }
@@ -367,7 +372,7 @@ impl Db {
 
     /// Stores an entry, in the place of one with the same key if there is one.
     pub(crate) fn insert(&mut self, env: &mut Environment, entry: Entry) {
-        self.insert_at(env, Place::of(entry.key()), entry);
+        self.insert_at(env, self.slots.place(entry.key()), entry);
     }
 
     /// As [`insert`](Self::insert) for a caller who knows the key's place.
@@ -393,7 +398,12 @@ impl Db {
 
     /// Stores all of a batch, in its order.
     pub(crate) fn insert_batch(&mut self, env: &mut Environment, batch: Batch) {
-        let (seats, entries) = batch.into_parts();
+        let (mut seats, entries) = batch.into_parts();
+        if !self.slots.grouping.is_empty() {
+            for (seat, entry) in seats.iter_mut().zip(&entries) {
+                seat.place.slot = self.slots.grouping.slot_of(entry.key());
+            }
+        }
         for (at, mut entry) in entries.into_iter().enumerate() {
             if let Some(seat) = seats.get(at + TABLES_AHEAD) {
                 self.prefetch_table(seat.place.slot);
@@ -405,6 +415,11 @@ impl Db {
             env.capture.mark_new(&mut entry);
             self.insert_marked(env, place, entry, marks);
         }
+    }
+
+    /// No key may get another slot.
+    pub(crate) fn set_grouping(&mut self, grouping: Grouping) {
+        self.slots.grouping = grouping;
     }
 
     /// Tables of so many keys are on their way; 0: no more.
@@ -444,7 +459,7 @@ impl Db {
 
     /// Takes an entry that is to be put under another key or into another database.
     pub(crate) fn depart(&mut self, env: &mut Environment, key: &[u8]) -> Option<Departed> {
-        let place = Place::of(key);
+        let place = self.slots.place(key);
         if env.capture.walk.is_some()
             && let Some(entry) = self.slots.find_mut(place, key)
         {
@@ -469,7 +484,7 @@ impl Db {
 
     /// The walk is through with a large value.
     pub(crate) fn leave_strand(&mut self, key: &[u8]) {
-        if let Some(entry) = self.slots.find_mut(Place::of(key), key) {
+        if let Some(entry) = self.slots.find_mut(self.slots.place(key), key) {
             entry.set_in_strand(false);
         }
     }
@@ -521,7 +536,7 @@ impl Db {
         key: &[u8],
         expiry: Option<UnixMs>,
     ) -> Option<Option<UnixMs>> {
-        let place = Place::of(key);
+        let place = self.slots.place(key);
         let entry = self.slots.find_mut(place, key)?;
         let old = entry.expiry();
         if old != expiry {
@@ -535,7 +550,7 @@ impl Db {
     /// Removes everything and returns how many keys there were.
     pub(crate) fn flush(&mut self, env: &mut Environment) -> usize {
         let keys = self.len();
-        let slots = std::mem::take(&mut self.slots);
+        let slots = self.slots.take();
         let volatile =
             (std::mem::take(&mut self.volatile), std::mem::take(&mut self.volatile_hashes));
         if let Some(slots) = env.capture.before_flush(self.image, slots, &env.graveyard)
@@ -561,11 +576,12 @@ impl Db {
         mover: &mut Mover<'_>,
         unfinished: &mut Vec<Unfinished>,
     ) -> u64 {
+        let grouping = self.slots.grouping.clone();
         match tables {
             Tables::Keys => self.slots.defrag(cursor, mover, |entry, mover| {
                 let next = mover.key(|mover| entry.defrag(0, mover));
                 if next != 0 {
-                    unfinished.push(Unfinished::of(entry, next));
+                    unfinished.push(Unfinished::of(entry, grouping.slot_of(entry.key()), next));
                 }
             }),
             Tables::Volatile => self.volatile.defrag(cursor, mover, |_, _| {}),

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use base::{Slot, SlotSet};
+use base::SlotSet;
 
 use crate::Rng;
 use crate::access::Access;
@@ -154,8 +154,8 @@ impl Evictor {
         self.slots = slots;
     }
 
-    fn may_go(&self, key: &[u8]) -> bool {
-        self.slots.as_ref().is_none_or(|slots| slots.contains(Slot::of(key)))
+    fn may_go(&self, store: &Store, key: &[u8]) -> bool {
+        self.slots.as_ref().is_none_or(|slots| slots.contains(store.grouping().slot_of(key)))
     }
 
     /// The key that should go next; `None` when the policy finds none that may. `samples` is
@@ -192,7 +192,8 @@ impl Evictor {
                 None => found = db.random(rng),
                 Some(_) if self.policy.is_volatile() => {
                     db.sample_volatile(rng, DRAWS_IN_SLOTS, |entry| {
-                        found = found.or(Some(entry).filter(|entry| self.may_go(entry.key())));
+                        found =
+                            found.or(Some(entry).filter(|entry| self.may_go(store, entry.key())));
                     });
                 }
                 Some(slots) => found = db.random_in(slots, rng),
@@ -229,7 +230,7 @@ impl Evictor {
         let db = store.db(number);
         let (policy, access, slots) = (self.policy, store.access(), self.slots.clone());
         let offer = |entry: &Entry| {
-            if self.may_go(entry.key()) {
+            if self.may_go(store, entry.key()) {
                 self.offer(number, entry, policy.merit(entry, access));
             }
         };
@@ -259,7 +260,8 @@ impl Evictor {
 
     fn is_there(&self, store: &Store, victim: &Victim) -> bool {
         // `databases` cannot shrink while a store lives.
-        let entry = store.db(victim.db).get(&victim.key).filter(|_| self.may_go(&victim.key));
+        let entry =
+            store.db(victim.db).get(&victim.key).filter(|_| self.may_go(store, &victim.key));
         entry.is_some_and(|entry| !self.policy.is_volatile() || entry.expiry().is_some())
     }
 }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Invariants
-//! - Putting an entry in does not look at it: its memory is in the cache of the core that has made it.
+//! - Without key groups, inserting an entry does not read the entry: its memory is in the cache of the core that has made it.
 
 use base::UnixMs;
 

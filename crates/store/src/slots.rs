@@ -10,7 +10,7 @@
 //!   and every walk over slots skips what is empty in steps of 64.
 
 use base::allocation::size_class;
-use base::{Slot, SlotSet};
+use base::{Grouping, Slot, SlotSet};
 
 use crate::Rng;
 use crate::defrag::Mover;
@@ -32,6 +32,7 @@ pub struct Place {
 }
 
 impl Place {
+    /// The place in a store without key groups. Otherwise use [`Db::place`](crate::Db::place).
     #[inline]
     pub fn of(key: &[u8]) -> Place {
         Place { slot: Slot::of(key), hash: hash_of(key) }
@@ -51,6 +52,8 @@ pub(crate) struct Slots {
     keys: usize,
     /// Keys that a new table is made for, while many are expected.
     share: usize,
+    /// Tables that a snapshot has detached keep the grouping by which they were filled.
+    pub(crate) grouping: Grouping,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,17 @@ impl Group {
 }
 
 impl Slots {
+    #[inline]
+    pub(crate) fn place(&self, key: &[u8]) -> Place {
+        Place { slot: self.grouping.slot_of(key), hash: hash_of(key) }
+    }
+
+    /// Takes all keys out, and keeps the grouping.
+    pub(crate) fn take(&mut self) -> Slots {
+        let empty = Slots { grouping: self.grouping.clone(), ..Slots::default() };
+        std::mem::replace(self, empty)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.keys
     }

@@ -3,7 +3,7 @@
 //! Reading goes through [`Store::db`] or [`Store::touch`], changing only through [`Store::apply`]
 //! (a command, a replica and log replay alike) and [`Store::load`] (a snapshot file).
 
-use base::UnixMs;
+use base::{Grouping, UnixMs};
 use wire::effect::Effect;
 
 use crate::access::Access;
@@ -29,6 +29,8 @@ pub struct Store {
     pub(crate) dbs: Vec<Db>,
     pub(crate) env: Environment,
     pub(crate) libraries: Libraries,
+    /// Each database has a copy.
+    grouping: Grouping,
     /// Group of slots whose tables [`Store::step`] looks at next.
     step_group: usize,
 }
@@ -48,7 +50,8 @@ impl Store {
             rng,
         };
         let libraries = Libraries::default();
-        let mut store = Store { dbs: Vec::new(), env, libraries, step_group: 0 };
+        let mut store =
+            Store { dbs: Vec::new(), env, libraries, grouping: Grouping::NONE, step_group: 0 };
         store.dbs.resize_with(usize::from(databases), Db::default);
         store
     }
@@ -61,6 +64,37 @@ impl Store {
     /// Stores a library from a snapshot file.
     pub fn load_library(&mut self, name: &[u8], code: &[u8]) {
         self.libraries.insert(name, code);
+    }
+
+    /// Says which slot each key has.
+    #[inline]
+    pub fn grouping(&self) -> &Grouping {
+        &self.grouping
+    }
+
+    /// Visits the entries to which `next` gives another slot, each with its database.
+    pub fn for_each_regrouped(&self, next: &Grouping, mut visit: impl FnMut(u16, &Entry)) {
+        let slots = self.grouping.slots_changed_by(next);
+        let moves = |it: &&Entry| self.grouping.slot_of(it.key()) != next.slot_of(it.key());
+        for (number, db) in (0..).zip(&self.dbs) {
+            db.iter_in(&slots).filter(moves).for_each(|entry| visit(number, entry));
+        }
+    }
+
+    pub(crate) fn set_grouping(&mut self, text: &[u8]) -> Result<(), ApplyError> {
+        let (next, mut result) = (Grouping::parse(text).ok_or(ApplyError::BadGrouping)?, Ok(()));
+        self.for_each_regrouped(&next, |_, _| result = Err(ApplyError::BadGrouping));
+        result?;
+        self.dbs.iter_mut().for_each(|db| db.set_grouping(next.clone()));
+        self.grouping = next;
+        Ok(())
+    }
+
+    /// Removes all keys, libraries and key groups, so that an image can be loaded.
+    pub fn clear(&mut self) {
+        for effect in [Effect::FlushAll, Effect::FunctionFlush, Effect::SetGrouping { text: b"" }] {
+            self.apply(0, &effect).expect("these effects fit all data");
+        }
     }
 
     pub fn databases(&self) -> u16 {
@@ -85,7 +119,7 @@ impl Store {
     /// The entry of a key that a command reads: counts as a use for LRU and LFU.
     #[inline]
     pub fn touch(&mut self, number: u16, key: &[u8]) -> Option<&Entry> {
-        self.touch_at(number, Place::of(key), key)
+        self.touch_at(number, self.db(number).place(key), key)
     }
 
     /// As [`touch`](Self::touch) for a caller who knows the key's place.

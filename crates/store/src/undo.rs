@@ -24,6 +24,9 @@ pub fn undo(store: &Store, db: u16, effect: &Effect<'_>, emit: &mut dyn FnMut(u1
         }
         Effect::Move { key, to_db } => emit(to_db, Effect::Move { key, to_db: db }),
         Effect::SwapDb { a, b } => emit(db, Effect::SwapDb { a, b }),
+        Effect::SetGrouping { .. } => {
+            emit(db, Effect::SetGrouping { text: store.grouping().to_string().as_bytes() })
+        }
         Effect::FlushDb => {
             for entry in store.db(db).iter() {
                 unfold(entry.key(), entry.value(), entry.expiry(), |effect| emit(db, effect));

@@ -72,6 +72,11 @@ impl<L: Links> Attempt<L> {
         Ok(replies)
     }
 
+    /// The number of shards that have got a step.
+    pub fn shards(&self) -> usize {
+        self.parts.len()
+    }
+
     /// Sends an empty step to the primary, if the primary would otherwise take the coordinator for dead.
     pub async fn keep_alive(&mut self) -> Result<(), Failure> {
         match self.primary {
@@ -126,7 +131,8 @@ impl<L: Links> Attempt<L> {
         if shard == primary {
             self.primary = Some((primary, self.links.now()));
         }
-        let (count, is_prepared) = (work.commands.len(), then == Then::Prepare);
+        let count = if work.regroup.is_some() { 1 } else { work.commands.len() };
+        let is_prepared = then == Then::Prepare;
         let decides =
             matches!(then, Then::Commit { .. }) && self.parts.values().any(|it| it.has_written);
         let step = Step {

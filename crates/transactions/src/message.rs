@@ -4,8 +4,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::Range;
 
-use base::ShardId;
+use base::{KeyGroups, ShardId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +70,28 @@ pub struct Work {
     /// A WATCH, and its keys at this shard, which must be unchanged.
     pub watch: Option<(Id, Vec<Vec<u8>>)>,
     pub commands: Vec<Command>,
+    /// Takes the place of the commands, and has one reply. Needs the lock of the whole shard.
+    pub regroup: Option<Box<Regroup>>,
 }
+
+/// The steps of a *round*: a transaction that puts key groups in force for a range of plain slots.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Regroup {
+    /// Replies with the next range that the shard can regroup in a moment, as an encoded `Option<Range<usize>>`.
+    Measure(KeyGroups),
+    /// Removes the keys that get another slot, and changes the grouping. Replies with the encoded [`Dumps`].
+    Export(KeyGroups, Range<usize>),
+    /// Stores the keys of one dump.
+    Import(Vec<u8>),
+}
+
+impl Regroup {
+    /// After a round, clients have the shards to themselves for this multiple of the round's duration.
+    pub const REST_FACTOR: u64 = 4;
+}
+
+/// The exported keys, with the shard that gets them. Only nodes read a dump.
+pub type Dumps = Vec<(ShardId, Vec<u8>)>;
 
 /// The client of a transaction, as MONITOR and the slow log show that client.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -85,6 +85,11 @@ impl Table {
         self.parts.len()
     }
 
+    /// Whether a part has locked the whole shard. The grouping of keys may then be tentative.
+    pub fn is_all_locked(&self) -> bool {
+        self.holder_of_all.is_some()
+    }
+
     /// The part that has locked the key.
     #[inline]
     pub fn holder(&self, key: &[u8]) -> Option<Id> {

@@ -125,6 +125,10 @@ pub enum Effect<'a> {
     Transaction {
         bytes: &'a [u8],
     },
+    /// Replaces the [`base::Grouping`], which is given in its printed form. No stored key may get another slot.
+    SetGrouping {
+        text: &'a [u8],
+    },
     // strings
     SetString {
         key: &'a [u8],
@@ -389,6 +393,7 @@ impl<'a> Effect<'a> {
                 put_u64(out, *number);
             }
             Effect::Note { bytes } => tagged(out, tag::NOTE, bytes),
+            Effect::SetGrouping { text } => tagged(out, tag::SET_GROUPING, text),
             Effect::Transaction { bytes } => tagged(out, tag::TRANSACTION, bytes),
             Effect::SetString { .. }
             | Effect::Append { .. }
@@ -551,6 +556,7 @@ fn decode_body<'a>(tag: u8, input: &mut &'a [u8]) -> Result<Effect<'a>, EffectEr
         tag::OWNS => Effect::Owns { version: input.number()?, slots: input.bytes()? },
         tag::CUT => Effect::Cut { number: input.number()? },
         tag::NOTE => Effect::Note { bytes: input.bytes()? },
+        tag::SET_GROUPING => Effect::SetGrouping { text: input.bytes()? },
         tag::TRANSACTION => Effect::Transaction { bytes: input.bytes()? },
         tag::SET_STRING => {
             Effect::SetString { key: input.bytes()?, expiry: Expiry::Clear, value: input.bytes()? }
@@ -706,6 +712,7 @@ mod tests {
             Effect::Cut { number: 1_700_000_000_000 },
             Effect::Note { bytes: b"note" },
             Effect::Transaction { bytes: b"record" },
+            Effect::SetGrouping { text: b"bull:*" },
             Effect::SwapDb { a: 0, b: 255 },
             Effect::SetString { key, value, expiry: Expiry::Clear },
             Effect::SetString { key, value, expiry: Expiry::Keep },

@@ -75,6 +75,7 @@ pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
         | Effect::Owns { .. }
         | Effect::Cut { .. }
         | Effect::Transaction { .. }
+        | Effect::SetGrouping { .. }
         | Effect::Note { .. } => of_node(effect),
         Effect::SetString { key, value, expiry } => {
             told("set", key, bytes(&[value]).into_iter().chain(kept(expiry)).collect())
@@ -172,6 +173,7 @@ fn of_node<'a>(effect: &Effect<'a>) -> Told<'a> {
         }
         Effect::Note { bytes } => of_all("note", vec![plain(bytes.len())]),
         Effect::Transaction { bytes } => of_all("transaction", vec![plain(bytes.len())]),
+        Effect::SetGrouping { text } => of_all("keep-together", vec![Word::Bytes(text)]),
         Effect::Cut { number } => of_all("cut", vec![plain(number)]),
         _ => unreachable!("only effects without a key come here"),
     }

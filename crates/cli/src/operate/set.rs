@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use api::client::Client;
 use api::progress::Progress;
-use api::{ChangeInstance, Edition, InstanceStatus, ShardStatus};
+use api::{ApiError, ChangeInstance, Edition, ErrorCode, InstanceStatus, ShardStatus};
 use base::Durability;
-use protocol::parameters::{REDIS_VERSION, is_without_effect};
+use protocol::parameters::{KEEP_TOGETHER, REDIS_VERSION, is_without_effect};
 
 use super::connection::{connect, unreachable};
 use super::{access, settings, watch};
@@ -51,6 +51,14 @@ pub(super) async fn set(args: &args::Set) -> Result<()> {
         say(format_args!("{}: the change is possible; nothing was changed", args.name));
     } else {
         follow(&client, args, instance.clone()).await?;
+        if request
+            .set
+            .keys()
+            .chain(&request.unset)
+            .any(|name| name.eq_ignore_ascii_case(KEEP_TOGETHER))
+        {
+            wait_for_key_groups(&client, &args.name).await?;
+        }
         if args.json {
             let now = watch::look(&client, &args.name).await?;
             instance =
@@ -233,6 +241,25 @@ async fn wait_for_edition(
     }
     say(done);
     Ok(())
+}
+
+/// Returns when the keys are where `keep-together` says.
+async fn wait_for_key_groups(client: &Client, name: &str) -> Result<()> {
+    let judge = async || {
+        let instance = client.instance(name).await?;
+        let is_served = instance.is_served();
+        let InstanceStatus { regrouping, edition, scaling, .. } = instance;
+        Ok(match regrouping.map(|it| (it.done_percent, it.error)) {
+            None if edition != Edition::Cluster => Ok(Progress::Done(format!("{name}: {KEEP_TOGETHER} takes effect with the cluster edition"))),
+_ if !is_served => Ok(Progress::Waiting(0, "waiting for the masters and a proxy".to_owned())),
+            None => Ok(Progress::Done(format!("{name}: all keys are in their new slots"))),
+            Some((_, None)) if scaling.is_some() => Ok(Progress::Waiting(0, "waiting for the scaling".to_owned())),
+            Some((percent, None)) => Ok(Progress::Waiting(0, format!("moving keys: {} %", percent / 10 * 10))),
+            Some((percent, Some(why))) => Err(ApiError::new(ErrorCode::Conflict, format!("{KEEP_TOGETHER} has stopped at {percent} %: {why}"))
+                .hint("all keys are served, and the change goes on by itself when it can. The previous value takes it back")),
+        })
+    };
+    watch::change(client, None, judge).await
 }
 
 /// Returns when the master serves at the endpoint, or when it is clear that something is in the way.

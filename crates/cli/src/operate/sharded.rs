@@ -27,6 +27,12 @@ pub(super) fn text(instance: &InstanceStatus) -> String {
     }
     lines.push(String::new());
     lines.extend(instance.scaling.as_ref().map(moves_text));
+    lines.extend(
+        instance
+            .regrouping
+            .as_ref()
+            .map(|it| format!("moving keys for keep-together: {} %", it.done_percent)),
+    );
     lines.extend(placements(shards));
     let switchover = |shard: &ShardStatus| {
         shard.switchover.as_ref().map(|text| format!("{}  switchover: {text}", shard.id))

@@ -81,6 +81,10 @@ impl State {
             format!("instance {name} is being restored: wait until that is done")
         } else if self.scalings.contains_key(name) {
             format!("instance {name} is being scaled: wait until that is done")
+        } else if !instance.key_groups().is_empty() {
+            format!(
+                "a global instance cannot have key groups: run `pollux instance set {name} --unset keep-together` first, in the cluster edition"
+            )
         } else if self.unsure.contains(name) {
             format!("the config servers do not know yet which shards {name} has")
         } else {

@@ -2,6 +2,7 @@
 
 pub mod advice;
 pub mod fit;
+pub mod key_groups;
 pub mod model;
 pub mod settings;
 pub(crate) mod skew;

@@ -554,3 +554,13 @@ impl State {
         self.events.iter().find(|event| event.id == id)
     }
 }
+
+impl Instance {
+    /// The value of `keep-together`.
+    pub fn key_groups(&self) -> base::KeyGroups {
+        self.params
+            .get(protocol::parameters::KEEP_TOGETHER)
+            .and_then(|text| text.parse().ok())
+            .unwrap_or_default()
+    }
+}

@@ -13,6 +13,7 @@ use crate::hosts::clocks;
 use crate::hosts::model::Host;
 use crate::hosts::silent::{self, silence};
 use crate::import::cutover;
+use crate::instances::key_groups;
 use crate::mastership::vip;
 use crate::observed::{FRESH_MS, Lag, Observed, SeenNode};
 use crate::placement::{ports, proxies, relocation};
@@ -58,6 +59,7 @@ pub fn instance_status(
     let recovery = backups::status(desired, observed, instance, now);
     let global = crate::global::view::status(desired, observed, &instance.name, now);
     let migration = migration::view::status(desired, observed, &instance.name, now, false);
+    let regrouping = key_groups::status(desired, observed, instance, now);
     let replaces = desired.replacing.get(&instance.name).cloned();
     let is_restoring = replaces.is_some() || desired.is_restoring(instance);
     InstanceStatus {
@@ -78,6 +80,7 @@ pub fn instance_status(
                 concerns.map(move |text| wording::of_shard(count, id, &text))
             })
             .chain(resharding::concerns(desired, observed, instance, now))
+            .chain(regrouping.as_ref().and_then(key_groups::concern))
             .chain(proxies::concerns(observed, &proxies))
             .chain(crate::zones::view::concern(desired, instance))
             .chain(global.iter().flat_map(|global| global.problems.clone()))
@@ -91,6 +94,7 @@ pub fn instance_status(
         proxies,
         source,
         scaling: resharding::status(desired, observed, instance, now),
+        regrouping: regrouping.map(Box::new),
         effects: Vec::new(),
         operation: None,
         becomes: desired.becomes(instance),

@@ -27,6 +27,7 @@ const OF_AGENTS: &[Capability] = &[
     Capability::ProxyAddress,
     Capability::ProxyHandover,
     Capability::ProxyCache,
+    Capability::KeyGroups,
     Capability::ProxyOrder,
     Capability::Transactions,
 ];
@@ -115,6 +116,7 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
         ProxyOrder,
         Capability::ProxyHandover,
         Capability::ProxyCache,
+        Capability::KeyGroups,
         Transactions,
     ]);
     // The change, the committed set, the process that the status names, and the capabilities that are not common.
@@ -131,6 +133,7 @@ fn a_process_holds_back_only_the_capabilities_that_concern_it() {
                 RouteQueries,
                 Capability::ProxyHandover,
                 Capability::ProxyCache,
+                Capability::KeyGroups,
                 RedisVersion,
                 ProxyOrder,
                 Transactions,

@@ -64,5 +64,6 @@ function stateText(instance, word) {
   if (instance.deleting) return "Is being deleted";
   if (instance.restoring) return "Gets its data";
   if (instance.scaling) return `Scales, ${instance.scaling.percent} %`;
+  if (instance.regrouping) return `Moves keys, ${instance.regrouping.done_percent} %`;
   return health.WORDS[word];
 }

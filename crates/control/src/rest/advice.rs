@@ -6,6 +6,7 @@ use axum::extract::{Path, State};
 use base::{NodeId, UnixMs, clock};
 use browser::{InstanceClient, RequestKind};
 use cluster::instances::advice::{OF_INSTANCE, OF_MASTERS, Profile, Usage};
+use cluster::instances::key_groups;
 use protocol::parameters::Values;
 
 use super::app::App;
@@ -51,6 +52,9 @@ pub(super) async fn advise(
         is_global: state.globals.contains_key(&name),
         own_params: instance.params.keys().cloned().collect(),
         params: Values::with(&instance.params).0,
+        spread_queues: app
+            .controller
+            .with(|state, observed, now| key_groups::spread_queues(state, observed, &name, now))?,
         name,
         usage,
         samples,

@@ -442,6 +442,7 @@ fn gone(name: String) -> (StatusCode, Json<InstanceStatus>) {
         source: None,
         migration: None,
         scaling: None,
+        regrouping: None,
         effects: Vec::new(),
         operation: None,
         becomes: None,

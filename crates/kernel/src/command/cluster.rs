@@ -358,7 +358,7 @@ fn describe(reply: &mut ReplyWriter<'_>, id: &str, node: &NodeRoute, is_master: 
 
 fn key_slot(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     sharding(cx.node)?;
-    cx.command.reply.integer(Slot::of(args.key(2)).get().into());
+    cx.command.reply.integer(cx.command.keys.grouping().slot_of(args.key(2)).get().into());
     Ok(())
 }
 

@@ -41,6 +41,7 @@
 //!                                                    slot, and brings what was published here since then
 //!   DENIED <reason> <context> <object> <user> <client>   by a proxy: it has refused this, and ACL LOG is to show it
 //!   MAP <version>                                    by a proxy: the shards and their masters, if the routes here are newer
+//!   GROUPING                                         by a proxy, with each probe: the key groups that are in force
 //!   PROBE <version> [<node> ...]                     by a proxy, once a second: the same; it gets no answer from these nodes
 //!   SCRIPT <sha>                                     by a proxy: the text of this script, for other shards
 //!   LEARN <text> <0 | 1> <age us>                    by a proxy: a script of the instance, which came by EVAL or by SCRIPT LOAD
@@ -109,11 +110,24 @@ const MS_MAX: u64 = 600_000;
 
 /// Whether a verb is for proxies. They may use no other verb, and no other peer may use these.
 fn is_of_proxy(verb: Verb) -> bool {
-    use Verb::{Cache, Denied, Learn, Map, Missed, Position, Probe, Read, Script, Serve, Unblock};
-    matches!(
-        verb,
-        Serve | Position | Read | Unblock | Missed | Denied | Map | Probe | Script | Learn | Cache
-    ) || proxy_clients::has_verb(verb)
+    use Verb::{Denied, Missed, Position, Read, Serve, Unblock};
+    matches!(verb, Serve | Position | Read | Unblock | Missed | Denied)
+        || matches!(
+            verb,
+            Verb::Map | Verb::Probe | Verb::Grouping | Verb::Script | Verb::Learn | Verb::Cache
+        )
+        || proxy_clients::has_verb(verb)
+}
+
+/// Refuses a verb that this kind of peer must not send.
+fn check_peer(peer: Peer, verb: Option<Verb>) -> CmdResult {
+    if matches!(peer, Peer::Proxy(_)) != verb.is_some_and(is_of_proxy) {
+        return Err(NOT_FOR_PROXIES.into());
+    }
+    if matches!(peer, Peer::Config(_)) && !matches!(verb, Some(Verb::Client | Verb::Global)) {
+        return Err(NOT_FOR_CONFIG_SERVERS.into());
+    }
+    Ok(())
 }
 
 fn unknown_order(word: &[u8]) -> ErrorReply {
@@ -138,12 +152,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         return Err(NO_HELLO.into());
     };
     let words = args.from(2);
-    if matches!(peer, Peer::Proxy(_)) != verb.is_some_and(is_of_proxy) {
-        return Err(NOT_FOR_PROXIES.into());
-    }
-    if matches!(peer, Peer::Config(_)) && !matches!(verb, Some(Verb::Client | Verb::Global)) {
-        return Err(NOT_FOR_CONFIG_SERVERS.into());
-    }
+    check_peer(peer, verb)?;
     match verb.ok_or_else(|| unknown_order(args.key(1)))? {
         Verb::Serve => serve(cx, &words)?,
         Verb::Position => return position(cx, &words),
@@ -154,6 +163,7 @@ pub(crate) fn pollux(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
         Verb::Denied => denied(cx, &words)?,
         Verb::Map => return proxies::map(cx, &words),
         Verb::Probe => return proxies::probe(cx, peer, &words),
+        Verb::Grouping => return proxies::grouping(cx, &words),
         Verb::Script => return proxies::script(cx, &words),
         Verb::Cache => return proxies::cache(cx, &words),
         Verb::Learn => proxies::learn(cx, &words)?,

@@ -108,6 +108,7 @@ pub struct Settings {
     pub lua_memory_limit: u64,
     /// `cross-slot-transactions atomic`
     pub has_atomic_transactions: bool,
+    pub keep_together: base::KeyGroups,
     /// `None`: `auto`.
     pub redis_version: Option<RedisVersion>,
     /// A command that removes so many of all keys is noted, per cent; 0: none.
@@ -473,6 +474,7 @@ impl Settings {
             latency_tracking: values.is_on("latency-tracking"),
             busy_reply_threshold_ms: values.number("busy-reply-threshold"),
             has_atomic_transactions: values.text("cross-slot-transactions") == "atomic",
+            keep_together: values.key_groups(),
             lua_memory_limit: values.number("lua-memory-limit"),
             redis_version: values.redis_version(),
             mass_removal_percent: values.number("mass-removal-percent"),

@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 use std::mem;
 
-use base::Slot;
 use catalog::scripts::runs_script;
 use catalog::{CommandSpec, Flag};
 use net::{Address, Token};
@@ -11,8 +10,8 @@ use protocol::Verb;
 use protocol::handshake::Peer;
 use transactions::Pause;
 use transactions::message::{
-    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Numbered, Request, Response, Step, Then,
-    decode, encode,
+    Command, Failure, Id, Locks, NEEDS_TRANSACTION, Numbered, Regroup, Request, Response, Step,
+    Then, decode, encode,
 };
 use transactions::participant::{self, Admission, PAUSE_MS};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -26,9 +25,9 @@ use crate::command::transaction::{has_watch_changed, run_queued};
 use crate::command::{Args, CmdResult, CommandContext, Handler, NodeContext, Queued, Stop};
 use crate::eviction::Room;
 use crate::keyspace::{Keyspace, add_locks};
-use crate::node::transactions::{Caller, HeldResponse, WaitingStep};
+use crate::node::transactions::{Caller, HeldResponse, RegroupRound, WaitingStep};
 use crate::script::run::call_handler;
-use crate::sharding::NOT_SERVED;
+use crate::sharding::{NOT_SERVED, Standing};
 use crate::tracking::Current;
 
 /// A command waits for a lock until the holder has been idle for this long, ms. A waiting command stops its whole link.
@@ -89,6 +88,41 @@ impl ExecutionContext<'_> {
             table.pause(Pause::Parts, now.plus_ms(PAUSE_MS));
         }
         Some(After::HeldForKey)
+    }
+
+    /// Sends a client to another node. A proxy also gets the grouping, so that its retry goes to the right shard.
+    #[cold]
+    pub(super) fn redirect_when_final(
+        &mut self,
+        token: Token,
+        spec: &'static CommandSpec,
+        args: &Args<'_>,
+        error: &ErrorReply,
+    ) -> After {
+        let is_master =
+            self.node.sharding.as_ref().is_some_and(|it| it.standing == Standing::Master);
+        let is_tentative = self.keys.transactions.table.is_all_locked();
+        // After an abort, the client's next command would run here and overtake this command.
+        if is_master
+            && is_tentative
+            && let Some(after) = self.await_locks(token, spec, args)
+        {
+            return after;
+        }
+        let text = error.to_string();
+        if is_master
+            && !is_tentative
+            && text.starts_with("MOVED ")
+            && self.node.front.proxies.noted.contains(&token)
+        {
+            return self.redirect(
+                token,
+                spec,
+                args,
+                &format!("{text} {}", self.keys.grouping()).into(),
+            );
+        }
+        self.redirect(token, spec, args, error)
     }
 
     /// The request in `POLLUX TRANSACTION`, if this peer may send that request.
@@ -177,8 +211,9 @@ impl ExecutionContext<'_> {
         if self.node.front.clients.get(caller.token).is_none() {
             return;
         }
-        let may_run =
-            self.node.may_mark(self.keys, now) && now.ms_since(waiting.since) < STEP_PATIENCE_MS;
+        let may_run = self.node.may_mark(self.keys, now)
+            && now.ms_since(waiting.since) < STEP_PATIENCE_MS
+            && self.admits_regroup(&waiting.step, now);
         let admission = if may_run {
             self.admit_step(&waiting.step)
         } else {
@@ -188,7 +223,13 @@ impl ExecutionContext<'_> {
             Admission::Run => {
                 // The durability class of the instance holds, too.
                 let is_durable = waiting.step.then != Then::Continue && self.keys.waits_for_others;
+                let exports =
+                    matches!(waiting.step.work.regroup.as_deref(), Some(Regroup::Export(..)));
                 let (response, needs_successors) = self.run_step(caller.token, waiting.step);
+                if exports {
+                    self.node.let_slots_go(self.keys);
+                    self.carry_out_requests();
+                }
                 self.respond(caller, &response, needs_successors || is_durable);
             }
             Admission::Wait => self.node.participant.waiting.push(waiting),
@@ -226,7 +267,7 @@ impl ExecutionContext<'_> {
         if self.keys.is_global() {
             return Admission::Fail(Failure::Refused(IN_GLOBAL.to_owned()));
         }
-        let has_keys = locks.keys.iter().all(|key| sharding.slots().contains(Slot::of(key)));
+        let has_keys = locks.keys.iter().all(|key| self.keys.serves(key));
         // A command about all keys needs all shards, and must not reach the copy that a move is making.
         let is_settled =
             sharding.routes().version <= step.header.routes && self.keys.taking.is_none();
@@ -248,6 +289,10 @@ impl ExecutionContext<'_> {
 
     fn run_step(&mut self, token: Token, mut step: Step) -> (Response, bool) {
         let id = step.header.id;
+        if step.is_first && step.work.regroup.is_some() {
+            let now = monotonic_clock();
+            self.node.participant.round = Some(RegroupRound { id, began: now, ended: now });
+        }
         self.node.participant.coordinators.insert(id, token);
         self.node.is_full = self.make_room() == Room::None;
         self.tell_news(Current::nobody());
@@ -266,11 +311,12 @@ impl ExecutionContext<'_> {
         let own_address =
             step.client.address.map(|it| mem::replace(&mut session.peer, Address::Ip(it)));
         mem::swap(&mut session.name, &mut step.client.name);
-        let replies = match is_unchanged {
-            true => {
+        let replies = match &step.work.regroup {
+            _ if !is_unchanged => Err(Failure::Changed),
+            Some(regroup) => self.regroup(regroup).map(|reply| vec![reply]),
+            None => {
                 step.work.commands.iter().map(|it| self.run_command(&mut session, it)).collect()
             }
-            false => Err(Failure::Changed),
         };
         (session.is_proxied, session.runs_transaction) = (was_proxied, false);
         mem::swap(&mut session.name, &mut step.client.name);
@@ -287,6 +333,9 @@ impl ExecutionContext<'_> {
         }
         self.node.front.clients.put_session(session);
         self.node.participant.stepped_at = Some(now);
+        if let Some(round) = self.node.participant.round.as_mut().filter(|it| it.id == id) {
+            round.ended = now;
+        }
         result
     }
 

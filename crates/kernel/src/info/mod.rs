@@ -496,6 +496,9 @@ fn pollux(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("pollux_writes_held", u8::from(cx.node.env.holds.hold_writes()));
     out.field("pollux_newest_cut", keys.newest_cut().number);
     out.field("pollux_open_transactions", keys.transactions.table.open());
+    if !keys.grouping().is_empty() {
+        out.field(base::Grouping::INFO_FIELD, keys.grouping());
+    }
     let (bus, received) = cx.node.bus.counts();
     out.field("pollux_bus_messages_sent", bus.sent);
     out.field("pollux_bus_messages_received", received);

@@ -86,6 +86,7 @@ pub(super) fn effect(
         | Effect::Owns { .. }
         | Effect::Cut { .. }
         | Effect::Transaction { .. }
+        | Effect::SetGrouping { .. }
         | Effect::Note { .. } => return 0,
         Effect::FlushDb => command(out, &[b"FLUSHDB"]),
         Effect::FlushAll => command(out, &[b"FLUSHALL"]),

@@ -75,7 +75,7 @@ impl Keyspace {
     /// Reads a value of any type: counted and touched.
     #[inline]
     pub fn value(&mut self, key: &[u8]) -> Option<Value<'_>> {
-        let (db, place) = (self.db, Place::of(key));
+        let (db, place) = (self.db, self.place(key));
         if !self.is_visible(db, place, key) {
             self.tally.misses += 1;
             self.notify(Class::KeyMiss, "keymiss", key);
@@ -111,14 +111,14 @@ impl Keyspace {
     /// The whole entry with its expiry and clock, neither counted nor touched.
     #[inline]
     pub fn peek_entry(&mut self, key: &[u8]) -> Option<&Entry> {
-        let (db, place) = (self.db, Place::of(key));
+        let (db, place) = (self.db, self.place(key));
         if self.is_visible(db, place, key) { self.store.db(db).get_at(place, key) } else { None }
     }
 
     /// The whole entry for a client that asks about the key, not for its value (EXISTS, TYPE, TTL): counted, not
     /// touched.
     pub fn look(&mut self, key: &[u8]) -> Option<&Entry> {
-        let (db, now, place) = (self.db, self.expiry_now(), Place::of(key));
+        let (db, now, place) = (self.db, self.expiry_now(), self.place(key));
         self.is_visible(db, place, key);
         let is_alive = |entry: &&Entry| entry.expiry().is_none_or(|expiry| expiry > now);
         let entry = self.store.db(db).get_at(place, key).filter(is_alive);
@@ -134,7 +134,7 @@ impl Keyspace {
 
     /// Whether the key is there in another database (COPY, MOVE): neither counted nor touched.
     pub fn exists_in(&mut self, db: u16, key: &[u8]) -> bool {
-        let place = Place::of(key);
+        let place = self.place(key);
         self.is_visible(db, place, key) && self.store.db(db).get_at(place, key).is_some()
     }
 
@@ -153,7 +153,7 @@ impl Keyspace {
     #[inline]
     pub(crate) fn settle_in(&mut self, db: u16, key: &[u8]) {
         if self.store.db(db).volatile_len() > 0 {
-            self.is_visible(db, Place::of(key), key);
+            self.is_visible(db, self.place(key), key);
         }
     }
 

@@ -17,6 +17,7 @@ use wire::effect::Effect;
 use wire::record::Flags;
 
 use super::Keyspace;
+use crate::clock::monotonic_clock;
 
 /// A flush deletes so many keys one by one, at most, to leave others alone: some ten milliseconds.
 const SINGLE_DELETES_MAX: usize = 50_000;
@@ -64,7 +65,12 @@ impl Keyspace {
 
     /// Whether clients see the key, if it is there.
     pub(crate) fn serves(&self, key: &[u8]) -> bool {
-        self.served.as_ref().is_none_or(|served| served.contains(Slot::of(key)))
+        self.served.as_ref().is_none_or(|served| served.contains(self.grouping().slot_of(key)))
+    }
+
+    /// Whether the slot of the key is being copied to this shard.
+    pub(crate) fn is_taking(&self, key: &[u8]) -> bool {
+        self.taking.as_ref().is_some_and(|it| !it.others.contains(self.grouping().slot_of(key)))
     }
 
     /// Whether clients see keys of one of these slots.
@@ -170,7 +176,7 @@ impl Keyspace {
         let dbs = if is_all { 0..self.databases() } else { self.db..self.db + 1 };
         let Some(taking) = self.taking.as_deref() else {
             self.apply(effect);
-            return;
+            return self.note_whole_change(WholeChange::Flushed);
         };
         let others: usize = dbs.clone().map(|db| self.store.db(db).len_in(&taking.others)).sum();
         let is_sparing = !taking.is_fenced && others <= SINGLE_DELETES_MAX;
@@ -207,6 +213,7 @@ impl Keyspace {
     }
 
     fn note_whole_change(&mut self, change: WholeChange) {
+        self.whole_changed_at = Some(monotonic_clock());
         if let Some(taking) = &mut self.taking {
             taking.changes.push(change);
         }

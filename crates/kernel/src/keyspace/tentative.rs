@@ -27,7 +27,7 @@ use super::notify::Notice;
 use crate::clock::monotonic_clock;
 
 /// The most undo data and deferred messages of a trial, or of a transaction at one shard (bytes).
-const UNDO_BYTES_MAX: usize = 64 << 20;
+pub(super) const UNDO_BYTES_MAX: usize = 64 << 20;
 /// Beyond that bound, an effect with at most this much undo data still runs (bytes). A command relies on finding the elements
 /// that it has added.
 const SMALL_UNDO_BYTES: usize = 4 << 10;
@@ -96,7 +96,7 @@ pub(crate) fn add_locks(locks: &mut Locks, spec: &CommandSpec, args: &Args<'_>, 
     locks.all |=
         spec.keys.is_empty() && (spec.has(Flag::Write) || is_inside && spec.has(Flag::Readonly));
     if matches!(spec.name, "sort" | "sort_ro") {
-        catalog::pattern_slots(args, |_| locks.all = true);
+        catalog::tagged_patterns(args, |_| locks.all = true);
     }
 }
 
@@ -228,6 +228,14 @@ impl Keyspace {
         recording.has_failed = !is_applied;
         self.count_recorded(bytes);
         is_applied
+    }
+
+    /// Applies an effect on a key that the running step has deleted. The inverse of that deletion also undoes this effect.
+    pub(super) fn put_down_after_delete(&mut self, db: u16, effect: &Effect<'_>) {
+        let Some(recording) = self.recording.take_if(|it| !it.has_failed) else { return };
+        let began = mem::replace(&mut self.now, recording.now);
+        self.put_down(db, effect, Flags::NONE);
+        (self.now, self.recording) = (began, Some(recording));
     }
 
     /// Sends these streams to Redis replicas. An insertion is translated as a RESTORE of its stream.

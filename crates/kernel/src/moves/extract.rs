@@ -8,7 +8,7 @@
 //! Invariant: of a large collection, or string, one chunk is in memory as a value, and the records of about one frame.
 
 use base::number::parse_i64;
-use base::{OpId, Position, SlotSet, UnixMs};
+use base::{Grouping, OpId, Position, SlotSet, UnixMs};
 use image::decode;
 use store::{Access, Thresholds, unfold};
 use wire::effect::{Effect, Expiry};
@@ -45,13 +45,14 @@ impl Extract {
     /// For an image of `bytes` at `position`.
     pub(super) fn new(
         slots: SlotSet,
+        grouping: &Grouping,
         (thresholds, access): (Thresholds, Access),
         position: Position,
         bytes: u64,
     ) -> Extract {
         let mut reader = Reader::new();
         reader.expect(bytes);
-        reader.keep_to(slots);
+        reader.keep_to(slots, grouping.clone());
         let head = Head {
             opid: OpId::new(position.opid).unwrap_or(OpId::FIRST),
             epoch: position.epoch,
@@ -61,7 +62,12 @@ impl Extract {
             db: 0,
         };
         let (lead_ms, records, keys) = (0, Vec::new(), 0);
-        Extract { reader, thresholds, access, head, lead_ms, records, keys }
+        let mut extract = Extract { reader, thresholds, access, head, lead_ms, records, keys };
+        if !grouping.is_empty() {
+            // A new shard has no key groups yet.
+            extract.put(0, &Effect::SetGrouping { text: grouping.to_string().as_bytes() });
+        }
+        extract
     }
 
     /// Reads on. Whether the image is complete.
@@ -215,7 +221,7 @@ mod tests {
         let access = Access { now: UnixMs(1_000_000), ..Access::default() };
         let (image, slots) = (image(), "0-8191".parse().unwrap());
         let about = (Thresholds::default(), access);
-        let mut extract = Extract::new(slots, about, position, image.len() as u64);
+        let mut extract = Extract::new(slots, &Grouping::NONE, about, position, image.len() as u64);
         let mut store = Store::new(2, Graveyard::immediate(), Rng::new(1));
         store.set_access(access);
         let mut largest: BTreeMap<&str, usize> = BTreeMap::new();

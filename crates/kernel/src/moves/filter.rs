@@ -11,7 +11,7 @@
 
 use std::ops::RangeInclusive;
 
-use base::{Position, Slot, SlotSet};
+use base::{Grouping, Position, Slot, SlotSet};
 use wire::effect::{Effect, only_key};
 use wire::record::{self, HEADER_BYTES, Head};
 
@@ -24,10 +24,11 @@ pub(super) struct Untold(pub(super) u64);
 pub(super) fn pass(
     records: &[u8],
     slots: &SlotSet,
+    grouping: &Grouping,
     ops: RangeInclusive<u64>,
     out: &mut Vec<u8>,
 ) -> Result<Option<Position>, Untold> {
-    let is_in = |key: &[u8]| slots.contains(Slot::of(key));
+    let is_in = |key: &[u8]| slots.contains(grouping.slot_of(key));
     let (mut rest, mut position) = (records, None);
     while !rest.is_empty() {
         let length = record::length(rest).expect("a log has whole records");
@@ -59,6 +60,7 @@ pub(super) fn pass(
                 (_, false) => {}
             },
             Effect::Note { bytes } if is_offer(bytes, slots) => out.extend_from_slice(found),
+            Effect::SetGrouping { .. } => return Err(Untold(opid)),
             // What the fence writes.
             Effect::SwapDb { a, b } if a == b => {}
             Effect::DigestBegin { .. }
@@ -113,7 +115,13 @@ mod tests {
     /// Keys with their slots: `bar` 5061, `hello` 866, `foo` 12182. Slots up to 8191 move.
     fn passed(effects: &[Effect<'_>]) -> Result<Vec<String>, Untold> {
         let mut out = Vec::new();
-        let end = pass(&log(effects), &"0-8191".parse().unwrap(), 1..=u64::MAX, &mut out)?;
+        let end = pass(
+            &log(effects),
+            &"0-8191".parse().unwrap(),
+            &Grouping::NONE,
+            1..=u64::MAX,
+            &mut out,
+        )?;
         assert_eq!(end, Some(Position { epoch: Epoch(3), opid: effects.len() as u64 }));
         let (mut rest, mut told) = (out.as_slice(), Vec::new());
         while !rest.is_empty() {
@@ -159,9 +167,9 @@ mod tests {
             (Effect::IncrBy { key: b"bar", delta: 1 }, Effect::SwapDb { a: 0, b: 0 });
         let records = log(&[write.clone(), fence, Effect::Delete { key: b"bar" }]);
         let mut out = Vec::new();
-        let end = pass(&records, &SlotSet::all(), 1..=2, &mut out);
+        let end = pass(&records, &SlotSet::all(), &Grouping::NONE, 1..=2, &mut out);
         assert_eq!((end, &out), (Ok(Some(Position { epoch: Epoch(3), opid: 2 })), &log(&[write])));
-        assert_eq!(pass(&records, &SlotSet::all(), 4..=9, &mut out), Ok(None));
+        assert_eq!(pass(&records, &SlotSet::all(), &Grouping::NONE, 4..=9, &mut out), Ok(None));
     }
 
     #[test]

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use base::{OpId, Position, SlotSet};
+use base::{Grouping, OpId, Position, SlotSet};
 use binlog::{Checkpoint, Consumer, Log, ReadError, Records, Room, Step};
 use net::{Detached, Token, WriteHalf};
 use replication::clocks::SharedClock;
@@ -243,6 +243,7 @@ impl Moves {
         let sender = Sender {
             given,
             slots: request.slots.clone(),
+            grouping: keys.grouping().clone(),
             output,
             log,
             checkpoints: Arc::clone(&around.checkpointer.requests),
@@ -277,6 +278,7 @@ fn last_op(fence: Fence, mark: Option<u64>) -> u64 {
 struct Sender {
     given: Arc<Given>,
     slots: SlotSet,
+    grouping: Grouping,
     output: WriteHalf,
     log: Log,
     checkpoints: Arc<CheckpointRequests>,
@@ -373,7 +375,13 @@ impl Sender {
         last: u64,
     ) -> Result<Position, SendError> {
         let mut records = Vec::new();
-        let passed = filter::pass(found.bytes(), &self.slots, sent.opid + 1..=last, &mut records);
+        let passed = filter::pass(
+            found.bytes(),
+            &self.slots,
+            &self.grouping,
+            sent.opid + 1..=last,
+            &mut records,
+        );
         let passed = passed.map_err(|Untold(op)| {
             self.given.since.fetch_max(op, Ordering::AcqRel);
             SendError::Untold(op)
@@ -472,7 +480,8 @@ impl Sender {
         let (mut file, checkpoint, consumer) = self.find_image()?.into_parts();
         self.consumer = Some(consumer);
         let Checkpoint { position, bytes, .. } = checkpoint;
-        let mut extract = Extract::new(self.slots.clone(), self.about, position, bytes);
+        let mut extract =
+            Extract::new(self.slots.clone(), &self.grouping, self.about, position, bytes);
         let mut chunk = vec![0; READ_BYTES];
         loop {
             let count = file.read(&mut chunk)?;

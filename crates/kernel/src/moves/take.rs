@@ -29,7 +29,7 @@ use super::MoveContext;
 use super::comparison::{Comparison, Verdict};
 use super::give::Fence;
 use super::removal::{Removal, swapped};
-use crate::clock::{awake_clock, monotonic_clock};
+use crate::clock::{awake_clock, monotonic_clock, shift_ms};
 use crate::keyspace::{Keyspace, WholeChange};
 use crate::replicate::Replication;
 
@@ -38,8 +38,6 @@ const RETRY_MS: u64 = 250;
 /// A client that empties databases, or exchanges them, by way of a proxy does so in all shards, but not at the same moment. For this
 /// long (ms) the copy counts as incomplete when only one of the two shards has done it.
 const WHOLE_CHANGE_MS: u64 = 10_000;
-/// The clocks of two hosts that differ by no more than this (ms) count as equal: deadlines keep their exact times.
-const CLOCKS_EQUAL_MS: i64 = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Stage {
@@ -453,6 +451,12 @@ impl Take {
             Effect::FunctionLoad { .. } | Effect::FunctionDelete { .. } | Effect::FunctionFlush => {
                 self.apply_to_libraries(keys, &effect)?
             }
+            // After the loss of a shard, the giver may lack the key groups of this shard.
+            _ if !keys.grouping().is_empty()
+                && effect.only_key().is_some_and(|key| !keys.is_taking(key)) =>
+            {
+                return Err("the two shards have different key groups".to_owned());
+            }
             effect => {
                 if let Some(effect) = self.translate(effect, keys.is_global())? {
                     let applied = keys.apply_unseen(db, &effect);
@@ -506,18 +510,6 @@ impl Take {
             effect => shifted(effect, self.shift_ms),
         }))
     }
-}
-
-/// The time of this shard minus that of the giving one, ms.
-///
-/// The giving shard's time was `there` at some moment between `asked` and `answered`, which are times of this shard. `leads_ms` is the
-/// answer if both hosts have the same clock. Where the measurement rules that out, a deadline is rather too late, by a round trip at
-/// most, than too early.
-fn shift_ms(leads_ms: i64, there: Option<UnixMs>, (asked, answered): (UnixMs, UnixMs)) -> i64 {
-    let Some(there) = there else { return leads_ms };
-    let [least, most] = [asked, answered].map(|here| here.0.wrapping_sub(there.0).cast_signed());
-    let possible = least.saturating_sub(CLOCKS_EQUAL_MS)..=most.saturating_add(CLOCKS_EQUAL_MS);
-    if possible.contains(&leads_ms) { leads_ms } else { most }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-use base::{Slot, Tick};
+use base::Tick;
 use cache::{Notice, Request};
 use net::Token;
 use protocol::handshake::Peer;
@@ -38,9 +38,7 @@ impl Node {
         }
         let (now, mut caches) = (monotonic_clock(), mem::take(&mut keys.interest.caches));
         caches.receive(token, request, now, self.allows_caches(now), |db, key| {
-            let is_served =
-                self.sharding.as_ref().is_some_and(|it| it.slots().contains(Slot::of(key)));
-            if !is_served || db >= keys.databases() {
+            if !keys.is_sharded() || !keys.serves(key) || db >= keys.databases() {
                 return Duration::ZERO;
             }
             // The clock rounds down.

@@ -80,13 +80,15 @@ impl Node {
     }
 
     /// Ends what clients have begun in slots that are not this shard's.
-    fn let_slots_go(&mut self, keys: &mut Keyspace) {
+    pub(crate) fn let_slots_go(&mut self, keys: &mut Keyspace) {
         let Some(sharding) = &self.sharding else { return };
-        sharding.redirect_blocked(&mut self.front, |slot| !sharding.slots().contains(slot));
+        sharding.redirect_blocked(&mut self.front, keys.grouping(), |slot| {
+            !sharding.slots().contains(slot)
+        });
         let is_foreign = |name: &[u8]| !sharding.slots().contains(Slot::of(name));
         // Another shard may change them unseen.
         for watched in self.front.clients.iter().flat_map(|session| &session.watched) {
-            if is_foreign(&watched.key) {
+            if !keys.serves(&watched.key) {
                 keys.interest.touched(watched.db, &watched.key);
             }
         }

@@ -8,7 +8,9 @@ use net::Token;
 use protocol::Verb;
 use replication::slots::{Question, SlotsTarget};
 use transactions::Pause;
-use transactions::message::{Header, Id, Numbered, Request, Response, State, Step, decode};
+use transactions::message::{
+    Header, Id, Numbered, Regroup, Request, Response, State, Step, decode,
+};
 use transactions::participant::{self, QUESTIONS_MAX};
 use wire::resp::reply::{Protocol, ReplyWriter};
 use wire::resp::response;
@@ -48,6 +50,22 @@ pub(crate) struct HeldResponse {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// The last transaction that has regrouped keys.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RegroupRound {
+    pub(crate) id: Id,
+    pub(crate) began: Tick,
+    pub(crate) ended: Tick,
+}
+
+impl RegroupRound {
+    /// Whether the next round may begin. Each proxy paces its own rounds, but knows nothing of the other proxies.
+    pub(crate) fn has_rested(self, now: Tick) -> bool {
+        now.ms_since(self.ended)
+            >= Regroup::REST_FACTOR * self.ended.ms_since(self.began).min(participant::IDLE_MS_MAX)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Participant {
     /// The connection of each part's coordinator.
@@ -60,6 +78,7 @@ pub(crate) struct Participant {
     pub(crate) may_resume: bool,
     /// When the last step ran.
     pub(crate) stepped_at: Option<Tick>,
+    pub(crate) round: Option<RegroupRound>,
     questions: BTreeMap<ShardId, (Vec<Header>, Question<response::Response>)>,
     next_round: Tick,
     next_confirmation: Tick,

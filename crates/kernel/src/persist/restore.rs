@@ -185,10 +185,7 @@ impl Restore {
                         if let LoadError::NoSuchDatabase { db, .. } = error {
                             return Err(RestoreError::TooFewDatabases { db });
                         }
-                        for effect in [Effect::FlushAll, Effect::FunctionFlush] {
-                            let emptied = keys.store_mut().apply(0, &effect);
-                            emptied.expect("database 0 is always there");
-                        }
+                        keys.store_mut().clear();
                         self.give_up(error)?;
                     }
                 }

@@ -73,7 +73,7 @@ impl Replication {
         let passed = self.pass(around.keys.passed_op(), around.keys.wants_fsync());
         around.front.release_passed(around.keys, passed);
         if let Some(sharding) = &around.sharding {
-            sharding.redirect_blocked(around.front, |_| true);
+            sharding.redirect_blocked(around.front, around.keys.grouping(), |_| true);
         }
         around.front.unblock_all(ROLE_CHANGED);
         let is_here = Some(successor.ip()) == self.own_ip;

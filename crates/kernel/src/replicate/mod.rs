@@ -54,7 +54,6 @@ use replication::progress::FullSyncCounters;
 use replication::promises::KeptPromises;
 use replication::replicas::ReplicaConnection;
 use sharded::ClientAddress;
-use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
 
 use crate::blocking::ROLE_CHANGED;
@@ -374,10 +373,7 @@ impl Replication {
             }
             Data::Lost => return Err(DataError::Lost),
         };
-        for effect in [Effect::FlushAll, Effect::FunctionFlush] {
-            let emptied = around.keys.store_mut().apply(0, &effect);
-            emptied.expect("database 0 is always there");
-        }
+        around.keys.store_mut().clear();
         around.keys.read_slots(None);
         around.keys.read_stamps(None);
         around.keys.read_transactions(&[]);

@@ -90,7 +90,7 @@ pub(crate) fn run(
     }
     let has_home = cx.node.sharding.is_some() && call.keys > 0;
     let mut run = Run {
-        home: has_home.then(|| Slot::of(args.key(3))),
+        home: has_home.then(|| cx.command.keys.grouping().slot_of(args.key(3))),
         allows_all_slots: call.flags.is_none() || has(ScriptFlag::AllowCrossSlotKeys),
         is_resp3: false,
         is_read_only,
@@ -257,7 +257,8 @@ impl Run<'_, '_> {
             return None;
         }
         let home = if self.allows_all_slots { None } else { Some(&mut self.home) };
-        let refusal = sharding.refuse_scripted(spec, args, session, home);
+        let refusal =
+            sharding.refuse_scripted(spec, args, session, self.cx.command.keys.grouping(), home);
         let keys = &mut *self.cx.command.keys;
         let refusal = refusal.or_else(|| keys.is_locked(spec, args).then_some(LOCKED))?;
         keys.fail_trial();

@@ -12,7 +12,7 @@
 //! Reads wait as well: when the other shard has the slots, this one may be the last to hear of it. Messages would miss the subscribers
 //! that are there already.
 
-use base::{Slot, SlotSet};
+use base::{Grouping, Slot, SlotSet};
 use catalog::{Args, CommandSpec, Flag};
 
 use super::{Sharding, Subject};
@@ -34,10 +34,16 @@ impl Sharding {
 
     /// Whether a command has to wait.
     #[inline]
-    pub(crate) fn holds(&self, spec: &CommandSpec, args: &Args<'_>, session: &Session) -> bool {
+    pub(crate) fn holds(
+        &self,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+        session: &Session,
+        grouping: &Grouping,
+    ) -> bool {
         let Some(open) = &self.open else { return false };
         let may_leave = |spec: &CommandSpec, args: &Args<'_>| {
-            may_leave(open, spec, args)
+            may_leave(open, spec, args, grouping)
                 || spec.name == "publish" && self.is_fenced(Slot::of(args.key(1)))
         };
         match &session.transaction {
@@ -45,7 +51,8 @@ impl Sharding {
             Some(transaction) if spec.name == "exec" => {
                 let mut queue = transaction.queue.iter();
                 // Whether a watched key has changed is for the other shard to know, too.
-                let mut watched = session.watched.iter().map(|watched| Slot::of(&watched.key));
+                let mut watched =
+                    session.watched.iter().map(|watched| grouping.slot_of(&watched.key));
                 watched.any(|slot| !open.contains(slot))
                     || queue.any(|queued| may_leave(queued.spec, &queued.args()))
             }
@@ -54,20 +61,20 @@ impl Sharding {
     }
 
     /// Whether the command of a client that waits for a key has to wait on, though the key is there.
-    pub(crate) fn holds_parked(&self, command: &Queued) -> bool {
+    pub(crate) fn holds_parked(&self, command: &Queued, grouping: &Grouping) -> bool {
         let open = self.open.as_ref();
-        open.is_some_and(|open| may_leave(open, command.spec, &command.args()))
+        open.is_some_and(|open| may_leave(open, command.spec, &command.args(), grouping))
     }
 }
 
 /// Whether a command may be about other slots than these.
 #[cold]
-fn may_leave(open: &SlotSet, spec: &CommandSpec, args: &Args<'_>) -> bool {
+fn may_leave(open: &SlotSet, spec: &CommandSpec, args: &Args<'_>, grouping: &Grouping) -> bool {
     // All commands that call scripts have this flag.
     if spec.has(Flag::NoMandatoryKeys) {
         return true;
     }
     let mut subject = Subject::default();
-    subject.add(spec, args, open);
+    subject.add(spec, args, open, grouping);
     subject.foreign.is_some() || subject.first.is_none() && spec.has(Flag::Write)
 }

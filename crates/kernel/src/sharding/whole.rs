@@ -1,7 +1,7 @@
 //! Commands about all keys, such as KEYS and FLUSHALL, inside a script or a transaction. These run at one shard, which must not
 //! answer for all. Clients that connect to a node know that it has only a part of the keys, and may use them.
 
-use base::Slot;
+use base::{Grouping, Slot};
 use catalog::routing::{Routing, routing};
 use catalog::{Args, CommandSpec, Flag};
 use wire::resp::reply::ErrorReply;
@@ -16,13 +16,17 @@ impl Sharding {
         spec: &CommandSpec,
         args: &Args<'_>,
         session: &Session,
+        grouping: &Grouping,
     ) -> Option<ErrorReply> {
         let is_about_keys = spec.has(Flag::Readonly) || spec.has(Flag::Write);
         let is_whole = spec.keys.is_empty() && is_about_keys && routing(spec) == Routing::AllShards;
         if !is_whole || !session.scans_all_shards() || self.slots.len() == Slot::COUNT {
             return None;
         }
-        if pattern(spec, args).and_then(only_slot).is_some_and(|slot| self.slots.contains(slot)) {
+        if pattern(spec, args)
+            .and_then(|it| only_slot(it, grouping))
+            .is_some_and(|slot| self.slots.contains(slot))
+        {
             return None;
         }
         let name = spec.name.replace('|', " ").to_ascii_uppercase();
@@ -44,7 +48,7 @@ fn pattern<'a>(spec: &CommandSpec, args: &Args<'a>) -> Option<&'a [u8]> {
 }
 
 /// The slot of all keys that match a pattern. There is one if the hash tag is complete before the first wildcard.
-fn only_slot(pattern: &[u8]) -> Option<Slot> {
+fn only_slot(pattern: &[u8], grouping: &Grouping) -> Option<Slot> {
     let mut fixed = Vec::new();
     let mut bytes = pattern.iter();
     while let Some(byte) = bytes.next() {
@@ -52,13 +56,13 @@ fn only_slot(pattern: &[u8]) -> Option<Slot> {
             b'*' | b'?' | b'[' => {
                 let open = fixed.iter().position(|byte| *byte == b'{')?;
                 let length = fixed[open + 1..].iter().position(|byte| *byte == b'}')?;
-                return (length > 0).then(|| Slot::of(&fixed));
+                return (length > 0).then(|| grouping.slot_of(&fixed));
             }
             b'\\' => fixed.push(*bytes.next().unwrap_or(byte)),
             _ => fixed.push(*byte),
         }
     }
-    Some(Slot::of(&fixed))
+    Some(grouping.slot_of(&fixed))
 }
 
 #[cfg(test)]
@@ -78,7 +82,7 @@ mod tests {
             ("{t[a]g}*", None),
             ("{}{tag}*", None),
         ] {
-            assert_eq!(only_slot(pattern.as_bytes()), slot, "{pattern}");
+            assert_eq!(only_slot(pattern.as_bytes(), &Grouping::NONE), slot, "{pattern}");
         }
     }
 }

@@ -60,7 +60,7 @@ impl Measured {
     /// The entry, if clients still see the key.
     fn find<'k>(&self, keys: &'k Keyspace) -> Option<&'k Entry> {
         let is_it = |entry: &&Entry| {
-            entry.key().len() == self.key_length && Place::of(entry.key()) == self.place
+            entry.key().len() == self.key_length && keys.place(entry.key()) == self.place
         };
         let entry = keys.store().db(self.db).at_place(self.place).find(is_it)?;
         let is_seen = keys.serves(entry.key()) && !keys.is_expired(self.db, entry.key());
@@ -172,15 +172,15 @@ impl BigKeys {
     /// A command has written to this key.
     pub(super) fn meet(&mut self, keys: &Keyspace, db: u16, key: &[u8]) {
         if let Some(entry) = keys.visible(db, key) {
-            self.offer(db, entry);
+            self.offer(keys, db, entry);
         }
     }
 
-    fn offer(&mut self, db: u16, entry: &Entry) {
+    fn offer(&mut self, keys: &Keyspace, db: u16, entry: &Entry) {
         let (memory, elements) = (memory(entry), elements(entry));
         if memory > self.by_memory.least || elements > self.by_elements.least {
             let key = entry.key();
-            let key = Measured { db, place: Place::of(key), key_length: key.len() };
+            let key = Measured { db, place: keys.place(key), key_length: key.len() };
             self.by_memory.offer(memory, key);
             self.by_elements.offer(elements, key);
         }
@@ -221,7 +221,7 @@ impl BigKeys {
     fn step(&mut self, keys: &Keyspace) -> bool {
         let (db, cursor) = (self.db, self.cursor);
         self.cursor = keys.scan_seen(db, cursor, |entry| {
-            self.offer(db, entry);
+            self.offer(keys, db, entry);
             self.counted.add(db, entry.value());
         });
         if self.cursor == 0 {

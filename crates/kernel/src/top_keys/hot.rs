@@ -64,8 +64,7 @@ impl Default for HotKeys {
 }
 
 impl HotKeys {
-    pub(super) fn note(&mut self, db: u16, key: &[u8], used: Used) {
-        let place = Place::of(key);
+    pub(super) fn note(&mut self, db: u16, key: &[u8], place: Place, used: Used) {
         let id = place.hash ^ u64::from(db).wrapping_mul(DATABASES_APART);
         let first = (id >> (u64::BITS - BUCKET_BITS)) as usize * BUCKET_KEYS;
         let bucket = &self.entries[first..first + BUCKET_KEYS];

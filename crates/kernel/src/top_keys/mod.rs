@@ -93,7 +93,7 @@ impl TopKeys {
         let _ = catalog::keys(spec, args, |position, flags| {
             // So many in a row from `first` on, and round the end.
             if (at + count - first) % count < looked {
-                hot.note(db, args.key(position), used);
+                hot.note(db, args.key(position), keys.place(args.key(position)), used);
                 written = written.or((!flags.contains(KeyFlag::Ro)).then_some(position));
             }
             at += 1;

@@ -9,6 +9,7 @@ use wire::resp::reply::ReplyWriter;
 
 use super::hot::{HotKeys, Used};
 use crate::clock::{monotonic_clock, wall_clock};
+use crate::keyspace::Keyspace;
 use crate::process::{self, CpuTime};
 
 /// The arguments of HOTKEYS START.
@@ -90,6 +91,7 @@ impl Recording {
     #[cold]
     pub(crate) fn count(
         &mut self,
+        keyspace: &Keyspace,
         spec: &CommandSpec,
         args: &Args<'_>,
         took: Duration,
@@ -108,15 +110,16 @@ impl Recording {
         let is_sampled = self.rng.index(self.options.sample_ratio) == 0;
         for key in keys {
             self.all.add(share);
-            if self.options.slots.as_ref().is_some_and(|slots| !slots.contains(Slot::of(key))) {
+            let place = keyspace.place(key);
+            if self.options.slots.as_ref().is_some_and(|slots| !slots.contains(place.slot)) {
                 continue;
             }
             self.selected.add(share);
             if is_sampled {
                 self.sampled.add(share);
                 let used = |sum| Used { ops: sum, bytes: 0.0, heat: sum };
-                self.by_time.note(0, key, used(share.micros));
-                self.by_bytes.note(0, key, used(share.bytes));
+                self.by_time.note(0, key, place, used(share.micros));
+                self.by_bytes.note(0, key, place, used(share.bytes));
             }
         }
     }

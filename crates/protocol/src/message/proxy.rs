@@ -55,4 +55,13 @@ pub struct ProxyState {
     /// The commands that clients have used and that nodes may not have seen, such as `hello`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_commands: Vec<String>,
+    /// The key groups that are in force at the masters. `None`: no master has answered yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grouping: Option<String>,
+    /// Why the masters refuse to put `keep-together` in force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regroup_error: Option<String>,
+    /// The number of transactions over several shards on queues, by the common prefix of their keys.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub spread_queues: BTreeMap<String, u64>,
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use base::duration::parse_ms;
 use base::number::{parse_i64, parse_memory};
-use base::size;
+use base::{KeyGroups, size};
 
 /// What a parameter's value may be.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +56,8 @@ pub enum Kind {
     Percentiles,
     /// Three scores, growing.
     OomScores,
+    /// See [`KeyGroups`].
+    KeyGroups,
 }
 
 /// Why text is no value, in Redis' words.
@@ -116,6 +118,7 @@ impl Kind {
             }
             Kind::Events => format!("letters from A{EVENT_LETTERS}, or empty"),
             Kind::Percentiles => "numbers from 0 to 100".into(),
+            Kind::KeyGroups => "patterns such as bull:*, or empty".into(),
             Kind::OomScores => "three integers from -2000 to 2000".into(),
         }
     }
@@ -129,6 +132,7 @@ impl Kind {
                 | Kind::OutputLimits
                 | Kind::Percentiles
                 | Kind::OomScores
+                | Kind::KeyGroups
         )
     }
 
@@ -218,6 +222,7 @@ impl Kind {
             Kind::SavePoints => save_points(text),
             Kind::OutputLimits => output_limits(text, old),
             Kind::Events => events(text),
+            Kind::KeyGroups => text.parse::<KeyGroups>().map(String::from),
             Kind::Percentiles => percentiles(text),
             Kind::OomScores => oom_scores(text),
         }

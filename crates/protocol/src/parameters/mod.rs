@@ -21,6 +21,8 @@ pub use values::Values;
 pub const REDIS_VERSION: &str = "redis-version";
 /// The parameter that says how a proxy runs a transaction with keys in several slots.
 pub const CROSS_SLOT_TRANSACTIONS: &str = "cross-slot-transactions";
+/// The parameter with the [`base::KeyGroups`] that an instance should have.
+pub const KEEP_TOGETHER: &str = "keep-together";
 
 /// The row of a parameter in [`PARAMETERS`], by name or alias, in any case.
 pub fn index_of(name: &[u8]) -> Option<usize> {

@@ -266,6 +266,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("io-threads", int(1, 128), "1").at_start().about("no effect: one thread executes; others write the log and send to replicas"),
     row("io-threads-do-reads", BOOL, "no").at_start().about("no effect: see `io-threads`"),
     row("jemalloc-bg-thread", BOOL, "yes").about("threads give freed memory back to the system some seconds later; with `no` it stays with the process while that allocates little"),
+    row("keep-together", Kind::KeyGroups, "").needs(Capability::KeyGroups).about("Pollux only, [cluster edition](transactions.md#keeping-a-queue-in-one-shard): keys that match one of these patterns share a slot. Spaces separate groups, and commas join patterns into one group. A change moves the existing keys"),
     row("key-load-delay", int(i32::MIN as i64, I32_MAX), "0").hidden().about("microseconds that loading takes longer for each key; for tests of Redis, and shown by its whole name only"),
     row("latency-monitor-threshold", LONG, "0").about("commands that take longer (ms) are events of LATENCY; 0: none"),
     row("latency-tracking", BOOL, "yes").about("whether the distribution of execution times is recorded for each command"),

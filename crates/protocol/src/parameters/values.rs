@@ -22,6 +22,10 @@ impl Default for Values {
 }
 
 impl Values {
+    pub fn key_groups(&self) -> base::KeyGroups {
+        self.text(super::KEEP_TOGETHER).parse().expect("the value was checked")
+    }
+
     /// The defaults, overridden by the parameters of an instance. Also returns a message for each parameter that was skipped.
     pub fn with<'a>(
         params: impl IntoIterator<Item = (&'a String, &'a String)>,

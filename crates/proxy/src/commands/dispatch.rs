@@ -1,6 +1,5 @@
 //! Decides for one request of a client whether it may run now, and which module runs it.
 
-use base::Slot;
 use catalog::{CommandSpec, Flag, Group, versions};
 use net::Token;
 use wire::resp::reply::{ErrorReply, Protocol};
@@ -47,7 +46,7 @@ pub(crate) fn perform(relay: &mut Relay, token: Token, request: &Request<'_>) {
     }
     let dispatch = relay.router.dispatch.of(spec);
     if let Dispatch::Key(at) = dispatch {
-        let slot = Slot::of(request.args.key(usize::from(at)));
+        let slot = relay.router.map.slot_of_name(spec, request.args.key(usize::from(at)));
         if order::may_send_to(relay, token, spec, slot, request)
             && !(relay.hot_keys.is_on()
                 && is_plain

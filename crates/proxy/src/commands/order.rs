@@ -94,6 +94,7 @@ fn may_follow(
             joined = Keys::Scattered;
         }
     }
+    could_overtake |= relay.router.is_regrouping && earlier != Keys::None;
     let must_wait = could_overtake
         && (impact >= Impact::Wakeup || relay.env.view.settings.order == Order::Full);
     if must_wait {

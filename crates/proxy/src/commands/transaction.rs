@@ -86,9 +86,9 @@ fn note_needs(relay: &mut Relay, token: Token, spec: &CommandSpec, request: &Req
             transaction.other_slots.insert(slot);
         }
     };
-    let _ = catalog::keys(spec, args, |at, _| note(Slot::of(args.key(at))));
+    let _ = catalog::keys(spec, args, |at, _| note(relay.router.map.slot_of(args.key(at))));
     if matches!(spec.name, "sort" | "sort_ro") {
-        catalog::pattern_slots(args, note);
+        catalog::tagged_patterns(args, |it| note(relay.router.map.slot_of(it)));
     }
 }
 
@@ -144,7 +144,9 @@ fn check_queued(
     let takes_any_keys =
         mode == CrossSlot::Atomic || mode == CrossSlot::InPieces && is_expandable(spec);
     let slot = match relay.router.dispatch.of(spec) {
-        Dispatch::Key(at) => Some(Slot::of(request.args.key(usize::from(at)))),
+        Dispatch::Key(at) => {
+            Some(relay.router.map.slot_of_name(spec, request.args.key(usize::from(at))))
+        }
         _ => match Keys::of(spec, &request.args, &relay.router.map) {
             Keys::None => None,
             Keys::OneSlot(slot) => Some(slot),
@@ -270,7 +272,8 @@ pub(super) fn watch(
     let Some(client) = relay.clients.get_mut(token) else { return };
     let (profile, to) = (client.profile, client.begin());
     let mut watch = client.watch.take().unwrap_or_else(|| {
-        let (slot, id) = (Slot::of(request.args.key(1)), relay.coordinators.watch_id.advance());
+        let (slot, id) =
+            (relay.router.map.slot_of(request.args.key(1)), relay.coordinators.watch_id.advance());
         Box::new(Watch {
             slot,
             links: Vec::new(),
@@ -282,7 +285,9 @@ pub(super) fn watch(
     });
     let mut commands: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
     for key in request.args.iter_from(1) {
-        let Some(place) = relay.router.map.owner(Slot::of(key)).filter(|_| !watch.is_broken) else {
+        let Some(place) =
+            relay.router.map.owner(relay.router.map.slot_of(key)).filter(|_| !watch.is_broken)
+        else {
             watch.is_broken = true;
             break;
         };

@@ -1,4 +1,4 @@
-//! One transaction, from its request to its reply: attempts, until an attempt has an outcome.
+//! Runs a client's transaction. An attempt that has changed nothing is repeated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::run::Run;
 use super::script::Interpreters;
 use crate::hub::Outcome;
 use crate::link::PATIENCE_MS;
+use crate::queues::QueueUse;
 use crate::request::Command;
 
 const NOT_CARRIED_OUT: ErrorReply = ErrorReply::new(
@@ -92,7 +93,7 @@ impl<'c> Runner<'c> {
         let mut declared = plan::distribute(locks, &map)?;
         if let Some((id, keys)) = &job.watch {
             for key in keys {
-                let work = declared.entry(plan::owner(key, &map)?).or_default();
+                let work = declared.entry(plan::owner(map.slot_of(key), &map)?).or_default();
                 work.watch.get_or_insert((*id, Vec::new())).1.push(key.clone());
             }
         }
@@ -113,6 +114,7 @@ impl<'c> Runner<'c> {
             home,
             db: job.db,
             protocol: job.protocol,
+            queue: QueueUse::default(),
         };
         let reply = run.all(&job.commands, &mut self.interpreters).await.map(|replies| {
             let mut text = Vec::new();
@@ -122,6 +124,11 @@ impl<'c> Runner<'c> {
             text.extend(replies.concat());
             (text, run.db)
         });
+        if let Some(prefix) =
+            run.queue.prefix().filter(|_| reply.is_ok() && run.attempt.shards() > 1)
+        {
+            self.caller.hub.spread_queues().count(prefix);
+        }
         run.attempt.finish(reply).await
     }
 }

@@ -64,7 +64,10 @@ pub(super) struct MasterLinks {
 
 impl MasterLinks {
     pub(super) fn new(env: Env) -> io::Result<MasterLinks> {
-        let (map, net) = (Arc::new(Map::new(&env.view.routes)), Driver::with(Backend::Epoll)?);
+        let (map, net) = (
+            Arc::new(Map::new(&env.view.routes).with_grouping(env.view.grouping())),
+            Driver::with(Backend::Epoll)?,
+        );
         let waits = [const { Wait::Over(None) }; _];
         Ok(MasterLinks { env, map, net, events: Vec::new(), open: BTreeMap::new(), waits })
     }
@@ -82,8 +85,8 @@ impl MasterLinks {
     /// Takes the newest routes and settings.
     pub(super) fn refresh(&mut self) -> (Arc<View>, Arc<Map>) {
         let view = self.env.hub.view();
-        if !Arc::ptr_eq(&view.routes, &self.env.view.routes) {
-            self.map = Arc::new(Map::new(&view.routes));
+        if !Arc::ptr_eq(&view, &self.env.view) {
+            self.map = Arc::new(Map::new(&view.routes).with_grouping(view.grouping()));
         }
         self.env.view = Arc::clone(&view);
         (view, Arc::clone(&self.map))

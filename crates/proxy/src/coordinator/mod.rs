@@ -12,6 +12,7 @@ mod across;
 mod job;
 mod links;
 mod plan;
+mod regroup;
 mod run;
 mod script;
 
@@ -26,6 +27,7 @@ use job::{Runner, first_id};
 use links::{Caller, MasterLinks, TRANSACTIONS_MAX};
 use net::Wake;
 pub(crate) use plan::{is_confined, is_supported, reads_any_key};
+pub(crate) use regroup::Regrouper;
 use transactions::message::Id;
 
 use crate::env::Env;

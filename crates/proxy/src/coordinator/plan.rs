@@ -29,7 +29,7 @@ pub(crate) fn is_supported(spec: &CommandSpec) -> bool {
 
 /// Whether the command is a SORT with a pattern whose keys may be in any slot.
 pub(crate) fn reads_any_key(spec: &CommandSpec, args: &Args<'_>) -> bool {
-    matches!(spec.name, "sort" | "sort_ro") && catalog::pattern_slots(args, drop).is_some()
+    matches!(spec.name, "sort" | "sort_ro") && catalog::tagged_patterns(args, |_| ()).is_some()
 }
 
 pub(super) fn locks_of(command: &Command) -> Locks {
@@ -42,21 +42,21 @@ pub(super) fn locks_of(command: &Command) -> Locks {
     locks.all =
         routing(spec) == Routing::AllShards && (spec.has(Flag::Write) || spec.has(Flag::Readonly));
     if matches!(spec.name, "sort" | "sort_ro") {
-        catalog::pattern_slots(&args, |_| locks.all = true);
+        catalog::tagged_patterns(&args, |_| locks.all = true);
         locks.all |= reads_any_key(spec, &args);
     }
     locks
 }
 
-pub(super) fn owner(key: &[u8], map: &Map) -> Result<ShardId, Failure> {
-    map.owner(Slot::of(key)).map(|place| map.shard(place).shard).ok_or(Failure::Unavailable)
+pub(super) fn owner(slot: Slot, map: &Map) -> Result<ShardId, Failure> {
+    map.owner(slot).map(|place| map.shard(place).shard).ok_or(Failure::Unavailable)
 }
 
 /// Gives each lock to the shard of its key.
 pub(super) fn distribute(locks: &Locks, map: &Map) -> Result<Batch, Failure> {
     let mut batch = Batch::new();
     for key in &locks.keys {
-        batch.entry(owner(key, map)?).or_default().locks.keys.insert(key.clone());
+        batch.entry(owner(map.slot_of(key), map)?).or_default().locks.keys.insert(key.clone());
     }
     for route in map.shards().iter().filter(|_| locks.all) {
         batch.entry(route.shard).or_default().locks.all = true;

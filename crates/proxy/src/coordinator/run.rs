@@ -3,7 +3,7 @@
 use std::mem;
 
 use acl::User;
-use base::ShardId;
+use base::{ShardId, Slot};
 use catalog::CommandSpec;
 use catalog::routing::{Routing, routing};
 use catalog::scripts::runs_script;
@@ -16,6 +16,7 @@ use super::links::Caller;
 use super::plan;
 use super::script::Interpreters;
 use crate::map::Map;
+use crate::queues::QueueUse;
 use crate::request::{CROSS_SLOT, Command, parse_commands};
 use crate::routing::dispatch::Keys;
 use crate::settings::Settings;
@@ -33,6 +34,7 @@ pub(super) struct Run<'r> {
     pub(super) home: ShardId,
     pub(super) db: u16,
     pub(super) protocol: Protocol,
+    pub(super) queue: QueueUse,
 }
 
 pub(super) fn command_of(words: &[&[u8]]) -> Command {
@@ -109,7 +111,9 @@ impl Run<'_> {
     ) -> Result<Option<ShardId>, Failure> {
         let args = command.args();
         let place = match spec.name {
-            "publish" | "spublish" => return plan::owner(args.key(1), self.map).map(Some),
+            "publish" | "spublish" => {
+                return plan::owner(Slot::of(args.key(1)), self.map).map(Some);
+            }
             "select" => None,
             _ if plan::reads_any_key(spec, &args) => None,
             _ if runs_script(spec) || routing(spec) == Routing::AllShards => None,
@@ -192,7 +196,9 @@ impl Run<'_> {
             places.push((shard, work.commands.len()));
             // A shard only describes a script.
             if !command.spec.is_some_and(runs_script) {
-                work.locks.add(plan::locks_of(command));
+                let locks = plan::locks_of(command);
+                self.queue.note(command.spec, &locks.keys);
+                work.locks.add(locks);
             }
             work.commands.push(self.message(self.db, &command.args().from(0)));
         }

@@ -1,7 +1,6 @@
 //! With `cross-slot-transactions yes`: replaces MSET, DEL and their like in a transaction by one command for each shard, and
 //! combines the replies of those commands again.
 
-use base::Slot;
 use catalog::CommandSpec;
 use wire::resp::reply::{Protocol, ReplyWriter};
 
@@ -19,10 +18,11 @@ pub(crate) fn is_expandable(spec: &CommandSpec) -> bool {
 }
 
 /// A command with the slot of its first key.
-pub(crate) fn queued(command: Command) -> Option<Queued> {
+pub(crate) fn queued(command: Command, map: &Map) -> Option<Queued> {
     let (spec, args, mut slot) = (command.spec?, command.args(), None);
-    let _ =
-        catalog::keys(spec, &args, |at, _| _ = slot.get_or_insert_with(|| Slot::of(args.key(at))));
+    let _ = catalog::keys(spec, &args, |at, _| {
+        _ = slot.get_or_insert_with(|| map.slot_of(args.key(at)))
+    });
     Some(Queued { spec, request: command.bytes, slot })
 }
 
@@ -37,7 +37,7 @@ impl Expansion {
                 command.and_then(|it| split::begin(original.spec, &it.args(), map, protocol).ok());
             let Some((split, parts)) = begun else { return (vec![original], None) };
             let commands = parts.iter().flat_map(|part| parse_commands(&part.request));
-            (commands.filter_map(queued).collect(), Some((split, parts.len())))
+            (commands.filter_map(|it| queued(it, map)).collect(), Some((split, parts.len())))
         };
         let (commands, splits): (Vec<_>, _) = queue.drain(..).map(expand).unzip();
         queue.extend(commands.into_iter().flatten());

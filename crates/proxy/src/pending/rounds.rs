@@ -73,7 +73,7 @@ impl Rounds {
         let mut behind = 0;
         let found = |at: usize, _| {
             let key = args.key(at);
-            let place = map.owner(base::Slot::of(key)).unwrap_or(0);
+            let place = map.owner(map.slot_of(key)).unwrap_or(0);
             match groups.last_mut().filter(|(known, _)| *known == place) {
                 Some((_, keys)) => keys.push(key.to_vec()),
                 None => groups.push((place, vec![key.to_vec()])),

@@ -82,7 +82,7 @@ impl Relay {
             );
             let peek = Peek { timeout_ms, is_secondary: false }.to_string();
             encode_command(&mut request, &[b"BLPOP", source, peek.as_bytes()]);
-            let shard = self.router.map.owner(base::Slot::of(source)).unwrap_or(0);
+            let shard = self.router.map.owner(self.router.map.slot_of(source)).unwrap_or(0);
             (*is_waiting, answer.options.only_reads, answer.options.since_ms) =
                 (true, true, self.env.now_ms);
             return self.gather(answer, vec![Part { shard, request, replies: 1 }]);

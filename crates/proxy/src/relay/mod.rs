@@ -67,7 +67,7 @@ impl Relay {
     pub(crate) fn new(net: Driver, env: Env) -> Relay {
         Relay {
             net,
-            router: Router::new(&env.view.routes),
+            router: Router::new(&env.view.routes, env.view.grouping()),
             env,
             clients: Clients::default(),
             links: Links::default(),

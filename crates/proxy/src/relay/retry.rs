@@ -11,7 +11,7 @@
 //!   are answered, so no request of a client overtakes another.
 //! - A request that is retried has not run, or only reads.
 
-use base::Slot;
+use base::{Grouping, Slot};
 use catalog::CommandSpec;
 use net::Token;
 use wire::resp::reply::ErrorReply;
@@ -20,6 +20,7 @@ use super::Relay;
 use crate::link::profile::ProfileId;
 use crate::link::queue::{Due, Recipient};
 use crate::link::{PATIENCE_MS, RETRY_MS};
+use crate::map::parse_moved_grouping;
 use crate::pending::gathers::{Answer, PartOptions, Plan};
 use crate::pending::retries::Retry;
 use crate::pending::{expansion, rounds};
@@ -40,6 +41,23 @@ const KEYS_SCATTERED: ErrorReply =
     ErrorReply::new("TRYAGAIN The keys of this command have just been given to several shards");
 
 impl Relay {
+    /// Routes keys by this grouping from now on.
+    pub(crate) fn set_grouping(&mut self, grouping: Grouping) {
+        if grouping == self.router.map.grouping {
+            return;
+        }
+        // Groupings from different masters arrive in any order. So each retry leaves by the grouping of its own MOVED.
+        self.retries.hurry();
+        self.send_due_retries();
+        self.router.map.grouping = grouping;
+        self.router.epoch += 1;
+        self.router.note_wanted(&self.env.view.settings.keep_together);
+        // The slots of queued commands are outdated. A coordinator computes the slots again.
+        for transaction in self.clients.iter_mut().filter_map(|it| it.transaction.as_mut()) {
+            transaction.needs_coordinator |= transaction.slot.is_some();
+        }
+    }
+
     /// Retries a request after [`RETRY_MS`].
     pub(super) fn retry_later(&mut self, retry: Retry) {
         self.schedule_retry(retry, self.env.now_ms + RETRY_MS);
@@ -77,6 +95,11 @@ impl Relay {
         let at_ms = match first {
             Refusal::Moved(slot, address) => {
                 self.router.learn(slot, address);
+                if let Some(grouping) =
+                    split_replies(replies).into_iter().rev().find_map(parse_moved_grouping)
+                {
+                    self.set_grouping(grouping);
+                }
                 // Two nodes that redirect to each other have different routes, and need time to agree.
                 let is_known = retry.due.refusals <= REDIRECTS_MAX
                     && (self.router.owner_id(slot) != retry.shard || self.router.has_new_masters);
@@ -196,8 +219,11 @@ impl Relay {
                 if is_indivisible && self.env.view.settings.cross_slot == CrossSlot::Atomic {
                     self.coordinate(due.to, profile, request, None, dedicated_to);
                 } else if self.may_cut_again(&commands, due) {
-                    let mut queue: Vec<_> =
-                        commands.into_iter().skip(1).filter_map(expansion::queued).collect();
+                    let mut queue: Vec<_> = commands
+                        .into_iter()
+                        .skip(1)
+                        .filter_map(|it| expansion::queued(it, &self.router.map))
+                        .collect();
                     queue.pop();
                     self.send_transaction(due.to, profile, queue, None, None);
                 } else if let Some(spec) = only.filter(may_part) {

@@ -127,13 +127,13 @@ pub(crate) enum Keys {
 impl Keys {
     pub(crate) fn of(spec: &CommandSpec, args: &Args<'_>, map: &Map) -> Keys {
         let mut keys = Keys::None;
-        let found = |at: usize, _| keys = keys.with(Slot::of(args.key(at)), map);
+        let found = |at: usize, _| keys = keys.with(map.slot_of(args.key(at)), map);
         if catalog::keys(spec, args, found).is_err() {
             return Keys::None;
         }
         if matches!(spec.name, "sort" | "sort_ro") {
             // The shard refuses patterns whose keys may be in any slot.
-            catalog::pattern_slots(args, |slot| keys = keys.with(slot, map));
+            catalog::tagged_patterns(args, |it| keys = keys.with(map.slot_of(it), map));
         }
         keys
     }

@@ -20,7 +20,7 @@ pub(crate) mod impact;
 use std::net::SocketAddr;
 
 use base::routes::Routes;
-use base::{ShardId, Slot};
+use base::{Grouping, KeyGroups, ShardId, Slot};
 use catalog::routing::slot_of_scan;
 use catalog::{Args, CommandSpec, Flag};
 use dispatch::{Dispatch, DispatchTable, Keys};
@@ -68,30 +68,38 @@ pub(crate) struct Router {
     pub(crate) map: Map,
     /// The map that was current when the subscriptions were made.
     pub(crate) channel_map: Map,
-    /// Grows when a slot gets another owner.
+    /// Grows when a slot gets another owner, or a key another slot.
     pub(crate) epoch: u64,
     /// Some links may lead to nodes that are no longer masters.
     pub(crate) has_new_masters: bool,
+    /// `keep-together` is not in force yet, so any key may leave its slot at any moment.
+    pub(crate) is_regrouping: bool,
     pub(crate) dispatch: DispatchTable,
 }
 
 impl Router {
-    pub(crate) fn new(routes: &Routes) -> Router {
-        let map = Map::new(routes);
+    pub(crate) fn new(routes: &Routes, grouping: Grouping) -> Router {
+        let map = Map::new(routes).with_grouping(grouping);
         let channel_map = map.clone();
         Router {
             map,
             channel_map,
             epoch: 0,
             has_new_masters: false,
+            is_regrouping: false,
             dispatch: DispatchTable::new(),
         }
     }
 
     pub(crate) fn set_routes(&mut self, routes: &Routes) {
-        self.map = Map::new(routes);
+        self.map = Map::new(routes).with_grouping(self.map.grouping.clone());
         self.epoch += 1;
         self.has_new_masters = true;
+    }
+
+    /// Call this when the parameter or the grouping has changed.
+    pub(crate) fn note_wanted(&mut self, wanted: &KeyGroups) {
+        self.is_regrouping = self.map.grouping.first_difference(wanted).is_some();
     }
 
     /// Corrects the map after a node has replied MOVED.
@@ -113,11 +121,13 @@ impl Router {
             let Some(spec) = command.spec else { continue };
             let args = command.args();
             if let Dispatch::Key(at) = self.dispatch.of(spec) {
-                keys = keys.with(Slot::of(args.key(usize::from(at))), &self.map);
+                keys = keys.with(self.map.slot_of_name(spec, args.key(usize::from(at))), &self.map);
             } else if let Some(slot) = slot_of_scan(spec, &args) {
                 keys = keys.with(slot, &self.map);
             } else {
-                let found = |at: usize, _| keys = keys.with(Slot::of(args.key(at)), &self.map);
+                let found = |at: usize, _| {
+                    keys = keys.with(self.map.slot_of_name(spec, args.key(at)), &self.map)
+                };
                 // A command with invalid key positions goes to any shard, which replies with the error.
                 let _ = catalog::keys(spec, &args, found);
             }
@@ -138,7 +148,8 @@ impl Router {
     pub(crate) fn reach_of(&self, spec: &'static CommandSpec, args: &Args<'_>) -> Option<Reach> {
         let mut reach = self.reach_on(spec, None);
         let mut add = |at: usize| {
-            reach = join(reach, self.reach_on(spec, Some(Slot::of(args.key(at)))));
+            reach =
+                join(reach, self.reach_on(spec, Some(self.map.slot_of_name(spec, args.key(at)))));
         };
         if let Dispatch::Key(at) = self.dispatch.of(spec) {
             add(usize::from(at));

@@ -5,7 +5,6 @@
 //!                          shard of b: SUNION b --+--> combined here --> shard of to: MULTI, DEL to, SADD to .., EXEC
 //! ```
 
-use base::Slot;
 use wire::resp::reply::ErrorReply;
 
 use super::{Combiner, NOT_SERVED, Part, Round, Shards};
@@ -65,7 +64,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn find(key: &[u8], shards: &dyn Shards) -> Result<Target, ErrorReply> {
-        let shard = shards.of(Slot::of(key)).ok_or(NOT_SERVED)?;
+        let shard = shards.of(shards.slot_of(key)).ok_or(NOT_SERVED)?;
         Ok(Target { shard, key: key.to_vec() })
     }
 

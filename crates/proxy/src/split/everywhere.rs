@@ -1,6 +1,5 @@
 //! Commands that all shards carry out.
 
-use base::Slot;
 use base::number::parse_i64;
 use catalog::{Args, CommandSpec};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
@@ -70,7 +69,7 @@ fn entries(args: &Args<'_>) -> usize {
 
 /// `INFO KEY key`: where a key is. The shard is asked whether the user may use INFO.
 fn info_key(args: &Args<'_>, shards: &dyn Shards, protocol: Protocol) -> Result<Round, ErrorReply> {
-    let slot = Slot::of(args.key(2));
+    let slot = shards.slot_of(args.key(2));
     let shard = shards.of(slot).ok_or(NOT_SERVED)?;
     let text = format!("slot:{}\r\nnode_index:{shard}\r\n", slot.get());
     let mut reply = Vec::new();

@@ -24,7 +24,7 @@ impl Places {
     pub(super) fn find(keys: &[&[u8]], shards: &dyn Shards) -> Result<Places, ErrorReply> {
         let mut places = Places { shards: Vec::new(), of_keys: Vec::with_capacity(keys.len()) };
         for key in keys {
-            let shard = shards.of(Slot::of(key)).ok_or(NOT_SERVED)?;
+            let shard = shards.of(shards.slot_of(key)).ok_or(NOT_SERVED)?;
             let known = places.shards.iter().position(|known| *known == shard);
             if known.is_none() {
                 places.shards.push(shard);

@@ -62,6 +62,8 @@ pub(crate) fn is_nothing(reply: &[u8]) -> bool {
 pub(crate) trait Shards {
     fn count(&self) -> usize;
 
+    fn slot_of(&self, key: &[u8]) -> Slot;
+
     /// `None`: none has it at present.
     fn of(&self, slot: Slot) -> Option<usize>;
 

@@ -10,7 +10,6 @@
 
 use std::collections::VecDeque;
 
-use base::Slot;
 use catalog::{Args, CommandSpec};
 use wire::resp::reply::{ErrorReply, Protocol, ReplyWriter};
 
@@ -54,7 +53,7 @@ pub(super) fn begin(
     let mut groups: Vec<(usize, Vec<usize>)> = Vec::new();
     let mut streams = Vec::new();
     for at in &keys {
-        let shard = shards.of(Slot::of(args.key(*at))).ok_or(NOT_SERVED)?;
+        let shard = shards.of(shards.slot_of(args.key(*at))).ok_or(NOT_SERVED)?;
         let known = groups.iter().position(|(known, _)| *known == shard);
         let part = known.unwrap_or(groups.len());
         if known.is_none() {

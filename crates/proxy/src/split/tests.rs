@@ -40,6 +40,10 @@ struct Shared {
 }
 
 impl Shards for Shared {
+    fn slot_of(&self, key: &[u8]) -> Slot {
+        Slot::of(key)
+    }
+
     fn count(&self) -> usize {
         self.servers.len()
     }

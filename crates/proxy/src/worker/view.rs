@@ -55,6 +55,10 @@ impl Worker {
             // These answers began before the waiting retries, so they are sent first.
             relay.resume_unrouted();
         }
+        if former.grouping() != relay.env.view.grouping() {
+            relay.set_grouping(relay.env.view.grouping());
+        }
+        relay.router.note_wanted(&relay.env.view.settings.keep_together);
         if former.health.silent != relay.env.view.health.silent {
             routes::leave_silent_nodes(relay);
         }

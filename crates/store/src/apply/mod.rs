@@ -12,7 +12,7 @@
 //! | FunctionLoad | 1 if it replaced a library, else 0 | - | - |
 //! | FunctionDelete | 1 if the library was there, else 0 | - | - |
 //! | FunctionFlush | libraries removed | - | - |
-//! | DigestBegin, DigestEnd, Owns, Cut | 0 | - | - |
+//! | DigestBegin, DigestEnd, Owns, Cut, SetGrouping | 0 | - | - |
 //! | SetString | bytes of the value | created | replaced |
 //! | Append, SetRange | new length in bytes | created | `WrongType` |
 //! | IncrBy | the new integer | created as 0 | `WrongType` |
@@ -103,6 +103,8 @@ pub enum ApplyError {
     StaleId,
     #[error("the node of a stream is malformed or too large")]
     BadNode,
+    #[error("the key groups are malformed, or give a stored key another slot")]
+    BadGrouping,
 }
 
 /// Longest string that APPEND and SETRANGE may make, whatever `proto-max-bulk-len` says.
@@ -163,6 +165,7 @@ pub(crate) fn apply(
         }
         Effect::FunctionDelete { name } => Ok(Outcome::flag(store.libraries.remove(name))),
         Effect::FunctionFlush => Ok(Outcome::count(store.libraries.clear())),
+        Effect::SetGrouping { text } => store.set_grouping(text).map(|()| Outcome(0)),
         // Marks in the history: nodes and readers of the log act on them.
         Effect::DigestBegin { .. }
         | Effect::DigestEnd { .. }
@@ -213,7 +216,7 @@ pub(crate) fn apply(
 
 fn target<'s>(store: &'s mut Store, db: u16, key: &'s [u8]) -> Target<'s> {
     let db = &mut store.dbs[usize::from(db)];
-    Target { db, env: &mut store.env, key, place: Place::of(key) }
+    Target { place: db.place(key), db, env: &mut store.env, key }
 }
 
 fn check_databases(store: &Store, db: u16, effect: &Effect<'_>) -> Result<(), ApplyError> {

@@ -42,7 +42,7 @@ pub(crate) struct Unfinished {
 }
 
 impl Unfinished {
-    pub(crate) fn of(entry: &Entry, cursor: Cursor) -> Unfinished {
+    pub(crate) fn of(entry: &Entry, slot: base::Slot, cursor: Cursor) -> Unfinished {
         let parts = match entry.value() {
             Value::String(_) => 0,
             Value::List(list) => list.node_count(),
@@ -52,7 +52,11 @@ impl Unfinished {
             Value::Stream(stream) => stream.free_effort(),
         };
         // A table that shrinks can have more buckets than elements.
-        Unfinished { place: Place::of(entry.key()), cursor, steps_left: 2 * parts }
+        Unfinished {
+            place: Place { slot, ..Place::of(entry.key()) },
+            cursor,
+            steps_left: 2 * parts,
+        }
     }
 }
 

@@ -15,7 +15,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::{Slot, SlotSet, UnixMs};
+use base::{Grouping, Slot, SlotSet, UnixMs};
 use wire::listpack::{Element, TextBuffer};
 
 use super::later::Later;
@@ -63,27 +63,30 @@ impl SlotDigests {
     pub fn of_store(store: &Store) -> SlotDigests {
         let mut digests = SlotDigests::new(store.libraries());
         for number in 0..store.databases() {
-            store.db(number).iter().for_each(|entry| digests.add(number, entry, Times::Exact));
+            store
+                .db(number)
+                .iter()
+                .for_each(|entry| digests.add(number, entry, Times::Exact, store.grouping()));
         }
         digests
     }
 
-    fn add(&mut self, db: u16, entry: &Entry, times: Times) {
-        self.add_digest(db, entry.key(), of_entry_with(entry, times));
+    fn add(&mut self, db: u16, entry: &Entry, times: Times, grouping: &Grouping) {
+        self.add_digest(db, grouping.slot_of(entry.key()), of_entry_with(entry, times));
     }
 
     /// A value all of whose elements have come.
-    fn add_head(&mut self, head: &Head, times: Times) {
+    fn add_head(&mut self, head: &Head, times: Times, grouping: &Grouping) {
         self.add_digest(
             head.db,
-            &head.key,
+            grouping.slot_of(&head.key),
             of_parts(&head.key, head.kind, head.expiry, head.digest, times),
         );
     }
 
-    fn add_digest(&mut self, db: u16, key: &[u8], digest: u64) {
-        let slot = &mut self.slots[Slot::of(key).index()];
-        *slot = slot.wrapping_add(mix(&[&db.to_le_bytes(), &digest.to_le_bytes()]));
+    fn add_digest(&mut self, db: u16, slot: Slot, digest: u64) {
+        let sum = &mut self.slots[slot.index()];
+        *sum = sum.wrapping_add(mix(&[&db.to_le_bytes(), &digest.to_le_bytes()]));
     }
 
     /// Slots that have keys.
@@ -142,6 +145,8 @@ struct Sums {
     digests: SlotDigests,
     /// Keys of other slots are passed over. `None`: all keys count.
     only: Option<SlotSet>,
+    /// As of the beginning of the walk.
+    grouping: Grouping,
     times: Times,
     keys: u64,
     /// Large values whose elements are on their way.
@@ -189,7 +194,7 @@ impl Adding {
             let Some(later) = &mut sums.later else { break };
             if let Some(head) = later.step() {
                 sums.later = None;
-                sums.digests.add_head(&head, sums.times);
+                sums.digests.add_head(&head, sums.times, &sums.grouping);
             }
         }
         sums.is_working()
@@ -203,7 +208,7 @@ impl Adding {
 
 impl Sums {
     fn counts(&self, entry: &Entry) -> bool {
-        self.only.as_ref().is_none_or(|only| only.contains(Slot::of(entry.key())))
+        self.only.as_ref().is_none_or(|only| only.contains(self.grouping.slot_of(entry.key())))
     }
 
     fn is_working(&self) -> bool {
@@ -220,7 +225,7 @@ impl SnapshotSink for Adding {
         }
         match Later::of(entry.value(), sums.times, || Head::of(db, entry)) {
             Some(later) => sums.waiting.push_back(later),
-            None => sums.digests.add(db, entry, sums.times),
+            None => sums.digests.add(db, entry, sums.times, &sums.grouping),
         }
     }
 
@@ -254,7 +259,7 @@ impl SnapshotSink for Adding {
     fn close(&mut self, strand: StrandId) {
         let sums = &mut *self.lock();
         if let Some(head) = sums.open.remove(&strand) {
-            sums.digests.add_head(&head, sums.times);
+            sums.digests.add_head(&head, sums.times, &sums.grouping);
         }
     }
 
@@ -290,6 +295,7 @@ impl Store {
         let adding = Adding(Arc::new(Mutex::new(Sums {
             digests,
             only,
+            grouping: self.grouping().clone(),
             times,
             keys: 0,
             open: HashMap::new(),

@@ -30,7 +30,7 @@ use crate::db::Db;
 use crate::dict::Entry;
 use crate::graveyard::Graveyard;
 use crate::memory::plausible;
-use crate::slots::{Place, Slots};
+use crate::slots::Slots;
 use crate::value::Body;
 pub use held::{Held, SnapshotMemory};
 pub(crate) use strand::Change;
@@ -251,7 +251,7 @@ impl Capture {
         let is_new = walk.detached.iter().any(|(number, ..)| *number == image);
         if is_walked || is_new || slots.len() == 0 {
             for key in walk.strands.keys_of(image) {
-                let body = slots.remove(Place::of(&key), &key).and_then(Entry::into_boxed);
+                let body = slots.remove(slots.place(&key), &key).and_then(Entry::into_boxed);
                 let body = body.expect("a strand is of a large value under its key");
                 walk.strands.keep(image, &key, body);
             }
@@ -328,11 +328,14 @@ impl Walk {
                 Home::Apart { body, .. } => Some(body.value()),
                 Home::Live { image, place, key } => {
                     let db = dbs.iter().find(|db| db.image == *image);
-                    db.and_then(|db| db.get_at(*place, key)).map(Entry::value)
+                    db.and_then(|db| db.get_at(*place.get_or_init(|| db.place(key)), key))
+                        .map(Entry::value)
                 }
                 Home::Detached { image, place, key } => {
                     let slots = self.detached.iter().find(|(number, ..)| number == image);
-                    let entry = slots.and_then(|(_, slots, _)| slots.find(*place, key));
+                    let entry = slots.and_then(|(_, slots, _)| {
+                        slots.find(*place.get_or_init(|| slots.place(key)), key)
+                    });
                     entry.map(Entry::value)
                 }
             };
@@ -357,8 +360,8 @@ impl Walk {
 
     /// Takes out of tables that were walked to their end what strands still need; the rest can go.
     pub(crate) fn keep_of_detached(&mut self, image: u16, slots: &mut Slots) {
-        self.strands.take_from_detached(image, |place, key| {
-            slots.remove(place, key).and_then(Entry::into_boxed)
+        self.strands.take_from_detached(image, |key| {
+            slots.remove(slots.place(key), key).and_then(Entry::into_boxed)
         });
     }
 

@@ -28,6 +28,7 @@
 //!   overwritten. The value is buried when its strand is done.
 //! - All changes of elements go through `Target::find` in [`crate::apply`], which calls [`Strands::before`].
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -69,10 +70,10 @@ pub enum Part<'a> {
 /// Where the value of a strand is.
 #[derive(Debug)]
 pub(super) enum Home {
-    /// Under this key of the database that is walked under this number.
-    Live { image: u16, place: Place, key: Box<[u8]> },
+    /// Under this key of the database that is walked under this number. The walk computes the place once.
+    Live { image: u16, place: OnceCell<Place>, key: Box<[u8]> },
     /// The same, in tables that were flushed.
-    Detached { image: u16, place: Place, key: Box<[u8]> },
+    Detached { image: u16, place: OnceCell<Place>, key: Box<[u8]> },
     /// No longer under any key; it takes about so many bytes.
     Apart { body: Body<'static>, bytes: usize },
 }
@@ -340,7 +341,7 @@ impl Strands {
             _ => 0,
         };
         let key: Box<[u8]> = entry.key().into();
-        let place = Place::of(&key);
+        let place = OnceCell::new();
         let home = if is_detached {
             Home::Detached { image, place, key }
         } else {
@@ -444,7 +445,7 @@ impl Strands {
     pub(super) fn arrive(&mut self, id: StrandId, image: u16, key: &[u8]) {
         if let Some(strand) = self.open.get_mut(&id) {
             self.by_key.entry(image).or_default().insert(key.into(), id);
-            strand.home = Home::Live { image, place: Place::of(key), key: key.into() };
+            strand.home = Home::Live { image, place: OnceCell::new(), key: key.into() };
         }
     }
 
@@ -452,7 +453,7 @@ impl Strands {
     pub(super) fn detach(&mut self, image: u16) {
         for (key, id) in self.by_key.remove(&image).into_iter().flatten() {
             if let Some(strand) = self.open.get_mut(&id) {
-                strand.home = Home::Detached { image, place: Place::of(&key), key };
+                strand.home = Home::Detached { image, place: OnceCell::new(), key };
             }
         }
     }
@@ -461,13 +462,13 @@ impl Strands {
     pub(super) fn take_from_detached(
         &mut self,
         of: u16,
-        mut take: impl FnMut(Place, &[u8]) -> Option<Body<'static>>,
+        mut take: impl FnMut(&[u8]) -> Option<Body<'static>>,
     ) {
         for strand in self.open.values_mut() {
-            if let Home::Detached { image, place, key } = &strand.home
+            if let Home::Detached { image, key, .. } = &strand.home
                 && *image == of
             {
-                let body = take(*place, key).expect("the value of a strand is large");
+                let body = take(key).expect("the value of a strand is large");
                 let bytes = body.memory_bytes(SAMPLES);
                 self.apart_bytes += bytes;
                 strand.home = Home::Apart { body, bytes };

@@ -133,3 +133,23 @@ fn large_values_are_digested_in_parts() {
     assert_eq!(finish(&mut store, adding), expect);
     assert_ne!(SlotDigests::of_store(&store), expect);
 }
+
+#[test]
+fn a_walk_keeps_its_grouping_and_no_stored_key_gets_another_slot() {
+    let large = vec![7; 2 << 20];
+    let set = Effect::SetString { key: b"q:1", value: &large, expiry: Expiry::At(base::UnixMs(5)) };
+    let [group, spread] = [b"q:*".as_slice(), b""].map(|text| Effect::SetGrouping { text });
+    for removal in [Effect::FlushAll, Effect::Delete { key: b"q:1" }] {
+        let mut store = new_store();
+        store.apply(0, &group).unwrap();
+        store.apply(0, &set).unwrap();
+        assert_eq!(store.db(0).slot_len(base::Slot::of(b"q:")), 1);
+        assert_eq!(store.apply(0, &spread), Err(store::ApplyError::BadGrouping));
+        let (expect, adding) = (SlotDigests::of_store(&store), store.begin_digests().unwrap());
+        for effect in [&removal, &spread, &set] {
+            store.apply(0, effect).unwrap();
+        }
+        assert_eq!(finish(&mut store, adding), expect);
+        assert_eq!(store.db(0).slot_len(base::Slot::of(b"q:1")), 1);
+    }
+}

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::{KeysOutcome, KeysRequest, NodeAccess, RecoveryPlan, ShardMemory, TargetNode};
-use base::{ClusterId, Slot, UnixMs};
+use base::{ClusterId, Grouping, UnixMs};
 use link::Link;
 use now::LARGE_BYTES;
 use past::{Moment, Past};
@@ -74,6 +74,8 @@ pub(crate) fn bring_back(
     // Changes that the masters have confirmed.
     let mut done = 0;
     let mut told_at: Option<Instant> = None;
+    // One grouping for all masters, so that each key is tried at exactly one master.
+    let mut grouping = None;
     for master in running.masters {
         let mut confirmed = |count: u64| {
             done = count;
@@ -83,11 +85,23 @@ pub(crate) fn bring_back(
                 progress.begin(format!("at least {count} keys are written or removed"));
             }
         };
-        let worked = Link::open(master, running.cluster, running.access).and_then(|link| {
+        let worked = Link::open(master, running.cluster, running.access).and_then(|mut link| {
+            let grouping = &*grouping.get_or_insert(now::grouping(&mut link)?);
             let (pasts, wanted, done) = (&pasts[..], &wanted, &mut confirmed);
             let (added_bytes, freed_bytes) = (0, 0);
-            Work { link, master, pasts, wanted, request, now, done, added_bytes, freed_bytes }
-                .run(&mut outcome)
+            Work {
+                link,
+                master,
+                grouping,
+                pasts,
+                wanted,
+                request,
+                now,
+                done,
+                added_bytes,
+                freed_bytes,
+            }
+            .run(&mut outcome)
         });
         match worked {
             Err(error) if !request.dry_run => {
@@ -113,6 +127,7 @@ pub(crate) fn bring_back(
 struct Work<'w> {
     link: Link,
     master: &'w TargetNode,
+    grouping: &'w Grouping,
     pasts: &'w [Past],
     wanted: &'w Wanted,
     request: &'w KeysRequest,
@@ -135,9 +150,10 @@ impl Work<'_> {
         for db in databases {
             self.link.call(&[b"SELECT", db.to_string().as_bytes()])?;
             for past in self.pasts {
-                let entries = past.entries(db, &self.master.slots);
+                let entries = past.entries(db);
                 let entries = entries.filter(|entry| {
-                    past.slots.contains(Slot::of(entry.key())) && self.wanted.has(db, entry.key())
+                    self.master.slots.contains(self.grouping.slot_of(entry.key()))
+                        && self.wanted.has(db, entry.key())
                 });
                 let entries: Vec<&Entry> = entries.collect();
                 for entries in entries.chunks(KEYS_AT_ONCE) {
@@ -198,7 +214,13 @@ impl Work<'_> {
             let is_large = payload.len() > LARGE_BYTES;
             if is_large && !matches!(entry.value(), Value::Stream(_)) {
                 let value = entry.value();
-                parts::write(&mut self.link, entry.key(), value, deadline, past.times())?;
+                parts::write(
+                    &mut self.link,
+                    (entry.key(), self.grouping.slot_of(entry.key())),
+                    value,
+                    deadline,
+                    past.times(),
+                )?;
             } else {
                 let at = deadline.map_or(0, |at| at.0).to_string();
                 let words: [&[u8]; 6] =
@@ -220,7 +242,7 @@ impl Work<'_> {
             let [next, Response::Array(keys)] = &answer[..] else { return Ok(()) };
             for key in keys.iter().filter_map(Response::as_bytes) {
                 // Of other slots another host may know what was there.
-                let past = self.pasts.iter().find(|past| past.slots.contains(Slot::of(key)));
+                let past = self.pasts.iter().find(|past| past.owned(key));
                 if past.is_none_or(|past| past.get(db, key).is_some()) {
                     continue;
                 }

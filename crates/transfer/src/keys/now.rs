@@ -1,7 +1,7 @@
 //! What keys of the running instance are like now.
 
 use api::ShardMemory;
-use base::{ShardId, Times, UnixMs};
+use base::{Grouping, ShardId, Times, UnixMs};
 use image::{decode, encode};
 use store::{Entry, Thresholds, digest};
 use wire::rdb::dump;
@@ -55,6 +55,15 @@ pub(super) fn memory(
         freed_bytes: 0,
         evicts: field("maxmemory_policy").is_some_and(|policy| policy != "noeviction"),
     }))
+}
+
+/// The key groups that are in force at the master.
+pub(super) fn grouping(link: &mut Link) -> Result<Grouping, TransferError> {
+    let info = link.call(&[b"INFO"])?;
+    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+    let text =
+        info.lines().find_map(|line| line.strip_prefix(Grouping::INFO_FIELD)?.strip_prefix(':'));
+    Ok(text.and_then(|it| Grouping::parse(it.as_bytes())).unwrap_or_default())
 }
 
 /// The bytes in a reply to MEMORY USAGE.

@@ -221,12 +221,12 @@ pub(crate) fn split(value: Value<'_>) -> (&'static [u8], impl Iterator<Item = Ve
 /// Gives `key` this value, all at once for who looks at it. `deadline`: by the clocks of people.
 pub(super) fn write(
     link: &mut Link,
-    key: &[u8],
+    (key, slot): (&[u8], Slot),
     value: Value<'_>,
     deadline: Option<UnixMs>,
     times: Times,
 ) -> Result<(), TransferError> {
-    let copy = neighbour(key);
+    let copy = draft_name(slot);
     link.call(&[b"UNLINK", &copy])?;
     let (command, mut parts) = split(value);
     parts.try_for_each(|words| send(link, command, &copy, &words))?;
@@ -290,11 +290,11 @@ fn take_place(
     refused.map_or(Ok(()), |text| Err(link.failed(text)))
 }
 
-/// Another name in the same slot, as one in 16,384 is.
-pub(crate) fn neighbour(key: &[u8]) -> Vec<u8> {
-    let (slot, process) = (Slot::of(key), std::process::id());
+/// A name in this slot. No prefix of a key group has a semicolon.
+pub(crate) fn draft_name(slot: Slot) -> Vec<u8> {
+    let process = std::process::id();
     let mut names =
-        (0_u64..).map(|number| format!("pollux-restore-{process}-{number}").into_bytes());
+        (0_u64..).map(|number| format!("pollux-restore-{process}-{{;{number}}}").into_bytes());
     names.find(|name| Slot::of(name) == slot).expect("there is no end of names")
 }
 
@@ -305,7 +305,10 @@ mod tests {
     #[test]
     fn a_copy_is_in_the_slot_of_its_key() {
         for key in [b"k".as_slice(), b"a}b", b"{user:7}:cart", b"\r\n{"] {
-            assert_eq!(Slot::of(&neighbour(key)), Slot::of(key));
+            assert_eq!(
+                base::Grouping::parse(b"p*").unwrap().slot_of(&draft_name(Slot::of(key))),
+                Slot::of(key)
+            );
         }
     }
 }

@@ -80,9 +80,14 @@ impl Past {
         self.data.db(db).get(key).filter(|entry| self.was_there(entry))
     }
 
-    /// Those of a database and of some slots.
-    pub(super) fn entries(&self, db: u16, slots: &SlotSet) -> impl Iterator<Item = &Entry> {
-        self.data.db(db).iter_in(slots).filter(|entry| self.was_there(entry))
+    /// Whether the key belonged to this shard, by the key groups of that time.
+    pub(super) fn owned(&self, key: &[u8]) -> bool {
+        self.slots.contains(self.data.grouping().slot_of(key))
+    }
+
+    /// The shard's own keys in a database.
+    pub(super) fn entries(&self, db: u16) -> impl Iterator<Item = &Entry> {
+        self.data.db(db).iter_in(&self.slots).filter(|entry| self.was_there(entry))
     }
 
     fn was_there(&self, entry: &Entry) -> bool {

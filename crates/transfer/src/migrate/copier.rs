@@ -13,7 +13,7 @@ use super::read::{self, Found, shortened};
 use super::scan::Page;
 use super::side::{Request, Side, command, first_error};
 use super::value::{Difference, Item, commands};
-use crate::keys::parts::neighbour;
+use crate::keys::parts::draft_name;
 
 /// The most skipped keys that are remembered.
 const SKIPPED_COUNT_MAX: usize = 10_000;
@@ -177,7 +177,7 @@ impl Copier {
             let draft = item
                 .as_ref()
                 .filter(|it| self.uses_drafts && it.is_in_parts())
-                .map(|_| neighbour(key));
+                .map(|_| draft_name(self.to.grouping.slot_of(key)));
             for command in commands(key, draft.as_deref(), item.as_ref(), self.to.version) {
                 if bytes >= TRANSACTION_BYTES {
                     // The next part is sent later, because a redirect would change the order of the parts.

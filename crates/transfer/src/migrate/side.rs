@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use base::{Slot, SlotSet};
+use base::{Grouping, SlotSet};
 use remote::{Connection, Info, Signals, fence};
 use wire::resp::response::{Response, encode_command};
 
@@ -124,6 +124,8 @@ impl Master {
 #[derive(Debug)]
 pub(super) struct Side {
     pub(super) masters: Vec<Master>,
+    /// As of the last [`Side::refresh`].
+    pub(super) grouping: Grouping,
     /// The oldest major version of Redis among the masters.
     pub(super) version: u32,
     /// Bounds the replies. 0: no limit.
@@ -133,8 +135,13 @@ pub(super) struct Side {
 
 impl Side {
     pub(super) fn new(masters: Vec<Master>, signals: &Arc<Signals>) -> Result<Side, String> {
-        let mut side =
-            Side { masters, version: 0, bytes_per_second: 0, signals: Arc::clone(signals) };
+        let mut side = Side {
+            masters,
+            grouping: Grouping::NONE,
+            version: 0,
+            bytes_per_second: 0,
+            signals: Arc::clone(signals),
+        };
         side.refresh()?;
         side.version = side.masters.iter().map(|it| it.info.major_version()).min().unwrap_or(0);
         Ok(side)
@@ -166,6 +173,8 @@ impl Side {
                 return Err(format!("{address} is loading its data"));
             }
         }
+        let text = self.masters.iter().find_map(|it| it.info.field(Grouping::INFO_FIELD));
+        self.grouping = text.and_then(|it| Grouping::parse(it.as_bytes())).unwrap_or_default();
         Ok(())
     }
 
@@ -199,7 +208,7 @@ impl Side {
         let mut outputs = vec![Vec::new(); self.masters.len()];
         let mut sent = Vec::with_capacity(requests.len());
         for request in requests {
-            let slot = Slot::of(request.key);
+            let slot = self.grouping.slot_of(request.key);
             let index = self.masters.iter().position(|it| it.slots.contains(slot)).unwrap_or(0);
             sent.push((index, self.masters[index].encode(request, false, &mut outputs[index])));
         }
@@ -244,7 +253,7 @@ impl Side {
             let target = address_seen_from(reporter, host, port);
             index = self.masters.iter().position(|it| it.address == target).ok_or_else(failed)?;
             if !is_asking {
-                let slot = Slot::of(request.key);
+                let slot = self.grouping.slot_of(request.key);
                 self.masters.iter_mut().for_each(|master| master.slots.remove(slot));
                 self.masters[index].slots.insert(slot);
             }

@@ -20,6 +20,7 @@ pub fn only_key(payload: &[u8]) -> Option<&[u8]> {
         | tag::OWNS
         | tag::CUT
         | tag::TRANSACTION
+        | tag::SET_GROUPING
         | tag::NOTE => None,
         _ => take_bytes(&mut fields),
     }
@@ -80,6 +81,7 @@ impl<'a> Effect<'a> {
             | Effect::Owns { .. }
             | Effect::Cut { .. }
             | Effect::Note { .. }
+            | Effect::SetGrouping { .. }
             | Effect::Transaction { .. } => None,
         }
     }

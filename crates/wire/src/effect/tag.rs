@@ -10,6 +10,7 @@ pub(super) const FLUSH_DB: u8 = 7;
 pub(super) const FLUSH_ALL: u8 = 8;
 pub(super) const SWAP_DB: u8 = 9;
 pub(super) const SET_CLOCK: u8 = 10;
+pub(super) const SET_GROUPING: u8 = 11;
 pub(super) const SET_STRING: u8 = 16;
 pub(super) const SET_STRING_KEEP: u8 = 17;
 pub(super) const SET_STRING_AT: u8 = 18;

@@ -26,7 +26,7 @@ mod strings;
 mod value;
 
 use base::number::parse_double;
-use base::{Slot, SlotSet, UnixMs};
+use base::{Grouping, SlotSet, UnixMs};
 
 pub use cut::{Cutter, Misfit, Seam, Sieve};
 pub use dialect::Dialect;
@@ -150,7 +150,7 @@ pub struct Reader {
     /// See [`Reader::expect`].
     to_come: u64,
     /// See [`Reader::keep_to`].
-    slots: Option<SlotSet>,
+    slots: Option<(SlotSet, Grouping)>,
     /// Where it is in a value that is passed over.
     passage: Passage,
 }
@@ -209,8 +209,8 @@ impl Reader {
     }
 
     /// Leaves out entries of other slots. Their values are passed over by their lengths, which is much less work.
-    pub fn keep_to(&mut self, slots: SlotSet) {
-        self.slots = Some(slots);
+    pub fn keep_to(&mut self, slots: SlotSet, grouping: Grouping) {
+        self.slots = Some((slots, grouping));
     }
 
     /// The key of the entry that is being read, empty between two.
@@ -298,7 +298,10 @@ impl Reader {
             }
             Step::Function(code) => Some(Event::Function(code)),
             Step::Entry { kind, key }
-                if self.slots.as_ref().is_some_and(|slots| !slots.contains(Slot::of(&key))) =>
+                if self
+                    .slots
+                    .as_ref()
+                    .is_some_and(|(slots, grouping)| !slots.contains(grouping.slot_of(&key))) =>
             {
                 self.front.forget_traits();
                 self.passage.begin_value(kind)?;

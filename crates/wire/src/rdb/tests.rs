@@ -156,7 +156,7 @@ fn entries_of_other_slots_are_left_out_however_the_file_is_cut() {
         assert!(expect.len() < whole.len());
         for chunk in [1, 7, 4096, file.len()] {
             let mut reader = Reader::new();
-            reader.keep_to(slots.clone());
+            reader.keep_to(slots.clone(), base::Grouping::NONE);
             assert_eq!(read_by(reader, &file, chunk).unwrap(), expect, "{slots}: {chunk}");
         }
     }

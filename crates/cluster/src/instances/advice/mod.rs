@@ -4,13 +4,13 @@
 mod tests;
 mod usage;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use api::{Edition, Suggestion};
-use base::Durability;
 use base::size::for_redis;
 use base::text::size;
+use base::{Durability, KeyGroups};
 use protocol::parameters::Values;
 pub use usage::{OF_INSTANCE, OF_MASTERS, Usage};
 
@@ -28,6 +28,8 @@ const BUSY_SECONDS: u64 = 600;
 /// Commands on a listpack take time in proportion to its length.
 const LISTPACK_ENTRIES_MAX: u64 = 1024;
 const SAMPLE_COUNT_MIN: usize = 10;
+/// A queue is worth moving after this many transactions over several shards.
+const SPREAD_COUNT_MIN: u64 = 1000;
 
 /// The size of a hash, a set or a sorted set.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +56,8 @@ pub struct Profile {
     pub usage: Usage,
     /// Some collections of each type.
     pub samples: Vec<(&'static str, Vec<CollectionSize>)>,
+    /// Transactions over several shards on queues, by the common prefix of their keys.
+    pub spread_queues: BTreeMap<String, u64>,
 }
 
 /// The reason and the command.
@@ -66,6 +70,7 @@ impl Profile {
             ("memory", self.memory()),
             ("eviction", self.eviction()),
             ("clients", self.clients()),
+            ("queue", self.queues()),
             ("shards", self.load()),
             ("fragmentation", self.fragmentation()),
             ("durability", self.protection()),
@@ -100,6 +105,27 @@ impl Profile {
             return (reason, self.set(format!("--unset {parameter}")));
         }
         self.enlarge(reason, self.set(format!("{parameter}={value}")))
+    }
+
+    fn queues(&self) -> Finding {
+        let (mut groups, mut patterns, mut total) = (self.params.key_groups(), Vec::new(), 0_u64);
+        for (prefix, count) in
+            self.spread_queues.iter().filter(|(_, count)| **count >= SPREAD_COUNT_MIN)
+        {
+            // Parsing fails if a group has the prefix already.
+            if let Ok(more) = format!("{groups} {prefix}*").parse::<KeyGroups>() {
+                (groups, total) = (more, total.saturating_add(*count));
+                patterns.push(format!("{prefix}*"));
+            }
+        }
+        (total > 0 && self.shards > 1 && !self.is_global).then(|| {
+            let reason = format!(
+                "Since the proxies started, {total} transactions and scripts on {} have needed several shards. \
+                 Within one shard they take a fraction of the time. That shard must hold all keys of a pattern.",
+                patterns.join(" and ")
+            );
+            (reason, self.set(format!("keep-together='{groups}'")))
+        })
     }
 
     fn expiring_share(&self) -> f64 {

@@ -38,12 +38,28 @@ fn profile(words: &str) -> Profile {
         own_params: params.into_keys().collect(),
         usage: usage(&lines, 0),
         samples: Vec::new(),
+        spread_queues: BTreeMap::new(),
     }
 }
 
 fn commands(profile: &Profile) -> String {
     let commands: Vec<String> = profile.suggestions().into_iter().map(|it| it.command).collect();
     commands.join(" ").replace("pollux instance set shop ", "")
+}
+
+#[test]
+fn busy_spread_queues_join_the_existing_groups() {
+    for (groups, shards, expected) in [
+        ("", 3, "keep-together='bull:*'"),
+        ("a*", 3, "keep-together='a* bull:*'"),
+        ("b*", 3, ""),
+        ("", 1, ""),
+    ] {
+        let spread_queues = [("bull:".into(), 1000), ("rq:".into(), 999)].into();
+        let profile =
+            Profile { shards, spread_queues, ..profile(&format!("keep-together={groups}")) };
+        assert_eq!(commands(&profile), expected);
+    }
 }
 
 #[test]

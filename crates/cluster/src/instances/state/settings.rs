@@ -20,6 +20,18 @@ impl State {
         let Command::ChangeSettings { name, version, params, users, what, by } = command else {
             unreachable!("{command:?} changes no settings")
         };
+        if let Some(value) = params.get(protocol::parameters::KEEP_TOGETHER) {
+            if self.globals.contains_key(name) && value.as_ref().is_some_and(|it| !it.is_empty()) {
+                return Err(Rejected::Conflict(format!(
+                    "keep-together: {name} is a global instance, which cannot have key groups"
+                )));
+            }
+            if self.migrations.contains_key(name) {
+                return Err(Rejected::Conflict(format!(
+                    "keep-together: {name} is in a migration: finish that first"
+                )));
+            }
+        }
         let instance = self.instances.get_mut(name).filter(|instance| !instance.deleting);
         let instance = instance.ok_or_else(|| Rejected::NotFound(format!("instance {name}")))?;
         let settings = &mut instance.settings;

@@ -11,6 +11,7 @@ use super::{NOT_FOR_PROXIES, count, word};
 use crate::client::Counted;
 use crate::clock::{awake_clock, monotonic_clock};
 use crate::command::{CmdResult, NodeContext};
+use crate::sharding::Standing;
 
 /// `MAP <version>`: null unless the routes of this node are newer. Then their version, and three numbers for each shard: its id, and
 /// node and incarnation of its master, or -1 twice.
@@ -40,6 +41,17 @@ pub(super) fn probe(cx: &mut NodeContext<'_>, peer: Peer, words: &[&[u8]]) -> Cm
         sharding.failures.note(proxy, down?, monotonic_clock());
     }
     map(cx, words)
+}
+
+/// `GROUPING`: the printed grouping. An error unless this node is the master, and the grouping is final.
+pub(super) fn grouping(cx: &mut NodeContext<'_>, words: &[&[u8]]) -> CmdResult {
+    count(words, 0)?;
+    let is_master = cx.node.sharding.as_ref().is_some_and(|it| it.standing == Standing::Master);
+    if !is_master || cx.command.keys.transactions.table.is_all_locked() {
+        return Err(ErrorReply::new("TRYAGAIN the key groups may change").into());
+    }
+    cx.command.reply.bulk(cx.command.keys.grouping().to_string().as_bytes());
+    Ok(())
 }
 
 /// `SCRIPT <sha>`: the text, and 1 if the script came by SCRIPT LOAD; or null.

@@ -3,7 +3,6 @@
 //! Each of the two slots may go to another shard, together with what the log says of it. So the log says what becomes of either key by
 //! itself, and not that one takes the value of the other.
 
-use base::Slot;
 use store::unfold;
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
@@ -12,7 +11,8 @@ use crate::keyspace::Keyspace;
 
 /// Whether the two keys may part.
 pub(super) fn may_part(keys: &Keyspace, from: &[u8], to: &[u8]) -> bool {
-    keys.is_global() || keys.is_sharded() && Slot::of(from) != Slot::of(to)
+    keys.is_global()
+        || keys.is_sharded() && keys.grouping().slot_of(from) != keys.grouping().slot_of(to)
 }
 
 /// Stores a copy of what `from` holds in the selected database, with its expiry, in place of what is there.

@@ -5,8 +5,8 @@ use protocol::Verb;
 use testkit::client::Client;
 use testkit::wait::until;
 use transactions::message::{
-    self, Command, Failure, Header, Id, Numbered, Request, Response, State, Step, Then, Work,
-    decode,
+    self, Command, Failure, Header, Id, Numbered, Regroup, Request, Response, State, Step, Then,
+    Work, decode,
 };
 
 use super::{LONG_MS, at, check, connect, shards, tell};
@@ -101,6 +101,46 @@ fn prepared_parts_and_decisions_survive_in_checkpoint_and_log() {
     send(&mut link, &Request::End { id: id(3), is_committed: true });
     check(&mut client, &[("GET bar", "old"), ("GET {bar}2", "decided"), ("GET hello", "new")]);
     assert_eq!(open(&mut client), 0);
+}
+
+/// Puts the groups in force for all slots. The silent shard is the primary.
+fn export(number: u64, groups: &str) -> Request {
+    let mut request = step(number, 1, &[], Then::Prepare);
+    let Request::Step(step) = &mut request else { unreachable!() };
+    step.work.locks.all = true;
+    step.work.regroup =
+        Some(Box::new(Regroup::Export(groups.parse().unwrap(), 0..base::Slot::COUNT)));
+    request
+}
+
+#[test]
+fn a_tentative_grouping_redirects_nobody_and_is_undone_even_after_a_restart() {
+    let ((dir, node, mut agent), here) = (one_node(), free_endpoint());
+    let routes = shards("0-8191", &[at(1, here)], "8192-16383");
+    tell(&mut agent, 1, routes.clone());
+    let mut client = agent.make_master(1, here, LONG_MS);
+    check(&mut client, &[("SET q:2 old EX 1000", "OK")]);
+    send(&mut node.proxy(), &export(1, "q:*"));
+    check(&mut client, &[("SAVE", "OK")]);
+
+    let node: Node = node.restart(dir.path());
+    let mut agent = node.agent();
+    tell(&mut agent, 1, routes);
+    let (mut client, mut link) = (agent.make_master(2, here, LONG_MS), node.proxy());
+    check(&mut link, &[("POLLUX GROUPING", "TRYAGAIN")]);
+    client.ask_all(&["CLUSTER KEYSLOT q:2", "GET q:2"]);
+    assert_eq!(text(&client.hear()), "Integer(11377)");
+    send(&mut link, &Request::End { id: id(1), is_committed: false });
+    assert_eq!(text(&client.hear()), "old");
+    check(&mut client, &[("PERSIST q:2", "Integer(1)"), ("CLUSTER KEYSLOT q:2", "Integer(4983)")]);
+
+    send(&mut link, &export(2, "q:*"));
+    send(&mut link, &Request::End { id: id(2), is_committed: true });
+    check(&mut link, &[("POLLUX GROUPING", "q:*")]);
+    check(
+        &mut client,
+        &[("GET q:2", "MOVED 11377"), ("DBSIZE", "Integer(0)"), ("SPUBLISH q:2 x", "Integer(0)")],
+    );
 }
 
 #[test]

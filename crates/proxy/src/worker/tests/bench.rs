@@ -9,14 +9,13 @@ use std::time::{Duration, Instant};
 use base::access::AccessRules;
 use base::routes::Routes;
 use base::{ClusterId, ProxyId};
-use net::{Admission, Driver};
+use net::Driver;
 use transactions::message::{Numbered, Request, decode};
-use wire::resp::reply::refusal_line;
 use wire::resp::request::{Progress, RequestLimits, RequestParser};
 use wire::resp::response::encode_command;
 
 use crate::conf::Conf;
-use crate::hub::{Hub, Phase, View};
+use crate::hub::{Hub, View};
 use crate::map::tests::routes;
 use crate::prober::Prober;
 use crate::settings::Settings;
@@ -105,7 +104,7 @@ impl Shard {
                     (!link.is_waiting).then(|| format!("+1-{}\r\n", self.position))
                 } else if words.starts_with("POLLUX MAP ") || words.starts_with("POLLUX PROBE ") {
                     (!link.is_waiting).then(|| self.map.to_owned())
-                } else if words == "POLLUX NOTES" {
+                } else if words == "POLLUX NOTES" || words == "POLLUX GROUPING" {
                     // The reply of an older node, which must not end the link.
                     Some("-ERR a proxy says POLLUX SERVE and what goes with it\r\n".to_owned())
                 } else if words.starts_with("POLLUX SCRIPT ") {
@@ -253,10 +252,7 @@ impl Bench {
         let hub = Arc::new(Hub::new(View {
             routes: Arc::new(routes.clone()),
             settings: settings(params, threads),
-            access: Arc::new(Admission::new(&AccessRules::default(), refusal_line)),
-            health: Arc::default(),
-            phase: Phase::Serving,
-            pause: None,
+            ..View::without_orders()
         }));
         let conf = Conf {
             cluster: ClusterId(1),

@@ -1,6 +1,8 @@
 //! Which commands wait for the earlier commands of their connection at other shards.
 
-use base::Slot;
+use std::sync::Arc;
+
+use base::{Grouping, Slot};
 use protocol::proxied::Note;
 
 use super::bench::Bench;
@@ -47,6 +49,29 @@ fn a_moving_slot_counts_as_another_shard() {
         bench.change_routes(|routes| routes.moving = [Slot::of(b"a")].into_iter().collect());
         assert_eq!(waits_at(bench, &lines), expected, "{lines:?}");
     }
+}
+
+#[test]
+fn the_keys_of_a_dissolving_group_count_as_keys_of_several_shards() {
+    for (wanted, expected) in [("a*", false), ("", true)] {
+        let bench = Bench::new(&[("keep-together", wanted)]);
+        bench.hub.change(|view| Arc::make_mut(&mut view.health).grouping = Grouping::parse(b"a*"));
+        assert_eq!(waits_at(bench, &["SET a1 1", "RPUSH a2 1"]), expected, "{wanted}");
+    }
+}
+
+#[test]
+fn a_retry_goes_by_the_grouping_of_its_own_redirect() {
+    let mut bench = Bench::new(&[]);
+    let [first, last] = [0, 2].map(|at| bench.routes.shards[at].master.as_ref().unwrap().client);
+    bench.answers(1, |_| None);
+    let mut client = bench.connect();
+    client.send(&["SET c 1", "SET g 2"]);
+    bench.until("the commands arrive", |bench| bench.heard(1).len() == 2);
+    bench.shards[1].say(&format!("-MOVED 15495 {last} a*,c*\r\n-MOVED 3300 {first} b*,g*\r\n"));
+    bench.until("the retries arrive", |bench| {
+        bench.heard(2) == ["SET c 1"] && bench.heard(0) == ["SET g 2"]
+    });
 }
 
 #[test]

@@ -1,0 +1,197 @@
+//! `keep-together`: keys move into one slot and back while clients use them.
+
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::Signal;
+use testkit::client::Response::{Integer, Null};
+use testkit::client::{Client, Response};
+use testkit::cluster::{Instance, running};
+use testkit::site::Site;
+use testkit::wait::until;
+
+use super::failures::replace_master;
+use super::{POLLUX, expect, ok, queued, string, strings, text, texts};
+use crate::e2e::load::{self, Sequel};
+
+/// Enough keys for several rounds.
+const JOBS: usize = 3000;
+/// Writes, each with a read of the result.
+const VALUES: &[(&str, &str)] = &[
+    ("SET email:meta x PXAT 99999999999999", "PEXPIRETIME email:meta"),
+    ("SADD log:{email:meta} 1 2", "SMEMBERS log:{email:meta}"),
+    ("ZADD email:delayed 1.5 a", "ZSCORE email:delayed a"),
+    ("HSET email:job a 1", "HGETALL email:job"),
+    ("HPEXPIREAT email:job 9999999999999 FIELDS 1 a", "HPEXPIRETIME email:job FIELDS 1 a"),
+    ("XADD email:events 7-1 a 1", "XRANGE email:events - +"),
+    ("XGROUP CREATE email:events workers 0", "XINFO GROUPS email:events"),
+    ("XREADGROUP GROUP workers ada STREAMS email:events >", "XPENDING email:events workers"),
+    ("SET other 1", "GET other"),
+];
+
+fn in_database_3(instance: &Instance<'_>) -> Client {
+    let mut client = instance.client();
+    assert_eq!(client.say("SELECT 3"), ok());
+    client
+}
+
+fn fill(instance: &Instance<'_>) -> Vec<Response> {
+    let mut client = in_database_3(instance);
+    let pairs = Vec::from_iter((0..JOBS).map(|number| format!("email:{number} {number}")));
+    for write in VALUES.iter().map(|it| it.0).chain([format!("MSET {}", pairs.join(" ")).as_str()])
+    {
+        let reply = client.say(write);
+        assert!(!matches!(reply, Response::Error(_)), "{reply:?}");
+    }
+    contents(instance)
+}
+
+fn contents(instance: &Instance<'_>) -> Vec<Response> {
+    let mut client = in_database_3(instance);
+    let all =
+        format!("MGET {}", Vec::from_iter((0..JOBS).map(|it| format!("email:{it}"))).join(" "));
+    VALUES.iter().map(|it| it.1).chain(["DBSIZE", &all]).map(|read| client.say(read)).collect()
+}
+
+/// The shard that has the slot of the group.
+fn home(instance: &Instance<'_>) -> usize {
+    let place = string(&instance.client().say("INFO KEY email:"));
+    place.split_once("node_index:").unwrap().1.trim().parse().unwrap()
+}
+
+/// The number of masters that have keys of the queue.
+fn shards_with_queue(instance: &Instance<'_>) -> usize {
+    let has_keys = |address: &&String| {
+        let mut client = Client::connect(address).unwrap();
+        client.say("SELECT 3");
+        !strings(&client.say("KEYS *email:*")).is_empty()
+    };
+    instance.masters().iter().filter(has_keys).count()
+}
+
+/// Increments each counter many times in a pipeline, so a command that overtakes another shows in the replies.
+fn count_in_order(mut client: Client, keys: Vec<String>) -> Sequel {
+    const DEPTH: i64 = 20;
+    let commands = Vec::from_iter((0..DEPTH).flat_map(|_| &keys).map(|key| format!("INCR {key}")));
+    load::repeat(move |number| {
+        // Limits the load.
+        thread::sleep(Duration::from_millis(5));
+        commands.iter().for_each(|command| client.ask(command));
+        for value in (number - 1) * DEPTH + 1..=number * DEPTH {
+            keys.iter().for_each(|key| assert_eq!(client.hear(), Integer(value), "{key}"));
+        }
+    })
+}
+
+#[test]
+fn a_queue_moves_into_one_shard_and_back_while_clients_use_it() {
+    let site = running(POLLUX, &["--shards", "3", "--proxies", "2", "--replicas", "0"]);
+    let instance = Instance::ready(&site, "default");
+    let (before, mut client) = (fill(&instance), instance.client());
+    let home = home(&instance);
+    let [list, stream, watched] =
+        ["email:l", "email:s", "email:w"].map(|it| instance.key((home + 1) % 3, it));
+
+    let pair = instance.keys("email:pair");
+    client.say(&format!("RPUSH {} job", pair[0]));
+    for at in 0..1000 {
+        assert_eq!(
+            client.say(&format!("RPOPLPUSH {} {}", pair[at % 2], pair[1 - at % 2])),
+            text("job")
+        );
+    }
+    until("the advice", || {
+        site.run_line("instance advise default").contains("keep-together='email:*'")
+    });
+
+    let [mut popper, mut reader, mut watcher] = [(); 3].map(|()| instance.client());
+    expect(&mut client, &stream, &[("XGROUP CREATE @ workers $ MKSTREAM", ok())]);
+    popper.ask(&format!("BLPOP {list} 0"));
+    reader.ask(&format!("XREADGROUP GROUP workers ada BLOCK 0 STREAMS {stream} >"));
+    expect(&mut watcher, &watched, &[("WATCH @", ok()), ("MULTI", ok()), ("GET other", queued())]);
+    until("the waits", || client.info_field::<u32>("clients", "blocked_clients").unwrap() == 2);
+    let counters = Vec::from_iter(instance.proxies().into_iter().map(|pid| {
+        count_in_order(instance.client_at(pid), instance.keys(&format!("email:counter{pid}")))
+    }));
+
+    site.run_line("instance set default keep-together=email:*");
+    assert_eq!(shards_with_queue(&instance), 1);
+    assert!(contents(&instance) == before);
+    expect(&mut client, &list, &[("RPUSH @ job", Integer(1))]);
+    assert_eq!(popper.hear(), texts(&[&list, "job"]));
+    expect(&mut client, &stream, &[("XADD @ 1-1 a 1", text("1-1"))]);
+    assert!(matches!(reader.hear(), Response::Array(_)));
+    expect(&mut client, &watched, &[("SET @ 1", ok())]);
+    assert_eq!(watcher.say("EXEC"), Null);
+    site.rest().get(&format!("/v1/instances/default/value?key={watched}")).good();
+    assert!(!site.run_line("instance advise default").contains("keep-together"));
+
+    // The source stays in the shard, and the destination leaves.
+    let source = instance.key(home, "email:source");
+    popper.ask(&format!("BRPOPLPUSH {source} {list} 0"));
+    until("the wait", || client.info_field::<u32>("clients", "blocked_clients").unwrap() == 1);
+    a_large_key_stops_the_change_until_the_key_is_gone(&site, &instance);
+    expect(&mut client, &source, &[("RPUSH @ job", Integer(1))]);
+    assert_eq!(popper.hear(), text("job"));
+    expect(&mut client, &list, &[("LPOP @", text("job"))]);
+    assert_eq!(shards_with_queue(&instance), 3);
+    assert!(contents(&instance) == before);
+    counters.into_iter().for_each(|check| check());
+}
+
+fn a_large_key_stops_the_change_until_the_key_is_gone(site: &Site, instance: &Instance<'_>) {
+    let (before, key, mut client) =
+        (contents(instance), instance.key(1, "email:large"), instance.client());
+    expect(&mut client, &key, &[("SETRANGE @ 69999999 x", Integer(70_000_000))]);
+    let output = site.pollux(&["instance", "set", "default", "--unset", "keep-together"]);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("larger than 64 MiB"), "{error}");
+    assert!(contents(instance) == before);
+    expect(&mut client, &key, &[("DEL @", Integer(1))]);
+    instance.wait("the end of the change", |status| status["regrouping"].is_null());
+}
+
+#[test]
+fn key_groups_survive_a_failover_scaling_a_restart_and_restores() {
+    let mut site = running(POLLUX, &["--shards", "2", "--proxies", "1"]);
+    site.run_line("instance set default --durability sync");
+    let instance = Instance::ready(&site, "default");
+    let before = fill(&instance);
+    let backup: serde_json::Value =
+        serde_json::from_str(&site.run_line("backup create default --json")).unwrap();
+    let check = |site: &Site, name: &str, after: &str| {
+        let instance = Instance::ready(site, name);
+        assert!(contents(&instance) == before, "after {after}");
+        assert_eq!(shards_with_queue(&instance), 1, "after {after}");
+    };
+
+    replace_master(&instance, 1, |pid| {
+        assert_eq!(instance.client().say("CONFIG SET keep-together email:*"), ok());
+        site.signal(pid, Signal::KILL);
+    });
+    site.run_line("instance set default keep-together=email:*");
+    check(&site, "default", "a killed master");
+
+    // The backup has the keys in their plain slots.
+    let mut client = in_database_3(&instance);
+    assert_eq!(client.say("MSET email:1 x email:2 x email:3 x email:new x email:newer x"), ok());
+    site.run(&[
+        "restore",
+        "default",
+        "--backup",
+        backup["id"].as_str().unwrap(),
+        "--keys",
+        "email:*",
+    ]);
+    check(&site, "default", "a restore of keys");
+
+    site.run_line("instance scale default --shards 3");
+    assert_eq!(home(&Instance::ready(&site, "default")), 2, "the new shard has the group");
+    check(&site, "default", "a scaling");
+    site.run_line("instance verify default");
+    site.kill_all();
+    site.up(&[]);
+    check(&site, "default", "a restart");
+    site.run_line("instance clone default copy");
+    check(&site, "copy", "a clone");
+}

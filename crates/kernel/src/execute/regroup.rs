@@ -1,0 +1,57 @@
+//! Admits and runs the steps of a change of `keep-together`.
+
+use base::Tick;
+use store::evict::Policy;
+use transactions::message::{Failure, Regroup, Step, encode};
+
+use super::ExecutionContext;
+use crate::admit;
+
+/// A flush or a swap reaches the shards at different times, and keys must not move in between. So rounds wait this long, ms.
+const WHOLE_CHANGE_MS: u64 = 3_000;
+
+const NO_ROOM: &str = "the shard that must take the keys is out of memory or disk space";
+
+impl ExecutionContext<'_> {
+    /// Whether a step may take its locks, as far as regrouping is concerned.
+    pub(super) fn admits_regroup(&self, step: &Step, now: Tick) -> bool {
+        let is_wanted = match step.work.regroup.as_deref() {
+            None => return true,
+            // All masters must have the proxy's parameter. Otherwise two proxies could move the keys back and forth.
+            Some(Regroup::Measure(groups)) => {
+                *groups == self.node.env.config.settings().keep_together
+                    && self
+                        .keys
+                        .whole_changed_at
+                        .is_none_or(|at| now.ms_since(at) >= WHOLE_CHANGE_MS)
+                    && self.node.participant.round.is_none_or(|round| round.has_rested(now))
+            }
+            Some(Regroup::Export(..) | Regroup::Import(_)) => true,
+        };
+        is_wanted
+            && step.work.locks.all
+            && self.node.moves.is_idle()
+            && admit::refuse_write(self.node).is_none()
+    }
+
+    pub(super) fn regroup(&mut self, regroup: &Regroup) -> Result<Vec<u8>, Failure> {
+        let routes = self.node.sharding.as_ref().ok_or(Failure::Unavailable)?.routes();
+        match regroup {
+            Regroup::Measure(groups) => {
+                Ok(encode(&self.keys.measure_regroup(groups, routes.shards.len())?))
+            }
+            Regroup::Export(groups, range) => {
+                let next = self.keys.grouping().with(range, groups);
+                Ok(encode(&self.keys.export_regrouped(&next, routes)?))
+            }
+            Regroup::Import(dump) => {
+                // A cache evicts when the keys are unlocked.
+                let evicts = self.node.env.config.settings().maxmemory_policy != Policy::NoEviction;
+                if self.node.is_full && !evicts || self.keys.is_disk_scarce() {
+                    return Err(Failure::Refused(NO_ROOM.to_owned()));
+                }
+                self.keys.import_regrouped(dump).map(|()| Vec::new())
+            }
+        }
+    }
+}

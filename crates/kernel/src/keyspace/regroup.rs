@@ -1,0 +1,161 @@
+//! A shard's steps in a change of `keep-together`: see `docs/design/key-groups.md`.
+//!
+//! Invariants
+//! - A transaction has locked the whole shard, and records how to undo these steps.
+//! - For clients no key changes, so there are no keyspace events, and no blocked client wakes up.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use base::routes::Routes;
+use base::{Grouping, KeyGroups, ShardId, Slot, UnixMs};
+use store::{Db, unfold};
+use transactions::message::{Dumps, Failure};
+use wire::effect::{Effect, shifted};
+use wire::record::Flags;
+use wire::varint::{put_bytes, put_u64, take_bytes, take_u64};
+
+use super::Keyspace;
+use super::tentative::UNDO_BYTES_MAX;
+use crate::clock::shift_ms;
+
+/// The work of all shards in one round, unless one plain slot needs more. All clients wait meanwhile.
+const ROUND_SCANNED_KEYS: usize = 50_000;
+const ROUND_MOVED_BYTES: usize = 1 << 20;
+/// A round that must search a large group moves this much more for each searched key. That bounds the number of such searches.
+const BYTES_PER_SEARCHED_KEY: usize = 16;
+/// Moving a key takes about as long as moving this many bytes of its value.
+const KEY_COST_BYTES: usize = 1 << 10;
+/// A round searches whole slots. A larger slot would stop the executor for too long.
+const SLOT_KEYS_MAX: usize = 2_000_000;
+/// The number of elements by which the size of a collection is estimated.
+const SAMPLES: usize = 64;
+
+fn too_large() -> Failure {
+    let limit = UNDO_BYTES_MAX >> 20;
+    Failure::Refused(format!(
+        "a key that must move is larger than {limit} MiB. Trim or delete that key"
+    ))
+}
+
+/// How many of the `costs` fit into the budget, but at least 1.
+fn affordable(costs: impl Iterator<Item = usize>, budget: usize) -> usize {
+    let mut sum = 0;
+    let fitting = costs.take_while(|cost| {
+        sum += cost;
+        sum <= budget
+    });
+    fitting.count().max(1)
+}
+
+impl Keyspace {
+    /// The next range of plain slots in which `wanted` is not in force.
+    pub(crate) fn measure_regroup(
+        &self,
+        wanted: &KeyGroups,
+        shards: usize,
+    ) -> Result<Option<Range<usize>>, Failure> {
+        let Some(start) = self.grouping().first_difference(wanted) else { return Ok(None) };
+        let dbs = Vec::from_iter(
+            (0..self.databases()).map(|db| self.store.db(db)).filter(|db| !db.is_empty()),
+        );
+        let keys_in = |slot| dbs.iter().map(|db| db.slot_len(slot)).sum::<usize>();
+        let count =
+            affordable(Slot::range(start..Slot::COUNT).map(keys_in), ROUND_SCANNED_KEYS / shards);
+        let next = self.grouping().with(&(start..start + count), wanted);
+        let searched = self.grouping().slots_changed_by(&next);
+        if let Some(slot) = searched.iter().find(|it| keys_in(*it) > SLOT_KEYS_MAX) {
+            let slot = slot.get();
+            return Err(Failure::Refused(format!(
+                "slot {slot} has more than {SLOT_KEYS_MAX} keys. Delete some of them"
+            )));
+        }
+        let mut bytes = vec![0; count];
+        self.store.for_each_regrouped(&next, |_, entry| {
+            bytes[Slot::of(entry.key()).index() - start] +=
+                KEY_COST_BYTES + Db::usage_of(entry, SAMPLES);
+        });
+        if bytes[0] > UNDO_BYTES_MAX {
+            return Err(too_large());
+        }
+        let budget = (ROUND_MOVED_BYTES / shards)
+            .max(BYTES_PER_SEARCHED_KEY * self.count_in(&searched))
+            .min(UNDO_BYTES_MAX / 4);
+        Ok(Some(start..start + affordable(bytes.into_iter(), budget)))
+    }
+
+    /// Removes the keys to which `next` gives another slot, and puts `next` in force.
+    ///
+    /// A dump has the shard's time and lead, and then effects with their databases. The first effect on each key deletes the key.
+    pub(crate) fn export_regrouped(
+        &mut self,
+        next: &Grouping,
+        routes: &Routes,
+    ) -> Result<Dumps, Failure> {
+        let (mut keys, mut dumps) = (Vec::new(), BTreeMap::<ShardId, Vec<u8>>::new());
+        self.store.for_each_regrouped(next, |db, entry| keys.push((db, entry.key().to_vec())));
+        for (db, key) in &keys {
+            // A key in another shard's slot is a leftover of a slot move.
+            if self.serves(key) {
+                let route = routes.shard_of(next.slot_of(key)).ok_or(Failure::Unavailable)?;
+                self.dump_key(*db, key, dumps.entry(route.shard).or_default())?;
+            }
+            self.put_down(*db, &Effect::Delete { key }, Flags::NONE);
+        }
+        self.apply_in(0, &Effect::SetGrouping { text: next.to_string().as_bytes() }, Flags::NONE);
+        if self.is_step_too_large() { Err(too_large()) } else { Ok(dumps.into_iter().collect()) }
+    }
+
+    fn dump_key(&self, db: u16, key: &[u8], dump: &mut Vec<u8>) -> Result<(), Failure> {
+        if dump.is_empty() {
+            put_u64(dump, self.log_time().0);
+            put_u64(dump, self.lead_ms.cast_unsigned());
+        }
+        let (entry, mut encoded) =
+            (self.store.db(db).get(key).expect("the key was found"), Vec::new());
+        let mut put = |effect: Effect<'_>| {
+            if dump.len() <= UNDO_BYTES_MAX {
+                encoded.clear();
+                effect.encode(&mut encoded);
+                put_u64(dump, db.into());
+                put_bytes(dump, &encoded);
+            }
+        };
+        put(Effect::Delete { key });
+        unfold(key, entry.value(), entry.expiry(), &mut put);
+        if dump.len() > UNDO_BYTES_MAX { Err(too_large()) } else { Ok(()) }
+    }
+
+    /// Stores the keys of a dump.
+    pub(crate) fn import_regrouped(&mut self, dump: &[u8]) -> Result<(), Failure> {
+        self.check_room([dump.len()].into_iter()).map_err(|_| too_large())?;
+        self.apply_dump(dump).ok_or(Failure::Unavailable)?;
+        if self.is_step_too_large() { Err(too_large()) } else { Ok(()) }
+    }
+
+    /// `None`: the dump is malformed, or has a key of another shard.
+    fn apply_dump(&mut self, mut dump: &[u8]) -> Option<()> {
+        let (there, lead_ms) = (UnixMs(take_u64(&mut dump)?), take_u64(&mut dump)?.cast_signed());
+        // The dump was made between the first step at this shard and this step.
+        let shift_ms =
+            shift_ms(self.lead_ms.checked_sub(lead_ms)?, Some(there), (self.now, self.log_time()));
+        // After the loss of a shard, a key may exist twice. The copy that is already in its slot stays.
+        let mut is_kept = false;
+        while !dump.is_empty() {
+            let db =
+                u16::try_from(take_u64(&mut dump)?).ok().filter(|db| *db < self.databases())?;
+            match Effect::decode(take_bytes(&mut dump)?).ok()? {
+                Effect::Delete { key } if !self.serves(key) => return None,
+                effect @ Effect::Delete { key } => {
+                    is_kept = self.store.db(db).get(key).is_some();
+                    if !is_kept {
+                        self.put_down(db, &effect, Flags::NONE);
+                    }
+                }
+                _ if is_kept => {}
+                effect => self.put_down_after_delete(db, &shifted(effect, shift_ms)),
+            }
+        }
+        Some(())
+    }
+}

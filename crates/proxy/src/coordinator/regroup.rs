@@ -1,0 +1,118 @@
+//! Moves keys until `keep-together` is in force at all masters: see `docs/design/key-groups.md`.
+//!
+//! Each round is a transaction, and the masters say where it begins. So any proxy can continue the work of any other proxy.
+
+use std::cell::RefCell;
+use std::ops::Range;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use base::{KeyGroups, ShardId, Slot};
+use tracing::{info, warn};
+use transactions::coordinator::{Attempt, Batch};
+use transactions::message::{Client, Dumps, Failure, Locks, Regroup, Work, decode};
+
+use super::job::first_id;
+use super::links::{Caller, MasterLinks};
+use crate::conf::Conf;
+use crate::env::Env;
+use crate::hub::{Hub, Phase};
+
+/// The pause after the last round, and the longer pause if a master has refused that round, ms.
+const PAUSE_MS: u64 = 500;
+const REFUSED_PAUSE_MS: u64 = 5_000;
+
+/// Runs rounds on a thread that exists only while there is work.
+#[derive(Debug, Default)]
+pub(crate) struct Regrouper {
+    running: Option<JoinHandle<()>>,
+    /// When the last thread began or ended.
+    active_ms: u64,
+}
+
+impl Regrouper {
+    /// `is_due`: all masters answer, and some have other groups than the parameter. Never waits.
+    pub(crate) fn turn(&mut self, conf: &Arc<Conf>, hub: &Arc<Hub>, is_due: bool) {
+        if self.running.take_if(|thread| thread.is_finished()).is_some() {
+            self.active_ms = hub.now_ms();
+        }
+        let pause_ms =
+            if hub.view().regroup_error().is_some() { REFUSED_PAUSE_MS } else { PAUSE_MS };
+        if !is_due || self.running.is_some() || hub.now_ms() < self.active_ms + pause_ms {
+            return;
+        }
+        self.active_ms = hub.now_ms();
+        let (env, hub) = (Env::new(0, Arc::clone(conf), Arc::clone(hub)), Arc::clone(hub));
+        let started = MasterLinks::new(env).and_then(|links| {
+            let work =
+                move || run_rounds(Caller { hub: &hub, links: &RefCell::new(links), number: 0 });
+            thread::Builder::new().name("regrouper".to_owned()).spawn(work)
+        });
+        self.running =
+            started.inspect_err(|error| warn!(%error, "cannot begin to regroup keys")).ok();
+    }
+}
+
+fn run_rounds(caller: Caller<'_>) {
+    let (hub, mut id) = (caller.hub, first_id());
+    while hub.view().phase == Phase::Serving {
+        let ((view, map), began_ms) = (caller.links.borrow_mut().refresh(), hub.now_ms());
+        let (groups, shards) =
+            (&view.settings.keep_together, Vec::from_iter(map.shards().iter().map(|it| it.shard)));
+        let client = Client { user: b"default".to_vec(), ..Client::default() };
+        let mut attempt =
+            Attempt::new(caller, id.advance(), view.confirmed_version(), client, Batch::new());
+        let result = caller.block_on(round(&mut attempt, &shards, groups));
+        match caller.block_on(attempt.finish(result)) {
+            Ok(Slot::COUNT) => return info!(%groups, "keep-together is in force"),
+            Ok(_) => thread::sleep(Duration::from_millis(
+                Regroup::REST_FACTOR * (hub.now_ms() - began_ms + 2),
+            )),
+            Err(Failure::Refused(why)) if hub.view().regroup_error() != Some(&why) => {
+                warn!(%groups, why, "keep-together cannot be put in force");
+                return hub.change(|view| view.regroup_refusal = Some((groups.clone(), why)));
+            }
+            Err(_) => return,
+        }
+    }
+}
+
+/// Regroups the next range of plain slots, and returns the end of that range.
+async fn round(
+    attempt: &mut Attempt<Caller<'_>>,
+    shards: &[ShardId],
+    groups: &KeyGroups,
+) -> Result<usize, Failure> {
+    let mut range = Slot::COUNT..Slot::COUNT;
+    for shard in shards {
+        let reply = step(attempt, *shard, Regroup::Measure(groups.clone())).await?;
+        if let Some(own) = decode::<Option<Range<usize>>>(&reply).ok_or(Failure::Unavailable)? {
+            range = range.start.min(own.start)..range.end.min(own.end);
+        }
+    }
+    let mut dumps = Dumps::new();
+    for shard in shards.iter().filter(|_| !range.is_empty()) {
+        let reply = step(attempt, *shard, Regroup::Export(groups.clone(), range.clone())).await?;
+        dumps.extend(decode::<Dumps>(&reply).ok_or(Failure::Unavailable)?);
+    }
+    for (shard, dump) in dumps {
+        // A master with older routes may name a shard that is gone.
+        if !shards.contains(&shard) {
+            return Err(Failure::Unavailable);
+        }
+        step(attempt, shard, Regroup::Import(dump)).await?;
+    }
+    Ok(range.end)
+}
+
+async fn step(
+    attempt: &mut Attempt<Caller<'_>>,
+    shard: ShardId,
+    regroup: Regroup,
+) -> Result<Vec<u8>, Failure> {
+    let locks = Locks { all: true, ..Locks::default() };
+    let work = Work { locks, regroup: Some(Box::new(regroup)), ..Work::default() };
+    let replies = attempt.run(Batch::from([(shard, work)]), false).await?;
+    replies.into_values().flatten().next().ok_or(Failure::Unavailable)
+}
