@@ -19,6 +19,7 @@ mod footprint;
 mod full_load;
 mod hot_key;
 mod instructions;
+mod keep_together;
 mod load;
 mod mastership;
 mod mistakes;
@@ -69,6 +70,7 @@ enum Task {
     Follow(follow::Options),
     Footprint(footprint::Options),
     HotKey(hot_key::Options),
+    KeepTogether(keep_together::Options),
     Instructions(instructions::Options),
     #[command(name = awake::TASK, hide = true)]
     KeepAwake,
@@ -119,6 +121,7 @@ fn main() -> ExitCode {
         Task::Flood(options) => awake::during(|| flood::run(root, options)),
         Task::Follow(options) => follow::run(root, options),
         Task::Footprint(options) => footprint::run(root, options),
+        Task::KeepTogether(options) => awake::during(|| keep_together::run(root, options)),
         Task::HotKey(options) => awake::during(|| hot_key::run(root, options)),
         Task::Instructions(options) => instructions::run(root, options),
         Task::KeepAwake => awake::run(),
@@ -179,6 +182,7 @@ mod tests {
             "flood",
             "footprint",
             "hot-key",
+            "keep-together",
             "instructions",
             "load",
             "moves",

@@ -38,6 +38,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
         weight: 1,
         run: proxy_mode,
     },
+    Operation {
+        name: "groups",
+        what: "keys are kept together, or spread again",
+        weight: 4,
+        run: groups,
+    },
     Operation { name: "backup", what: "a backup", weight: 2, run: |one| backup(one).map(drop) },
     Operation { name: "restore", what: "a backup becomes a new instance", weight: 3, run: restore },
     Operation { name: "in-place", what: "a restore in place", weight: 1, run: in_place },
@@ -157,7 +163,8 @@ fn other_shards(operator: &mut Operator<'_>) -> Result<String> {
 }
 
 fn size(operator: &mut Operator<'_>) -> Result<()> {
-    let (proxies, replicas) = (operator.random.between(1, 3), operator.random.between(1, 2));
+    // With more proxies than hosts, a removed proxy hands its clients over.
+    let (proxies, replicas) = (operator.random.between(1, 5), operator.random.between(1, 2));
     operator
         .command(&format!("instance scale {INSTANCE} --proxies {proxies} --replicas {replicas}"))
 }
@@ -247,12 +254,21 @@ pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
 /// The order stays for the next operations. Transactions become atomic again, because the bank needs that.
 fn proxy_mode(operator: &mut Operator<'_>) -> Result<()> {
     let order = *operator.random.pick(&["wakeups", "full", "shard"]);
-    let mode = *operator.random.pick(&["no", "yes"]);
+    let [mode, disconnects] = [(); 2].map(|()| *operator.random.pick(&["no", "yes"]));
     operator.command(&format!(
-        "instance set {INSTANCE} proxy-order={order} cross-slot-transactions={mode}"
+        "instance set {INSTANCE} proxy-order={order} cross-slot-transactions={mode} proxy-disconnect-on-failure={disconnects}"
     ))?;
     shards(operator)?;
     operator.command(&format!("instance set {INSTANCE} cross-slot-transactions=atomic"))
+}
+
+/// The groups stay for the next operations. The patterns cover all types, and the hot keys.
+fn groups(operator: &mut Operator<'_>) -> Result<()> {
+    let mut patterns =
+        vec!["s*", "list:*,zset:*", "hash:*", "transaction:*", "deadline:*,newer*", "hot:*"];
+    patterns.retain(|_| operator.random.chance(50));
+    // A space would end the argument.
+    operator.command(&format!("instance set {INSTANCE} keep-together={}", patterns.join("\t")))
 }
 
 fn version(operator: &mut Operator<'_>) -> Result<()> {

@@ -178,6 +178,16 @@ impl<'s> Operator<'s> {
 
     /// Reads all data of the instance at a port, and says when that was.
     pub(super) fn read(&mut self, port: u16) -> Result<(Contents, Window)> {
+        // SCAN may miss a key that gets another slot.
+        self.wait(|operator| {
+            let status = operator.json("status")?;
+            let is_regrouping = |it: &Value| it["deleting"] != true && it["regrouping"].is_object();
+            ensure!(
+                !list(&status["instances"]).iter().any(is_regrouping),
+                "keys are being regrouped"
+            );
+            Ok(())
+        })?;
         self.insist(|operator| operator.read_once(port))
     }
 
