@@ -52,6 +52,7 @@ fn list<'a, T: std::fmt::Display>(all: &[T]) -> Vec<Word<'a>> {
 }
 
 /// How an effect reads.
+#[expect(clippy::too_many_lines, reason = "one arm for each effect")]
 pub(super) fn tell<'a>(effect: &Effect<'a>) -> Told<'a> {
     let told = |name, key: &'a [u8], words| Told { name, keys: vec![key], words };
     let of_two =
