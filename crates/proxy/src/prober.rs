@@ -239,7 +239,7 @@ impl Prober {
                 probe.refusing_ms = reply.starts_with(b"-").then_some(since);
                 continue;
             }
-            // Only GROUPING is answered with a string. An error says nothing about the routes.
+            // A string is the reply to GROUPING. Errors are skipped, because they contain no routes.
             if let Some(grouping) = Raw(reply).text().ok().and_then(Grouping::parse) {
                 probe.grouping = Some((grouping, self.now_ms));
                 continue;

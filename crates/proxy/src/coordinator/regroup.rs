@@ -32,7 +32,9 @@ pub(crate) struct Regrouper {
 }
 
 impl Regrouper {
-    /// `is_due`: all masters answer, and some have other groups than the parameter. Never waits.
+    /// Starts moving keys in a background thread if `is_due` is set. Does not block.
+    ///
+    /// The caller sets `is_due` when all masters are reachable and the key groups of any master differ from `keep-together`.
     pub(crate) fn turn(&mut self, conf: &Arc<Conf>, hub: &Arc<Hub>, is_due: bool) {
         if self.running.take_if(|thread| thread.is_finished()).is_some() {
             self.active_ms = hub.now_ms();
