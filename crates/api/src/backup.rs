@@ -611,6 +611,9 @@ pub struct Restoring {
     pub replaces: Option<String>,
 }
 
+/// The longest time that a deletion for good waits for the archive, ms.
+pub const ARCHIVE_WAIT_MS_MAX: u64 = 60_000;
+
 /// `GET /v1/deleted`: an instance in the recycle bin.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedInstance {

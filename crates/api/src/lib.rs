@@ -64,11 +64,11 @@ pub use alarm::{
 pub use audit::{AuditEntry, RECORDS_COUNT_MAX};
 pub use backoff::Backoff;
 pub use backup::{
-    ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy, ChangeBackupPolicy,
-    Check, CheckOutcome, DeletedInstance, Description, Destination, Examples, ExportBackup,
-    Exported, FindBackups, FormerName, JobResult, JobState, JobStatus, KeysOutcome, KeysRequest,
-    LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, RestoreRequest, Restored,
-    Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob, TransferReport,
+    ARCHIVE_WAIT_MS_MAX, ArchiveOrder, ArchiveState, Backup, BackupFile, BackupOrder, BackupPolicy,
+    ChangeBackupPolicy, Check, CheckOutcome, DeletedInstance, Description, Destination, Examples,
+    ExportBackup, Exported, FindBackups, FormerName, JobResult, JobState, JobStatus, KeysOutcome,
+    KeysRequest, LogNeed, NEVER, Origin, Point, RecoveryPlan, RecoveryStatus, RestoreRequest,
+    Restored, Restoring, SHARED, Seed, ShardPlan, Target, TargetNode, TransferJob, TransferReport,
     TransferTask, Undelete, is_shared,
 };
 pub use browse::{

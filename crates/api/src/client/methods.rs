@@ -10,20 +10,20 @@ use super::{
 };
 use crate::routes::*;
 use crate::{
-    Access, AccessGroup, AccessGroups, AddContact, AddServer, Advice, AlarmRule, Alarms, ApiToken,
-    Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX, CertificateRequest, ChangeAccess, ChangeAlarm,
-    ChangeBackupPolicy, ChangeGlobal, ChangeGroup, ChangeHost, ChangeInstance, ChangePerson,
-    ChangeSpec, ClusterStatus, Contact, CreateGlobal, CreateInstance, CreateInvite, CreateLink,
-    CreateToken, CutoverOutcome, CutoverRequest, DeletedInstance, DrillPlan, DrillRequest,
-    EraseRequest, ErrorCode, Event, ExportBackup, FailoverOutcome, FailoverRequest, FindBackups,
-    GlobalConflict, GlobalInvite, GlobalStatus, Health, HostOrders, HostReport, HostStatus,
-    HotKeys, ImportRequest, InstanceSettings, InstanceStatus, InstanceSummary, InviteStatus,
-    Invited, JobStatus, JoinAnswer, JoinGlobal, JoinRequest, LatestMetrics, LeaveGlobal, Link,
-    MailServer, MetricsReport, MigrationPlan, NewSilence, OpenSession, OperationStatus, Person,
-    PromotePlan, PromoteRegion, RestoreRequest, RestoreShard, SURVEY_MS_MAX, ScalePlan,
-    ScaleRequest, ServerAdded, Settings, SignInWays, Silence, Spec, StartMigration, Status,
-    TokenCreated, TopKeysAnswer, TransferReport, TrustStatus, Undelete, VerifyGlobal,
-    VerifyOrdered,
+    ARCHIVE_WAIT_MS_MAX, Access, AccessGroup, AccessGroups, AddContact, AddServer, Advice,
+    AlarmRule, Alarms, ApiToken, Backup, BackupPolicy, BigKeys, COMPARING_MS_MAX,
+    CertificateRequest, ChangeAccess, ChangeAlarm, ChangeBackupPolicy, ChangeGlobal, ChangeGroup,
+    ChangeHost, ChangeInstance, ChangePerson, ChangeSpec, ClusterStatus, Contact, CreateGlobal,
+    CreateInstance, CreateInvite, CreateLink, CreateToken, CutoverOutcome, CutoverRequest,
+    DeletedInstance, DrillPlan, DrillRequest, EraseRequest, ErrorCode, Event, ExportBackup,
+    FailoverOutcome, FailoverRequest, FindBackups, GlobalConflict, GlobalInvite, GlobalStatus,
+    Health, HostOrders, HostReport, HostStatus, HotKeys, ImportRequest, InstanceSettings,
+    InstanceStatus, InstanceSummary, InviteStatus, Invited, JobStatus, JoinAnswer, JoinGlobal,
+    JoinRequest, LatestMetrics, LeaveGlobal, Link, MailServer, MetricsReport, MigrationPlan,
+    NewSilence, OpenSession, OperationStatus, Person, PromotePlan, PromoteRegion, RestoreRequest,
+    RestoreShard, SURVEY_MS_MAX, ScalePlan, ScaleRequest, ServerAdded, Settings, SignInWays,
+    Silence, Spec, StartMigration, Status, TokenCreated, TopKeysAnswer, TransferReport,
+    TrustStatus, Undelete, VerifyGlobal, VerifyOrdered,
 };
 
 /// Defines methods of [`Client`]: `name(parameters of path and query; body) -> response = route, timeouts;`
@@ -75,7 +75,7 @@ const PROBES_STORE: Timeouts = Timeouts {
 };
 /// The config server asks other regions, and waits for a region that does not answer.
 const ASKS_REGIONS: Timeouts = PROBES_STORE;
-/// The config server waits for archives, or has nodes count their keys.
+/// The config server has nodes count their keys.
 const AWAITS_HOSTS: Timeouts = PROBES_STORE;
 /// An agent reports metrics once a second, so a late report is useless.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -222,8 +222,9 @@ impl Client {
 
     /// Removes the data of an instance for good, also if the instance is in the recycle bin.
     pub async fn remove_instance(&self, name: &str) -> Result<InstanceStatus, ClientError> {
-        self.call_within(DELETE_INSTANCE, &[("name", name), ("now", "true")], &(), AWAITS_HOSTS)
-            .await
+        let wait_ms = ARCHIVE_WAIT_MS_MAX.to_string();
+        let arguments = [("name", name), ("now", "true"), ("archive_wait_ms", &wait_ms)];
+        self.call_within(DELETE_INSTANCE, &arguments, &(), longer_by(ARCHIVE_WAIT_MS_MAX)).await
     }
 
     /// Undoes a restore in place, even if keys were restored since.

@@ -25,7 +25,7 @@ pub const DELETE_INSTANCE: Call<(), InstanceStatus> = delete(
     ADMINISTRATOR,
     "Delete an instance: its name and port are free, and for 7 days it can come back with its data",
 )
-.query(&[query::NOW]);
+.query(&[query::NOW, query::ARCHIVE_WAIT_MS]);
 pub const ADVICE: Call<(), Advice> = get(
     "/v1/instances/{name}/advice",
     VIEWER,

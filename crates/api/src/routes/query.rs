@@ -26,6 +26,11 @@ pub(super) const ALL: Parameter =
     text("all", "With any value: all metrics, even if this server does not lead.");
 pub(super) const ANY_PORT: Parameter =
     boolean("any_port", "`true`: if the port is taken, the instance gets the next free one.");
+pub(super) const ARCHIVE_WAIT_MS: Parameter = integer(
+    "archive_wait_ms",
+    "With `now`: the longest wait until the archive has the last writes. Then the data is removed, with a warning in `effects`. \
+     Default: 7000. Values above 60000 count as 60000.",
+);
 pub(super) const BEFORE: Parameter = integer("before", "Only entries with a lower number.");
 pub(super) const CODE: Parameter =
     text("code", "The authorization code from the provider of OpenID Connect.");

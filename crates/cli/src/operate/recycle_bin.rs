@@ -1,5 +1,6 @@
 //! `pollux instance delete`, `undelete`, `erase` and `list --deleted`.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -12,10 +13,12 @@ use super::connection::{connect, unreachable};
 use super::set::tell_when_served;
 use super::watch;
 use crate::args;
-use crate::out::{Trouble, say, say_json, table, trimmed, utc};
+use crate::out::{Trouble, say, say_error, say_json, table, trimmed, utc};
 
 /// How long `instance delete` waits until the nodes have ended and the name is free.
 const DELETED: Duration = Duration::from_secs(15);
+/// After this time `instance delete --now` says why it waits.
+const SILENT_WAIT: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 pub(super) async fn delete_as_asked(args: &args::Delete) -> Result<()> {
@@ -51,7 +54,14 @@ pub(super) async fn delete(client: &Client, name: &str) -> Result<(), ClientErro
 }
 
 async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
-    let removed = client.remove_instance(name).await?;
+    let mut removal = pin!(client.remove_instance(name));
+    let removed = match tokio::time::timeout(SILENT_WAIT, &mut removal).await {
+        Ok(removed) => removed?,
+        Err(_) => {
+            say_error(format_args!("waiting until the archive has the last writes of {name}"));
+            removal.await?
+        }
+    };
     removed.effects.iter().for_each(|effect| say(format_args!("warning: {effect}")));
     until_gone(client, name, None).await?;
     say(format_args!(

@@ -51,35 +51,6 @@ pub fn has_all_until(
     is_older || instance.shards.iter().all(has_all)
 }
 
-/// Whether stores have the writes from before the moment `asked`. `None`: waiting is of no use, because nothing archives them.
-pub fn has_last_writes(
-    desired: &State,
-    observed: &Observed,
-    name: &str,
-    asked: (UnixMs, Tick),
-    now: Tick,
-) -> Option<bool> {
-    let instance =
-        desired.instances.get(name).filter(|it| !it.deleting && !desired.is_restoring(it))?;
-    let policy = desired.backups_of(name).policy;
-    if policy.window_seconds == 0
-        || desired.sources.contains_key(name)
-        || observed.backups.workers(&policy.store, now).is_empty()
-    {
-        return None;
-    }
-    let mut has_all = true;
-    for shard in instance.shards.iter().filter_map(|id| desired.shards.get(id)) {
-        let master = observed.live_master(desired, shard, now)?;
-        let archives = observed.backups.archives(instance).filter(|(_, it)| it.shard == shard.id);
-        let end = archives.filter_map(|(_, it)| Some(it.reach?.1.position)).max();
-        let is_fresh = observed.nodes.get(&master.node)?.answered_at > asked.1.plus_ms(LEVEL_MS);
-        let is_level = is_fresh && (master.opid == 0 || end >= Some(master.position()));
-        has_all &= is_level || observed.backups.is_whole(shard, asked.0, now);
-    }
-    Some(has_all)
-}
-
 /// Whether a store has an op. Of several shards nobody knows which one it belongs to.
 pub fn has_op(observed: &Observed, instance: &Instance, op: Position) -> bool {
     let mut archives = observed.backups.archives(instance);

@@ -7,9 +7,12 @@ use base::{NodeId, ShardId, Tick};
 
 use crate::backups::model::BackupChange;
 use crate::hosts::clocks;
-use crate::observed::{FRESH_MS, Observed};
+use crate::observed::Observed;
 use crate::restore::model::Deleted;
 use crate::state::{Command, Node, State};
+
+/// A host that is silent for no longer than this may be only busy, ms.
+const BUSY_MS_MAX: u64 = 5_000;
 
 /// The next commands for the recycle bin.
 pub(crate) fn step(desired: &State, observed: &Observed, now: Tick) -> Vec<Command> {
@@ -60,7 +63,7 @@ pub fn ended(observed: &Observed, gone: &Deleted) -> BTreeSet<ShardId> {
 /// Whether all hosts that are heard say that no process of the instance runs.
 pub fn is_stopped(observed: &Observed, gone: &Deleted, now: Tick) -> bool {
     let mut heard =
-        gone.nodes.iter().filter(|node| observed.host_silent_ms(&node.host, now) <= FRESH_MS);
+        gone.nodes.iter().filter(|node| observed.host_silent_ms(&node.host, now) <= BUSY_MS_MAX);
     heard.all(|node| observed.is_at_rest(node.id))
 }
 

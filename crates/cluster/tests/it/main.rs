@@ -9,6 +9,7 @@ mod contract;
 mod cutover;
 mod drill;
 mod global;
+mod last_writes;
 mod lease;
 mod masters;
 mod migration;

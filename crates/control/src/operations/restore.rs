@@ -16,8 +16,8 @@ use api::{
     Target, TransferTask, is_shared,
 };
 use base::{UnixMs, clock};
-use cluster::backups;
 use cluster::backups::model::{BackupChange, Backups};
+use cluster::backups::{self, Archiving, LastWrites};
 use cluster::instances::fit;
 use cluster::operations::model::{Phase, RECENT_MS, Restore, is_recent};
 use cluster::restore::model::{RecoveryChange, Restoration};
@@ -42,6 +42,8 @@ const ARCHIVED_MAX: Duration = Duration::from_secs(60);
 const REPLACED_MAX: Duration = Duration::from_secs(10);
 /// A shard without a master for this long writes nothing new, so the store has its newest data.
 const UNLED_MAX: Duration = Duration::from_secs(10);
+/// An agent gives up the delivery of a report about archives after this time, ms.
+const REPORT_LATE_MS: u64 = 5_000;
 /// A restore is given up when a host has been in trouble for this long.
 const TROUBLE_MAX: Duration = Duration::from_secs(120);
 /// A load renews [`Restore::attended`] this often. That starts the phase again, so the time must exceed `TROUBLE_MAX`.
@@ -435,16 +437,23 @@ async fn until_archived(runner: &Runner, target: &Target, asked: UnixMs) -> Resu
         Target::Backup(_) => return Ok(()),
     };
     let (name, begun) = (runner.name(), Instant::now());
+    let (mut writes, mut led_at) = (LastWrites::default(), begun);
     let archived = runner.until(|state, observed, now| {
         let keeps_log = state.backups_of(name).policy.window_seconds > 0;
         let Some(instance) = state.instances.get(name).filter(|_| keeps_log) else {
             return Ok(Progress::Done(()));
         };
         let mut shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
-        let is_led = shards.all(|shard| observed.live_master(state, shard, now).is_some());
+        if shards.all(|shard| observed.live_master(state, shard, now).is_some()) {
+            led_at = Instant::now();
+        }
         let has_op = matches!(target, Target::Op(op) if backups::has_op(observed, instance, *op));
+        // Only the time covers changes of settings. A late report overstates that time, so the ops must confirm a close result.
+        let is_unconfirmed =
+            matches!(writes.poll(state, observed, name, now), Archiving::Pending(_));
+        let until = until.plus_ms(if is_unconfirmed { REPORT_LATE_MS } else { 0 });
         let has_all = has_op || backups::has_all_until(state, observed, instance, until, now);
-        if has_all || !is_led && begun.elapsed() >= UNLED_MAX {
+        if has_all || led_at.elapsed() >= UNLED_MAX {
             return Ok(Progress::Done(()));
         }
         let unarchived = backups::why_unarchived(state, name);

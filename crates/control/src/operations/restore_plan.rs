@@ -46,7 +46,7 @@ pub(super) async fn plan_up_to_writes(
         (joined, warnings) = plan(runner, store, origin, target).await?;
     }
     let at = joined.plan.at_ms;
-    if at.plus_ms(if waits { 0 } else { CUT_LATE_MS }) < written {
+    if at.plus_ms(if *target == Target::Newest { 0 } else { CUT_LATE_MS }) < written {
         let (from, to) = (DateTime::of(at), DateTime::of(written));
         warnings.push(format!(
             "writes between {from} and {to} are left out: the shards have no moment in common in that time"

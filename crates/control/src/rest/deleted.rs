@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use api::{
-    ApiError, DeletedInstance, EraseRequest, ErrorCode, InstanceSummary, OperationKind, Undelete,
+    ARCHIVE_WAIT_MS_MAX, ApiError, DeletedInstance, EraseRequest, ErrorCode, InstanceSummary,
+    OperationKind, Undelete,
 };
 use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use cluster::backups;
 use cluster::backups::model::BackupChange;
+use cluster::backups::{self, Archiving, LastWrites};
 use cluster::observed::Observed;
 use cluster::restore::model::{Keep, Undeletion};
 use cluster::restore::{self, recycle_bin};
@@ -28,8 +29,8 @@ use crate::operations::undo::until_stopped;
 
 /// How long deleted instances can come back: 7 days.
 const KEPT_MS: u64 = 7 * 86_400_000;
-/// Archives look at the log every 5 s, and older clients give a request up after 10 s.
-const ARCHIVED_MAX: Duration = Duration::from_secs(7);
+/// The default wait for the archive, ms: clients up to 0.3.0 give a request up after 10 s.
+const ARCHIVE_WAIT_MS: u64 = 7_000;
 
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<DeletedInstance>>, Failure> {
     Ok(Json(app.controller.with(|state, _, _| recycle_bin::list(state))?))
@@ -49,21 +50,23 @@ pub(super) fn has_nothing(state: &Desired, observed: &Observed, name: &str) -> b
     instance.deleting || is_copy || !has_data
 }
 
-/// Waits until the archive has the last writes of an instance that is about to be removed. Returns a warning if it lacks some.
-pub(super) async fn until_archived(app: &App, name: &str) -> Result<Option<String>, ApiError> {
-    let controller = &app.controller;
-    let asked = controller.with(|_, observed, now| (observed.backups.time, now))?;
-    let is_archived = |state: &Desired, observed: &Observed, now| {
-        backups::has_last_writes(state, observed, name, asked, now)
-    };
-    controller
-        .wait(ARCHIVED_MAX, |state, observed, now| is_archived(state, observed, now) != Some(false))
-        .await?;
-    controller.with(|state, observed, now| {
-        let is_expected =
-            !has_nothing(state, observed, name) && state.backups_of(name).policy.window_seconds > 0;
-        (is_expected && is_archived(state, observed, now) != Some(true))
-            .then(|| format!("the archive of {name} may lack its last writes"))
+/// Waits until the archive has the last writes of an instance that is about to be removed. Returns a warning if writes may be missing.
+pub(super) async fn until_archived(
+    app: &App,
+    name: &str,
+    wait_ms: Option<u64>,
+) -> Result<Option<String>, ApiError> {
+    let limit = Duration::from_millis(wait_ms.unwrap_or(ARCHIVE_WAIT_MS).min(ARCHIVE_WAIT_MS_MAX));
+    let mut writes = LastWrites::default();
+    let settled = app.controller.wait(limit, |state, observed, now| {
+        !matches!(writes.poll(state, observed, name, now), Archiving::Pending(_))
+    });
+    settled.await?;
+    app.controller.with(|state, observed, now| match writes.poll(state, observed, name, now) {
+        Archiving::Pending(why) | Archiving::Failed(why) if !has_nothing(state, observed, name) => {
+            Some(format!("the archive of {name} may lack its last writes: {why}"))
+        }
+        _ => None,
     })
 }
 

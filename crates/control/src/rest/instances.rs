@@ -375,6 +375,7 @@ pub(super) struct Deletion {
     /// For good, data included.
     #[serde(default)]
     now: bool,
+    archive_wait_ms: Option<u64>,
 }
 
 /// Moves the instance to the recycle bin, or decides that it goes for good: then the agents remove the nodes and their data, after which
@@ -383,7 +384,7 @@ pub(super) async fn delete(
     State(app): State<App>,
     Path(name): Path<String>,
     Extension(actor): Extension<Actor>,
-    Query(Deletion { now }): Query<Deletion>,
+    Query(Deletion { now, archive_wait_ms }): Query<Deletion>,
 ) -> Result<(StatusCode, Json<InstanceStatus>), Failure> {
     let before = match find(&app, &name) {
         Err(error) if error.code == ErrorCode::NotFound => {
@@ -400,7 +401,7 @@ pub(super) async fn delete(
     let mut effects = Vec::new();
     // An empty instance must not wait: its first writes could arrive meanwhile, and would miss the recycle bin.
     if now {
-        effects.extend(deleted::until_archived(&app, &name).await?);
+        effects.extend(deleted::until_archived(&app, &name, archive_wait_ms).await?);
         // A restore may have begun meanwhile.
         restore::check_not_replaced(&app.controller, &name)?;
     }

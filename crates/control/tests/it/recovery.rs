@@ -1,6 +1,7 @@
 //! Backups, recovery and the recycle bin, with a simulated host whose worker finds everything that it is asked for.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use api::client::{Client, ClientError};
 use api::{
@@ -18,7 +19,7 @@ use crate::world::{Host, Single, eventually, instance, now, single};
 
 pub(crate) const NAME: &str = "cache";
 const STORE: &str = "/data/backups";
-/// The last op that the store has.
+/// The last op of all plans and backups.
 const END: Position = Position { epoch: Epoch(1), opid: 70 };
 
 /// Host `h` with its worker.
@@ -33,6 +34,8 @@ pub(crate) struct Site {
     damage: Option<String>,
     /// New nodes do not get their data.
     pub(crate) holds_seeds: bool,
+    /// Archives stay at [`END`].
+    archive_lags: bool,
     notes: PlanNotes,
     /// The parameters that a plan names, if they were not the present ones.
     params_then: Option<BTreeMap<String, String>>,
@@ -56,6 +59,7 @@ async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
         trouble: None,
         damage: None,
         holds_seeds: false,
+        archive_lags: false,
         notes: PlanNotes::default(),
         params_then: None,
         memory: Vec::new(),
@@ -114,13 +118,15 @@ impl Site {
             }
             self.described.insert(archive.instance.name.clone(), archive.instance.clone());
             let begin = Point { position: Position::default(), at_ms: base::UnixMs(1) };
+            let state = self.host.nodes[&order.node].state.as_ref().filter(|_| !self.archive_lags);
+            let position = state.map_or(END, |state| state.position().max(END));
             let its = self.backups.values().filter(|backup| backup.shards == [order.shard]);
             archives.push(ArchiveState {
                 node: order.node,
                 shard: order.shard,
                 timeline: archive.instance.timeline,
                 store: STORE.into(),
-                reach: Some((begin, Point { position: END, at_ms: now() })),
+                reach: Some((begin, Point { position, at_ms: now() })),
                 gaps: Vec::new(),
                 lag_ms: Some(0),
                 needs: LogNeed::After(END.opid),
@@ -308,6 +314,43 @@ async fn a_deleted_instance_comes_back_until_it_is_removed_for_good() {
     .await;
     site.during(client, client.remove_instance(NAME)).await.expect("for good, at once");
     assert!(client.deleted().await.expect("a list").is_empty());
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_deletion_for_good_outwaits_an_archive_that_lacks_the_last_writes() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    (site.archive_lags, site.host.writes) = (true, END.opid);
+    let mut removal = std::pin::pin!(client.remove_instance(NAME));
+    // Longer than the default wait of the server, and the default timeout of the client.
+    let early = tokio::time::timeout(Duration::from_secs(11), &mut removal);
+    site.during(client, early).await.expect_err("the deletion waits");
+    site.archive_lags = false;
+    let removed = site.during(client, removal).await.expect("for good");
+    assert!(removed.deleting && removed.effects.is_empty(), "{removed:?}");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_restore_doubts_a_report_that_claims_no_lag_but_lacks_ops() {
+    let (world, mut site) = running().await;
+    let client = &world.client;
+    (site.archive_lags, site.host.writes) = (true, END.opid);
+    let request = RestoreRequest { dry_run: true, ..newest(Destination::InPlace) };
+    let begun = Instant::now();
+    site.result::<Value>(client, client.restore(NAME, &request)).await.expect("a plan");
+    assert!(begun.elapsed() >= Duration::from_secs(5), "the report may be that old");
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_deletion_that_may_not_wait_warns_of_the_last_writes() {
+    let (world, _site) = running().await;
+    let arguments = [("name", NAME), ("now", "true"), ("archive_wait_ms", "0")];
+    let removal = world.client.call(api::routes::DELETE_INSTANCE, &arguments, &()).await;
+    let effects = removal.expect("for good").effects.concat();
+    assert!(effects.contains("may lack its last writes: "), "{effects}");
     world.server.stop().await;
 }
 

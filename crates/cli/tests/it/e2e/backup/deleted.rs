@@ -6,7 +6,7 @@ use testkit::differential::contents;
 use testkit::site::Site;
 use testkit::wait::until;
 
-use super::{Own, connect, fill, new_instance, own_address, refused, told, wait_archived};
+use super::{Own, connect, fill, new_instance, ok, own_address, refused, told, wait_archived};
 
 pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     let jobs = Own::create(site, "jobs", "single");
@@ -33,9 +33,10 @@ pub(super) fn a_deleted_instance_comes_back(site: &Site) {
     assert_eq!(contents(&mut back).unwrap(), before);
 
     // The deletion waits until the archive has the last write, and with it the new name.
-    back.say("SET last 1");
+    assert_eq!(back.say("SET last 1"), ok());
     let before = contents(&mut back).unwrap();
-    site.run(&["instance", "delete", "old-jobs", "--now", "--yes"]);
+    let said = site.run(&["instance", "delete", "old-jobs", "--now", "--yes"]);
+    assert!(!said.contains("warning"), "{said}");
     until("its data is removed", || !directory.exists());
     let mut restored = new_instance(site, &["restore", "old-jobs"]);
     assert_eq!(contents(&mut restored).unwrap(), before);
