@@ -303,6 +303,7 @@ impl AgentPort {
             capabilities: Capabilities::ALL,
             used_commands: self.hub.used_commands(),
             grouping: view.health.grouping.as_ref().map(ToString::to_string),
+            other_groupings: view.health.other_groupings.iter().map(ToString::to_string).collect(),
             regroup_error: view.regroup_error().cloned(),
             spread_queues: self.hub.spread_queues().0.clone(),
         }

@@ -89,6 +89,8 @@ pub(crate) struct Health {
     pub(crate) confirmed: u64,
     /// The grouping of the first master that has answered lately.
     pub(crate) grouping: Option<Grouping>,
+    /// The groupings of other masters that differ from `grouping`.
+    pub(crate) other_groupings: Vec<Grouping>,
     /// Why the proxy must not serve clients.
     pub(crate) unfit: Option<&'static str>,
 }

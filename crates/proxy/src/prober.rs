@@ -166,7 +166,10 @@ impl Prober {
         if health != *view.health {
             log_change(&view.health, &health);
             self.hub.change(|view| {
-                view.regroup_refusal.take_if(|_| health.grouping != view.health.grouping);
+                view.regroup_refusal.take_if(|_| {
+                    health.grouping != view.health.grouping
+                        || health.other_groupings != view.health.other_groupings
+                });
                 view.health = Arc::new(health);
             });
         }
@@ -316,7 +319,10 @@ impl Prober {
         let outdated = (self.outdated_ms >= PATIENCE_MS).then_some(OUTDATED);
         let unfit = outdated.or(cut_off).or(no_master);
         let grouping = self.groupings().flatten().next().or(former.grouping.as_ref()).cloned();
-        Health { silent, confirmed: self.confirmed, grouping, unfit }
+        let others = self.groupings().flatten().filter(|it| Some(*it) != grouping.as_ref());
+        let mut other_groupings = Vec::from_iter(others.cloned());
+        other_groupings.dedup();
+        Health { silent, confirmed: self.confirmed, grouping, other_groupings, unfit }
     }
 }
 

@@ -22,17 +22,22 @@ fn reports<'o>(
     heard.filter_map(|proxy| observed.proxies.get(&proxy.id)?.state.as_ref()).collect()
 }
 
-fn reported(report: &ProxyState) -> Option<Grouping> {
-    Grouping::parse(report.grouping.as_ref()?.as_bytes())
+/// The groupings of all masters, beginning with the grouping by which the proxy routes.
+fn reported(report: &ProxyState) -> impl Iterator<Item = Grouping> {
+    report
+        .grouping
+        .iter()
+        .chain(&report.other_groupings)
+        .filter_map(|text| Grouping::parse(text.as_bytes()))
 }
 
 /// The grouping that is in force. Without a report, the parameter is the best guess.
 pub fn grouping(desired: &State, observed: &Observed, instance: &Instance, now: Tick) -> Grouping {
     let reports = reports(desired, observed, &instance.name, now);
-    reports.into_iter().find_map(reported).unwrap_or_else(|| instance.key_groups().into())
+    reports.into_iter().flat_map(reported).next().unwrap_or_else(|| instance.key_groups().into())
 }
 
-/// How far the slowest proxy knows a change to be. `None`: the parameter is in force, or there are no proxies.
+/// The progress of a change at the slowest master. `None`: the parameter is in force, or there are no proxies.
 pub(crate) fn status(
     desired: &State,
     observed: &Observed,
@@ -42,7 +47,7 @@ pub(crate) fn status(
     desired.proxies_of(&instance.name).next()?;
     let (wanted, reports) =
         (instance.key_groups(), reports(desired, observed, &instance.name, now));
-    let mut known = Vec::from_iter(reports.iter().copied().filter_map(reported));
+    let mut known = Vec::from_iter(reports.iter().copied().flat_map(reported));
     known.extend(known.is_empty().then_some(Grouping::NONE));
     let done = known.iter().filter_map(|it| it.first_difference(&wanted)).min()?;
     let error = reports.iter().find_map(|report| report.regroup_error.clone());

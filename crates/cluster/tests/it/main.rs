@@ -127,6 +127,29 @@ fn what_passes_by_itself_is_no_error_for_people() {
 }
 
 #[test]
+fn keep_together_is_done_only_when_all_masters_have_the_groups() {
+    let mut world = World::read(
+        "shard epoch 3 held node-1 pid 10 in-sync node-1\n\
+         node-1 host a runs 10 master 3 ready at 3-500 acts\n\
+         proxies 1\n\
+         proxy-1 host a serves",
+    );
+    world
+        .desired
+        .instances
+        .get_mut("a")
+        .unwrap()
+        .params
+        .insert("keep-together".into(), "a*".into());
+    for (others, done_percent) in [(vec![], None), (vec![String::new()], Some(0))] {
+        let report = world.observed.proxies.values_mut().next().unwrap().state.as_mut().unwrap();
+        (report.grouping, report.other_groupings) = (Some("a*".into()), others);
+        let instance = status(&world.desired, &world.observed, world.now).instances.remove(0);
+        assert_eq!(instance.regrouping.map(|it| it.done_percent), done_percent);
+    }
+}
+
+#[test]
 fn failover() {
     check("failover.txt", plan);
 }

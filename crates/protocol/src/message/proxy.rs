@@ -58,6 +58,9 @@ pub struct ProxyState {
     /// The key groups that are in force at the masters. `None`: no master has answered yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grouping: Option<String>,
+    /// The key groups of the masters that differ from `grouping`, such as the empty replacement of a lost shard.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_groupings: Vec<String>,
     /// Why the masters refuse to put `keep-together` in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regroup_error: Option<String>,
