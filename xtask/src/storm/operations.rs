@@ -50,6 +50,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation { name: "file", what: "an export is restored in place", weight: 1, run: file },
     Operation { name: "keys", what: "a restore of keys", weight: 1, run: keys },
     Operation { name: "clone", what: "a clone, which is then erased", weight: 1, run: clone },
+    Operation {
+        name: "last-write",
+        what: "a clone is written, deleted for good, and restored",
+        weight: 1,
+        run: last_write,
+    },
     Operation { name: "bank", what: "transfers between shards, with audits", weight: 3, run: bank },
     Operation { name: "undelete", what: "into the recycle bin and back", weight: 1, run: undelete },
     Operation { name: "lost-shard", what: "a shard loses all files", weight: 1, run: lost_shard },
@@ -451,6 +457,43 @@ fn clone(operator: &mut Operator<'_>) -> Result<()> {
             operator.counts.restores += 1;
         }
     }
+    erase_clone(operator)
+}
+
+/// The write just before `instance delete --now` must be in the archive, unless a command has warned.
+fn last_write(operator: &mut Operator<'_>) -> Result<()> {
+    let [port, restored_port, ..] = RESTORED_PORTS;
+    let make = |operator: &mut Operator<'_>, line: String| {
+        operator.storm.log(format_args!("pollux {line}"));
+        operator.insist(|operator| operator.delete_others().and_then(|()| operator.json(&line)))
+    };
+    make(operator, format!("instance clone {INSTANCE} {CLONE} --port {port}"))?;
+    operator.wait(|operator| {
+        let mut clients =
+            operator.storm.hosts.iter().map(|host| Client::connect(&format!("{host}:{port}")));
+        let reply =
+            clients.find_map(Result::ok).context("no endpoint")?.call(&[b"SET", b"last", b"1"])?;
+        ensure!(!matches!(reply, Response::Error(_)), "{reply:?}");
+        Ok(())
+    })?;
+    match operator.run(&format!("instance delete {CLONE} --now --yes")) {
+        Ok(said) if !said.contains("warning") => {
+            let name = format!("restored-{}", operator.counts.restores);
+            let made =
+                make(operator, format!("restore {CLONE} --as {name} --port {restored_port}"))?;
+            let is_kept = operator.read(restored_port)?.0.contains_key("last");
+            ensure!(
+                is_kept || made["warnings"].to_string().contains("left out"),
+                "the last write is lost: {made}"
+            );
+            operator.counts.restores += 1;
+        }
+        said => operator.storm.log(format_args!("the last write is not checked: {said:?}")),
+    }
+    erase_clone(operator)
+}
+
+fn erase_clone(operator: &mut Operator<'_>) -> Result<()> {
     operator.insist(Operator::delete_others)?;
     // The archive of the clone may not have begun, or an earlier attempt may have had its effect.
     operator.insist(|operator| match operator.run(&format!("instance erase {CLONE} --yes")) {

@@ -47,7 +47,7 @@ pub(crate) enum Instance {
     #[command(after_help = "Examples:\n  pollux instance delete cache --yes\n  \
                             pollux instance delete cache --now --yes\n  \
                             pollux instance delete cache --deleted --yes\n\n\
-                            --now removes the data as soon as the archive has the last writes. \
+                            --now removes the data as soon as the archive has the last writes, after 60 s at the latest. \
                             --deleted removes what is left of instances that were deleted before. Both free \
                             disk space. An instance without data is always removed at once. Backups are kept as long as their policy says.")]
     Delete(Delete),

@@ -58,7 +58,9 @@ async fn remove(client: &Client, name: &str) -> Result<(), ClientError> {
     let removed = match tokio::time::timeout(SILENT_WAIT, &mut removal).await {
         Ok(removed) => removed?,
         Err(_) => {
-            say_error(format_args!("waiting until the archive has the last writes of {name}"));
+            say_error(format_args!(
+                "waiting until the config servers confirm that the last writes of {name} are archived"
+            ));
             removal.await?
         }
     };

@@ -15,10 +15,8 @@ use crate::state::{Instance, Shard, State};
 
 /// Answers of a master that may be older than the request: on the way to the agent, at the agent, and on the way to the leader.
 const ANSWERS_IN_FLIGHT: u32 = 3;
-/// Several shards are restored up to a cut. As a rule a cut follows a write within this time, ms.
+/// The time that the masters of several shards usually need to write a cut after a write, ms. A restore ends at a cut.
 const CUT_MS: u64 = 2_500;
-/// A failure that lasts this long ends the wait, ms. A failover and the restart of a worker take less.
-const FAILURE_MS_MAX: u64 = 10_000;
 
 /// The result of [`LastWrites::poll`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,7 +36,7 @@ pub struct LastWrites {
     failing_since: Option<Tick>,
 }
 
-/// The search for the op that the archive of one shard must reach.
+/// Finds the last op of one shard from the answers of its master. The shard's archive must reach that op.
 #[derive(Debug)]
 struct Target {
     /// The arrival of the master's newest answer, and the number of answers since the first poll.
@@ -71,6 +69,9 @@ impl Target {
 }
 
 impl LastWrites {
+    /// A failure that lasts this long ends the wait, ms. A failover and the restart of a worker take less.
+    pub const FAILURE_MS_MAX: u64 = 10_000;
+
     /// Call this after each report.
     pub fn poll(
         &mut self,
@@ -109,7 +110,7 @@ impl LastWrites {
         match (behind, failure) {
             (None, _) => Archiving::Done,
             (Some(shard), None) => Archiving::Pending(format!("the archive of {shard} lags")),
-            (_, Some(why)) if now.ms_since(since) < FAILURE_MS_MAX => Archiving::Pending(why),
+            (_, Some(why)) if now.ms_since(since) < Self::FAILURE_MS_MAX => Archiving::Pending(why),
             (_, Some(why)) => Archiving::Failed(why),
         }
     }

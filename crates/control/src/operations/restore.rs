@@ -41,7 +41,7 @@ const ARCHIVED_MAX: Duration = Duration::from_secs(60);
 /// The same wait for the data that a restore in place replaces. The restore continues after it: the recycle bin has that data.
 const REPLACED_MAX: Duration = Duration::from_secs(10);
 /// A shard without a master for this long writes nothing new, so the store has its newest data.
-const UNLED_MAX: Duration = Duration::from_secs(10);
+const UNLED_MAX: Duration = Duration::from_millis(LastWrites::FAILURE_MS_MAX);
 /// An agent gives up the delivery of a report about archives after this time, ms.
 const REPORT_LATE_MS: u64 = 5_000;
 /// A restore is given up when a host has been in trouble for this long.
@@ -448,7 +448,8 @@ async fn until_archived(runner: &Runner, target: &Target, asked: UnixMs) -> Resu
             led_at = Instant::now();
         }
         let has_op = matches!(target, Target::Op(op) if backups::has_op(observed, instance, *op));
-        // Only the time covers changes of settings. A late report overstates that time, so the ops must confirm a close result.
+        // Changes of settings have no op, so the wait compares times. A delayed report makes the archive look newer than it is.
+        // So the wait adds a margin until the archive has the last op of each master.
         let is_unconfirmed =
             matches!(writes.poll(state, observed, name, now), Archiving::Pending(_));
         let until = until.plus_ms(if is_unconfirmed { REPORT_LATE_MS } else { 0 });
