@@ -1,4 +1,4 @@
-//! Pollux beside redis-server, and a third server if there is one: the same load, the same pinning, in turns.
+//! Pollux beside the installed redis-server, and the current Redis and Valkey: the same load, the same pinning, in turns.
 //!
 //! ```text
 //!   cases --> by how the servers run: start, [ case: data, warm up ], round 1: [ case: each server ], round 2, ... --> report
@@ -15,6 +15,7 @@ mod load;
 mod proxy;
 mod report;
 mod subjects;
+mod sweep;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use anyhow::{Result, bail, ensure};
 use cases::{Case, Count, Preset, Step, by_data, cases};
 use load::{Figures, Generator, Load};
 use report::{Report, Row, Sample};
-use subjects::{Programs, Subject};
+use subjects::{Programs, Subject, install_peers};
 
 use crate::servers::{Binary, build_example, scratch};
 pub(crate) use load::redis_benchmark;
@@ -54,11 +55,11 @@ struct Bench {
     requests: Option<u64>,
 }
 
-/// Measure CPU time and throughput, beside redis-server
+/// Measure CPU time and throughput, beside Redis and Valkey
 ///
 /// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
 /// All rows take up to an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
-/// Needs redis-server and redis-benchmark.
+/// Needs redis-server and redis-benchmark, and micromamba unless --peer is given.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// Only the rows of docs/performance.md, about 20 minutes
@@ -68,14 +69,17 @@ pub(crate) struct Options {
     #[arg(long)]
     quick: bool,
     /// Measure a proxy beside nutcracker instead, and two shards beside one
-    #[arg(long, conflicts_with_all = ["table", "quick", "only", "third", "before", "plot"])]
+    #[arg(long, conflicts_with_all = ["table", "quick", "only", "peers", "before", "plot"])]
     proxy: bool,
+    /// Measure 200 requests of all types and sizes briefly instead, and list the worst first; about a minute
+    #[arg(long, conflicts_with_all = ["table", "quick", "proxy", "plot", "seconds", "keys", "requests", "generator"])]
+    sweep: bool,
     /// Only rows whose name contains this word: GET, TLS, "pipeline 64"
     #[arg(long)]
     only: Option<String>,
-    /// Another server that understands the arguments and commands of redis-server
-    #[arg(long)]
-    third: Option<PathBuf>,
+    /// A server that understands the arguments and commands of redis-server; repeatable [default: the current Redis and Valkey]
+    #[arg(long = "peer", alias = "third", value_name = "PROGRAM")]
+    peers: Vec<PathBuf>,
     /// An older pollux, to see what has changed
     #[arg(long)]
     before: Option<PathBuf>,
@@ -117,11 +121,20 @@ struct Progress {
 }
 
 pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
-    let bench = Bench::of(root, options)?;
+    ensure!(options.rounds > 0, "numbers must be positive");
     let pollux = options.bin.path(root)?;
     if options.proxy {
-        return proxy::run(&pollux, bench);
+        return proxy::run(&pollux, Bench::of(root, options)?);
     }
+    let rivals =
+        if options.peers.is_empty() { install_peers(root)? } else { options.peers.clone() };
+    let mut programs = Programs { pollux, rivals, before: options.before.clone() };
+    if options.sweep {
+        return sweep::run(&programs, options.only.as_deref().unwrap_or_default(), options.rounds);
+    }
+    // The promised bounds are relative to this server.
+    programs.rivals.insert(0, "redis-server".into());
+    let bench = Bench::of(root, options)?;
     let preset = match (options.table, options.quick) {
         (true, _) => Preset::Table,
         (_, true) => Preset::Quick,
@@ -129,8 +142,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     };
     let wanted = cases(preset, options.only.as_deref());
     ensure!(!wanted.is_empty(), "no row has such a name");
-    let programs =
-        Programs { pollux, third: options.third.clone(), before: options.before.clone() };
     let report = measure_all(&bench, &programs, &wanted)?;
     println!("{}", report.table());
     if let Some(file) = &options.plot {
@@ -144,7 +155,7 @@ impl Bench {
     fn of(root: &Path, options: &Options) -> Result<Bench> {
         let &Options { generator, rounds, keys, requests, .. } = options;
         let time = Duration::try_from_secs_f64(options.seconds)?;
-        let is_positive = rounds > 0 && keys > 0 && requests != Some(0) && !time.is_zero();
+        let is_positive = keys > 0 && requests != Some(0) && !time.is_zero();
         ensure!(is_positive, "numbers must be positive");
         let own = build_example(root, "load_generator")?;
         Ok(Bench { own, generator, rounds, time, keys, requests })

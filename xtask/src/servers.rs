@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
@@ -210,6 +211,18 @@ pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
         fields.split(' ').nth(index - 3).context("short /proc stat")?.parse().context("/proc stat")
     };
     Ok((tick(14)? + tick(15)? + tick(16)? + tick(17)?) / 100.0)
+}
+
+/// CPU time of the living threads of a process, exact while they sleep: the first field of /proc/<pid>/task/*/schedstat, in ns.
+pub(crate) fn threads_cpu_time(pid: u32) -> Result<Duration> {
+    let mut total = Duration::ZERO;
+    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
+        // A thread may have just ended.
+        let Ok(stat) = fs::read_to_string(task?.path().join("schedstat")) else { continue };
+        total += Duration::from_nanos(stat.split(' ').next().unwrap_or_default().parse()?);
+    }
+    ensure!(!total.is_zero(), "/proc/{pid}/task has no schedstat: Linux needs CONFIG_SCHED_INFO");
+    Ok(total)
 }
 
 /// Resident memory of a process in bytes, from /proc/<pid>/status.

@@ -18,7 +18,7 @@ const TOP: usize = 62;
 /// Readable on light and on dark pages. The last server has the strongest colour.
 const STYLE: &str = "\
 text { font: 11px sans-serif; fill: #333 } .title { font-size: 14px; font-weight: bold } .line { stroke: #666 } \
-.other { fill: #a8b3bd } .next { fill: #d9a94e } .last { fill: #23805a } \
+.other { fill: #a8b3bd } .next { fill: #d9a94e } .third { fill: #7aa6d6 } .last { fill: #23805a } \
 @media (prefers-color-scheme: dark) { text { fill: #ddd } .line { stroke: #bbb } .other { fill: #66727d } .last { fill: #4dbb8c } }";
 
 /// `rows`: a name, and the figure of each server in the order of `names`.
@@ -43,7 +43,8 @@ pub(super) fn bars(title: &str, names: &[String], rows: &[(String, Vec<f64>)]) -
     let class = |at: usize| match at {
         _ if at + 1 == others.len() => "last",
         0 => "other",
-        _ => "next",
+        1 => "next",
+        _ => "third",
     };
     let mut x = LABELS_WIDTH;
     for (at, name) in others.iter().enumerate() {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 
 /// The core of the load.
-const CORE: &str = "1";
+pub(super) const CORE: &str = "1";
 
 /// Who makes the load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]

@@ -3,9 +3,10 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use testkit::certificates::Authority;
 use testkit::client::{Client, Response};
 use testkit::ports::free_address;
@@ -15,7 +16,7 @@ use crate::servers::{Program, Server, cpu_seconds, start_on};
 use crate::stalls::settle;
 
 const SERVER_CORE: &str = "0";
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server, or a proxy: where clients reach it, and the processes whose CPU time counts.
 pub(super) struct Subject {
@@ -38,8 +39,8 @@ pub(super) struct Subject {
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
     pub(super) pollux: PathBuf,
-    /// A server that understands the arguments and commands of redis-server.
-    pub(super) third: Option<PathBuf>,
+    /// Servers that understand the arguments and commands of redis-server.
+    pub(super) rivals: Vec<PathBuf>,
     /// An older Pollux.
     pub(super) before: Option<PathBuf>,
 }
@@ -101,11 +102,14 @@ impl Subject {
 impl Programs {
     /// Starts all of them, Pollux last.
     pub(super) fn start(&self, is_tls: bool, scratch: &Path) -> Result<Vec<Subject>> {
-        let redis = Program::Redis(Path::new("redis-server"));
-        let mut subjects = vec![start("redis-server", redis, is_tls, scratch)?];
-        if let Some(third) = &self.third {
-            let name = third.file_name().context("a server is a file")?.to_string_lossy();
-            subjects.push(start(&name, Program::Redis(third), is_tls, &scratch.join("third"))?);
+        let mut subjects = Vec::new();
+        for (at, rival) in self.rivals.iter().enumerate() {
+            subjects.push(start(
+                &release(rival)?,
+                Program::Redis(rival),
+                is_tls,
+                &scratch.join(at.to_string()),
+            )?);
         }
         let before = self.before.iter().map(|before| ("before", before));
         for (name, pollux) in before.chain([("Pollux", &self.pollux)]) {
@@ -115,9 +119,32 @@ impl Programs {
     }
 }
 
+/// Installs the current releases of Redis and Valkey, and returns their programs.
+pub(super) fn install_peers(root: &Path) -> Result<Vec<PathBuf>> {
+    let names = ["redis", "valkey"];
+    let status =
+        Command::new(root.join("tests/install")).args(names).stdout(std::io::stderr()).status()?;
+    ensure!(
+        status.success(),
+        "Redis and Valkey were not installed: that needs micromamba. --peer names other servers"
+    );
+    Ok(names.map(|name| root.join(format!("target/{name}/bin/{name}-server"))).to_vec())
+}
+
+/// `Redis 8.8.0`, from `Redis server v=8.8.0 sha=...`. For other output, the name of the file.
+fn release(program: &Path) -> Result<String> {
+    let output = Command::new(program).arg("--version").output();
+    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(match text.split_once(" server v=") {
+        Some((name, rest)) => format!("{name} {}", rest.split(' ').next().unwrap_or_default()),
+        None => program.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+    })
+}
+
 fn start(name: &str, program: Program<'_>, is_tls: bool, scratch: &Path) -> Result<Subject> {
     let mut more = Vec::new();
-    let tls = if is_tls { Some(encrypt(name, scratch, &mut more)?) } else { None };
+    let tls = if is_tls { Some(encrypt("server", scratch, &mut more)?) } else { None };
     let server = start_on(SERVER_CORE, program, scratch, &more)?;
     let subject = Subject::new(name, server.port, vec![server.child.id()]);
     Ok(Subject { tls, has_log: true, _server: Some(server), ..subject })
