@@ -151,6 +151,7 @@ const UNSAFE_FILES: &[&str] = &[
     "crates/store/src/dict/",
     "crates/store/src/memory",
     "crates/wire/src/thin",
+    "crates/wire/src/vector/",
     "crates/net/src/filter",
     "crates/net/src/urgency",
     "crates/net/src/uring",

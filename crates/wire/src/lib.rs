@@ -16,3 +16,4 @@ pub mod shebang;
 pub mod stream;
 mod thin;
 pub mod varint;
+pub mod vector;

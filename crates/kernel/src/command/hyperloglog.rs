@@ -11,6 +11,7 @@ use wire::hyperloglog::{
     self as sketch, Corrupt, Encoding, NOT_A_SKETCH, REGISTERS, Registers, sparse,
 };
 use wire::resp::reply::ErrorReply;
+use wire::vector::first_other;
 
 use super::{Args, Binding, CmdResult, CommandContext, Handler, NodeContext, Stop};
 use crate::keyspace::{Class, Keyspace};
@@ -115,42 +116,42 @@ fn add_to_copy(
     bytes_max: usize,
 ) -> Result<bool, Stop> {
     let old = peek(keys, key)?.map(|(bytes, _)| bytes.to_vec());
-    let mut new = match &old {
-        Some(bytes) => bytes.clone(),
-        None => {
-            let mut bytes = sketch::empty();
-            sketch::invalidate(&mut bytes);
-            bytes
-        }
-    };
     let mut is_changed = old.is_none();
+    let mut new = old.unwrap_or_else(|| {
+        let mut bytes = sketch::empty();
+        sketch::invalidate(&mut bytes);
+        bytes
+    });
     for element in args.iter_from(2) {
         let (index, rank) = sketch::place(element);
         is_changed |= sketch::raise(&mut new, index, rank, bytes_max).map_err(corrupt)?;
     }
     if is_changed {
-        write(keys, key, old.as_deref(), &new);
+        write(keys, key, &new)?;
     }
     Ok(is_changed)
 }
 
-/// Turns `old`, which the key holds (`None`: it is missing), into `new`.
-fn write(keys: &mut Keyspace, key: &[u8], old: Option<&[u8]>, new: &[u8]) {
-    let old = old.unwrap_or_default();
+/// Makes `new` the sketch of the key, and logs only the bytes that change.
+fn write(keys: &mut Keyspace, key: &[u8], new: &[u8]) -> Result<(), Stop> {
+    let old = peek(keys, key)?.map_or(&[][..], |(bytes, _)| bytes);
     if new.len() < old.len() {
         // In two parts, as a string that was appended to stays one that can be edited.
         let (last, start) = new.split_last().expect("a sketch has a header");
         keys.apply(Effect::SetString { key, value: start, expiry: Expiry::Keep });
         keys.apply(Effect::Append { key, value: &[*last] });
-        return;
+        return Ok(());
     }
-    let same = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let blocks = old.as_chunks::<32>().0.iter().zip(new.as_chunks::<32>().0);
+    let mut same = 32 * blocks.take_while(|(old, new)| old == new).count();
+    same += old[same..].iter().zip(&new[same..]).take_while(|(old, new)| old == new).count();
     let mut changed = &new[same..];
     if old.len() == new.len() {
         let tail = old[same..].iter().rev().zip(changed.iter().rev());
         changed = &changed[..changed.len() - tail.take_while(|(old, new)| old == new).count()];
     }
     keys.apply(Effect::SetRange { key, offset: same as u64, value: changed });
+    Ok(())
 }
 
 // --- PFCOUNT
@@ -211,7 +212,7 @@ fn pfmerge(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     Ok(())
 }
 
-/// `has_dense`: one of the sketches that the registers come from is dense.
+/// `registers` include those of `key`. `has_dense`: one of the sketches that the registers come from is dense.
 fn merge_into(
     keys: &mut Keyspace,
     key: &[u8],
@@ -219,22 +220,20 @@ fn merge_into(
     has_dense: bool,
     bytes_max: usize,
 ) -> Result<(), Stop> {
-    let old = peek(keys, key)?.map(|(bytes, encoding)| (bytes.to_vec(), encoding));
-    let mut new = match &old {
-        Some((bytes, _)) => bytes.clone(),
-        None => sketch::empty(),
-    };
-    let is_sparse = sketch::encoding(&new) == Some(Encoding::Sparse);
-    if has_dense && is_sparse {
-        new = sketch::to_dense(&new).map_err(corrupt)?;
-    }
-    for (index, rank) in registers.iter().enumerate().filter(|(_, rank)| **rank > 0) {
-        sketch::raise(&mut new, index, *rank, bytes_max).map_err(corrupt)?;
+    let mut new = peek(keys, key)?.map_or_else(sketch::empty, |(bytes, _)| bytes.to_vec());
+    if has_dense {
+        new = sketch::with_registers(&new, registers);
+    } else {
+        let mut index = 0;
+        while let Some(zeros) = first_other(&registers[index..], 0) {
+            index += zeros;
+            sketch::raise(&mut new, index, registers[index], bytes_max).map_err(corrupt)?;
+            index += 1;
+        }
     }
     sketch::invalidate(&mut new);
     // Also when nothing changes: who watches the destination is told, as in Redis.
-    write(keys, key, old.as_ref().map(|(bytes, _)| bytes.as_slice()), &new);
-    Ok(())
+    write(keys, key, &new)
 }
 
 // --- looking inside

@@ -47,10 +47,13 @@ pub(super) fn set_range(
         target.create(Body::Large(Box::default()));
     }
     let bytes = large(&mut target, &Change::Bytes(start..end));
-    if bytes.len() < end {
-        bytes.resize(end, 0);
+    if end <= bytes.len() {
+        bytes[start..end].copy_from_slice(value);
+    } else {
+        bytes.reserve(end - bytes.len());
+        bytes.resize(start, 0);
+        bytes.extend_from_slice(value);
     }
-    bytes[start..end].copy_from_slice(value);
     Ok(Outcome::count(bytes.len()))
 }
 

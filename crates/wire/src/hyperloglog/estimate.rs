@@ -11,13 +11,7 @@ const RANKS: usize = RANK_MAX as usize - 1;
 
 /// Registers by rank. A hostile dense sketch has ranks up to 63, which count as none.
 #[derive(Debug)]
-pub(super) struct Histogram([u32; 64]);
-
-impl Default for Histogram {
-    fn default() -> Histogram {
-        Histogram([0; 64])
-    }
-}
+pub(super) struct Histogram(pub(super) [u32; 64]);
 
 impl Histogram {
     pub(super) fn add(&mut self, rank: u8, registers: usize) {

@@ -25,7 +25,9 @@ pub mod sparse;
 use std::ops::Range;
 
 use crate::resp::reply::ErrorReply;
+use crate::vector;
 
+use estimate::Histogram;
 pub use hash::{element, place};
 
 /// Registers of a sketch.
@@ -70,6 +72,7 @@ pub const NOT_A_SKETCH: ErrorReply =
 pub type Registers = [u8; REGISTERS];
 
 /// The encoding of a string that has the form of a sketch; whether a sparse one is sound shows only when it is read.
+#[inline]
 pub fn encoding(bytes: &[u8]) -> Option<Encoding> {
     if bytes.len() < HEADER_BYTES || !bytes.starts_with(MAGIC) {
         return None;
@@ -102,40 +105,29 @@ pub fn cached_count(bytes: &[u8]) -> Option<u64> {
 
 /// The estimate for one sketch, computed anew.
 pub fn count(bytes: &[u8]) -> Result<u64, Corrupt> {
-    let mut histogram = estimate::Histogram::default();
-    match encoding(bytes) {
-        Some(Encoding::Dense) => {
-            (0..REGISTERS).for_each(|index| histogram.add(dense_register(bytes, index), 1));
-        }
-        Some(Encoding::Sparse) => {
-            let mut covered = 0;
-            for run in sparse::runs(&bytes[HEADER_BYTES..]) {
-                histogram.add(run.rank, run.length);
-                covered += run.length;
-            }
-            if covered != REGISTERS {
-                return Err(Corrupt);
-            }
-        }
-        None => return Err(Corrupt),
+    if encoding(bytes).ok_or(Corrupt)? == Encoding::Dense {
+        let mut registers = [0; REGISTERS];
+        merge(&mut registers, bytes)?;
+        return Ok(count_registers(&registers));
     }
-    Ok(histogram.estimate())
+    let (mut histogram, mut covered) = (Histogram([0; 64]), 0);
+    for run in sparse::runs(&bytes[HEADER_BYTES..]) {
+        histogram.add(run.rank, run.length);
+        covered += run.length;
+    }
+    if covered == REGISTERS { Ok(histogram.estimate()) } else { Err(Corrupt) }
 }
 
 /// The estimate for registers that were merged.
 pub fn count_registers(registers: &Registers) -> u64 {
-    let mut histogram = estimate::Histogram::default();
-    registers.iter().for_each(|rank| histogram.add(*rank, 1));
-    histogram.estimate()
+    Histogram(vector::histogram(registers.as_chunks().0)).estimate()
 }
 
 /// Raises `registers` to those of a sketch.
 pub fn merge(registers: &mut Registers, bytes: &[u8]) -> Result<(), Corrupt> {
     match encoding(bytes) {
         Some(Encoding::Dense) => {
-            for (index, register) in registers.iter_mut().enumerate() {
-                *register = (*register).max(dense_register(bytes, index));
-            }
+            vector::merge_packed(registers.as_chunks_mut().0, bytes[HEADER_BYTES..].as_chunks().0);
             Ok(())
         }
         Some(Encoding::Sparse) => sparse::visit(&bytes[HEADER_BYTES..], |range, rank| {
@@ -164,16 +156,18 @@ fn header(encoding: Encoding) -> Vec<u8> {
 
 /// Makes a sparse sketch dense.
 pub fn to_dense(bytes: &[u8]) -> Result<Vec<u8>, Corrupt> {
+    let mut registers = [0; REGISTERS];
+    sparse::visit(&bytes[HEADER_BYTES..], |range, rank| registers[range].fill(rank))?;
+    Ok(with_registers(bytes, &registers))
+}
+
+/// A dense sketch with these registers, and otherwise with the header of the sketch `bytes`.
+pub fn with_registers(bytes: &[u8], registers: &Registers) -> Vec<u8> {
     let mut dense = header(Encoding::Dense);
     dense[ENCODING_AT + 1..HEADER_BYTES].copy_from_slice(&bytes[ENCODING_AT + 1..HEADER_BYTES]);
     dense.resize(DENSE_BYTES, 0);
-    sparse::visit(&bytes[HEADER_BYTES..], |range, rank| {
-        for index in range {
-            let (at, pair) = dense_written(&dense, index, rank);
-            dense[at..at + pair.len()].copy_from_slice(&pair);
-        }
-    })?;
-    Ok(dense)
+    vector::pack(registers.as_chunks().0, dense[HEADER_BYTES..].as_chunks_mut().0);
+    dense
 }
 
 /// Raises a register of a sketch of either encoding. Returns whether that changed anything; the cached count is
@@ -209,6 +203,7 @@ pub fn invalidate(bytes: &mut [u8]) {
 }
 
 /// A register of a dense sketch.
+#[inline]
 pub fn dense_register(bytes: &[u8], index: usize) -> u8 {
     let (at, shift) = dense_place(index);
     let pair = u16::from_le_bytes([bytes[at], bytes.get(at + 1).copied().unwrap_or(0)]);

@@ -1,8 +1,10 @@
 //! Pure functions on rows of bits: counting, finding, and integers of any width.
 //!
-//! Invariant: ranges lie inside the bytes; loops go over 8 bytes at a time, so that the compiler can widen them.
+//! Invariant: ranges lie inside the bytes.
 
 use std::ops::Range;
+
+use wire::vector::{count_ones, first_other};
 
 /// Bits that are on in `range`.
 pub(super) fn count(bytes: &[u8], range: Range<usize>) -> u64 {
@@ -13,19 +15,12 @@ pub(super) fn count(bytes: &[u8], range: Range<usize>) -> u64 {
     let whole = &bytes[first..=last];
     let before = bytes[first] & !(0xff >> (range.start % 8));
     let behind = bytes[last] & !last_mask(range.end);
-    count_all(whole) - u64::from(before.count_ones() + behind.count_ones())
+    count_ones(whole) - u64::from(before.count_ones() + behind.count_ones())
 }
 
 /// The bits of the last byte that lie before `end`.
 fn last_mask(end: usize) -> u8 {
     0xff << (7 - (end - 1) % 8)
-}
-
-fn count_all(bytes: &[u8]) -> u64 {
-    let (words, rest) = bytes.as_chunks::<8>();
-    let in_words: u64 =
-        words.iter().map(|word| u64::from(u64::from_le_bytes(*word).count_ones())).sum();
-    in_words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
 /// The first bit of `range` that is on, or off.
@@ -45,14 +40,6 @@ pub(super) fn position(bytes: &[u8], range: Range<usize>, is_on: bool) -> Option
         bit_in(at, bytes[at] ^ flip)
     };
     (found < range.end).then_some(found)
-}
-
-/// The first byte that is not `dull`.
-fn first_other(bytes: &[u8], dull: u8) -> Option<usize> {
-    let (words, _) = bytes.as_chunks::<8>();
-    let skipped = words.iter().take_while(|word| **word == [dull; 8]).count() * 8;
-    let found = bytes[skipped..].iter().position(|byte| *byte != dull);
-    found.map(|at| skipped + at)
 }
 
 /// An integer inside a row of bits.

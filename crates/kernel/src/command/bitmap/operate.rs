@@ -2,6 +2,7 @@
 
 use wire::effect::Effect;
 use wire::resp::reply::ErrorReply;
+use wire::vector;
 
 use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::{Class, Stored};
@@ -87,7 +88,7 @@ fn combine(result: &mut Vec<u8>, source: &[u8], of: impl Fn(u8, u8) -> u8) {
         result.resize(source.len(), 0);
     }
     let (common, rest) = result.split_at_mut(source.len());
-    common.iter_mut().zip(source).for_each(|(to, from)| *to = of(*to, *from));
+    vector::combine(common, source, &of);
     if of(u8::MAX, 0) == 0 {
         rest.fill(0);
     }

@@ -1,0 +1,140 @@
+//! The versions for AVX2, whose vectors have 32 bytes. The parent module describes the functions.
+
+use std::arch::x86_64::*;
+
+use super::{PackedRow, Row, portable};
+
+/// As an index of a shuffle, this value selects a zero.
+const Z: u8 = 0x80;
+
+#[inline(always)]
+fn load(bytes: [u8; 32]) -> __m256i {
+    // SAFETY: both types have 32 bytes, and allow any bits.
+    unsafe { std::mem::transmute(bytes) }
+}
+
+#[inline(always)]
+fn store(vector: __m256i) -> [u8; 32] {
+    // SAFETY: as in `load`.
+    unsafe { std::mem::transmute(vector) }
+}
+
+/// A vector from its halves. A shuffle works on each half separately.
+#[inline(always)]
+fn halves(low: &[u8], high: &[u8]) -> __m256i {
+    let mut bytes = [0; 32];
+    bytes[..16].copy_from_slice(low);
+    bytes[16..].copy_from_slice(high);
+    load(bytes)
+}
+
+#[inline]
+#[target_feature(enable = "avx2")]
+fn sum_bytes(vector: __m256i) -> u32 {
+    let four = _mm256_sad_epu8(vector, _mm256_setzero_si256());
+    let two = _mm_add_epi64(_mm256_castsi256_si128(four), _mm256_extracti128_si256::<1>(four));
+    (_mm_cvtsi128_si32(two) + _mm_extract_epi32::<2>(two)).cast_unsigned()
+}
+
+/// Looks up the count of each half of a byte in a table (Muła, Kurz and Lemire, arXiv:1611.07612).
+#[target_feature(enable = "avx2")]
+pub(super) fn count_ones(bytes: &[u8]) -> u64 {
+    const ONES: [u8; 16] = [0, 1, 1, 2, 1, 2, 2, 3, 1, 2, 2, 3, 2, 3, 3, 4];
+    /// Each row adds up to 8 to a counter of one byte.
+    const BLOCK_ROWS: usize = 255 / 8;
+    let (table, mask) = (halves(&ONES, &ONES), _mm256_set1_epi8(0x0f));
+    let (rows, rest) = bytes.as_chunks::<32>();
+    let mut total = portable::count_ones(rest);
+    for block in rows.chunks(BLOCK_ROWS) {
+        let mut counts = _mm256_setzero_si256();
+        for row in block {
+            let low = _mm256_shuffle_epi8(table, _mm256_and_si256(load(*row), mask));
+            let high = _mm256_shuffle_epi8(
+                table,
+                _mm256_and_si256(_mm256_srli_epi16::<4>(load(*row)), mask),
+            );
+            counts = _mm256_add_epi8(counts, _mm256_add_epi8(low, high));
+        }
+        total += u64::from(sum_bytes(counts));
+    }
+    total
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
+    let mut start = 0;
+    for block in bytes.as_chunks::<128>().0 {
+        let mut differences = _mm256_setzero_si256();
+        for row in block.as_chunks::<32>().0 {
+            differences = _mm256_or_si256(
+                differences,
+                _mm256_xor_si256(load(*row), _mm256_set1_epi8(skipped.cast_signed())),
+            );
+        }
+        if _mm256_testz_si256(differences, differences) == 0 {
+            break;
+        }
+        start += block.len();
+    }
+    Some(start + portable::first_other(&bytes[start..], skipped)?)
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
+    portable::combine(target, source, of);
+}
+
+/// Spreads each 24 bits over a lane of 32 bits, then each 12 bits over 16, then each 6 bits over 8.
+#[target_feature(enable = "avx2")]
+pub(super) fn merge_packed(rows: &mut [Row], packed: &[PackedRow]) {
+    // The high half is loaded from byte 8, so its registers begin at index 4.
+    let spread = halves(
+        &[0, 1, 2, Z, 3, 4, 5, Z, 6, 7, 8, Z, 9, 10, 11, Z],
+        &[4, 5, 6, Z, 7, 8, 9, Z, 10, 11, 12, Z, 13, 14, 15, Z],
+    );
+    for (row, packed) in rows.iter_mut().zip(packed) {
+        let fours = _mm256_shuffle_epi8(halves(&packed[..16], &packed[8..]), spread);
+        let pairs = _mm256_blend_epi16::<0b1010_1010>(fours, _mm256_slli_epi32::<4>(fours));
+        let low = _mm256_and_si256(pairs, _mm256_set1_epi16(0x003f));
+        let high = _mm256_and_si256(_mm256_slli_epi16::<2>(pairs), _mm256_set1_epi16(0x3f00));
+        *row = store(_mm256_max_epu8(load(*row), _mm256_or_si256(low, high)));
+    }
+}
+
+/// Joins neighbours by multiplying and adding: two registers to 12 bits, then two pairs to 24 bits.
+#[target_feature(enable = "avx2")]
+pub(super) fn pack(rows: &[Row], packed: &mut [PackedRow]) {
+    const GATHER: [u8; 16] = [0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, Z, Z, Z, Z];
+    for (row, packed) in rows.iter().zip(packed) {
+        let pairs = _mm256_maddubs_epi16(load(*row), _mm256_set1_epi16(64 << 8 | 1));
+        let fours = _mm256_madd_epi16(pairs, _mm256_set1_epi32(4096 << 16 | 1));
+        let bytes = store(_mm256_shuffle_epi8(fours, halves(&GATHER, &GATHER)));
+        packed[..12].copy_from_slice(&bytes[..12]);
+        packed[12..].copy_from_slice(&bytes[16..28]);
+    }
+}
+
+/// Makes one pass over a block for each value in its range. The registers of a real sketch span about a dozen values.
+#[target_feature(enable = "avx2")]
+pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
+    const BLOCK_ROWS: usize = 32;
+    let (blocks, rest) = rows.as_chunks::<BLOCK_ROWS>();
+    let mut counts = portable::histogram(rest);
+    for block in blocks {
+        let (mut least, mut most) = (load(block[0]), load(block[0]));
+        for row in block {
+            (least, most) = (_mm256_min_epu8(least, load(*row)), _mm256_max_epu8(most, load(*row)));
+        }
+        let least = store(least).into_iter().fold(u8::MAX, u8::min);
+        for value in least..=store(most).into_iter().fold(0, u8::max) {
+            let (wanted, mut matches) =
+                (_mm256_set1_epi8(value.cast_signed()), _mm256_setzero_si256());
+            for row in block {
+                // A comparison gives -1 for equal bytes.
+                matches = _mm256_sub_epi8(matches, _mm256_cmpeq_epi8(load(*row), wanted));
+            }
+            counts[usize::from(value & 0x3f)] += sum_bytes(matches);
+        }
+    }
+    counts
+}

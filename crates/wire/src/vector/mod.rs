@@ -1,0 +1,107 @@
+//! Loops over bitmaps and HyperLogLogs, with the vector instructions that the processor has.
+//!
+//! Each function has a portable version, which defines the result, and a version for AVX2. The choice is made at run time.
+//!
+//! This module is one of the few with `unsafe`; it offers only safe functions.
+
+#[cfg(target_arch = "x86_64")]
+mod avx2;
+mod portable;
+
+/// Calls the best version of a function.
+macro_rules! dispatch {
+    ($name:ident($($argument:expr),*)) => {{
+        #[cfg(target_arch = "x86_64")]
+        if is_x86_feature_detected!("avx2") {
+            // SAFETY: the processor has AVX2, and the function requires nothing else.
+            return unsafe { avx2::$name($($argument),*) };
+        }
+        portable::$name($($argument),*)
+    }};
+}
+
+/// The number of bits that are set.
+pub fn count_ones(bytes: &[u8]) -> u64 {
+    dispatch!(count_ones(bytes))
+}
+
+/// The position of the first byte that differs from `skipped`.
+pub fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
+    dispatch!(first_other(bytes, skipped))
+}
+
+/// Sets `target[i]` to `of(target[i], source[i])`, up to the end of the shorter slice.
+pub fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
+    dispatch!(combine(target, source, of))
+}
+
+/// 32 registers of a HyperLogLog, one byte each. A register is below 64.
+pub(crate) type Row = [u8; 32];
+/// The same registers with 6 bits each, starting at the lowest bit of the first byte.
+pub(crate) type PackedRow = [u8; 24];
+
+/// Raises each register to the corresponding packed register.
+pub(crate) fn merge_packed(rows: &mut [Row], packed: &[PackedRow]) {
+    dispatch!(merge_packed(rows, packed))
+}
+
+pub(crate) fn pack(rows: &[Row], packed: &mut [PackedRow]) {
+    dispatch!(pack(rows, packed))
+}
+
+/// The number of registers with each value.
+pub(crate) fn histogram(rows: &[Row]) -> [u32; 64] {
+    dispatch!(histogram(rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn counters_of_one_byte_do_not_overflow() {
+        assert_eq!(count_ones(&vec![0xff; 100_001]), 800_008);
+        assert_eq!(histogram(&vec![[63; 32]; 512])[63], 16_384);
+    }
+
+    #[test]
+    fn another_byte_is_found_at_each_position() {
+        for skipped in [0, 0xff] {
+            let mut bytes = [skipped; 600];
+            assert_eq!(first_other(&bytes, skipped), None);
+            for at in (0..bytes.len()).rev() {
+                bytes[at] ^= 1 << (at % 8);
+                assert_eq!(first_other(&bytes, skipped), Some(at));
+                assert_eq!(portable::first_other(&bytes, skipped), Some(at));
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn versions_agree_on_bitmaps(bytes in vec(any::<u8>(), 32..3000), start in 0usize..=32) {
+            let source = &bytes[start..];
+            prop_assert_eq!(count_ones(source), portable::count_ones(source));
+            let (mut found, mut expect) = (bytes.clone(), bytes.clone());
+            combine(&mut found, source, |a, b| a & !b);
+            portable::combine(&mut expect, source, |a, b| a & !b);
+            prop_assert_eq!(found, expect);
+        }
+
+        #[test]
+        fn versions_agree_on_registers(packed in vec(any::<PackedRow>(), 0..80), least in 0u8..64) {
+            let [mut found, mut expect] = [(); 2].map(|()| vec![[least; 32]; packed.len()]);
+            merge_packed(&mut found, &packed);
+            portable::merge_packed(&mut expect, &packed);
+            prop_assert_eq!(&found, &expect);
+            prop_assert_eq!(histogram(&found), portable::histogram(&found));
+            let (mut repacked, mut expect) = (packed.clone(), packed);
+            pack(&found, &mut repacked);
+            portable::pack(&found, &mut expect);
+            prop_assert_eq!(repacked, expect);
+        }
+    }
+}

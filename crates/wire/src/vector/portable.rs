@@ -1,0 +1,47 @@
+//! The versions for every processor. The parent module describes the functions.
+
+use super::{PackedRow, Row};
+
+pub(super) fn count_ones(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks::<8>();
+    let in_words: u64 =
+        words.iter().map(|word| u64::from(u64::from_le_bytes(*word).count_ones())).sum();
+    in_words + rest.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
+}
+
+pub(super) fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
+    let (words, _) = bytes.as_chunks::<8>();
+    let start = words.iter().take_while(|word| **word == [skipped; 8]).count() * 8;
+    Some(start + bytes[start..].iter().position(|byte| *byte != skipped)?)
+}
+
+/// Always inlined, so that the compiler vectorizes the loop with the instructions of the caller.
+#[inline(always)]
+pub(super) fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
+    for (to, from) in target.iter_mut().zip(source) {
+        *to = of(*to, *from);
+    }
+}
+
+pub(super) fn merge_packed(rows: &mut [Row], packed: &[PackedRow]) {
+    let (fours, _) = rows.as_flattened_mut().as_chunks_mut::<4>();
+    for (four, &[a, b, c]) in fours.iter_mut().zip(packed.as_flattened().as_chunks::<3>().0) {
+        let unpacked = [a, a >> 6 | b << 2, b >> 4 | c << 4, c >> 2];
+        combine(four, &unpacked, |old, new| old.max(new & 0x3f));
+    }
+}
+
+pub(super) fn pack(rows: &[Row], packed: &mut [PackedRow]) {
+    let (threes, _) = packed.as_flattened_mut().as_chunks_mut::<3>();
+    for (three, &[a, b, c, d]) in threes.iter_mut().zip(rows.as_flattened().as_chunks::<4>().0) {
+        *three = [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
+    }
+}
+
+pub(super) fn histogram(rows: &[Row]) -> [u32; 64] {
+    let mut counts = [0; 64];
+    for register in rows.as_flattened() {
+        counts[usize::from(register & 0x3f)] += 1;
+    }
+    counts
+}
