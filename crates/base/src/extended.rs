@@ -69,6 +69,16 @@ impl Extended {
         Some(Extended { is_negative, magnitude })
     }
 
+    /// The same number as a double, exactly. NaN becomes infinity.
+    pub fn from_f64(value: f64) -> Extended {
+        let bits = value.abs().to_bits();
+        let (biased, fraction) = ((bits >> 52) as i32, bits & ((1 << 52) - 1));
+        let mantissa = fraction | u64::from(biased > 0) << 52;
+        let magnitude =
+            round(mantissa.into(), biased.max(1) - 1075, false).filter(|_| value.is_finite());
+        Extended { is_negative: value.is_sign_negative(), magnitude }
+    }
+
     pub fn is_infinite(self) -> bool {
         self.magnitude.is_none()
     }
@@ -125,7 +135,7 @@ impl Extended {
         let sign = if self.is_negative { "-" } else { "" };
         let Some(magnitude) = self.magnitude else { return format!("{sign}inf") };
         let text = magnitude.to_text();
-        if text == "0" { text } else { format!("{sign}{text}") }
+        if self.is_negative && text != "0" { format!("-{text}") } else { text }
     }
 }
 
@@ -150,8 +160,11 @@ impl Magnitude {
         let up = rest == Ordering::Greater || (rest == Ordering::Equal && whole & 1 == 1);
         let scaled = whole + u128::from(up);
         let unit = 10u128.pow(DECIMALS as u32);
-        let text = format!("{}.{:0DECIMALS$}", scaled / unit, scaled % unit);
-        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+        let mut text = String::with_capacity(40);
+        write!(text, "{}.{:0DECIMALS$}", scaled / unit, scaled % unit)
+            .expect("writing to a String succeeds");
+        text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
+        text
     }
 }
 
@@ -322,8 +335,24 @@ impl Big {
         self.trim();
     }
 
+    /// The lowest 128 bits.
+    fn to_u128(&self) -> u128 {
+        self.0.iter().rev().fold(0, |value, limb| value << 32 | u128::from(*limb))
+    }
+
     /// `self / divisor * 2^exponent`, rounded to 64 bits; neither is zero.
-    fn divide(mut self, mut divisor: Big, exponent: i32) -> Option<Magnitude> {
+    fn divide(self, divisor: Big, exponent: i32) -> Option<Magnitude> {
+        if self.bits() > 128 || divisor.bits() > 62 {
+            return self.divide_bitwise(divisor, exponent);
+        }
+        // Up to 18 decimals take one division. Its quotient has at least 66 bits, which is enough for rounding.
+        let lift = 128 - self.bits();
+        let (dividend, divisor) = (self.to_u128() << lift, divisor.to_u128());
+        round(dividend / divisor, exponent - lift, !dividend.is_multiple_of(divisor))
+    }
+
+    /// As [`divide`](Self::divide), for numbers of any size.
+    fn divide_bitwise(mut self, mut divisor: Big, exponent: i32) -> Option<Magnitude> {
         // Aligned so that the quotient lies between 1/2 and 2, it is drawn out bit by bit.
         let lift = self.bits() - divisor.bits();
         let aligned = if lift >= 0 { &mut divisor } else { &mut self };
@@ -370,6 +399,40 @@ mod tests {
         let parse =
             |text: &str| Extended::parse(text.as_bytes()).unwrap_or_else(|| panic!("{text}"));
         parse(a).plus(parse(b)).map(Extended::to_text)
+    }
+
+    /// Well-mixed numbers of all lengths.
+    fn samples() -> impl Iterator<Item = u128> {
+        (1..5000_u128)
+            .map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835) >> (n % 128))
+    }
+
+    #[test]
+    fn short_and_long_texts_of_a_number_round_alike() {
+        let ties = [(1 << 64) + 1, (1 << 64) + 3, (10 << 63) + 5, (10 << 63) + 15];
+        for digits in samples().step_by(7).chain(ties) {
+            for decimals in 0..20 {
+                let short = format!("{digits}e-{decimals}");
+                let long = format!("{digits}.{:040}e-{decimals}", 0);
+                assert_eq!(
+                    Extended::parse(short.as_bytes()),
+                    Extended::parse(long.as_bytes()),
+                    "{short}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn doubles_keep_their_digits() {
+        let edges = [0.0, 5e-324, f64::MAX, -180.0, 0.5_f64.powi(18), 3.0 * 0.5_f64.powi(18)];
+        for value in samples().map(|n| n as f64 / 1e20).chain(edges) {
+            let expect = format!("{value:.17}");
+            assert_eq!(
+                Extended::from_f64(value).to_text(),
+                expect.trim_end_matches('0').trim_end_matches('.')
+            );
+        }
     }
 
     #[test]

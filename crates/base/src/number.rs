@@ -55,6 +55,9 @@ pub fn parse_proc_bytes(table: &str, field: &str) -> Option<u64> {
 /// infinity and for underflow to zero.
 pub fn parse_double(text: &[u8]) -> Option<f64> {
     let value = strtod(text)?;
+    if value.is_normal() {
+        return Some(value);
+    }
     // What overflowed to infinity says nothing of it, and what underflowed to zero has another digit.
     let digits = text.iter().take_while(|&&byte| !matches!(byte, b'e' | b'E'));
     let is_word = || text.iter().any(|byte| matches!(byte, b'n' | b'N'));
@@ -307,6 +310,9 @@ pub fn format_double_compact(value: f64) -> DoubleText {
 /// Redis up to 7.0 writes every score so, and 7.2 those of a large sorted set in ZSCAN.
 pub fn format_double_17(value: f64) -> DoubleText {
     const DIGITS: i32 = 17;
+    if value.abs() < 1e17 && value.trunc() == value {
+        return format_double(value);
+    }
     let (mut text, is_complete) = DoubleText::begin(value);
     if is_complete {
         return text;

@@ -11,6 +11,13 @@ pub(crate) fn format_g(value: f64, precision: usize) -> String {
     if value.is_infinite() {
         return if value < 0.0 { "-inf" } else { "inf" }.to_owned();
     }
+    // Integers are the common case, and the slowest for the general formatter.
+    let whole = truncate(value);
+    if whole as f64 == value
+        && whole.unsigned_abs().checked_ilog10().is_some_and(|log| (log as usize) < precision)
+    {
+        return whole.to_string();
+    }
     let scientific = format!("{value:.*e}", precision - 1);
     let (mantissa, exponent) = scientific.split_once('e').expect("{:e} writes an exponent");
     let exponent: i32 = exponent.parse().expect("{:e} writes a decimal exponent");
@@ -109,6 +116,9 @@ mod tests {
         check(1.0, "1");
         check(-1.5, "-1.5");
         check(0.1, "0.1");
+        check(-0.0, "-0");
+        check(-99_999_999_999_999.0, "-99999999999999");
+        check(1e14, "1e+14");
         check(1e15, "1e+15");
         check(1e13, "10000000000000");
         check(123_456_789_012_345.0, "1.2345678901234e+14");

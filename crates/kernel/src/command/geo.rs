@@ -5,6 +5,7 @@ mod polygon;
 mod search;
 mod shape;
 
+use base::extended::Extended;
 use hash::{Cell, Point, STEPS};
 use store::Zset;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
@@ -59,9 +60,7 @@ fn distance_text(distance: f64) -> String {
 fn reply_point(reply: &mut ReplyWriter<'_>, point: Point) {
     reply.array(2);
     for coordinate in [point.longitude, point.latitude] {
-        let text = format!("{coordinate:.17}");
-        let text = text.trim_end_matches('0').trim_end_matches('.');
-        reply.double_text(if text == "-0" { b"0" } else { text.as_bytes() });
+        reply.double_text(Extended::from_f64(coordinate).to_text().as_bytes());
     }
 }
 
