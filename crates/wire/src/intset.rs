@@ -52,7 +52,7 @@ impl Intset {
 
     #[inline]
     pub fn len(&self) -> usize {
-        (self.bytes.len() - HEADER_BYTES) / self.width()
+        (self.bytes.len() - HEADER_BYTES) >> self.width().trailing_zeros()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -102,6 +102,7 @@ impl Intset {
         usize::from(self.bytes[0])
     }
 
+    #[inline]
     fn read(&self, index: usize) -> i64 {
         let width = self.width();
         let bytes = &self.bytes[HEADER_BYTES + index * width..][..width];
@@ -115,16 +116,17 @@ impl Intset {
 
     /// `Ok(index)` of the value, or `Err(index)` where it belongs.
     fn search(&self, value: i64) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = usize::midpoint(low, high);
-            match self.read(middle).cmp(&value) {
-                std::cmp::Ordering::Less => low = middle + 1,
-                std::cmp::Ordering::Greater => high = middle,
-                std::cmp::Ordering::Equal => return Ok(middle),
+        // One search for each width, so that a step is a load and a comparison, without a branch.
+        let body = &self.bytes[HEADER_BYTES..];
+        match self.width() {
+            2 => {
+                body.as_chunks().0.binary_search_by_key(&value, |it| i16::from_le_bytes(*it).into())
             }
+            4 => {
+                body.as_chunks().0.binary_search_by_key(&value, |it| i32::from_le_bytes(*it).into())
+            }
+            _ => body.as_chunks().0.binary_search_by_key(&value, |it| i64::from_le_bytes(*it)),
         }
-        Err(low)
     }
 
     fn widen(&mut self, width: usize) {

@@ -297,12 +297,7 @@ impl Zset {
     /// member and for none behind that. O(log n) in a large set.
     pub fn rank_where(&self, is_before: impl Fn(f64, &[u8]) -> bool) -> usize {
         match &self.form {
-            Form::Listpack(pack) => {
-                let mut buffer = TextBuffer::default();
-                pack::Range::new(pack, 0, self.len())
-                    .take_while(|(score, member)| is_before(*score, member.text(&mut buffer)))
-                    .count()
-            }
+            Form::Listpack(pack) => pack::partition(pack, is_before).0,
             Form::Skiplist(ranked) => ranked.tree.rank_where(is_before),
         }
     }

@@ -1,13 +1,15 @@
 //! A sorted set in one listpack: member, score, member, score, ..., ascending.
 
-use std::cmp::Ordering;
-
 use base::number::{format_double, parse_double};
 use wire::listpack::{Element, Listpack, Needle, Place, TextBuffer};
 
 use super::Entry;
 use super::rank_tree::compare;
 
+/// A search compares every so many members first: passing a member costs far less than parsing its score.
+const STRIDE: usize = 8;
+
+#[inline]
 pub(super) fn parse_score(element: Element<'_>) -> Option<f64> {
     match element {
         Element::Integer(value) => Some(value as f64),
@@ -15,6 +17,7 @@ pub(super) fn parse_score(element: Element<'_>) -> Option<f64> {
     }
 }
 
+#[inline]
 fn score_at(pack: &Listpack, place: Place) -> f64 {
     pack.get(place).and_then(parse_score).expect("a score follows each member")
 }
@@ -35,18 +38,35 @@ pub(super) fn index_of(pack: &Listpack, place: Place) -> usize {
     index
 }
 
+/// The index and place of the first member for which `is_before` is false. It must be false for all later members, too.
+pub(super) fn partition(pack: &Listpack, is_before: impl Fn(f64, &[u8]) -> bool) -> (usize, Place) {
+    let mut buffer = TextBuffer::default();
+    let mut holds = |place: Place| {
+        pack.get(place).is_some_and(|member| {
+            is_before(score_at(pack, pack.after(place)), member.text(&mut buffer))
+        })
+    };
+    let (mut index, mut place) = (0, pack.begin());
+    if !holds(place) {
+        return (index, place);
+    }
+    // Timestamps and `+inf` come after the last member.
+    if pack.before(pack.end()).and_then(|score| pack.before(score)).is_some_and(&mut holds) {
+        return (pack.len() / 2, pack.end());
+    }
+    for step in [STRIDE, 2, 1] {
+        while let next = pack.skip(place, 2 * step)
+            && holds(next)
+        {
+            (index, place) = (index + step, next);
+        }
+    }
+    (index + 1, pack.skip(place, 2))
+}
+
 /// Puts a member that is not there where it belongs.
 pub(super) fn insert(pack: &mut Listpack, score: f64, member: &[u8]) {
-    let mut buffer = TextBuffer::default();
-    let mut place = pack.begin();
-    while let Some(element) = pack.get(place) {
-        let behind = pack.after(place);
-        let found = (score_at(pack, behind), element.text(&mut buffer));
-        if compare(found, (score, member)) == Ordering::Greater {
-            break;
-        }
-        place = pack.after(behind);
-    }
+    let (_, place) = partition(pack, |found, name| compare((found, name), (score, member)).is_lt());
     // Zero loses its sign here, as in Redis.
     pack.insert(place, &format_double(if score == 0.0 { 0.0 } else { score }));
     pack.insert(place, member);
@@ -67,7 +87,10 @@ impl<'a> Range<'a> {
         let start = start.min(length);
         let left = count.min(length - start);
         let at = |index: usize| pack.at(2 * index).unwrap_or(pack.end());
-        Range { pack, front: at(start), back: at(start + left), left }
+        let front = if left == 0 { pack.end() } else { at(start) };
+        let is_short = left <= length - (start + left);
+        let back = if is_short { pack.skip(front, 2 * left) } else { at(start + left) };
+        Range { pack, front, back, left }
     }
 
     fn entry(&self, place: Place) -> Option<Entry<'a>> {

@@ -71,6 +71,7 @@ impl Default for Node {
 }
 
 /// The order of sorted sets.
+#[inline]
 pub fn compare(a: (f64, &[u8]), b: (f64, &[u8])) -> Ordering {
     a.0.partial_cmp(&b.0).expect("a score is never NaN").then_with(|| a.1.cmp(b.1))
 }

@@ -74,6 +74,23 @@ fn foreign_listpacks_are_checked() {
 }
 
 #[test]
+fn each_rank_of_a_listpack_is_found() {
+    let mut zset = Zset::new();
+    for number in 0..41 {
+        zset.add(
+            f64::from(number * 17 % 41) / 4.0,
+            number.to_string().as_bytes(),
+            &Thresholds::default(),
+        );
+        assert_eq!(zset.encoding(), "listpack");
+        for (rank, (score, _)) in zset.iter().enumerate() {
+            assert_eq!(zset.rank_where(|found, _| found < score), rank);
+            assert_eq!(zset.rank_where(|found, _| found <= score), rank + 1);
+        }
+    }
+}
+
+#[test]
 fn random_members_are_distinct() {
     for count in [5, 300] {
         let (zset, mut rng) = (numbered(count), Rng::new(7));

@@ -61,7 +61,8 @@ impl<'a> Needle<'a> {
     #[inline]
     pub fn is(&self, element: Element<'_>) -> bool {
         match element {
-            Element::Bytes(bytes) => bytes == self.bytes,
+            // Names often share a prefix, so the last byte saves most calls of memcmp.
+            Element::Bytes(bytes) => bytes.last() == self.bytes.last() && bytes == self.bytes,
             Element::Integer(value) => self.integer == Some(value),
         }
     }
@@ -174,6 +175,7 @@ pub(super) fn backlen_size(size: usize) -> usize {
 }
 
 /// Reads the backlen that ends with the last byte of `bytes`.
+#[inline]
 pub(super) fn backlen_before(bytes: &[u8]) -> Option<usize> {
     let mut size = 0;
     for (at, &byte) in bytes.iter().rev().enumerate().take(5) {
@@ -204,6 +206,16 @@ pub(super) fn entry_size(bytes: &[u8]) -> Option<usize> {
     })
 }
 
+/// Length of the whole entry at the front of `bytes`, with its backlen; 0 at the terminator.
+#[inline(always)]
+pub(super) fn total_size(bytes: &[u8]) -> usize {
+    match bytes[0] {
+        0x00..=0x7f => 2,
+        head @ 0x80..=0xbf => 2 + usize::from(head & 0x3f),
+        _ => entry_size(bytes).map_or(0, |size| size + backlen_size(size)),
+    }
+}
+
 fn long_length(bytes: &[u8]) -> Option<usize> {
     let length = bytes.get(1..)?.first_chunk::<4>()?;
     usize::try_from(u32::from_le_bytes(*length)).ok()
@@ -218,12 +230,19 @@ pub(super) fn skip_checked(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// The element at the front of `bytes`; `None` at the terminator.
-#[inline]
+#[inline(always)]
 pub(super) fn decode(bytes: &[u8]) -> Option<Element<'_>> {
-    let head = *bytes.first()?;
+    match *bytes.first()? {
+        head @ 0x00..=0x7f => Some(Element::Integer(i64::from(head))),
+        head @ 0x80..=0xbf => Some(Element::Bytes(&bytes[1..1 + usize::from(head & 0x3f)])),
+        head => decode_long(head, bytes),
+    }
+}
+
+/// The part of [`decode`] for heads of several bytes. It is separate so that loops can inline the rest.
+#[inline]
+fn decode_long(head: u8, bytes: &[u8]) -> Option<Element<'_>> {
     Some(match head {
-        0x00..=0x7f => Element::Integer(i64::from(head)),
-        0x80..=0xbf => Element::Bytes(&bytes[1..1 + usize::from(head & 0x3f)]),
         0xc0..=0xdf => {
             let unsigned = (i64::from(head & 0x1f) << 8) | i64::from(bytes[1]);
             Element::Integer(sign_extend(unsigned, 13))
@@ -234,11 +253,12 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Element<'_>> {
         0xf2 => Element::Integer(little_endian(&bytes[1..4])),
         0xf3 => Element::Integer(little_endian(&bytes[1..5])),
         0xf4 => Element::Integer(little_endian(&bytes[1..9])),
-        0xf5..=TERMINATOR => return None,
+        0x00..=0xbf | 0xf5..=TERMINATOR => return None,
     })
 }
 
 /// A signed integer of 2, 3, 4 or 8 bytes.
+#[inline(always)]
 fn little_endian(bytes: &[u8]) -> i64 {
     let unsigned = bytes.iter().rev().fold(0u64, |value, &byte| (value << 8) | u64::from(byte));
     sign_extend(unsigned.cast_signed(), 8 * u32::try_from(bytes.len()).expect("at most 8"))

@@ -23,7 +23,7 @@
 mod entry;
 
 pub use entry::{Element, Needle, TextBuffer};
-use entry::{Encoded, backlen_size, entry_size};
+use entry::{Encoded, backlen_size};
 
 use crate::thin::ThinBytes;
 
@@ -106,11 +106,7 @@ impl Listpack {
             return None;
         }
         if index <= count / 2 {
-            let mut place = self.begin();
-            for _ in 0..index {
-                place = self.after(place);
-            }
-            return Some(place);
+            return Some(self.skip(self.begin(), index));
         }
         let mut place = self.end();
         for _ in index..count {
@@ -120,7 +116,7 @@ impl Listpack {
     }
 
     /// The entry at `place`; `None` at the end.
-    #[inline]
+    #[inline(always)]
     pub fn get(&self, place: Place) -> Option<Element<'_>> {
         entry::decode(&self.bytes[place.0..])
     }
@@ -131,12 +127,15 @@ impl Listpack {
     }
 
     /// The place behind the entry at `place`; stays at the end.
-    #[inline]
+    #[inline(always)]
     pub fn after(&self, place: Place) -> Place {
-        match entry_size(&self.bytes[place.0..]) {
-            Some(size) => Place(place.0 + size + backlen_size(size)),
-            None => place,
-        }
+        Place(place.0 + entry::total_size(&self.bytes[place.0..]))
+    }
+
+    /// The place `count` entries further on; stays at the end.
+    #[inline]
+    pub fn skip(&self, place: Place, count: usize) -> Place {
+        (0..count).fold(place, |place, _| self.after(place))
     }
 
     /// The entry before `place`; `None` at the beginning.
@@ -156,15 +155,14 @@ impl Listpack {
     /// The first entry from `from` on that equals `needle`, looking at every `stride`-th entry.
     ///
     /// A hash looks for a field with stride 2.
+    #[inline]
     pub fn find(&self, from: Place, needle: &Needle<'_>, stride: usize) -> Option<Place> {
         let mut place = from;
         loop {
             if needle.is(self.get(place)?) {
                 return Some(place);
             }
-            for _ in 0..stride {
-                place = self.after(place);
-            }
+            place = self.skip(place, stride);
         }
     }
 
