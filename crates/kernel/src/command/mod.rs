@@ -22,6 +22,7 @@ pub mod client;
 mod cluster;
 pub mod config;
 pub mod connection;
+mod copies;
 pub mod debug;
 pub mod describe;
 mod digest;

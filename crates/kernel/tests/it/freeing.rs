@@ -334,20 +334,37 @@ fn keys_that_are_evicted() {
 }
 
 #[test]
-fn results_and_what_is_made_on_the_way_to_them() {
+fn results_take_no_allocation_for_each_member() {
     let mut bench = Bench::start();
+    for line in ["SUNION k x", "ZUNION 2 k x", "ZINTER 1 k", "ZDIFF 2 k x", "ZINTERCARD 1 k"] {
+        bench.check(&["fill set k", "SADD x y", line], 0);
+    }
     for line in [
         "SUNIONSTORE d k x",
         "SINTERSTORE d k k",
         "SDIFFSTORE d k x",
-        "SUNION k x",
         "ZUNIONSTORE d 2 k x",
         "ZINTERSTORE d 1 k",
         "ZDIFFSTORE d 2 k x",
-        "ZUNION 2 k x",
-        "ZINTER 1 k",
-        "ZDIFF 2 k x",
-        "ZINTERCARD 1 k",
+    ] {
+        bench.check_frees(&["fill set k", "SADD x y", line], 0, MANY / 2);
+    }
+    for line in [
+        "ZUNIONSTORE d 2 k x WEIGHTS 2 3",
+        "ZINTER 1 k WITHSCORES",
+        "ZRANGESTORE d k 0 -1",
+        "ZRANGESTORE d k -inf +inf BYSCORE",
+    ] {
+        bench.check_frees(&["fill zset k", "ZADD x 1 y", line], 0, MANY / 2);
+    }
+    let large = format!("SADD k {}", "m".repeat(2 * BYTES_MAX as usize));
+    bench.check(&[&large, "ZINTERCARD 1 k"], 1);
+}
+
+#[test]
+fn results_and_what_is_made_on_the_way_to_them() {
+    let mut bench = Bench::start();
+    for line in [
         "SORT k ALPHA",
         "SORT k",
         "SORT k ALPHA STORE d",
@@ -357,10 +374,6 @@ fn results_and_what_is_made_on_the_way_to_them() {
         bench.check_frees(&["fill set k", "SADD x y", line], MANY, FREES_OF_BUILDING_MAX);
     }
     for line in [
-        "ZUNIONSTORE d 2 k x WEIGHTS 2 3",
-        "ZINTER 1 k WITHSCORES",
-        "ZRANGESTORE d k 0 -1",
-        "ZRANGESTORE d k -inf +inf BYSCORE",
         "GEOSEARCH k FROMLONLAT 0 0 BYRADIUS 30000 km ASC",
         "GEOSEARCH k FROMLONLAT 0 0 BYRADIUS 30000 km COUNT 1",
         "GEOSEARCHSTORE d k FROMLONLAT 0 0 BYRADIUS 30000 km",

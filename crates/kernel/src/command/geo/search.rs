@@ -186,17 +186,14 @@ impl Search<'_> {
         &self,
         cx: &mut CommandContext<'_>,
         target: &[u8],
-        found: &mut [Found],
+        found: &[Found],
         event: &'static str,
     ) -> CmdResult {
         let score = |found: &Found| {
             if self.stores_distance { found.distance / self.unit } else { found.score }
         };
-        let members: Members = found
-            .iter_mut()
-            .map(|found| (score(found), std::mem::take(&mut found.member)))
-            .collect();
-        let members = cx.keys.temporary(members);
+        let mut members = Members::new(cx.keys);
+        found.iter().for_each(|found| members.push(score(found), &found.member));
         replace(cx, target, &members, event)?;
         cx.reply.count(members.len());
         Ok(())

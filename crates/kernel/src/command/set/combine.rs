@@ -1,11 +1,13 @@
 //! Union, intersection and difference of sets.
 
+use base::number::parse_i64;
 use catalog::combine::intersection_limit;
-use store::Set;
+use store::{Set, Thresholds};
 use wire::effect::Effect;
 use wire::listpack::{Element, TextBuffer};
 
 use crate::command::bounds::{self, CountedKeysErrors};
+use crate::command::copies::Copies;
 use crate::command::element::element;
 use crate::command::{Args, CmdResult, CommandContext, Stop};
 use crate::keyspace::{Class, Keyspace, Stored, in_parts};
@@ -52,16 +54,13 @@ fn look_up<'k>(keys: &'k mut Keyspace, names: &[&[u8]]) -> Result<Vec<Option<&'k
 }
 
 fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
-    let sets = look_up(cx.keys, &args.from(1))?;
     if let Combine::Union = combine {
-        let union = union(&sets);
+        let union = copy_result(cx.keys, &args.from(1), combine)?;
         cx.reply.set(union.len());
-        union.iter().for_each(|member| element(&mut cx.reply, member));
-        let effort = union.free_effort();
-        cx.keys.discard(union, effort);
+        union.members().for_each(|member| cx.reply.bulk(member));
         return Ok(());
     }
-    let members = members(&sets, combine, usize::MAX);
+    let members = members(&look_up(cx.keys, &args.from(1))?, combine, usize::MAX);
     cx.reply.set(members.len());
     members.into_iter().for_each(|member| element(&mut cx.reply, member));
     Ok(())
@@ -69,25 +68,11 @@ fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdR
 
 /// `target key ...`
 fn store(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdResult {
-    let target = args.key(1);
-    let sets = look_up(cx.keys, &args.from(2))?;
-    let members: Vec<Vec<u8>> = match combine {
-        Combine::Union => {
-            let union = union(&sets);
-            let members = union.iter().map(|member| member.to_vec()).collect();
-            let effort = union.free_effort();
-            cx.keys.discard(union, effort);
-            members
-        }
-        Combine::Intersection | Combine::Difference => {
-            members(&sets, combine, usize::MAX).iter().map(Element::to_vec).collect()
-        }
-    };
-    let members = cx.keys.temporary(members);
-    cx.keys.check_room(members.iter().map(Vec::len))?;
+    let (target, members) = (args.key(1), copy_result(cx.keys, &args.from(2), combine)?);
+    cx.keys.check_room(members.members().map(<[u8]>::len))?;
     let was_there = cx.keys.make_way(target, members.is_empty());
     in_parts(
-        members.iter().map(Vec::as_slice),
+        members.members(),
         |member| member.len(),
         |part| {
             cx.keys.apply(Effect::SetAdd { key: target, members: part.to_vec() });
@@ -104,14 +89,34 @@ fn store(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine) -> CmdR
     Ok(())
 }
 
-/// The union, in an own set that drops what comes twice: in Redis' order while it is compact.
-fn union(sets: &[Option<&Set>]) -> Set {
-    let limits = store::Thresholds::default();
-    let (mut union, mut buffer) = (Set::new(), TextBuffer::default());
-    for member in sets.iter().flatten().flat_map(|set| set.iter()) {
-        union.add_all(&[member.text(&mut buffer)], &limits);
+/// The value of a member is its sort key in [`union`].
+type Members = Copies<i64>;
+
+fn copy_result(keys: &mut Keyspace, names: &[&[u8]], combine: Combine) -> Result<Members, Stop> {
+    let mut result = Members::new(keys);
+    let sets = look_up(keys, names)?;
+    match combine {
+        Combine::Union => union(&sets, &mut result),
+        Combine::Intersection | Combine::Difference => {
+            result
+                .extend(members(&sets, combine, usize::MAX).into_iter().map(|member| (0, member)));
+        }
     }
-    union
+    Ok(result)
+}
+
+/// A small union has the order of Redis: the integers before the first string are sorted, and the other members follow as they come.
+fn union(sets: &[Option<&Set>], result: &mut Members) {
+    result.reserve_merges(sets.iter().flatten().map(|set| set.len()).max().unwrap_or(0));
+    let (mut integer, mut buffer) = (Some(0), TextBuffer::default());
+    for member in sets.iter().flatten().flat_map(|set| set.iter()) {
+        let text = member.text(&mut buffer);
+        integer = integer.and_then(|_| parse_i64(text));
+        result.merge(integer.unwrap_or(i64::MAX), text, |first, _| first);
+    }
+    if result.len() <= Thresholds::default().set_max_intset_entries {
+        result.sort_by(|a, b| a.0.cmp(&b.0));
+    }
 }
 
 /// Up to `limit` members of the intersection or the difference.

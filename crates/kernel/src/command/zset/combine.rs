@@ -1,8 +1,6 @@
 //! Union, intersection and difference of sorted sets, and of plain sets, whose members count 1.
 
 use catalog::combine::{Aggregate, Takes, Weighting, intersection_limit, zero_if_nan};
-use foldhash::quality::RandomState;
-use hashbrown::HashMap;
 use store::zset::rank_tree::compare;
 use store::{Set, Value, Zset};
 use wire::listpack::TextBuffer;
@@ -66,23 +64,24 @@ impl<'a> Request<'a> {
 
     /// The result, in order.
     fn run(&self, keys: &mut Keyspace) -> Result<Members, Stop> {
+        let mut members = Members::new(keys);
         let sources = look_up(keys, &self.keys)?;
         let mut weighted: Vec<(Source<'_>, f64)> =
             sources.into_iter().zip(self.weighting.weights.iter().copied()).collect();
         let aggregate = self.weighting.aggregate;
-        let mut members = match self.combine {
-            Combine::Difference => difference(&weighted),
+        match self.combine {
+            Combine::Difference => difference(&weighted, &mut members),
             Combine::Union | Combine::Intersection => {
                 // The smallest first, as Redis does: sums of floats depend on the order.
                 weighted.sort_by_key(|(source, _)| source.len());
                 if self.combine == Combine::Union {
-                    union(&weighted, aggregate)
+                    union(&weighted, aggregate, &mut members);
                 } else {
-                    intersection(&weighted, aggregate, usize::MAX)
+                    intersection(&weighted, aggregate, usize::MAX, &mut members);
                 }
             }
-        };
-        members.sort_unstable_by(|a, b| compare((a.0, &a.1), (b.0, &b.1)));
+        }
+        members.sort_by(compare);
         Ok(members)
     }
 }
@@ -145,24 +144,26 @@ fn sources<'k>(keys: &'k Keyspace, names: &[&[u8]]) -> Result<Vec<Source<'k>>, S
     names.iter().map(source).collect()
 }
 
-fn union(weighted: &[(Source<'_>, f64)], aggregate: Aggregate) -> Members {
-    let mut scores: HashMap<Vec<u8>, f64, RandomState> = HashMap::default();
+fn union(weighted: &[(Source<'_>, f64)], aggregate: Aggregate, members: &mut Members) {
+    members.reserve_merges(weighted.iter().map(|(source, _)| source.len()).max().unwrap_or(0));
     for (source, weight) in weighted {
         source.for_each(|score, member| {
             let score = zero_if_nan(aggregate.weigh(score, *weight));
-            match scores.get_mut(member) {
-                Some(old) => *old = aggregate.of(*old, score),
-                None => drop(scores.insert(member.to_vec(), score)),
-            }
+            members.merge(score, member, |old, new| aggregate.of(old, new));
         });
     }
-    scores.into_iter().map(|(member, score)| (score, member)).collect()
 }
 
 /// Up to `limit` members that all sources have; the smallest source stands first.
-fn intersection(weighted: &[(Source<'_>, f64)], aggregate: Aggregate, limit: usize) -> Members {
-    let Some(((smallest, weight), others)) = weighted.split_first() else { return Vec::new() };
-    let mut members = Vec::new();
+fn intersection(
+    weighted: &[(Source<'_>, f64)],
+    aggregate: Aggregate,
+    limit: usize,
+    members: &mut Members,
+) {
+    let Some(((smallest, weight), others)) = weighted.split_first() else {
+        return;
+    };
     smallest.for_each(|score, member| {
         if members.len() == limit {
             return;
@@ -172,20 +173,19 @@ fn intersection(weighted: &[(Source<'_>, f64)], aggregate: Aggregate, limit: usi
             // 0 * inf is no number, and makes the sum 0, as in Redis; only the first source's counts as 0 itself.
             Some(aggregate.of(total?, aggregate.weigh(source.score(member)?, *weight)))
         });
-        members.extend(total.map(|total| (total, member.to_vec())));
-    });
-    members
-}
-
-fn difference(weighted: &[(Source<'_>, f64)]) -> Members {
-    let Some(((first, _), others)) = weighted.split_first() else { return Vec::new() };
-    let mut members = Vec::new();
-    first.for_each(|score, member| {
-        if others.iter().all(|(source, _)| source.score(member).is_none()) {
-            members.push((score, member.to_vec()));
+        if let Some(total) = total {
+            members.push(total, member);
         }
     });
-    members
+}
+
+fn difference(weighted: &[(Source<'_>, f64)], members: &mut Members) {
+    let Some(((first, _), others)) = weighted.split_first() else { return };
+    first.for_each(|score, member| {
+        if others.iter().all(|(source, _)| source.score(member).is_none()) {
+            members.push(score, member);
+        }
+    });
 }
 
 pub(super) fn zunion(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
@@ -203,7 +203,6 @@ pub(super) fn zdiff(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
 fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine, name: &str) -> CmdResult {
     let request = Request::parse(cx.keys, args, 1, combine, name, false)?;
     let members = request.run(cx.keys)?;
-    let members = cx.keys.temporary(members);
     if !request.weighting.with_scores {
         cx.reply.array(members.len());
         members.iter().for_each(|(_, member)| cx.reply.bulk(member));
@@ -213,7 +212,7 @@ fn reply(cx: &mut CommandContext<'_>, args: &Args<'_>, combine: Combine, name: &
     for (found, member) in members.iter() {
         pair(&mut cx.reply);
         cx.reply.bulk(member);
-        score(&mut cx.reply, *found);
+        score(&mut cx.reply, found);
     }
     Ok(())
 }
@@ -239,7 +238,6 @@ fn store(
 ) -> CmdResult {
     let request = Request::parse(cx.keys, args, 2, combine, event, true)?;
     let members = request.run(cx.keys)?;
-    let members = cx.keys.temporary(members);
     replace(cx, args.key(1), &members, event)?;
     cx.reply.count(members.len());
     Ok(())
@@ -250,10 +248,11 @@ pub(super) fn zintercard(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRes
     let counted = counted_keys(args, 1, "zintercard")?;
     sources(cx.keys, &counted.keys)?;
     let limit = intersection_limit(args, counted.next)?;
+    let mut members = Members::new(cx.keys);
     let mut sources: Vec<(Source<'_>, f64)> =
         look_up(cx.keys, &counted.keys)?.into_iter().map(|source| (source, 1.0)).collect();
     sources.sort_by_key(|(source, _)| source.len());
-    let members = intersection(&sources, Aggregate::Sum, limit);
-    cx.reply.count(cx.keys.temporary(members).len());
+    intersection(&sources, Aggregate::Sum, limit, &mut members);
+    cx.reply.count(members.len());
     Ok(())
 }

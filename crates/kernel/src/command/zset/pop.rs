@@ -3,8 +3,7 @@
 use std::ops::Range;
 
 use base::UnixMs;
-use store::zset::Entry;
-use store::{Temporary, Zset};
+use store::Zset;
 use wire::resp::reply::ErrorReply;
 
 use super::range::{Members, remove_ranks};
@@ -36,32 +35,23 @@ impl End {
             End::Max => b"ZPOPMAX",
         }
     }
-
-    /// Those members, outermost first.
-    fn entries(self, zset: &Zset, ranks: &Range<usize>) -> Members {
-        let owned = |(score, member): Entry<'_>| (score, member.to_vec());
-        let entries = zset.range(ranks.start, ranks.len());
-        match self {
-            End::Min => entries.map(owned).collect(),
-            End::Max => entries.rev().map(owned).collect(),
-        }
-    }
 }
 
-/// Members that are nobody's any more.
-type Taken = Temporary<(f64, Vec<u8>)>;
-
-/// Takes up to `count` members from an end; `None` when the key is not there.
+/// Takes up to `count` members from an end, outermost first; `None` when the key is not there.
 fn take(
     cx: &mut CommandContext<'_>,
     key: &[u8],
     end: End,
     count: usize,
-) -> Result<Option<Taken>, Stop> {
+) -> Result<Option<Members>, Stop> {
+    let mut taken = Members::new(cx.keys);
     let Some(zset) = cx.keys.peek_zset(key)? else { return Ok(None) };
     let ranks = end.ranks(zset, count);
-    let taken = end.entries(zset, &ranks);
-    let taken = cx.keys.temporary(taken);
+    let entries = zset.range(ranks.start, ranks.len());
+    match end {
+        End::Min => taken.extend(entries),
+        End::Max => taken.extend(entries.rev()),
+    }
     let event = match end {
         End::Min => "zpopmin",
         End::Max => "zpopmax",
@@ -85,20 +75,19 @@ fn pop(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdResult {
     }
     let has_count = args.len() == 3;
     let count = if has_count { bounds::count(args, 2)? } else { 1 };
-    let taken = take(cx, args.key(1), end, count)?;
-    let taken = taken.as_deref().map_or(&[][..], Vec::as_slice);
+    let taken = take(cx, args.key(1), end, count)?.unwrap_or_else(|| Members::new(cx.keys));
     // Without a count there is one pair, flat in both protocols.
     if has_count || taken.is_empty() {
         pairs(&mut cx.reply, taken.len());
     } else {
         cx.reply.array(2);
     }
-    for (found, member) in taken {
+    for (found, member) in taken.iter() {
         if has_count {
             pair(&mut cx.reply);
         }
         cx.reply.bulk(member);
-        score(&mut cx.reply, *found);
+        score(&mut cx.reply, found);
     }
     Ok(())
 }
@@ -137,7 +126,7 @@ impl<'a> Zmpop<'a> {
             for (found, member) in taken.iter() {
                 cx.reply.array(2);
                 cx.reply.bulk(member);
-                score(&mut cx.reply, *found);
+                score(&mut cx.reply, found);
             }
             return Ok(true);
         }
@@ -188,7 +177,7 @@ fn pop_or_wait(cx: &mut CommandContext<'_>, args: &Args<'_>, end: End) -> CmdRes
         cx.reply.bulk(key);
         for (found, member) in taken.iter() {
             cx.reply.bulk(member);
-            score(&mut cx.reply, *found);
+            score(&mut cx.reply, found);
         }
         return Ok(());
     }

@@ -8,6 +8,7 @@ use wire::effect::Effect;
 use wire::resp::reply::{ErrorReply, ReplyWriter};
 
 use super::interval::Interval;
+use crate::command::copies::Copies;
 use crate::command::element::{element, pair, pairs, score};
 use crate::command::{Args, CmdResult, CommandContext, Stop, bounds};
 use crate::keyspace::{Class, Stored, in_parts};
@@ -187,32 +188,32 @@ pub(super) fn zrangestore(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdRe
     let (target, source) = (args.key(1), args.key(2));
     let fixed = Fixed { by: None, is_reverse: None, may_have_scores: false };
     let range = Zrange::parse(args, 3, fixed)?;
-    let copy = |zset: &Zset| -> Members {
-        let entries = range.entries(zset).map(|(score, member)| (score, member.to_vec()));
-        if range.is_reverse { entries.rev().collect() } else { entries.collect() }
-    };
-    let members = cx.keys.zset(source)?.map(copy).unwrap_or_default();
-    let members = cx.keys.temporary(members);
+    let mut members = Members::new(cx.keys);
+    match cx.keys.zset(source)? {
+        Some(zset) if range.is_reverse => members.extend(range.entries(zset).rev()),
+        Some(zset) => members.extend(range.entries(zset)),
+        None => {}
+    }
     replace(cx, target, &members, "zrangestore")?;
     cx.reply.count(members.len());
     Ok(())
 }
 
 /// Copies of members, with their scores.
-pub(in crate::command) type Members = Vec<(f64, Vec<u8>)>;
+pub(in crate::command) type Members = Copies<f64>;
 
 /// Makes `target` a sorted set of these members, or nothing if there are none, whatever it was; subscribers are told
 /// of `event`.
 pub(in crate::command) fn replace(
     cx: &mut CommandContext<'_>,
     target: &[u8],
-    members: &[(f64, Vec<u8>)],
+    members: &Members,
     event: &'static str,
 ) -> CmdResult {
     cx.keys.check_room(members.iter().map(|(_, member)| member.len()))?;
     let was_there = cx.keys.make_way(target, members.is_empty());
     in_parts(
-        members.iter().map(|(score, member)| (*score, member.as_slice())),
+        members.iter(),
         |(_, member)| member.len(),
         |part| {
             cx.keys.apply(Effect::ZsetAdd { key: target, members: part.to_vec() });
@@ -262,6 +263,7 @@ pub(super) fn remove_ranks(
     ranks: Range<usize>,
     event: &'static str,
 ) -> CmdResult {
+    let mut members = Members::new(cx.keys);
     let Some(zset) = cx.keys.peek_zset(key)? else { return Ok(()) };
     if ranks.is_empty() {
         return Ok(());
@@ -269,12 +271,10 @@ pub(super) fn remove_ranks(
     if ranks.len() == zset.len() {
         cx.keys.apply(Effect::Delete { key });
     } else {
-        let entries = zset.range(ranks.start, ranks.len());
-        let members: Vec<Vec<u8>> = entries.map(|(_, member)| member.to_vec()).collect();
-        let members = cx.keys.temporary(members);
-        cx.keys.check_room(members.iter().map(Vec::len))?;
+        members.extend(zset.range(ranks.start, ranks.len()));
+        cx.keys.check_room(members.members().map(<[u8]>::len))?;
         in_parts(
-            members.iter().map(Vec::as_slice),
+            members.members(),
             |member| member.len(),
             |part| {
                 cx.keys.apply(Effect::ZsetRemove { key, members: part.to_vec() });
