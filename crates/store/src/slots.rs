@@ -171,7 +171,7 @@ impl Slots {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
         let tables = self.groups.iter().flatten().flat_map(|group| &group.tables);
-        tables.flat_map(Table::iter)
+        tables.filter(|table| !table.is_empty()).flat_map(Table::iter)
     }
 
     /// The first slot from `slot` on whose table is not empty.
@@ -272,7 +272,7 @@ impl Slots {
 
     pub(crate) fn iter_in(&self, slots: &SlotSet) -> impl Iterator<Item = &Entry> {
         let tables = self.groups_in(Some(slots)).flat_map(|(word, group)| group.tables_in(word));
-        tables.flat_map(Table::iter)
+        tables.filter(|table| !table.is_empty()).flat_map(Table::iter)
     }
 
     /// A table, each with a chance by its length.

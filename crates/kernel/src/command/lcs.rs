@@ -124,8 +124,11 @@ impl Table {
         let mut lengths = vec![0; (a.len() + 1) * width];
         for (i, x) in a.iter().enumerate() {
             let (before, row) = lengths[i * width..].split_at_mut(width);
-            for (j, y) in b.iter().enumerate() {
-                row[j + 1] = if x == y { before[j] + 1 } else { before[j + 1].max(row[j]) };
+            // Neighbouring lengths differ by at most 1, so a maximum of all three replaces the branch on a match.
+            let mut left = 0;
+            for ((cell, y), above) in row[1..].iter_mut().zip(b).zip(before.windows(2)) {
+                left = above[1].max(above[0] + u32::from(x == y)).max(left);
+                *cell = left;
             }
         }
         Table { lengths, width }

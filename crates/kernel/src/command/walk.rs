@@ -143,7 +143,9 @@ fn keys(cx: &mut CommandContext<'_>, args: &Args<'_>) -> CmdResult {
     let is_wanted = |entry: &&Entry| {
         is_alive(entry, now) && (pattern == b"*" || glob::matches(pattern, entry.key(), false))
     };
-    let found: Vec<&Entry> = cx.keys.iter_seen(cx.keys.db()).filter(is_wanted).collect();
+    // `for_each` makes plain loops of the nested iterators, and `collect` does not.
+    let mut found = Vec::new();
+    cx.keys.iter_seen(cx.keys.db()).filter(is_wanted).for_each(|entry| found.push(entry));
     cx.reply.array(found.len());
     for entry in found {
         cx.reply.bulk(entry.key());

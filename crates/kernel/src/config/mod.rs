@@ -302,23 +302,24 @@ impl Config {
     /// are entries of their own, and a whole name is given back as it was written, as in Redis. What is hidden must be
     /// asked for by its whole name.
     pub fn matching(&self, globs: &[&[u8]]) -> Vec<(String, Cow<'_, str>)> {
+        let has_wildcards = globs.iter().copied().flatten().any(|byte| b"*?[\\".contains(byte));
         let name_of = |name: &str, is_hidden: bool| {
             let is_whole = |pattern: &&&[u8]| pattern.eq_ignore_ascii_case(name.as_bytes());
             if let Some(written) = globs.iter().find(is_whole) {
                 return Some(String::from_utf8_lossy(written).into_owned());
             }
             let is_wanted = |pattern: &&[u8]| glob::matches(pattern, name.as_bytes(), true);
-            (!is_hidden && globs.iter().any(is_wanted)).then(|| name.to_owned())
+            (has_wildcards && !is_hidden && globs.iter().any(is_wanted)).then(|| name.to_owned())
         };
-        PARAMETERS
-            .iter()
-            .zip(self.values.iter())
-            .flat_map(|(row, value)| {
-                let names = std::iter::once(row.name).chain(row.alias);
-                names.map(move |name| (name, row.is_hidden, row.kind.shown(value)))
-            })
-            .filter_map(|(name, is_hidden, value)| Some((name_of(name, is_hidden)?, value)))
-            .collect()
+        let mut found = Vec::new();
+        for (row, value) in self.each() {
+            for name in std::iter::once(row.name).chain(row.alias) {
+                if let Some(name) = name_of(name, row.is_hidden) {
+                    found.push((name, row.kind.shown(value)));
+                }
+            }
+        }
+        found
     }
 
     /// Every parameter in the order of the table, with its value and whether it is the default.

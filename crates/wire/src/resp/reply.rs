@@ -8,6 +8,9 @@ use std::fmt;
 use base::RedisVersion;
 use base::access::Refusal;
 
+/// From this length on, a bulk string reserves its space at once.
+const LONG_BULK_BYTES: usize = 4096;
+
 /// Protocol version of a connection; chosen with HELLO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
@@ -180,6 +183,10 @@ impl<'a> ReplyWriter<'a> {
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len());
+        if bytes.len() >= LONG_BULK_BYTES {
+            // Otherwise the line break could make the buffer grow again, which copies the whole value.
+            self.out.reserve(bytes.len() + 2);
+        }
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
     }
@@ -325,6 +332,13 @@ mod tests {
         check(Protocol::Resp2, |w| w.double_text(b"1.5"), "$3\r\n1.5\r\n");
         check(Protocol::Resp3, |w| w.double_text(b"1.5"), ",1.5\r\n");
         check(Protocol::Resp3, |w| w.verbatim("txt", b"hi"), "=6\r\ntxt:hi\r\n");
+    }
+
+    #[test]
+    fn a_long_value_does_not_double_the_buffer() {
+        let mut out = Vec::new();
+        ReplyWriter::new(&mut out, Protocol::Resp2).bulk(&vec![0; 1 << 20]);
+        assert!(out.capacity() < out.len() * 3 / 2, "{}", out.capacity());
     }
 
     #[test]
