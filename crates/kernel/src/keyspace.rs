@@ -384,7 +384,7 @@ impl Keyspace {
     }
 
     /// Stage one of a prefetch: computes where `key` belongs and fetches the head of its table.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn prefetch_table(&self, db: u16, key: &[u8]) -> Place {
         let place = self.place(key);
         self.store.db(db).prefetch_table(place.slot);

@@ -131,7 +131,7 @@ impl Frontend {
     }
 
     /// The same for a client whose command does not run at the moment.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn show_command_of(
         &mut self,
         env: &mut Environment,
@@ -140,10 +140,20 @@ impl Frontend {
         spec: &CommandSpec,
         args: &Args<'_>,
     ) {
-        if !self.monitors.is_empty()
-            && Shown::of(spec) == when
-            && let Some(session) = self.clients.get(token)
-        {
+        if !self.monitors.is_empty() && Shown::of(spec) == when {
+            self.show_from(env, token, spec, args);
+        }
+    }
+
+    #[cold]
+    fn show_from(
+        &mut self,
+        env: &mut Environment,
+        token: Token,
+        spec: &CommandSpec,
+        args: &Args<'_>,
+    ) {
+        if let Some(session) = self.clients.get(token) {
             let (db, source) = (session.db, source(&session.peer));
             let ticket = self.ask_caller(token, session.commands);
             self.show(env, db, (&source, ticket), spec, args);

@@ -178,16 +178,18 @@ impl Keyspace {
 
     /// `false` for a due key, which is removed if that is this node's to do; a missing key counts as
     /// visible. Databases without volatile keys are not even looked at.
-    #[inline]
+    #[inline(always)]
     fn is_visible(&mut self, db: u16, place: Place, key: &[u8]) -> bool {
-        if self.store.db(db).volatile_len() == 0 {
-            return true;
-        }
+        self.store.db(db).volatile_len() == 0 || !self.expire_if_due(db, place, key)
+    }
+
+    /// Returns whether the key is due.
+    fn expire_if_due(&mut self, db: u16, place: Place, key: &[u8]) -> bool {
         let is_due = self.store.db(db).get_at(place, key).is_some_and(|entry| self.is_due(entry));
         if is_due && (self.may_clean_up() && self.may_remove(key) || self.removes_due) {
             self.delete_due(db, key);
         }
-        !is_due
+        is_due
     }
 
     /// The time with which the running command compares deadlines: see [`Keyspace::is_past`].
