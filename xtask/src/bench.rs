@@ -58,20 +58,20 @@ struct Bench {
 /// Measure CPU time and throughput, beside Redis and Valkey
 ///
 /// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
-/// All rows take up to an hour: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
+/// All rows take up to half an hour for each server: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
 /// Needs redis-server and redis-benchmark, and micromamba unless --peer is given.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only the rows of docs/performance.md, about 20 minutes
+    /// Only the rows of docs/performance.md, about 10 minutes for each server
     #[arg(long, conflicts_with = "quick")]
     table: bool,
-    /// Only nine rows, about 5 minutes
+    /// Only nine rows, about 3 minutes for each server
     #[arg(long)]
     quick: bool,
     /// Measure a proxy beside nutcracker instead, and two shards beside one
     #[arg(long, conflicts_with_all = ["table", "quick", "only", "peers", "before", "plot"])]
     proxy: bool,
-    /// Measure 200 requests of all types and sizes briefly instead, and list the worst first; about a minute
+    /// Measure about 200 requests of all types and sizes briefly instead, and list the worst first; about a minute
     #[arg(long, conflicts_with_all = ["table", "quick", "proxy", "plot", "seconds", "keys", "requests", "generator"])]
     sweep: bool,
     /// Only rows whose name contains this word: GET, TLS, "pipeline 64"
