@@ -69,7 +69,7 @@ pub(crate) fn split(
 
 impl Read for ReadHalf {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(received) = &mut self.tls else { return self.socket.read(buffer) };
+        let Some(received) = &mut self.tls else { return receive(&self.socket, buffer) };
         loop {
             let (count, has_ended) = received.open(buffer)?;
             if count > 0 || has_ended || buffer.is_empty() {
@@ -77,10 +77,20 @@ impl Read for ReadHalf {
             }
             received.start = 0;
             received.end = 0;
-            received.end = self.socket.read(&mut received.bytes)?;
+            received.end = receive(&self.socket, &mut received.bytes)?;
             if received.end == 0 {
                 return Ok(0);
             }
+        }
+    }
+}
+
+/// Reads once. A socket with a timeout fails with EINTR when the process continues after a stop, also without a handler: see signal(7).
+fn receive(mut socket: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match socket.read(buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
         }
     }
 }

@@ -40,6 +40,22 @@ fn failover_record(site: &Site) -> Value {
     failover.expect("an event")["record"].clone()
 }
 
+/// A debugger, a tracer and a frozen container interrupt system calls in the same way.
+#[test]
+fn a_short_stop_of_a_node_does_not_break_its_replication_link() {
+    let site = Site::running(POLLUX, &[]);
+    let (shard, mut client) = (site.wait_ready(), site.client());
+    for node in [replica(&shard), master(&shard)].map(pid) {
+        signal(node, Signal::STOP);
+        eventually("the node stands still", || is_stopped(node).then_some(()));
+        signal(node, Signal::CONT);
+        client.call(&[b"INCR", b"counter"]).unwrap();
+        assert_eq!(client.call(&[b"WAIT", b"1", b"0"]).unwrap(), Response::Integer(1));
+    }
+    let printed = site.everything_printed();
+    assert!(!printed.contains("Interrupted system call"), "{printed}");
+}
+
 #[test]
 fn a_killed_master_is_replaced_and_returns_as_a_replica_by_partial_sync() {
     let site = Site::running(POLLUX, &[]);
