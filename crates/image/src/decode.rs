@@ -1,8 +1,8 @@
 //! Decodes RDB to values that the store takes.
 
 use base::UnixMs;
-use store::{Body, Hash, List, Set, Stream, Thresholds, UnorderedZset, Zset};
-use wire::effect::End;
+use store::{Body, Hash, List, Set, Stream, Thresholds, UnorderedZset, Zset, in_parts, unfold};
+use wire::effect::{Effect, End};
 use wire::rdb::load::{ListNode, Value, VolatileField};
 
 /// The value to store, in the encoding that the thresholds ask for. `None` when the file holds what no key
@@ -38,6 +38,76 @@ pub fn body<'v>(value: &'v mut Value, limits: &Thresholds) -> Option<Body<'v>> {
         Body::Zset(zset) => zset.is_empty(),
     };
     (!is_empty).then_some(body)
+}
+
+/// Hands over the effects that store a value of our own image, or add a part of a collection. Returns `false` for a damaged value.
+///
+/// Plain elements go into effects without a table in between. An image has them in hash order, so all elements of one part
+/// would land in a few buckets, in quadratic time.
+pub fn effects(
+    key: &[u8],
+    value: &mut Value,
+    expiry: Option<UnixMs>,
+    limits: &Thresholds,
+    mut apply: impl FnMut(Effect<'_>),
+) -> bool {
+    match value {
+        Value::Set(members) => in_parts(
+            members.iter().map(Vec::as_slice),
+            |member| member.len(),
+            |part| {
+                apply(Effect::SetAdd { key, members: part.to_vec() });
+            },
+        ),
+        Value::Zset(members) => {
+            let members = members.iter().map(|(member, score)| (*score, member.as_slice()));
+            in_parts(
+                members,
+                |(_, member)| member.len(),
+                |part| {
+                    apply(Effect::ZsetAdd { key, members: part.to_vec() });
+                },
+            );
+        }
+        Value::Hash(pairs) => {
+            set_fields(key, pairs.iter().map(|(field, value)| [&field[..], value]), &mut apply);
+        }
+        Value::VolatileHash(fields) => {
+            set_fields(key, fields.iter().map(|it| [&it.field[..], &it.value]), &mut apply);
+            let deadlines =
+                fields.iter().filter_map(|it| Some((it.deadline?, it.field.as_slice())));
+            in_parts(
+                deadlines,
+                |(_, field)| field.len(),
+                |part| {
+                    apply(Effect::HashExpire { key, fields: part.to_vec() });
+                },
+            );
+        }
+        _ => {
+            let Some(body) = body(value, limits) else { return false };
+            unfold(key, body.value(), expiry, apply);
+            return true;
+        }
+    }
+    if let Some(at) = expiry {
+        apply(Effect::ExpireAt { key, at });
+    }
+    true
+}
+
+fn set_fields<'a>(
+    key: &[u8],
+    pairs: impl Iterator<Item = [&'a [u8]; 2]>,
+    apply: &mut impl FnMut(Effect<'_>),
+) {
+    in_parts(
+        pairs,
+        |[field, value]| field.len() + value.len(),
+        |part| {
+            apply(Effect::HashSet { key, pairs: part.concat() });
+        },
+    );
 }
 
 /// Converts the times in a value from the system's clock to that of a shard, which is `lead_ms` ahead of it.
@@ -178,4 +248,41 @@ fn add_fields(hash: &mut Hash, fields: &[VolatileField], limits: &Thresholds) ->
 
 fn add_scored(zset: &mut UnorderedZset, members: &[(Vec<u8>, f64)]) -> bool {
     members.iter().all(|(member, score)| zset.add(*score, member))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A table in between would change the order.
+    #[test]
+    fn plain_elements_become_effects_in_the_order_of_the_image() {
+        let (key, at) = (b"key".as_slice(), UnixMs(7));
+        let owned: Vec<Vec<u8>> =
+            (0..1000).map(|number| format!("e{number}").into_bytes()).collect();
+        let names = || owned.iter().map(Vec::as_slice);
+        let check = |mut value: Value, expect: &[Effect<'_>]| {
+            let expiry = Effect::ExpireAt { key, at };
+            let mut expect = expect.iter().chain([&expiry]);
+            let compare = |effect: Effect<'_>| assert_eq!(Some(&effect), expect.next());
+            assert!(effects(key, &mut value, Some(at), &Thresholds::default(), compare));
+            assert_eq!(expect.next(), None);
+        };
+        check(Value::Set(owned.clone()), &[Effect::SetAdd { key, members: names().collect() }]);
+        let members = names().map(|name| (1.5, name)).collect();
+        check(
+            Value::Zset(names().map(|name| (name.to_vec(), 1.5)).collect()),
+            &[Effect::ZsetAdd { key, members }],
+        );
+        let set =
+            || Effect::HashSet { key, pairs: names().flat_map(|name| [name, b"v"]).collect() };
+        check(Value::Hash(names().map(|name| (name.to_vec(), b"v".to_vec())).collect()), &[set()]);
+        let field = |name: &[u8]| VolatileField {
+            field: name.to_vec(),
+            value: b"v".to_vec(),
+            deadline: (name == b"e5").then_some(at),
+        };
+        let deadline = Effect::HashExpire { key, fields: vec![(at, b"e5")] };
+        check(Value::VolatileHash(names().map(field).collect()), &[set(), deadline]);
+    }
 }

@@ -1,7 +1,7 @@
 //! Some slots of an image, as records that build their keys.
 //!
 //! ```text
-//!   file --chunks--> rdb::Reader --entry or a part of it--> unfold --effects--> records
+//!   file --chunks--> rdb::Reader --entry or a part of it--> decode --effects--> records
 //!                    passes over the values of other slots
 //! ```
 //!
@@ -10,7 +10,7 @@
 use base::number::parse_i64;
 use base::{Grouping, OpId, Position, SlotSet, UnixMs};
 use image::decode;
-use store::{Access, Thresholds, unfold};
+use store::{Access, Thresholds};
 use wire::effect::{Effect, Expiry};
 use wire::rdb::load::{Entry, Event, Reader, Value};
 use wire::record::{self, Flags, Head, Origin};
@@ -154,17 +154,17 @@ impl Extract {
         send: &mut Sink<'_>,
     ) -> Result<(), SendError> {
         decode::to_shard(value, self.lead_ms);
-        let Some(body) = decode::body(value, &self.thresholds) else {
-            let key = key.escape_ascii();
-            return Err(SendError::Image(format!("key \"{key:.100}\" is damaged")));
-        };
-        let mut sent = Ok(());
-        unfold(key, body.value(), expiry, |effect| {
+        let (thresholds, mut sent) = (self.thresholds, Ok(()));
+        let is_sound = decode::effects(key, value, expiry, &thresholds, |effect| {
             self.put(db, &effect);
             if self.records.len() >= FRAME_BYTES && sent.is_ok() {
                 sent = self.hand_over(send);
             }
         });
+        if !is_sound {
+            let key = key.escape_ascii();
+            return Err(SendError::Image(format!("key \"{key:.100}\" is damaged")));
+        }
         sent
     }
 
