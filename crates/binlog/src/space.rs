@@ -9,12 +9,14 @@
 //!
 //! A thread looks every [`LOOK_EVERY`]. Who meets a full disk before it does gives the reserve up, and goes on at once.
 //! The reserve also pays for a checkpoint that gives space back, if that checkpoint would not fit otherwise.
+//! The reserve grows with the data, so that a node with little data takes little space.
 //!
 //! Invariants
 //! - Behind an error for want of space things are better only when the reserve stands again, with room beside it: that is
 //!   proof of quotas as well, of which no file system tells.
 //! - The reserve holds nothing. It goes with each start, so that recovery has room, and whatever happens to it costs no data.
 
+use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -33,13 +35,26 @@ const PROBE: &str = "RESERVE.tmp";
 /// Between two looks at the free space.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
+/// The reserve of an empty log.
+const RESERVE_BYTES_MIN: u64 = 1 << 20;
+/// The record that deletes a small key can be this many times as large as the key in a checkpoint.
+const RESERVE_PER_STORED_BYTE: u64 = 8;
+
 /// What is kept free, as far as it is up to the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Margin {
-    /// Size of the reserve; 0: none.
+    /// Full size of the reserve; 0: none.
     pub reserve_bytes: u64,
     /// Below this nothing is taken that adds data, below twice as much there are no checkpoints; 0: no mark.
     pub low_bytes: u64,
+}
+
+impl Margin {
+    /// The size of the reserve for a log whose segments and checkpoints have `stored_bytes`.
+    fn reserve_for(self, stored_bytes: u64) -> u64 {
+        let needed = (stored_bytes * RESERVE_PER_STORED_BYTE).next_power_of_two();
+        needed.max(RESERVE_BYTES_MIN).min(self.reserve_bytes)
+    }
 }
 
 /// What there is room for.
@@ -80,7 +95,8 @@ impl Room {
 
 #[derive(Debug, Default)]
 struct State {
-    has_reserve: bool,
+    /// The present size of the reserve; 0: there is none.
+    reserved_bytes: u64,
     /// An error has told that there is no space; see the invariants.
     wants_proof: bool,
     is_closed: bool,
@@ -148,7 +164,7 @@ impl Space {
     fn take_reserve_request(&self) -> bool {
         self.is_reserve_requested.swap(false, Ordering::Relaxed)
             && self.free_bytes() < self.margin().low_bytes
-            && self.lock().has_reserve
+            && self.lock().reserved_bytes > 0
     }
 
     pub(crate) fn note_untidy(&self) {
@@ -186,39 +202,55 @@ impl Space {
         if state.wants_proof {
             self.room.store(Room::Scarce as u8, Ordering::Release);
         }
-        if !std::mem::take(&mut state.has_reserve) {
+        if state.reserved_bytes == 0 {
             return false;
         }
-        match folder.disk.remove(&folder.path.join(RESERVE)) {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::warn!(%error, "the reserve on the disk of the log cannot be given up");
-                state.has_reserve = true;
-                false
-            }
+        if let Err(error) = folder.disk.remove(&folder.path.join(RESERVE)) {
+            tracing::warn!(%error, "the reserve on the disk of the log cannot be given up");
+            return false;
+        }
+        state.reserved_bytes = 0;
+        true
+    }
+
+    /// Grows a reserve that is too small for `stored_bytes`. A failure leaves the space that the reserve had.
+    pub(crate) fn grow_reserve(&self, folder: Folder<'_>, stored_bytes: u64) {
+        let (mut state, wanted) = (self.lock(), self.margin().reserve_for(stored_bytes));
+        if !(1..wanted).contains(&state.reserved_bytes) || self.free_bytes() / 2 < wanted {
+            return;
+        }
+        let file = OpenOptions::new().write(true).open(folder.path.join(RESERVE));
+        match file.and_then(|file| folder.disk.reserve(&file, wanted)) {
+            Ok(()) => state.reserved_bytes = wanted,
+            Err(error) => tracing::debug!(%error, "the reserve on the disk of the log stays small"),
         }
     }
 
-    /// Looks at the disk, and makes the reserve if there is room for it. What there was room for before.
-    fn look(&self, folder: Folder<'_>) -> io::Result<Room> {
+    /// Looks at the disk, and makes or grows the reserve if there is room. Returns the room before this look.
+    fn look(&self, folder: Folder<'_>, stored_bytes: u64) -> io::Result<Room> {
+        self.grow_reserve(folder, stored_bytes);
         let mut free = folder.disk.free_bytes(folder.path)?;
         let before = self.room();
         let mut state = self.lock();
-        let margin = self.margin();
+        let mut margin = self.margin();
+        // A disk that has been full gets the whole reserve.
+        if !state.wants_proof {
+            margin.reserve_bytes = margin.reserve_for(stored_bytes);
+        }
         let Margin { reserve_bytes, low_bytes } = margin;
         let is_wanted = reserve_bytes > 0;
-        if state.has_reserve && !is_wanted {
+        if state.reserved_bytes > 0 && !is_wanted {
             folder.disk.remove(&folder.path.join(RESERVE))?;
-            state.has_reserve = false;
+            state.reserved_bytes = 0;
         }
         // On a disk that is low already the reserve matters most: without it the log may end up unable to write what a
         // checkpoint waits for that would give space back.
         let beside = if state.wants_proof { low_bytes } else { reserve_bytes };
         let has_room = free >= reserve_bytes.saturating_add(beside);
-        if is_wanted && !state.has_reserve && has_room {
+        if is_wanted && state.reserved_bytes == 0 && has_room {
             match make_reserve(folder, margin, state.wants_proof) {
                 Ok(()) => {
-                    (state.has_reserve, state.wants_proof) = (true, false);
+                    (state.reserved_bytes, state.wants_proof) = (reserve_bytes, false);
                     // Else a node that has just started would take what there is no room for until the next look.
                     free = free.saturating_sub(reserve_bytes);
                 }
@@ -299,7 +331,9 @@ impl Shared {
         if self.space.take_reserve_request() {
             self.make_room();
         }
-        let before = match self.space.look(self.folder()) {
+        let segments: u64 = self.segments().iter().map(|segment| segment.bytes).sum();
+        let images: u64 = self.manifest.current().checkpoints.iter().map(|image| image.bytes).sum();
+        let before = match self.space.look(self.folder(), segments + images) {
             Ok(before) => before,
             // The writer will tell, if it is more than a whim.
             Err(error) => return tracing::debug!(%error, "the free space of the disk is unknown"),

@@ -44,6 +44,12 @@ const FAILED_RETRY: Duration = Duration::from_millis(500);
 
 /// Rest between two writes that nobody waits for. What replicas have of it at this master they have from memory.
 const REST: Duration = Duration::from_millis(1);
+/// The rest after a write of less than [`SMALL_WRITE_BYTES`], whose wake and system call cost more than its bytes.
+const REST_AFTER_SMALL: Duration = Duration::from_millis(5);
+const SMALL_WRITE_BYTES: usize = 64 << 10;
+
+/// The space that a new segment takes in advance. That space doubles as the segment fills.
+const ALLOCATED_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Writer {
@@ -95,11 +101,12 @@ impl Writer {
                 break;
             }
             self.next = last.next();
+            let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
             // So that it is the tail that frees them, which counts them until then.
             drop(batches);
             self.shared.tail.shrink(last);
             if self.shared.kept.load(Ordering::Relaxed) >= last.get() {
-                std::thread::sleep(REST);
+                std::thread::sleep(if bytes < SMALL_WRITE_BYTES { REST_AFTER_SMALL } else { REST });
             }
         }
         self.shared.sync.close();
@@ -167,6 +174,12 @@ impl Shared {
             parts.push(&mark);
         }
         parts.extend(batches.iter().map(|batch| batch.bytes()));
+        let end = active.bytes + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        if self.allocated_for(end) > self.allocated_for(active.bytes) {
+            // Clients can fill a disk between two looks at its space.
+            self.space.grow_reserve(self.folder(), end);
+            self.allocate(&active.file.file, end)?;
+        }
         *is_half_written = true;
         self.disk.write(&active.file.file, &parts, active.bytes).inspect_err(|error| {
             if !is_full(error) {
@@ -174,8 +187,7 @@ impl Shared {
             }
         })?;
         *is_half_written = false;
-        let before = active.bytes;
-        active.bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        let before = std::mem::replace(&mut active.bytes, end);
         active.marked = active.marked.max(durable);
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         if let Some(newest) = self.segments().last_mut() {
@@ -296,21 +308,27 @@ impl Shared {
     /// Creates the segment that begins with `batch`, durably, and adds it to the list.
     fn create(&self, batch: &Batch) -> io::Result<Active> {
         let header = Header::of(&self.manifest.current(), batch.epoch(), batch.first());
-        let (file, created) = segment::create(self.folder(), &header, |file| self.reserve(file))?;
+        let (file, created) =
+            segment::create(self.folder(), &header, |file| self.allocate(file, 0))?;
         let bytes = created.bytes;
         self.segments().push(created);
         let marked = self.progress.reached(Barrier::Durable);
         Ok(Active { file: Arc::new(LogFile::new(file)), bytes, marked })
     }
 
-    /// Takes the space of a whole segment in advance, unless the disk has better use for it.
-    fn reserve(&self, file: &std::fs::File) -> io::Result<()> {
+    /// The space that a segment of `length` bytes takes in advance.
+    fn allocated_for(&self, length: u64) -> u64 {
+        length.next_power_of_two().max(ALLOCATED_BYTES_MIN).min(self.options.segment_bytes)
+    }
+
+    /// Takes that space, unless the disk is getting full.
+    fn allocate(&self, file: &std::fs::File, length: u64) -> io::Result<()> {
         // An attempt that fails takes all there is for an instant.
         if !self.space.stays_ample(self.options.segment_bytes) {
             return Ok(());
         }
-        match self.disk.reserve(file, self.options.segment_bytes) {
-            // Less than a whole segment may do for long.
+        match self.disk.reserve(file, self.allocated_for(length)) {
+            // Less space may do for long.
             Err(error) if is_full(&error) => Ok(()),
             reserved => reserved,
         }

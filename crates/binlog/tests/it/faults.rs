@@ -156,11 +156,32 @@ fn the_reserve_pays_for_what_must_be_written_on_a_full_disk() {
 }
 
 #[test]
+fn the_space_that_a_log_takes_in_advance_grows_with_its_data() {
+    use std::os::unix::fs::MetadataExt as _;
+    let dir = tempfile::tempdir().unwrap();
+    let margin = Margin { reserve_bytes: 16 << 20, low_bytes: 1 << 20 };
+    let more = options(64 << 20, SyncPolicy::Always);
+    let mut appender = start(dir.path(), &Arc::default(), Options { margin, ..more });
+    let log = appender.log();
+    let mebibytes = |name: &str| std::fs::metadata(dir.path().join(name)).unwrap().blocks() / 2048;
+    for (records, segment, reserve) in [(1, 1, 1), (300, 1, 4), (2500, 4, 16)] {
+        group(&mut appender, records, 1000);
+        assert!(log.wait_durable(appender.position().opid));
+        log.look_at_space();
+        assert_eq!(
+            [format!("{:020}.binlog", 1).as_str(), "RESERVE"].map(mebibytes),
+            [segment, reserve]
+        );
+    }
+    appender.stop().unwrap();
+}
+
+#[test]
 fn who_starts_on_a_disk_that_is_nearly_full_counts_the_reserve_at_once() {
     let dir = tempfile::tempdir().unwrap();
     // There would be room above the mark, if it were not for the reserve.
-    let disk = Arc::new(FaultyDisk::of_size(5 << 20));
-    let margin = Margin { reserve_bytes: 2 << 20, low_bytes: 4 << 20 };
+    let disk = Arc::new(FaultyDisk::of_size((4 << 20) + (512 << 10)));
+    let margin = Margin { reserve_bytes: 1 << 20, low_bytes: 4 << 20 };
     let more = options(1 << 20, SyncPolicy::Always);
     let appender = start(dir.path(), &disk, Options { margin, ..more });
     assert_eq!(appender.log().room(), Room::Scarce);

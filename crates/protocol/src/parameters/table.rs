@@ -246,7 +246,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("dir", TEXT, "").protected().about("where data lies; CONFIG SET takes no other value than the one it has"),
     row("disable-thp", BOOL, "yes").at_start().about("no effect: nothing forks, so huge pages do no harm"),
     row("disk-low-bytes", memory(0, SIGNED_MAX), "67108864").about("Pollux only: with less free space on the disk of the log, commands that add data are refused; with less than twice as much, only checkpoints that free space are made ([disk trouble](design/disk.md)); 0: no mark"),
-    row("disk-reserve-bytes", memory(0, SIGNED_MAX), "16777216").about("Pollux only: space that is kept for a full disk, so that keys can still be deleted; 0: none"),
+    row("disk-reserve-bytes", memory(0, SIGNED_MAX), "16777216").about("Pollux only: space that is kept for a full disk, so that keys can still be deleted; less while a node has little data; 0: none"),
     row("dynamic-hz", BOOL, "yes").about("no effect: housekeeping always runs at `hz`"),
     row("enable-debug-command", ACCESS, "no").at_start().about("who may use DEBUG"),
     row("enable-module-command", ACCESS, "no").at_start().about("no effect: there are no modules"),
