@@ -29,6 +29,7 @@ mod notify;
 mod parts;
 mod regroup;
 mod removed;
+mod replay;
 mod reserved;
 mod slots;
 mod tentative;
@@ -487,26 +488,6 @@ impl Keyspace {
         if let Some(log) = &mut self.log {
             log.append(Flags::NONE, self.db, time, |out| effect.encode(out));
         }
-    }
-
-    /// Applies an effect that comes from the log: of the master, or of this node's own past. It is
-    /// not written down again.
-    pub fn replay(&mut self, db: u16, effect: &Effect<'_>) -> Result<Outcome, store::ApplyError> {
-        if self.interest.has_watched() {
-            self.note_before(db, effect);
-        }
-        let outcome = self.store.apply(db, effect)?;
-        self.tally.changes += 1;
-        match effect {
-            Effect::DigestBegin { .. } | Effect::DigestEnd { .. } if self.log.is_some() => {
-                self.hear_digests(effect);
-            }
-            Effect::Owns { .. } | Effect::Cut { .. } => self.marks.read(effect),
-            Effect::Transaction { bytes } => self.replay_transaction(bytes),
-            _ => {}
-        }
-        self.note_after(db, effect);
-        Ok(outcome)
     }
 
     /// The op that was replayed, or the checkpoint that was loaded, was made at this time.

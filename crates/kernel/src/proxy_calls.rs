@@ -93,6 +93,11 @@ impl ProxyCalls {
         self.last_ticket
     }
 
+    /// The number of proxies that have joined, each with a link that serves no client.
+    pub(crate) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
     pub(crate) fn has_members(&self) -> bool {
         !self.members.is_empty()
     }

@@ -3,14 +3,14 @@
 //! ```text
 //!   > POLLUX HELLO ...                                  see protocol::handshake
 //!   > POLLUX SYNC <epoch-opid> <history> [FULL <code>] [PART <epoch-opid> <bytes> <offset> <crc>] [NOT <epoch-opid>]
-//!       [READS <ip:port>]
+//!       [READS <ip:port>] [PACE]
 //!   < +CONTINUE <opid>                                  cut your log after opid; frames follow
 //!   < +FULL <opid> <history> <code> <reason ...>        your history is ours up to opid; a snapshot follows
 //! ```
 //!
 //! A replica sends `FULL` if it cannot continue from the common point, `PART` if it has the first bytes of
 //! an image, and `NOT` if it could not load the image at that position. `READS` says where clients read from the
-//! replica; a master that takes it has `reads` in its answer to HELLO.
+//! replica, and `PACE` that the replica knows that frame. A master that takes these two words has `reads` and `pace` in its answer to HELLO.
 //!
 //! Invariant: identity is compared before anything else is looked at or changed.
 
@@ -126,12 +126,22 @@ pub struct SyncRequest {
     pub refused: Option<Position>,
     /// Where clients read from the replica, for INFO of the master.
     pub readers: Option<SocketAddr>,
+    /// The replica knows `Frame::Pace`.
+    pub takes_pace: bool,
 }
 
 impl SyncRequest {
     /// What a log that ends at `position` asks for.
     pub fn new(position: Position, history: History) -> SyncRequest {
-        SyncRequest { position, history, wants: None, part: None, refused: None, readers: None }
+        SyncRequest {
+            position,
+            history,
+            wants: None,
+            part: None,
+            refused: None,
+            readers: None,
+            takes_pace: false,
+        }
     }
 
     /// Reads the words behind `POLLUX SYNC`.
@@ -167,6 +177,10 @@ impl SyncRequest {
                     request.readers = Some(word(address, "address")?);
                     rest
                 }
+                (b"PACE", rest) => {
+                    request.takes_pace = true;
+                    rest
+                }
                 (b"NOT", [position, rest @ ..]) => {
                     request.refused = Some(word(position, "position")?);
                     rest
@@ -193,6 +207,9 @@ impl SyncRequest {
         }
         if let Some(address) = self.readers {
             words.extend(["READS".to_owned(), address.to_string()]);
+        }
+        if self.takes_pace {
+            words.push("PACE".to_owned());
         }
         words.into_iter().map(String::into_bytes).collect()
     }
@@ -462,6 +479,7 @@ mod tests {
             part: Some(part),
             refused: Some(position),
             readers: Some("[::1]:7".parse().unwrap()),
+            takes_pace: true,
             ..plain.clone()
         };
         for request in [plain, full] {

@@ -23,6 +23,7 @@ pub mod clocks;
 pub mod handshake;
 pub mod link;
 pub mod listener;
+mod pace;
 pub mod partial_image;
 pub mod progress;
 pub mod promises;

@@ -11,7 +11,7 @@
 //! - The queue is bounded: a slow executor slows the socket, and no memory grows.
 //! - When the master is silent, or makes no progress, the link closes the connection and opens a new one.
 
-use std::io::{self, Write as _};
+use std::io::{self, BufReader, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -31,7 +31,7 @@ use crate::handshake::{FullReason, Identity, SyncRequest};
 use crate::partial_image::{ImageDirectory, ImageError, ReceivedImage};
 use crate::progress::{SyncProgress, SyncRestart, SyncStage};
 use crate::promises::KeptPromises;
-use crate::protocol::ReplicaProtocol;
+use crate::protocol::{READ_BYTES, ReplicaProtocol};
 
 /// Events that may wait for the executor; each holds a frame's worth of records.
 const EVENTS_COUNT_MAX: usize = 64;
@@ -181,6 +181,7 @@ struct Shared {
     news: Condvar,
     uses_second_store: AtomicBool,
     stall_ms: AtomicU64,
+    has_readers: AtomicBool,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -190,6 +191,11 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Shared {
     fn is_stopped(&self) -> bool {
         self.is_stopped.load(Ordering::Acquire)
+    }
+
+    /// Whether the executor wants each event at once.
+    fn is_urgent(&self) -> bool {
+        self.is_last() || self.has_readers.load(Ordering::Relaxed)
     }
 
     fn is_last(&self) -> bool {
@@ -216,6 +222,7 @@ impl Link {
             news: Condvar::new(),
             uses_second_store: AtomicBool::new(false),
             stall_ms: AtomicU64::new(u64::MAX),
+            has_readers: AtomicBool::new(false),
         });
         let executor = EventSender { sender, wake, shared: Arc::clone(&shared) };
         (
@@ -228,6 +235,11 @@ impl Link {
     pub fn set_options(&self, options: SnapshotOptions) {
         self.shared.uses_second_store.store(options.uses_second_store, Ordering::Release);
         self.shared.stall_ms.store(options.stall_ms, Ordering::Release);
+    }
+
+    /// While clients read from this replica, the link delays nothing.
+    pub fn set_has_readers(&self, has_readers: bool) {
+        self.shared.has_readers.store(has_readers, Ordering::Relaxed);
     }
 
     /// The next event, if one is there.
@@ -307,6 +319,18 @@ impl EventSender {
         reply.changes += 1;
         drop(reply);
         self.shared.news.notify_all();
+    }
+
+    /// As [`EventSender::send`], but wakes the executor only if the queue is full. [`EventSender::flush`] must follow.
+    pub(crate) fn queue(&self, event: Event) -> Result<bool, LinkError> {
+        let Err(refused) = self.sender.try_send(event) else { return Ok(false) };
+        self.wake.wake()?;
+        self.send(refused.into_inner())
+    }
+
+    /// Wakes the executor for the queued events. Without news, they can wait for its next turn.
+    pub(crate) fn flush(&self, has_news: bool) -> io::Result<()> {
+        if has_news || self.shared.is_urgent() { self.wake.wake() } else { Ok(()) }
     }
 
     /// Waits for room in the queue, unless the link is stopped. Returns whether it had to wait.
@@ -417,7 +441,8 @@ impl LinkWorker {
         let Target { identity, master, .. } = &self.protocol.target;
         let stream = secure(socket, identity, *master)?;
         stream.socket().set_read_timeout(Some(SILENCE_MAX))?;
-        let (mut input, mut output_half) = stream.split()?;
+        let (input, mut output_half) = stream.split()?;
+        let mut input = BufReader::with_capacity(READ_BYTES, input);
         let mut output = Vec::new();
         self.protocol.begin(&mut output);
         while !self.protocol.is_answered() {
@@ -436,6 +461,10 @@ impl LinkWorker {
             self.protocol.read_from(&mut input)?;
             self.protocol.advance(&mut output)?;
             debug_assert!(output.is_empty(), "a replica that follows sends only acknowledgements");
+            let pause = self.protocol.pace.pause(self.protocol.target.clocks.tick());
+            if !self.shared().is_urgent() {
+                thread::sleep(pause);
+            }
         }
     }
 }

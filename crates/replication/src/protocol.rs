@@ -16,7 +16,7 @@
 //! - It gets a snapshot as a complete, fsynced file with the master's checksum. The file was decoded once, unless the
 //!   executor loads it into a second store, which checks it as well.
 
-use std::io::Read;
+use std::io::BufRead;
 
 use base::{Epoch, NodeId, Position, Tick};
 use binlog::{History, RawBatch};
@@ -25,10 +25,11 @@ use wire::resp::response::{Response, ResponseLimits, decode, encode_command};
 
 use crate::handshake::{ReceivedAnswer, SyncRequest};
 use crate::link::{Event, EventSender, LinkError, ReceivedSnapshot, Target};
+use crate::pace::Pace;
 use crate::partial_image::{self, ImageError, PartialImage, ReceivedImage};
 use crate::progress::{StallDetector, SyncProgress, SyncRestart, SyncStage};
 
-const READ_BYTES: usize = 256 << 10;
+pub(crate) const READ_BYTES: usize = 256 << 10;
 /// What the buffer of a link keeps (bytes) when a longer frame is done with: large values are rare, and links live for months.
 const INPUT_KEPT_MAX: usize = 4 << 20;
 
@@ -62,6 +63,9 @@ pub struct ReplicaProtocol {
     part: Option<PartialImage>,
     watch: StallDetector,
     phase: Phase,
+    pub(crate) pace: Pace,
+    /// The end of the master's log in the last heartbeat of this connection.
+    master_end: Option<Position>,
 }
 
 impl ReplicaProtocol {
@@ -81,6 +85,8 @@ impl ReplicaProtocol {
             part: None,
             watch,
             phase: Phase::Over,
+            pace: Pace::default(),
+            master_end: None,
         }
     }
 
@@ -109,7 +115,7 @@ impl ReplicaProtocol {
     /// Begins a connection: writes the first message into `output`.
     pub fn begin(&mut self, output: &mut Vec<u8>) {
         self.input.clear();
-        self.phase = Phase::Greeted;
+        (self.phase, self.pace, self.master_end) = (Phase::Greeted, Pace::default(), None);
         let Target { identity, epoch, .. } = &self.target;
         let hello = identity.hello(identity.owner.shard, *epoch);
         write_command(output, &hello.words());
@@ -126,7 +132,7 @@ impl ReplicaProtocol {
     }
 
     /// Reads once from the master.
-    pub fn read_from(&mut self, source: &mut impl Read) -> Result<(), LinkError> {
+    pub fn read_from(&mut self, source: &mut impl BufRead) -> Result<(), LinkError> {
         fill(&mut self.input, source)
     }
 
@@ -139,6 +145,7 @@ impl ReplicaProtocol {
             self.request.part = self.part.as_ref().and_then(PartialImage::to_request);
             let is_told = answer.get("reads").is_some();
             self.request.readers = self.target.readers.filter(|_| is_told);
+            self.request.takes_pace = answer.get("pace").is_some();
             write_command(output, &self.request.words());
             self.phase = Phase::Asked;
         }
@@ -218,24 +225,29 @@ impl ReplicaProtocol {
 
     /// Handles the complete frames of a stream of records.
     fn receive(&mut self) -> Result<(), LinkError> {
-        let mut taken = 0;
+        let (mut taken, known) = (0, (self.request.position, self.master_end));
         while let Some((frame, length)) = Frame::decode(&self.input[taken..])? {
             let has_waited = match frame {
                 Frame::Records(records) => {
-                    let position = self.request.position;
-                    let batch = RawBatch::validate(records.to_vec(), position)?;
+                    self.pace.note_records(records.len());
+                    let batch = RawBatch::validate(records.to_vec(), self.request.position)?;
                     let begun = batch.continue_history(&mut self.request.history);
                     begun.map_err(|_| LinkError::Unexpected("records of an older epoch"))?;
                     self.request.position = batch.end();
-                    self.executor.send(Event::Records(batch))?
+                    self.executor.queue(Event::Records(batch))?
                 }
                 Frame::Heartbeat { newest, at } => {
                     let heard_at = self.target.clocks.tick();
                     self.target.promises.forget(heard_at);
                     let heartbeat = Event::Heartbeat { newest, time: at, heard_at };
-                    let has_waited = self.executor.send(heartbeat)?;
+                    let has_waited = self.executor.queue(heartbeat)?;
+                    self.master_end = Some(newest);
                     // A replica that has everything is not stalled.
                     has_waited || newest.opid <= self.request.position.opid
+                }
+                Frame::Pace { delay_ms } => {
+                    self.pace.allow(delay_ms);
+                    false
                 }
                 Frame::Ask { epoch, at, ttl_ms } => {
                     self.promise(epoch, at, ttl_ms);
@@ -259,6 +271,7 @@ impl ReplicaProtocol {
             }
             taken += length;
         }
+        self.executor.flush(known != (self.request.position, self.master_end))?;
         forget(&mut self.input, taken);
         self.check_progress()
     }
@@ -314,6 +327,7 @@ impl ReplicaProtocol {
                 | Frame::SnapshotEnd { .. }
                 | Frame::Records(_)
                 | Frame::Ask { .. }
+                | Frame::Pace { .. }
                 | Frame::Promise { .. }
                 | Frame::Ack(_) => {
                     return Err(LinkError::Unexpected("a snapshot"));
@@ -409,12 +423,12 @@ fn begin(
 }
 
 /// Reads once from the other side.
-pub(crate) fn fill(input: &mut Vec<u8>, source: &mut impl Read) -> Result<(), LinkError> {
-    let there = input.len();
-    input.resize(there + READ_BYTES, 0);
-    let read = source.read(&mut input[there..]);
-    input.truncate(there + read.as_ref().map_or(0, |count| *count));
-    if read? == 0 { Err(LinkError::Closed) } else { Ok(()) }
+pub(crate) fn fill(input: &mut Vec<u8>, source: &mut impl BufRead) -> Result<(), LinkError> {
+    let bytes = source.fill_buf()?;
+    let count = bytes.len();
+    input.extend_from_slice(bytes);
+    source.consume(count);
+    if count == 0 { Err(LinkError::Closed) } else { Ok(()) }
 }
 
 /// Removes the frames that are done with, and gives back the memory of a long one.

@@ -24,6 +24,7 @@ use wire::frame::Ack;
 
 use crate::clocks::{Clocks, SharedClock};
 use crate::handshake::{Answer, SyncRequest};
+use crate::pace::Demand;
 use crate::progress::{StallDetector, SyncProgress, SyncStage};
 use crate::sender::{self, CheckpointMaker, Sources};
 use crate::snapshot_queue::SnapshotQueue;
@@ -70,6 +71,7 @@ pub struct Replica {
     watch: Mutex<StallDetector>,
     /// Bytes that were sent to all replicas, and that the executor has not counted yet.
     pub(crate) sent: Arc<AtomicU64>,
+    pub(crate) demand: Demand,
     wake: Wake,
     pub(crate) peer_promises: SharedPromises,
     pub(crate) clocks: Clocks,
@@ -176,6 +178,7 @@ pub struct Replicas {
     samples: VecDeque<(Tick, u64)>,
     /// When a replica holds an op.
     pub hold: Hold,
+    demand: Demand,
     sent: Arc<AtomicU64>,
     clocks: Clocks,
 }
@@ -197,9 +200,15 @@ impl Replicas {
             list: Vec::new(),
             samples: VecDeque::new(),
             hold: Hold::default(),
+            demand: Demand::default(),
             sent: Arc::default(),
             clocks,
         }
+    }
+
+    /// A reply waits for the replicas, so they must apply records without delay.
+    pub fn note_waiting(&self, now: Tick) {
+        self.demand.note_waiting(now);
     }
 
     /// Bytes that were sent to replicas since the last call.
@@ -266,6 +275,7 @@ impl Replicas {
             is_connected: AtomicBool::new(true),
             watch: Mutex::new(StallDetector::new(connecting, self.clocks.awake())),
             sent: Arc::clone(&self.sent),
+            demand: self.demand.clone(),
             wake,
             peer_promises: peer_promises.clone(),
             clocks: self.clocks,

@@ -98,6 +98,8 @@ pub struct Sender<W> {
     promised: Option<Consumer>,
     newest_heartbeat: Tick,
     newest_question: Tick,
+    /// The pause that the replica was allowed last. `None`: the replica is too old to pause.
+    delay_ms: Option<u64>,
 }
 
 /// An image to be sent from `offset` on.
@@ -166,6 +168,7 @@ impl<W: Write> Sender<W> {
             promised: Some(consumer),
             newest_heartbeat: now,
             newest_question: now,
+            delay_ms: request.takes_pace.then_some(0),
         }
     }
 
@@ -203,6 +206,7 @@ impl<W: Write> Sender<W> {
         match stream.cursor.next(patience)? {
             Step::Records(records) => {
                 self.wait_for_zone_limit(records.bytes().len())?;
+                self.set_pace()?;
                 self.send_both(&frame::records_header(records.bytes()), records.bytes())?;
                 let before = records.first().get() - 1;
                 if let Some(consumer) = &stream.consumer {
@@ -222,6 +226,16 @@ impl<W: Write> Sender<W> {
         self.heartbeat()?;
         self.request_promise()?;
         Ok(true)
+    }
+
+    /// Tells the replica when the pause that it may make has changed.
+    fn set_pace(&mut self) -> Result<(), SendError> {
+        let delay_ms = self.replica.demand.delay_ms(self.replica.clocks.tick());
+        if self.delay_ms.is_none_or(|told| told == delay_ms) {
+            return Ok(());
+        }
+        self.delay_ms = Some(delay_ms);
+        self.send(&Frame::Pace { delay_ms })
     }
 
     /// Waits until a replica in another zone may be sent `bytes`. Heartbeats and requests for promises are not limited.

@@ -19,7 +19,7 @@
 mod owners;
 mod question;
 
-use std::io::{self, Write as _};
+use std::io::{self, BufReader, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -39,7 +39,7 @@ use wire::resp::response::Response;
 
 use crate::handshake::Identity;
 use crate::link::{DIAL_TIMEOUT, LinkError, SILENCE_MAX, lock, secure};
-use crate::protocol::{check_greeting, fill, forget, take_answer, write_command};
+use crate::protocol::{READ_BYTES, check_greeting, fill, forget, take_answer, write_command};
 
 /// Events that may wait for the executor; each holds a frame's worth of records.
 const EVENTS_COUNT_MAX: usize = 16;
@@ -220,7 +220,7 @@ impl Drop for SlotsLink {
 
 /// A connection to another master, after HELLO.
 struct Connection {
-    source: ReadHalf,
+    source: BufReader<ReadHalf>,
     output: WriteHalf,
     input: Vec<u8>,
 }
@@ -231,6 +231,7 @@ impl Connection {
         let stream = secure(socket, &target.identity, target.node)?;
         stream.socket().set_read_timeout(Some(SILENCE_MAX))?;
         let (source, output) = stream.split()?;
+        let source = BufReader::with_capacity(READ_BYTES, source);
         let mut connection = Connection { source, output, input: Vec::new() };
         let hello = target.identity.hello(target.shard, target.epoch);
         check_greeting(&connection.ask(&hello.words())?, target.node)?;

@@ -13,12 +13,13 @@
 //!     7 snapshot begin  epoch u64 | opid u64 | bytes u64 | offset u64 | why u64
 //!     8 snapshot end    epoch u64 | opid u64 | bytes u64 | crc u64
 //!     9 ask             epoch u64 | tick u64 | ttl ms u64    17 promise  tick u64
+//!    10 pace            delay ms u64
 //!     (4 and 5 were heads and ends of snapshots that could not be resumed)
 //! ```
 //!
 //! Invariants
-//! - Kinds are never reused. A frame of an unknown kind ends the link: both ends are of one version or
-//!   the handshake refused them.
+//! - Kinds are never reused. A frame of an unknown kind ends the link, so a newer kind is sent only if the
+//!   handshake has asked for that kind.
 //! - `decode` looks at a cut-off frame's header only, so growing a buffer for a large frame costs nothing,
 //!   and it borrows the payload.
 
@@ -39,6 +40,7 @@ mod kind {
     pub(super) const SNAPSHOT_BEGIN: u8 = 7;
     pub(super) const SNAPSHOT_END: u8 = 8;
     pub(super) const ASK: u8 = 9;
+    pub(super) const PACE: u8 = 10;
     pub(super) const ACK: u8 = 16;
     pub(super) const PROMISE: u8 = 17;
     pub(super) const CLOSE: u8 = 32;
@@ -93,6 +95,10 @@ pub enum Frame<'a> {
         epoch: Epoch,
         at: Tick,
         ttl_ms: u64,
+    },
+    /// From now on the replica may leave records in its socket for this long, to apply more records at once.
+    Pace {
+        delay_ms: u64,
     },
     Ack(Ack),
     /// What was asked for at `at` is promised.
@@ -151,6 +157,10 @@ impl<'a> Frame<'a> {
             Frame::Ask { epoch, at, ttl_ms } => {
                 put(out, [epoch.0, at.0, *ttl_ms]);
                 kind::ASK
+            }
+            Frame::Pace { delay_ms } => {
+                put(out, [*delay_ms]);
+                kind::PACE
             }
             Frame::Promise { at } => {
                 put(out, [at.0]);
@@ -240,6 +250,10 @@ fn decode_payload(kind: u8, payload: &[u8]) -> Result<Frame<'_>, FrameError> {
             let [epoch, at, ttl_ms] = take(payload).ok_or(malformed)?;
             Frame::Ask { epoch: Epoch(epoch), at: Tick(at), ttl_ms }
         }
+        kind::PACE => {
+            let [delay_ms] = take(payload).ok_or(malformed)?;
+            Frame::Pace { delay_ms }
+        }
         kind::PROMISE => {
             let [at] = take(payload).ok_or(malformed)?;
             Frame::Promise { at: Tick(at) }
@@ -289,6 +303,7 @@ mod tests {
             Frame::SnapshotEnd { position, bytes: 12, crc: u32::MAX },
             Frame::Ask { epoch: Epoch(3), at: Tick(7), ttl_ms: 3000 },
             Frame::Ack(Ack { applied: 3, written: 2, fsynced: 1 }),
+            Frame::Pace { delay_ms: 5 },
             Frame::Promise { at: Tick(7) },
             Frame::Close { reason: "node-2 is the master now" },
         ]

@@ -116,6 +116,18 @@ impl<'a> Record<'a> {
     }
 }
 
+/// The records in `bytes`, which [`Record::decode`] has accepted before. Computes no checksum again.
+pub fn checked(mut bytes: &[u8]) -> impl Iterator<Item = Record<'_>> + Clone {
+    const CHECKED: &str = "the records were checked";
+    std::iter::from_fn(move || {
+        if bytes.is_empty() {
+            return None;
+        }
+        let record = bytes.split_off(..length(bytes).expect(CHECKED)).expect(CHECKED);
+        Some(Record { head: head(record).expect(CHECKED), payload: &record[HEADER_BYTES..] })
+    })
+}
+
 /// Length in bytes of the record at the front of `input`, of which its first four bytes must be there.
 pub fn length(input: &[u8]) -> Result<usize, RecordError> {
     if input.len() < 4 {

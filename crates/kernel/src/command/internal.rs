@@ -267,14 +267,15 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
 /// Says who this node is, as the answer to HELLO.
 pub(crate) fn greet(replication: &Replication, reply: &mut ReplyWriter<'_>) {
     let (owner, epoch) = (replication.identity().owner, replication.epoch());
-    reply.map(5);
+    reply.map(6);
     for (name, value) in [
         ("version", VERSION.to_string()),
         ("node", owner.node.to_string()),
         ("incarnation", owner.incarnation.to_string()),
         ("epoch", epoch.to_string()),
-        // `POLLUX SYNC` takes the address where clients read from the replica.
+        // Options of `POLLUX SYNC` that older versions refuse.
         ("reads", 1.to_string()),
+        ("pace", 1.to_string()),
     ] {
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());

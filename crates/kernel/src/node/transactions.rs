@@ -137,6 +137,7 @@ impl Node {
             let Some(output) = front.net.output(held.token) else { return false };
             is_replicated = is_replicated && role.is_held_by_set(held.op);
             if !is_replicated {
+                role.note_waiting(now);
                 return true;
             }
             ReplyWriter::new(output.chunk(), Protocol::Resp2).bulk(&held.bytes);

@@ -19,9 +19,7 @@ use std::time::Duration;
 use base::{OpId, Tick, UnixMs};
 use binlog::{Checkpoint, Directory, ReadError, Reader};
 use image::{FileLoader, LoadError};
-use store::ApplyError;
-use wire::effect::{Effect, EffectError};
-use wire::record::Record;
+use store::{ApplyError, ReplayError};
 
 use crate::clock::monotonic_clock;
 use crate::facts::LoadFacts;
@@ -41,10 +39,8 @@ pub enum RestoreError {
     /// The image was sound up to some byte of the last piece that was read, which ends with byte `offset`.
     #[error("{file}, read up to byte {offset}: {error}")]
     Checkpoint { file: PathBuf, offset: u64, error: LoadError },
-    #[error("op {opid} of the log cannot be read: {error}")]
-    Effect { opid: OpId, error: EffectError },
-    #[error("op {opid} of the log does not fit the data: {error}")]
-    Apply { opid: OpId, error: ApplyError },
+    #[error("in the log, {0}")]
+    Replay(ReplayError),
     #[error("the log begins at op {oldest}, and no checkpoint reaches that far")]
     Gap { oldest: OpId },
     #[error("the data has keys in database {db}, but the setting `databases` ends before it")]
@@ -272,21 +268,12 @@ impl Restore {
             self.stage = Stage::Done;
             return Ok(());
         };
-        let mut rest = batch.bytes();
-        while !rest.is_empty() {
-            let (record, length) = Record::decode(rest).expect("the reader checked the record");
-            let opid = record.head.opid;
-            let effect = Effect::decode(record.payload)
-                .map_err(|error| RestoreError::Effect { opid, error })?;
-            keys.note_time(record.head.time);
-            keys.replay_note(&effect, opid.get());
-            keys.replay(record.head.db, &effect).map_err(|error| match error {
-                ApplyError::NoSuchDatabase(db) => RestoreError::TooFewDatabases { db },
-                error => RestoreError::Apply { opid, error },
-            })?;
-            self.progress.ops += 1;
-            rest = &rest[length..];
-        }
+        self.progress.ops += keys.replay_records(batch.bytes()).map_err(|error| match error {
+            ReplayError::Apply { error: ApplyError::NoSuchDatabase(db), .. } => {
+                RestoreError::TooFewDatabases { db }
+            }
+            error => RestoreError::Replay(error),
+        })?;
         let done = self.progress.bytes_done + batch.bytes().len() as u64;
         self.progress.bytes_done = done.min(self.progress.bytes_total);
         Ok(())

@@ -16,10 +16,8 @@ use replication::handshake::{FullReason, SyncRequest};
 use replication::link::{Event, Link, ReceivedSnapshot, SnapshotOptions, Target};
 use replication::partial_image::ImageDirectory;
 use replication::progress::{StallDetector, SyncProgress, SyncStage};
-use store::ApplyError;
-use wire::effect::{Effect, EffectError};
+use store::ReplayError;
 use wire::frame::Ack;
-use wire::record::Record;
 
 use super::freshness::{Extent, Freshness};
 use super::snapshot_load::SnapshotLoad;
@@ -70,10 +68,8 @@ pub(super) struct Upstream {
 /// A batch that does not fit this node's data: the data must be fetched anew.
 #[derive(Debug, thiserror::Error)]
 enum BatchError {
-    #[error("op {opid} cannot be read: {error}")]
-    Effect { opid: u64, error: EffectError },
-    #[error("op {opid} does not fit the data: {error}")]
-    Apply { opid: u64, error: ApplyError },
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
     #[error("it does not continue the log: {0}")]
     Log(#[from] HistoryError),
 }
@@ -260,7 +256,7 @@ impl Replication {
                 break;
             }
         }
-        self.acknowledge(around.keys, now);
+        self.acknowledge(around, now);
         Ok(())
     }
 
@@ -394,10 +390,10 @@ impl Replication {
     }
 
     /// Tells the master how far this node is, and itself how far behind.
-    fn acknowledge(&mut self, keys: &Keyspace, now: Tick) {
+    fn acknowledge(&mut self, around: &Surroundings<'_>, now: Tick) {
         let Role::Replica(upstream) = &mut self.role else { return };
         // An answer must come first: our log may hold ops that the master never had.
-        let Some(log) = keys.log().filter(|_| upstream.is_up) else { return };
+        let Some(log) = around.keys.log().filter(|_| upstream.is_up) else { return };
         let applied = log.position().opid;
         if applied >= upstream.newest {
             upstream.newest = applied;
@@ -407,6 +403,9 @@ impl Replication {
             }
         }
         if let Some(link) = &upstream.link {
+            let clients = &around.front.clients;
+            let internal = clients.peers() + around.front.proxies.member_count();
+            link.set_has_readers(clients.count() + clients.proxied() > internal);
             link.acknowledge(Ack { applied, written: log.written(), fsynced: log.durable() });
         }
     }
@@ -450,16 +449,6 @@ impl Replication {
 
 /// Adds a batch to the data and to the log. On an error the data is not usable any more; the log is.
 fn take(keys: &mut Keyspace, batch: RawBatch) -> Result<(), BatchError> {
-    let mut rest = batch.bytes();
-    while !rest.is_empty() {
-        let (record, length) = Record::decode(rest).expect("the link checked the batch");
-        let opid = record.head.opid.get();
-        let effect =
-            Effect::decode(record.payload).map_err(|error| BatchError::Effect { opid, error })?;
-        keys.replay_note(&effect, opid);
-        keys.replay(record.head.db, &effect).map_err(|error| BatchError::Apply { opid, error })?;
-        keys.note_time(record.head.time);
-        rest = &rest[length..];
-    }
+    keys.replay_records(batch.bytes())?;
     Ok(keys.log_mut().expect("a running node has a log").append_raw(batch)?)
 }

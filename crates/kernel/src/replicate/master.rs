@@ -26,8 +26,10 @@ use crate::{boot, listeners};
 /// Pause between attempts to bind an endpoint that somebody else holds, ms: the master before may be about to hand it
 /// over.
 pub(super) const BIND_RETRY_MS: u64 = 10;
-/// The same while clients are still served at the former endpoint, ms.
-const MOVE_RETRY_MS: u64 = 1_000;
+/// The same while clients are still served at the former endpoint, ms. After a restore in place, clients wait at the new endpoint.
+const MOVE_RETRY_MS: u64 = 100;
+/// The same if each attempt closes the former endpoint for a moment, ms.
+const REOPEN_RETRY_MS: u64 = 1_000;
 /// How long a new master waits for the socket that the one before has offered. It serves nobody yet.
 const HANDOVER_PATIENCE: Duration = Duration::from_millis(50);
 
@@ -324,7 +326,11 @@ impl Mastership {
     /// Opens the endpoint, and closes the former one only then. Says why it cannot be opened, when it was tried.
     fn bind(&mut self, around: &mut Surroundings<'_>, now: Tick) -> Option<String> {
         let endpoint = self.endpoint?;
-        let pause_ms = if self.is_bound() { MOVE_RETRY_MS } else { BIND_RETRY_MS };
+        let pause_ms = match self.bound {
+            None => BIND_RETRY_MS,
+            Some(former) if former.excludes(endpoint) => REOPEN_RETRY_MS,
+            Some(_) => MOVE_RETRY_MS,
+        };
         if self.bind_tried.is_some_and(|tried| now.ms_since(tried) < pause_ms) {
             return None;
         }
@@ -442,12 +448,22 @@ impl Replication {
         matches!(&self.role, Role::Master(mastership) if mastership.is_held_by_all(op))
     }
 
+    /// A reply waits for the replicas, so they must apply records without delay.
+    pub(crate) fn note_waiting(&self, now: Tick) {
+        if let Role::Master(mastership) = &self.role {
+            mastership.replicas.note_waiting(now);
+        }
+    }
+
     /// A master's share of the turn.
     pub(super) fn act_as_master(&mut self, around: &mut Surroundings<'_>, now: Tick) {
         let is_running = matches!(self.data, Data::Running);
         let may_serve = is_running && self.may_act_as_master(now);
         let Role::Master(mastership) = &mut self.role else { return };
         mastership.take_heard(around);
+        if mastership.guard.waits() || !around.front.blocking.quorums().is_empty() {
+            mastership.replicas.note_waiting(now);
+        }
         let newest = around.keys.newest_op();
         let full_sync = &around.env.config.settings().full_sync;
         let is_busy = mastership.business.judge(now, around.env.counters.waited_ns);

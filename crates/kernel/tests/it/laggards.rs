@@ -16,7 +16,7 @@ use wire::frame::{Ack, Frame};
 use wire::record::Record;
 use wire::resp::response::encode_command;
 
-use crate::shard::{Agent, CLUSTER, Node, call, free_endpoint, hello, text};
+use crate::shard::{Agent, CLUSTER, Node, call, free_endpoint, hello, one_node, text};
 
 /// A lease that outlasts every test.
 const LONG_MS: u64 = 600_000;
@@ -55,9 +55,9 @@ impl Laggard {
         Laggard { socket, over: Some(over), acks: Some(acks) }
     }
 
-    /// Reads records until op `newest`, and checks that none is missing.
-    fn read_until(&mut self, newest: u64) {
-        let mut input = Vec::new();
+    /// Reads records until op `newest`, and checks that none is missing. Returns each allowed pause with the op after it.
+    fn read_until(&mut self, newest: u64) -> Vec<(u64, u64)> {
+        let (mut input, mut pauses) = (Vec::new(), Vec::new());
         let mut chunk = vec![0; 1 << 20];
         let mut at = 0;
         let mut has_answer = false;
@@ -75,6 +75,9 @@ impl Laggard {
             }
             let mut taken = 0;
             while let Some((frame, length)) = Frame::decode(&input[taken..]).unwrap() {
+                if let Frame::Pace { delay_ms } = frame {
+                    pauses.push((delay_ms, at + 1));
+                }
                 if let Frame::Records(mut records) = frame {
                     while !records.is_empty() {
                         let (record, length) = Record::decode(records).unwrap();
@@ -87,6 +90,7 @@ impl Laggard {
             }
             input.drain(..taken);
         }
+        pauses
     }
 }
 
@@ -106,6 +110,28 @@ fn master(dir: &std::path::Path, parameters: &[(&str, &str)]) -> (Node, Agent, C
     let mut agent = node.agent();
     let client = agent.make_master(1, free_endpoint(), LONG_MS);
     (node, agent, client)
+}
+
+#[test]
+fn a_replica_may_pause_only_if_it_has_asked_and_no_reply_waits() {
+    let check = |durability: &str, command: &str, options: &[&[u8]], expect: &[(u64, u64)]| {
+        let (_dir, node, mut agent) = one_node();
+        let endpoint = free_endpoint();
+        let mut client = agent.make_master(1, endpoint, LONG_MS);
+        agent.order(&format!("ROLE MASTER 1 {endpoint} 1 {durability} node-1 -"));
+        agent.until(|state| state.set_version == 1);
+        call(&mut client, "SET k v");
+        call(&mut client, command);
+        assert_eq!(
+            Laggard::start(&node, 2, 1, options).read_until(1),
+            expect,
+            "{durability} {command}"
+        );
+    };
+    check("async", "PING", &[b"PACE"], &[(5, 1)]);
+    check("async", "PING", &[], &[]);
+    check("async", "WAIT 1 20", &[b"PACE"], &[]);
+    check("sync", "PING", &[b"PACE"], &[]);
 }
 
 /// Several times as much is written as the log keeps in memory, and nothing of it is read meanwhile.

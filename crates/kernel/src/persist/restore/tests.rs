@@ -7,7 +7,7 @@ use base::{ClusterId, Epoch, Incarnation, NodeId, ShardId};
 use binlog::{Options, Owner};
 use store::{Graveyard, Rng, Store};
 use testkit::wait::until;
-use wire::effect::Expiry;
+use wire::effect::{Effect, Expiry};
 
 use super::*;
 use crate::clock::wall_clock;
@@ -182,7 +182,10 @@ fn a_log_of_another_history_is_refused() {
     log.commit();
     log.stop().unwrap();
     let error = restore(directory.path()).unwrap_err();
-    assert!(matches!(error, RestoreError::Apply { opid, .. } if opid.get() == 2), "{error}");
+    assert!(
+        matches!(error, RestoreError::Replay(ReplayError::Apply { opid, .. }) if opid.get() == 2),
+        "{error}"
+    );
 }
 
 #[test]

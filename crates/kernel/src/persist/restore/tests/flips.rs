@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use binlog::{Retention, SyncPolicy};
 use testkit::random::Random;
 use wire::effect::End;
+use wire::record::Record;
 
 use super::*;
 
