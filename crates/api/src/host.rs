@@ -472,7 +472,7 @@ pub struct NodeOrder {
     /// Slots that its shard gives, takes or removes: `POLLUX MOVES`, always after the routes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveOrder>,
-    /// Clients wait until one of these is done: the agent is to look at the node often.
+    /// Clients wait for a move of slots, or for a switchover to this node: the agent is to look at the node often.
     #[serde(default)]
     pub hurried: bool,
     /// The host looks after the archive of its shard, and it keeps what that lacks of its log: `POLLUX KEEP`.

@@ -60,7 +60,7 @@ pub fn orders(desired: &State, host: &str) -> Vec<NodeOrder> {
             remote_nodes: remote_nodes(desired, shard, node),
             source: desired.sources.get(&instance.name).cloned(),
             moves,
-            hurried,
+            hurried: hurried || shard.awaited_successor() == Some(node.id),
             archive: backups::order(desired, instance, shard, node),
             seed: seed(desired, shard, node),
             global,

@@ -365,6 +365,11 @@ impl Mastership {
 }
 
 impl Shard {
+    /// The target of a switchover that holds the writes of clients.
+    pub fn awaited_successor(&self) -> Option<NodeId> {
+        self.switchover.filter(|it| it.phase != SwitchoverPhase::CatchUp).map(|it| it.target)
+    }
+
     /// A shard without nodes.
     pub fn new(id: ShardId, instance: &str, slots: SlotSet, hash_seed: u64) -> Shard {
         Shard {

@@ -36,8 +36,9 @@ use crate::operations::runner;
 
 /// How long a report is parked while there is nothing new to answer.
 const PARK: Duration = Duration::from_millis(100);
-/// The same while a choice among replicas waits for their next answers: for so long at most is it hurried.
+/// The same while a switchover waits for a node of this host, or a choice among replicas waits for their next answers.
 const PARK_HURRIED: Duration = Duration::from_millis(10);
+/// Such a choice is hurried for this long at most.
 const HURRY_MS: u64 = 1000;
 /// How long a host may take to list its backups. Clients wait 4 s for the answer to a drain, and 10 s for that to a removal.
 const DRAIN_LISTING: Duration = Duration::from_secs(2);
@@ -69,9 +70,12 @@ pub(super) async fn sync(
         note_machine(&app, &host, machine).await?;
     }
     controller.step().await;
-    let is_hurried = controller.with(|_, observed, now| {
+    let is_hurried = controller.with(|state, observed, now| {
+        let mut successors =
+            state.shards.values().filter_map(|it| state.nodes.get(&it.awaited_successor()?));
         let mut since = observed.shards.values().filter_map(|shard| shard.masterless_since);
         since.any(|since| now.ms_since(since) < HURRY_MS)
+            || successors.any(|node| node.host == host)
     })?;
     let pause = if is_hurried { PARK_HURRIED } else { PARK };
     park(app.controller.consensus.watch(), report.revision, pause).await;
