@@ -38,6 +38,7 @@ mod listeners;
 mod machine;
 mod metrics;
 mod moves;
+mod netlink;
 mod obey;
 mod orders;
 pub mod process;

@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::{self, BufRead as _, BufReader};
 use std::net::{IpAddr, SocketAddr};
 
 use api::NodeReport;
 use base::Tick;
+use rustix::net::netlink::SOCK_DIAG;
+
+use crate::netlink::{self, NLM_F_DUMP};
 
 /// Between two looks, ms.
 const LOOK_EVERY_MS: u64 = 250;
@@ -15,8 +18,14 @@ const LOOK_EVERY_MS: u64 = 250;
 const SETTLED_MS: u64 = 400;
 /// Sockets that are told, at most.
 const COUNT_MAX: usize = 1024;
-/// State of a socket in these files (`TCP_LISTEN` of Linux' `include/net/tcp_states.h`).
-const LISTEN: &str = "0A";
+/// The state of a listening socket, from Linux' `include/net/tcp_states.h`.
+const TCP_LISTEN: u8 = 10;
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const IPPROTO_TCP: u8 = 6;
+const AF_INET: u8 = 2;
+const AF_INET6: u8 = 10;
+/// The families of addresses, each with the file that lists its sockets.
+const FAMILIES: [(u8, &str); 2] = [(AF_INET, "/proc/net/tcp"), (AF_INET6, "/proc/net/tcp6")];
 
 #[derive(Debug, Default)]
 pub(crate) struct Listeners {
@@ -32,8 +41,9 @@ impl Listeners {
             return;
         }
         self.looked = Some(now);
-        let open: Vec<SocketAddr> =
-            ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(listening).collect();
+        // The files are for kernels without sock_diag. Reading one walks the kernel's whole table of connections, for milliseconds.
+        let list = |(family, file)| from_sock_diag(family).unwrap_or_else(|_| from_file(file));
+        let open: Vec<SocketAddr> = FAMILIES.into_iter().flat_map(list).collect();
         self.note(&open, &own.collect(), now);
     }
 
@@ -58,9 +68,31 @@ pub(crate) fn sockets(node: &NodeReport) -> Vec<SocketAddr> {
     written.chain(state.and_then(|state| state.endpoint)).collect()
 }
 
+/// The listening sockets of a family, by sock_diag(7).
+fn from_sock_diag(family: u8) -> io::Result<Vec<SocketAddr>> {
+    // `struct inet_diag_req_v2`: family, protocol, extensions, padding, the wanted states, and an empty `inet_diag_sockid`.
+    let states = (1_u32 << TCP_LISTEN).to_ne_bytes();
+    let request = [&[family, IPPROTO_TCP, 0, 0][..], &states, &[0; 48]].concat();
+    let mut found = Vec::new();
+    netlink::request(Some(SOCK_DIAG), (SOCK_DIAG_BY_FAMILY, NLM_F_DUMP), &request, |message| {
+        found.extend(local_address(message));
+    })?;
+    Ok(found)
+}
+
+/// Reads a `struct inet_diag_msg`: the family at byte 0, the local port at 4, and the local address at 8.
+fn local_address(message: &[u8]) -> Option<SocketAddr> {
+    let (&[family, _, _, _, high, low, _, _], address) = message.split_first_chunk()?;
+    let ip = match family {
+        AF_INET => IpAddr::from(*address.first_chunk::<4>()?),
+        _ => IpAddr::from(*address.first_chunk::<16>()?).to_canonical(),
+    };
+    Some(SocketAddr::new(ip, u16::from_be_bytes([high, low])))
+}
+
 /// The sockets that listen, of a file that names them first (`tcp_seq_start` in Linux' `net/ipv4/tcp_ipv4.c`): the connections after them
 /// are not read.
-fn listening(path: &str) -> Vec<SocketAddr> {
+fn from_file(path: &str) -> Vec<SocketAddr> {
     // Without IPv6 there is no such file.
     let Ok(file) = File::open(path) else { return Vec::new() };
     let lines = BufReader::new(file).lines().map_while(Result::ok);
@@ -71,7 +103,8 @@ fn listening(path: &str) -> Vec<SocketAddr> {
 fn address(line: &str) -> Option<SocketAddr> {
     let mut words = line.split_ascii_whitespace().skip(1);
     let (local, _, state) = (words.next()?, words.next()?, words.next()?);
-    let (ip, port) = local.rsplit_once(':').filter(|_| state == LISTEN)?;
+    let (ip, port) =
+        local.rsplit_once(':').filter(|_| u8::from_str_radix(state, 16) == Ok(TCP_LISTEN))?;
     // Each four bytes are written as one number of this machine.
     let number = |at: usize| u32::from_str_radix(ip.get(at..at + 8)?, 16).ok();
     let numbers: Option<Vec<u32>> = (0..ip.len()).step_by(8).map(number).collect();
@@ -85,16 +118,29 @@ fn address(line: &str) -> Option<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
     #[test]
     fn the_system_names_a_socket_that_listens() {
-        for (ip, file) in [("127.0.0.1", "/proc/net/tcp"), ("::1", "/proc/net/tcp6")] {
-            let ip: IpAddr = ip.parse().unwrap();
-            let Ok(listener) = TcpListener::bind((ip, 0)) else { continue };
-            assert!(listening(file).contains(&listener.local_addr().unwrap()), "{ip}");
+        for (ip, (family, file)) in ["127.0.0.1", "::1"].into_iter().zip(FAMILIES) {
+            // More sockets than one datagram of netlink holds.
+            let listeners: Vec<_> =
+                (0..200).filter_map(|_| TcpListener::bind((ip, 0)).ok()).collect();
+            let Some(last) = listeners.last().map(|it| it.local_addr().unwrap()) else { continue };
+            let client = TcpStream::connect(last).unwrap();
+            let by_netlink = match from_sock_diag(family) {
+                // The kernel lacks the module tcp_diag.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+                found => Some(found.unwrap()),
+            };
+            for found in by_netlink.into_iter().chain([from_file(file)]) {
+                // The list is no snapshot: sockets that other programs close meanwhile can hide a few.
+                let named = listeners.iter().filter(|it| found.contains(&it.local_addr().unwrap()));
+                assert!(named.count() > 190, "{ip}");
+                assert!(!found.contains(&client.local_addr().unwrap()), "{ip}");
+            }
         }
         assert_eq!(address("   1: 0100007F:1F90 0100007F:8000 01 00000000:00000000"), None);
     }
