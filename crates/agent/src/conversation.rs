@@ -21,6 +21,9 @@ use crate::task::{OwnTask, tell};
 
 /// Pause between two looks at a process.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
+/// The config servers answer a little less often than every [`LOOK`], and each answer has all nodes looked at together.
+/// A timer that waits this long therefore wakes nothing while all is well.
+pub(crate) const LOOK_OVERDUE: Duration = Duration::from_millis(150);
 /// Pause between two attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(20);
 /// A connection whose question is open for this long is given up; the process may be long dead by then

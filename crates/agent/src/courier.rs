@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use api::client::Client;
 use api::{AccessRules, LeaseGrant, LogNeed, NodeOrder, NodeState, ProcessId};
+use base::Tick;
 use base::routes::Routes;
 use protocol::Verb;
 use tokio::sync::watch;
 use trust::Credentials;
 
 use crate::access::{self, Standing};
-use crate::conversation::{LOOK, News, Protocol, within_patience};
+use crate::conversation::{LOOK, LOOK_OVERDUE, News, Protocol, within_patience};
 use crate::link::{Expected, Link, LinkError};
 use crate::metrics::Asker;
 use crate::obey::{self, Command, Said};
@@ -22,13 +23,15 @@ use crate::settings::Settings;
 use crate::task::every;
 use crate::top_keys;
 
-/// Pause between two looks while a switchover holds somebody's writes on this host, or its master has died.
+/// Pause between two looks while a switchover holds somebody's writes on this host, its master has died, or a script changes settings.
 const LOOK_HURRIED: Duration = Duration::from_millis(10);
 
 /// What a node should be, as far as its courier needs it.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Assignment {
     pub revision: u64,
+    /// When the config servers last answered. Each answer causes a look, so that the next report is fresh.
+    pub heard: Tick,
     pub order: Option<Arc<NodeOrder>>,
     /// The slot map of its instance, if that has several shards.
     pub routes: Option<Arc<Routes>>,
@@ -64,6 +67,8 @@ pub(crate) struct NodeProtocol {
     peer: Peer,
     assignment: watch::Receiver<Assignment>,
     said: Said,
+    /// The revision of the orders, if the last look has carried all of them out.
+    obeyed: Option<u64>,
     settings: Settings,
     access: access::Told,
     /// The newest question for its top keys that it was asked.
@@ -81,7 +86,17 @@ impl NodeProtocol {
     ) -> NodeProtocol {
         let (said, settings, access) = Default::default();
         let (answered, kept) = (0, LogNeed::Unknown);
-        NodeProtocol { peer, assignment, said, settings, access, answered, kept, asker }
+        NodeProtocol {
+            peer,
+            assignment,
+            said,
+            obeyed: None,
+            settings,
+            access,
+            answered,
+            kept,
+            asker,
+        }
     }
 
     /// All that a node is asked and told, except that it is to end.
@@ -91,7 +106,12 @@ impl NodeProtocol {
         assignment: &Assignment,
         news: &watch::Sender<News<NodeState>>,
     ) -> Result<(), LinkError> {
+        let role = self.said.role.clone();
         self.look(link, assignment, news).await?;
+        if self.said.role != role {
+            // A new master gets its first lease only after it shows the role, and clients wait for that lease.
+            self.look(link, assignment, news).await?;
+        }
         self.answer(link, assignment.question).await?;
         self.keep(link, assignment.needed).await?;
         self.asker.tend(link).await
@@ -104,7 +124,7 @@ impl NodeProtocol {
         assignment: &Assignment,
         news: &watch::Sender<News<NodeState>>,
     ) -> Result<(), LinkError> {
-        let mut state: NodeState = within_patience(link.state()).await?;
+        let mut state = within_patience(self.renew_and_ask(link, assignment, news)).await?;
         let Some(order) = &assignment.order else {
             publish(news, state, None, None);
             return Ok(());
@@ -123,6 +143,7 @@ impl NodeProtocol {
         let (routes, lease) = (routes.as_ref(), lease.as_ref());
         let todo = obey::orders(order, routes, lease, self.peer.process, &state, &self.said);
         let shown = (todo.complete && todo.commands.is_empty()).then_some(assignment.revision);
+        self.obeyed = shown;
         publish(news, state, shown, todo.obstacle.or_else(|| problem.clone()));
         if todo.commands.is_empty() {
             return Ok(());
@@ -130,8 +151,29 @@ impl NodeProtocol {
         let refusal = self.tell(link, &todo.commands, assignment.revision).await?;
         let done = (todo.complete && refusal.is_none()).then_some(assignment.revision);
         let state = within_patience(link.state()).await?;
+        self.obeyed = done;
         publish(news, state, done, refusal.or(problem));
         Ok(())
+    }
+
+    /// Asks for the state. A serving master whose orders are unchanged gets its next lease in the same round trip.
+    async fn renew_and_ask(
+        &mut self,
+        link: &mut Link,
+        assignment: &Assignment,
+        news: &watch::Sender<News<NodeState>>,
+    ) -> Result<NodeState, LinkError> {
+        let is_unchanged = self.obeyed.take() == Some(assignment.revision);
+        let renewal = assignment.order.as_ref().filter(|_| is_unchanged).and_then(|order| {
+            let (news, lease) = (news.borrow(), assignment.lease.as_ref());
+            obey::only_renewal(order, lease, self.peer.process, news.state.as_ref()?, &self.said)
+        });
+        let Some(renewal) = renewal else { return link.state().await };
+        let (is_accepted, state) = link.send_then_state(&renewal.words()).await?;
+        if is_accepted {
+            self.note(&renewal);
+        }
+        Ok(state)
     }
 
     /// Has the node answer what people want to know of its keys, once.
@@ -180,7 +222,7 @@ impl NodeProtocol {
             }
             let order = command.to_string();
             match within_patience(link.send(&words)).await {
-                Ok(()) => self.note(command, &order),
+                Ok(()) => self.note(command),
                 Err(LinkError::Refused(why)) => {
                     // A lease that came too late is replaced by the next one; everything else is news.
                     if matches!(command, Command::Lease { .. }) {
@@ -208,28 +250,29 @@ impl NodeProtocol {
     }
 
     /// The node has accepted `command`.
-    fn note(&mut self, command: &Command, order: &str) {
+    fn note(&mut self, command: &Command) {
+        let order = || command.to_string();
         match command {
             Command::Master { .. } | Command::Replica { .. } => {
-                tracing::info!(order, "order accepted");
+                tracing::info!(order = order(), "order accepted");
                 self.said.role = Some(command.clone());
             }
             Command::Routes(routes) => {
-                tracing::debug!(order, "accepted");
+                tracing::debug!(order = order(), "accepted");
                 self.said.routes = Some(Arc::clone(routes));
             }
             Command::Moves(moves) => {
-                tracing::info!(order, "order accepted");
+                tracing::info!(order = order(), "order accepted");
                 self.said.moves = Some(moves.clone());
             }
             Command::Lease { nonce, .. } => self.said.lease_nonce = *nonce,
             // Said again until it is answered.
-            Command::Scrub { .. } => tracing::debug!(order, "accepted"),
+            Command::Scrub { .. } => tracing::debug!(order = order(), "accepted"),
             Command::Fence { .. }
             | Command::Unfence { .. }
             | Command::Source(_)
             | Command::Global(_) => {
-                tracing::info!(order, "order accepted");
+                tracing::info!(order = order(), "order accepted");
             }
         }
     }
@@ -258,7 +301,8 @@ impl Protocol for NodeProtocol {
             if let Err(error) = done {
                 return error;
             }
-            let tick = if now.hurry { &mut hurried } else { &mut calm };
+            let is_hurried = now.hurry || self.settings.expects_change();
+            let tick = if is_hurried { &mut hurried } else { &mut calm };
             tokio::select! {
                 _ = tick.tick() => {}
                 () = self.settings.answered() => {}
@@ -266,6 +310,7 @@ impl Protocol for NodeProtocol {
                     if changed.is_err() {
                         return LinkError::Closed;
                     }
+                    calm.reset_after(LOOK_OVERDUE);
                 }
             }
         }
@@ -286,3 +331,6 @@ fn publish(
         news.answers += 1;
     });
 }
+
+#[cfg(test)]
+mod tests;

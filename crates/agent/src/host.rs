@@ -395,6 +395,7 @@ impl Keepers {
             let instruction = Instruction {
                 assignment: Assignment {
                     revision,
+                    heard: self.heard,
                     routes: order.as_ref().and_then(|o| self.routes.get(&o.instance)).cloned(),
                     access: order
                         .as_ref()
@@ -483,8 +484,8 @@ impl Keepers {
     /// One report out, one set of orders in.
     async fn exchange(&mut self, client: &Arc<Client>) {
         self.seq += 1;
-        let nodes = self.keepers.values().filter_map(|handle| handle.report.borrow().clone());
-        let own = nodes.flat_map(|node| listeners::sockets(&node));
+        let reports = self.keepers.values().map(|handle| handle.report.borrow());
+        let own = reports.filter_map(|report| report.as_ref().map(listeners::sockets)).flatten();
         self.listeners.look(own.chain(self.proxies.sockets()), tick());
         let mut report = self.report();
         let running = self.running(&report);

@@ -33,7 +33,7 @@ use tokio::time::{Interval, sleep};
 
 use crate::aside::{ASIDE_DIR, DATA_DIR, set_aside};
 use crate::certificates::Certificates;
-use crate::conversation::{self, Courier};
+use crate::conversation::{self, Courier, LOOK_OVERDUE};
 use crate::courier::{Assignment, NodeProtocol, Peer};
 use crate::decide::{Duty, Patience, Wanted};
 use crate::drill::Loss;
@@ -45,7 +45,7 @@ use crate::task::{OwnTask, every, tell};
 use crate::transfers::{Seeded, Seeding};
 use crate::{kept_writes, moves};
 
-/// Pause between two looks at a process.
+/// Pause between two looks at a process that does not answer.
 pub(crate) const CYCLE: Duration = Duration::from_millis(100);
 
 /// What a node's directory has when the node ever kept anything in it.
@@ -149,6 +149,8 @@ pub(crate) async fn next_event<A: Default + PartialEq, S>(
         answers = courier.answered() => {
             courier.note(answers);
             life.answered();
+            life.cycle();
+            cycle.reset_after(LOOK_OVERDUE);
         }
         exit = life.exited() => {
             life.on_exit(exit);

@@ -35,8 +35,8 @@ const RECORD_FILE: &str = "process.json";
 pub(crate) const REMOVED: &str = "removed";
 /// A process that is silent for this long (ms) is looked at: does it work?
 const LOOK_AFTER_MS: u64 = 500;
-/// Between two looks at its memory, ms.
-const MEMORY_EVERY_MS: u64 = 1_000;
+/// Between two looks at its memory and at the size of its log, ms.
+const SIZES_EVERY_MS: u64 = 1_000;
 
 /// What is known of the process that belongs to a directory, and of those before it.
 #[derive(Debug)]
@@ -53,6 +53,7 @@ pub(crate) struct Life {
     /// Valid while nothing runs.
     ended: ProcessState,
     ended_at: Awake,
+    log_checked_at: Awake,
     /// How many processes in a row ended before they had settled.
     pub(crate) failures: u32,
     /// What is wrong, for a person.
@@ -143,6 +144,7 @@ impl Life {
             running: None,
             ended: ProcessState::Absent,
             ended_at: awake(),
+            log_checked_at: awake(),
             failures: 0,
             error: None,
             last_exit: None,
@@ -340,7 +342,7 @@ impl Life {
         }
     }
 
-    /// What is to be done every 100 ms.
+    /// The periodic work: after each answer, and every 100 ms without answers.
     pub(crate) fn cycle(&mut self) {
         let now = awake();
         if let Some(running) = &mut self.running
@@ -353,7 +355,7 @@ impl Life {
             self.error = None;
         }
         if let Some(running) = &mut self.running
-            && running.memory.is_none_or(|(_, at)| now.ms_since(at) >= MEMORY_EVERY_MS)
+            && running.memory.is_none_or(|(_, at)| now.ms_since(at) >= SIZES_EVERY_MS)
         {
             running.memory = running.process.memory_bytes().map(|bytes| (bytes, now));
         }
@@ -362,6 +364,10 @@ impl Life {
         {
             running.look(self.duty, now, &self.patience);
         }
+        if now.ms_since(self.log_checked_at) < SIZES_EVERY_MS {
+            return;
+        }
+        self.log_checked_at = now;
         if let Err(error) = process::rotate_log(&self.spec.log, process::LOG_BYTES_MAX) {
             self.fail("cannot rotate its log", &error);
         }

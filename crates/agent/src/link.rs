@@ -1,4 +1,4 @@
-//! The connection to one node or proxy: `POLLUX HELLO`, then one question at a time.
+//! The connection to one node or proxy: `POLLUX HELLO`, then one round trip at a time.
 //!
 //! Identity goes both ways: the process refuses a stranger, and a node's answer must name the node that we
 //! meant, so an address that was reused by someone else is noticed before any order is given.
@@ -119,10 +119,22 @@ impl Link {
         &mut self,
         question: Verb,
     ) -> Result<S, LinkError> {
-        match self.call(&[Verb::COMMAND, question.name()]).await? {
-            Response::Bulk(json) => serde_json::from_slice(&json).map_err(LinkError::State),
-            _ => Err(LinkError::Unexpected(question.name())),
-        }
+        parse(question, self.call(&[Verb::COMMAND, question.name()]).await?)
+    }
+
+    /// Sends a command and `POLLUX STATE` together. Returns whether the command was accepted, and the state after it.
+    pub(crate) async fn send_then_state<S: DeserializeOwned>(
+        &mut self,
+        words: &[String],
+    ) -> Result<(bool, S), LinkError> {
+        self.client.queue(words);
+        self.client.queue(&[Verb::COMMAND, Verb::State.name()]);
+        let is_accepted = match self.reply().await {
+            Ok(_) => true,
+            Err(LinkError::Refused(_)) => false,
+            Err(error) => return Err(error),
+        };
+        Ok((is_accepted, parse(Verb::State, self.reply().await?)?))
     }
 
     /// Sends `POLLUX <verb> <args>` and expects `OK`.
@@ -138,9 +150,14 @@ impl Link {
         }
     }
 
-    /// One question, one answer; an error reply is `Refused`.
+    /// One question, one answer.
     async fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Response, LinkError> {
         self.client.queue(words);
+        self.reply().await
+    }
+
+    /// Sends the queued commands, and reads the next reply. An error reply is `Refused`.
+    async fn reply(&mut self) -> Result<Response, LinkError> {
         self.stream.write_all(&self.client.take_requests()).await?;
         loop {
             match self.client.next_reply()? {
@@ -152,6 +169,13 @@ impl Link {
                 return Err(LinkError::Closed);
             }
         }
+    }
+}
+
+fn parse<S: DeserializeOwned>(question: Verb, answer: Response) -> Result<S, LinkError> {
+    match answer {
+        Response::Bulk(json) => serde_json::from_slice(&json).map_err(LinkError::State),
+        _ => Err(LinkError::Unexpected(question.name())),
     }
 }
 

@@ -187,7 +187,8 @@ pub(crate) fn orders(
 
 /// Whether a process that goes by version `shown` has to be told of `routes`. `said`: what it was told last.
 pub(crate) fn lacks(routes: &Routes, shown: u64, said: Option<&Routes>) -> bool {
-    shown < routes.version && !said.is_some_and(|said| said.is_same(routes))
+    shown < routes.version
+        && !said.is_some_and(|said| std::ptr::eq(said, routes) || said.is_same(routes))
 }
 
 /// A node that never had a part in a global instance is told nothing: it may be of an older version.
@@ -281,6 +282,20 @@ fn master(
     let role = Command::Master { epoch, endpoint: endpoint.to_owned(), set: set.clone() };
     let shown = state.role == NodeRole::Master && state.epoch == epoch;
     if shown && said.role.as_ref() == Some(&role) { vec![] } else { vec![role] }
+}
+
+/// The next lease of a master that still has a lease, if its role needs no other command.
+pub(crate) fn only_renewal(
+    order: &NodeOrder,
+    lease: Option<&LeaseGrant>,
+    process: ProcessId,
+    state: &NodeState,
+    said: &Said,
+) -> Option<Command> {
+    match role(order, lease, process, state, said).commands.as_slice() {
+        [renewal @ Command::Lease { .. }] if state.lease_ms_left > Some(0) => Some(renewal.clone()),
+        _ => None,
+    }
 }
 
 /// A lease is handed on once, and only to a node that is master in its epoch already.
@@ -546,5 +561,23 @@ mod tests {
         let promoted = state(2, NodeRole::Master, false);
         said.lease_nonce = 0;
         assert_eq!(words(&promoted, &said), ["POLLUX ROLE MASTER 3 e:1"], "not yet in epoch 3");
+    }
+
+    #[test]
+    fn a_lease_comes_before_the_state_only_for_a_serving_master_that_lacks_nothing() {
+        let lease = LeaseGrant { node: NodeId(1), nonce: 9, epoch: Epoch(3), ttl_ms: 3000 };
+        let said = said(to_master(PROCESS), 3);
+        for (role, lease_ms_left, expect) in [
+            (to_master(PROCESS), Some(1), true),
+            (to_master(PROCESS), Some(0), false),
+            (to_master(PROCESS), None, false),
+            (to_master(OTHER), Some(1), false),
+            (to_fenced(), Some(1), false),
+        ] {
+            let (order, state) = (order(3, role), state(3, NodeRole::Master, false));
+            let state = NodeState { lease_ms_left, ..state };
+            let renewal = only_renewal(&order, Some(&lease), PROCESS, &state, &said);
+            assert_eq!(renewal.is_some(), expect, "{:?} {lease_ms_left:?}", order.role);
+        }
     }
 }

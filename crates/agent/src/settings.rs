@@ -14,12 +14,17 @@ use std::sync::Arc;
 
 use api::client::{Client, ClientError};
 use api::{ChangeInstance, NodeOrder, NodeState, Role};
+use base::Tick;
+use base::clock::tick;
 use protocol::Verb;
 use protocol::message::{ChangeRequest, NodeSettings};
 use tokio::task::JoinHandle;
 
 use crate::link::{Link, LinkError};
 use crate::obey::in_words;
+
+/// A script sends its next change within this time after the last reply, ms.
+const NEXT_CHANGE_MS: u64 = 100;
 
 /// What one process was told, and what it has asked for; forgotten with the process.
 #[derive(Debug, Default)]
@@ -29,6 +34,8 @@ pub(crate) struct Settings {
     /// What the node cannot follow of them.
     problem: Option<String>,
     asked: Option<Asked>,
+    /// When a client last heard that its change was made.
+    settled_at: Option<Tick>,
 }
 
 /// A change on its way to the config servers.
@@ -89,12 +96,18 @@ impl Settings {
             }
             Some((number, Some(Ok(needed)))) if *needed <= version => {
                 link.order(Verb::Settled, &[&number]).await?;
-                self.asked = None;
+                (self.asked, self.settled_at) = (None, Some(tick()));
             }
             // The config servers have not answered, or the orders with the change are on their way.
             Some(_) => {}
         }
         Ok(self.problem.clone())
+    }
+
+    /// Whether a client will probably ask for another change in a moment.
+    pub(crate) fn expects_change(&self) -> bool {
+        self.asked.is_none()
+            && self.settled_at.is_some_and(|at| tick().ms_since(at) < NEXT_CHANGE_MS)
     }
 
     /// Returns when the config servers have answered what was asked of them.

@@ -62,23 +62,28 @@ impl SlotSet {
 
     /// The first slot from `start` on that is not in the set.
     pub fn first_missing(&self, start: Slot) -> Option<Slot> {
+        self.find(start, false)
+    }
+
+    /// The first slot from `start` on that is a member, or that is none.
+    fn find(&self, start: Slot, is_member: bool) -> Option<Slot> {
         let first = start.index() / 64;
-        let missing = |index: usize| {
+        let matches = |index: usize| {
             let from = if index == first { start.index() % 64 } else { 0 };
-            !self.0[index] >> from << from
+            let word = if is_member { self.0[index] } else { !self.0[index] };
+            word >> from << from
         };
-        let index = (first..WORDS).find(|index| missing(*index) != 0)?;
-        slot(index * 64 + missing(index).trailing_zeros() as usize)
+        let index = (first..WORDS).find(|index| matches(*index) != 0)?;
+        slot(index * 64 + matches(index).trailing_zeros() as usize)
     }
 
     /// First and last slot of each gapless range, in order.
     pub fn ranges(&self) -> Vec<(Slot, Slot)> {
-        let mut ranges: Vec<(Slot, Slot)> = Vec::new();
-        for slot in self.iter() {
-            match ranges.last_mut() {
-                Some((_, last)) if last.index() + 1 == slot.index() => *last = slot,
-                _ => ranges.push((slot, slot)),
-            }
+        let (mut ranges, mut gap) = (Vec::new(), slot(0));
+        while let Some(first) = gap.and_then(|gap| self.find(gap, true)) {
+            gap = self.find(first, false);
+            let end = gap.map_or(Slot::COUNT, Slot::index);
+            ranges.push((first, slot(end - 1).expect("a range has a slot")));
         }
         ranges
     }
@@ -149,7 +154,7 @@ mod tests {
 
     #[test]
     fn sets_round_trip_as_text() {
-        for text in ["", "0", "0-16383", "0-5460,10923", "1,3,5-6", "16383"] {
+        for text in ["", "0", "0-16383", "0-5460,10923", "1,3,5-6", "63-64,128-191,193", "16383"] {
             assert_eq!(text.parse::<SlotSet>().unwrap().to_string(), text);
         }
         assert_eq!(SlotSet::all().to_string(), "0-16383");

@@ -30,6 +30,8 @@ use crate::consensus::{Consensus, ProposeError};
 
 /// How often time alone is looked at.
 const TICK: Duration = Duration::from_millis(50);
+/// Each report causes a step. While all hosts have reported within this time and nothing is under way, ticks cause none.
+const CALM_MS: u64 = 150;
 /// A tick that comes so late shows that this process did not run: nothing is concluded from that time.
 const PAUSE_MS: u64 = 500;
 /// Decisions that may follow from each other in one step.
@@ -74,6 +76,16 @@ impl Leading {
     }
 }
 
+/// See [`CALM_MS`].
+fn is_calm(state: &State, observed: &Observed, now: Tick) -> bool {
+    let reports =
+        |host| observed.hosts.get(host).is_some_and(|seen| now.ms_since(seen.at) < CALM_MS);
+    !state.hosts.is_empty()
+        && state.hosts.keys().all(reports)
+        && observed.shards.values().all(|shard| shard.masterless_since.is_none())
+        && state.operations.running().next().is_none()
+}
+
 impl Controller {
     pub(crate) fn new(consensus: Consensus, cluster: ClusterId) -> Arc<Controller> {
         let stepping = tokio::sync::Mutex::new(());
@@ -93,10 +105,17 @@ impl Controller {
         let mut servers = self.consensus.watch_servers();
         loop {
             self.follow_leadership().await;
-            self.notify();
-            self.step_here().await;
+            let pause =
+                if self.with(|state, observed, now| is_calm(state, observed, now)).unwrap_or(false)
+                {
+                    Duration::from_millis(CALM_MS)
+                } else {
+                    self.notify();
+                    self.step_here().await;
+                    TICK
+                };
             tokio::select! {
-                () = tokio::time::sleep(TICK) => {}
+                () = tokio::time::sleep(pause) => {}
                 () = servers.changed() => {}
             }
         }
@@ -144,7 +163,7 @@ impl Controller {
         Ok(look(&state, &mut leading.observed, now))
     }
 
-    /// Completes at the next report, commit or tick after this call. Call this before reading the state, and await it afterwards.
+    /// Completes at the next report or commit after this call, or at a tick without them. Call this before reading the state, and await it afterwards.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changes.notified()
     }

@@ -41,7 +41,7 @@ impl Housekeeper {
         if now < self.next_beat && self.next_beat.0 - now.0 <= 1000 {
             return false;
         }
-        self.next_beat = now.plus_ms(1000 / u64::from(node.env.limits.hz.max(1)));
+        self.next_beat = now.plus_ms(beat_ms(node));
         true
     }
 
@@ -49,12 +49,18 @@ impl Housekeeper {
     pub(crate) fn time_to_next(&self, node: &Node, now: UnixMs) -> Duration {
         let pause_end = node.env.holds.pause.map(|pause| pause.until);
         let deadlines = node.front.blocking.earliest_deadline().into_iter().chain(pause_end);
-        let earliest = deadlines.fold(self.next_beat, UnixMs::min);
+        // An agent wakes its idle node about once a beat, and that turn can do the beat's work.
+        let slack_ms = if node.replication.is_some() { beat_ms(node) / 2 } else { 0 };
+        let earliest = deadlines.fold(self.next_beat.plus_ms(slack_ms), UnixMs::min);
         // A clock that was set back must not stop the beat.
         let time = Duration::from_millis(earliest.0.saturating_sub(now.0).min(1000));
         let hold_end = node.env.holds.earliest_end().map(|until| until.since(monotonic_clock()));
         hold_end.map_or(time, |left| left.min(time))
     }
+}
+
+fn beat_ms(node: &Node) -> u64 {
+    1000 / u64::from(node.env.limits.hz.max(1))
 }
 
 impl Executor {

@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::{BitOr, Sub};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// A kind of process that runs on the hosts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,8 +89,8 @@ capabilities! {
 }
 
 /// A set of capabilities. It is serialized as a list of names.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(from = "Vec<String>", into = "Vec<String>")]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[serde(from = "Vec<String>")]
 pub struct Capabilities(u64);
 
 impl Capabilities {
@@ -136,9 +136,9 @@ impl From<Vec<String>> for Capabilities {
     }
 }
 
-impl From<Capabilities> for Vec<String> {
-    fn from(set: Capabilities) -> Vec<String> {
-        set.names().map(str::to_owned).collect()
+impl Serialize for Capabilities {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Vec::from_iter(self.names()).serialize(serializer)
     }
 }
 

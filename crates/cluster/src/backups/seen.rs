@@ -8,7 +8,7 @@ use base::{NodeId, Position, ShardId, Tick, UnixMs};
 use crate::observed::Observed;
 use crate::state::{Instance, Shard, State};
 
-/// Backups are looked after once in so many ms, and for so long then: the controller comes by every 50 ms. Nothing is in a hurry.
+/// Backups are looked after once in so many ms, and for so long then, so that one decision can follow another.
 const LOOK_EVERY_MS: u64 = 1_000;
 const LOOK_MS: u64 = 100;
 /// Workers report every 10 s: one that is silent for longer than this, ms, is gone.

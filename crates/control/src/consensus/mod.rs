@@ -455,14 +455,12 @@ impl Consensus {
     /// Returns when this server can take part no more, with the reason: its disk failed, in most cases. What is on
     /// disk is good; a process that starts anew goes on from there.
     pub(crate) async fn failed(&self) -> String {
-        let mut metrics = self.raft.metrics();
-        loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state {
-                return fatal.to_string();
-            }
-            if metrics.changed().await.is_err() {
-                return "raft has stopped".to_owned();
-            }
+        // `RaftCore::main` stores the reason, and then drops the senders of all metrics. These metrics change least often.
+        let mut servers = self.raft.server_metrics();
+        while servers.changed().await.is_ok() {}
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal) => fatal.to_string(),
+            Ok(()) => "raft has stopped".to_owned(),
         }
     }
 
