@@ -53,7 +53,9 @@ const FAILED_STARTS_MAX: u32 = 3;
 /// The master serves for so long already: no reason to keep people waiting for its replicas.
 const REPLICAS_READY: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
+/// Between two looks for news to print: while something changes, and while everything is in its place.
 const WATCH: Duration = Duration::from_millis(100);
+const WATCH_CALM: Duration = Duration::from_secs(1);
 
 /// Runs until it is stopped.
 pub(crate) async fn run(args: args::Up) -> Result<()> {
@@ -244,7 +246,8 @@ impl Site {
             operate::warn_if_closed(&self.client, INSTANCE, &endpoint).await;
         }
         loop {
-            self.watch("").await;
+            let pause = self.print_news("").await;
+            self.pause(pause).await;
         }
     }
 
@@ -259,16 +262,18 @@ impl Site {
         Ok(status)
     }
 
-    /// Waits a moment, and prints what has happened since the last call. `label` comes before each line.
-    async fn watch(&mut self, label: &str) {
-        self.pause(WATCH).await;
+    /// Prints what has happened since the last call, with `label` before each line. Returns the pause until the next call.
+    async fn print_news(&mut self, label: &str) -> Duration {
+        let mut is_calm = false;
         if let Ok(status) = self.client.status().await {
+            is_calm = progress::is_all_in_place(&status);
             let at = time_of_day(clock::unix_ms().0);
             let news = self.returns.news(&status);
             news.iter().for_each(|line| say(format_args!("{at} {label}{line}")));
         }
         match self.client.events(self.shown_event).await {
             Ok(events) => {
+                is_calm &= events.is_empty();
                 for event in events {
                     self.shown_event = self.shown_event.max(event.id);
                     say(format_args!("{} {label}{}", time_of_day(event.at_ms.0), event.headline()));
@@ -276,6 +281,7 @@ impl Site {
             }
             Err(error) => tracing::debug!(%error, "no events"),
         }
+        if is_calm { WATCH_CALM } else { WATCH }
     }
 
     /// Shows progress until everything is in its place, or the master serves and its replicas take long.

@@ -124,10 +124,16 @@ fn in_place(instance: &InstanceStatus) -> (usize, usize) {
     (all.iter().filter(|is_in_place| **is_in_place).count(), all.len())
 }
 
+pub(crate) fn is_all_in_place(status: &Status) -> bool {
+    status.instances.iter().map(in_place).all(|(done, total)| done == total)
+}
+
 /// Nodes that come back while `up` watches: how far each of them is.
 #[derive(Debug, Default)]
 pub(crate) struct Returns {
     nodes: BTreeMap<NodeId, Return>,
+    /// The process of each node when the node was last in sync.
+    pids: BTreeMap<NodeId, Option<u32>>,
 }
 
 #[derive(Debug, Default)]
@@ -141,19 +147,32 @@ impl Returns {
     /// What is new, a line each. Who loads what it has is usually through before anyone could read that.
     pub(crate) fn news(&mut self, status: &Status) -> Vec<String> {
         let shards = status.instances.iter().flat_map(|instance| &instance.shards);
-        shards.flat_map(|shard| &shard.nodes).filter_map(|node| self.look(node)).collect()
+        let mut lines = Vec::new();
+        for node in shards.flat_map(|shard| &shard.nodes) {
+            match node.state {
+                StateWord::Loading | StateWord::Syncing => lines.extend(self.on_its_way(node)),
+                StateWord::InSync => lines.extend(self.arrived(node)),
+                _ => {}
+            }
+        }
+        lines
     }
 
-    fn look(&mut self, node: &NodeStatus) -> Option<String> {
-        let is_on_its_way = matches!(node.state, StateWord::Loading | StateWord::Syncing);
-        if !is_on_its_way {
-            let told = self.nodes.get(&node.id)?.said.is_some();
-            if node.state != StateWord::InSync {
-                return None;
-            }
-            self.nodes.remove(&node.id);
-            return told.then(|| format!("{} is in its place", node.id));
+    fn arrived(&mut self, node: &NodeStatus) -> Vec<String> {
+        let is_told = self.nodes.remove(&node.id).is_some_and(|seen| seen.said.is_some());
+        let has_restarted = self.pids.insert(node.id, node.pid).is_some_and(|pid| pid != node.pid);
+        let arrival = format!("{} is in its place", node.id);
+        if is_told {
+            vec![arrival]
+        } else if has_restarted && node.role == "replica" && !node.full_syncs.is_empty() {
+            // The restart and the full sync were between two looks.
+            vec![format!("{}: {} 100 %", node.id, StateWord::Syncing), arrival]
+        } else {
+            Vec::new()
         }
+    }
+
+    fn on_its_way(&mut self, node: &NodeStatus) -> Option<String> {
         let seen = self.nodes.entry(node.id).or_default();
         seen.seen += 1;
         let line = format!("{}: {} {} %", node.id, node.state, node.phase_percent / 10 * 10);
@@ -318,5 +337,15 @@ mod tests {
         for (percent, expect) in [(10, [].as_slice()), (20, &[]), (30, &["node-2: loading 30 %"])] {
             check(Loading, percent, expect);
         }
+    }
+
+    #[test]
+    fn the_end_of_a_full_sync_between_two_looks_is_told_once() {
+        let (mut returns, mut status) = (Returns::default(), status(StateWord::InSync, 100));
+        assert!(returns.news(&status).is_empty());
+        let node = &mut status.instances[0].shards[0].nodes[0];
+        (node.pid, node.full_syncs) = (Some(2), BTreeMap::from([("empty".to_owned(), 1)]));
+        assert_eq!(returns.news(&status), ["node-2: full sync 100 %", "node-2 is in its place"]);
+        assert!(returns.news(&status).is_empty());
     }
 }

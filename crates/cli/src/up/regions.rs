@@ -79,9 +79,11 @@ pub(super) async fn serve(
     say(format_args!("\n  channels  pollux global status {GLOBAL}{option}"));
     say(format_args!("  stop      Ctrl-C here; `pollux up{option}` resumes"));
     say(format_args!("started in {:.1} s\n", begin.elapsed().as_secs_f64()));
+    let count = u32::try_from(sites.len())?;
     loop {
         for (site, name) in sites.iter_mut().zip(NAMES) {
-            site.watch(&format!("region {name}: ")).await;
+            let pause = site.print_news(&format!("region {name}: ")).await;
+            site.pause(pause / count).await;
         }
     }
 }

@@ -13,7 +13,7 @@ use wire::resp::response::Response;
 
 use super::POLLUX;
 
-/// Enough that a full sync is seen by `up`, which looks every 100 ms, on any machine, and more than a master sends as log.
+/// Enough that a full sync shows in the status on any machine, and more than a master sends as log.
 const KEYS: usize = 1200;
 const VALUE_BYTES: usize = 200_000;
 
