@@ -1,5 +1,6 @@
 //! POLLUX SETTINGS: parameters and users of the instance become those of this node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use acl::User;
@@ -63,14 +64,10 @@ fn adopt_users(cx: &mut NodeContext<'_>, told: &NodeSettings, problems: &mut Vec
     let (requirepass, opens_channels) = (&settings.requirepass, settings.acl_pubsub_opens);
     let (users, wrong) = acl::users_of_instance(&told.users, requirepass, opens_channels);
     problems.extend(wrong);
-    let gone: Vec<Vec<u8>> = cx
-        .node
-        .front
-        .acl
-        .users()
-        .map(|user| user.name().to_vec())
-        .filter(|name| !users.iter().any(|user| user.name() == name))
-        .collect();
+    let names: BTreeSet<&[u8]> = users.iter().map(User::name).collect();
+    let held = cx.node.front.acl.users().map(|user| user.name());
+    let gone: Vec<Vec<u8>> =
+        held.filter(|name| !names.contains(name)).map(<[u8]>::to_vec).collect();
     for name in gone {
         cx.node.front.remove_user(cx.command.session, &name);
     }
