@@ -31,6 +31,7 @@ mod recovery;
 mod regions;
 mod scaling;
 mod servers;
+mod service;
 mod stalls;
 mod storm;
 mod suite;
@@ -83,6 +84,7 @@ enum Task {
     Recovery(recovery::Options),
     Regions(regions::Options),
     Scaling(scaling::Options),
+    Service(service::Options),
     Stalls(stalls::Options),
     Storm(storm::Options),
     Suite(suite::Options),
@@ -133,6 +135,7 @@ fn main() -> ExitCode {
         Task::Recovery(options) => recovery::run(root, options),
         Task::Regions(options) => awake::during(|| regions::run(root, options)),
         Task::Scaling(options) => awake::during(|| scaling::run(root, options)),
+        Task::Service(options) => awake::during(|| service::run(root, options)),
         Task::Stalls(options) => awake::during(|| stalls::run(root, options)),
         Task::Storm(options) => storm::run(root, options),
         Task::Suite(options) => suite::run(root, options),
@@ -189,6 +192,7 @@ mod tests {
             "recovery",
             "regions",
             "scaling",
+            "service",
             "stalls",
             "storm",
             "switchover",
