@@ -62,10 +62,10 @@ struct Bench {
 /// Needs redis-server and redis-benchmark, and micromamba unless --peer is given.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Only the rows of docs/performance.md, about 10 minutes for each server
+    /// Only the rows of docs/performance.md
     #[arg(long, conflicts_with = "quick")]
     table: bool,
-    /// Only nine rows, about 3 minutes for each server
+    /// Only nine rows
     #[arg(long)]
     quick: bool,
     /// Measure a proxy beside nutcracker instead, and two shards beside one

@@ -24,7 +24,7 @@ const SAMPLE_TIME: Duration = Duration::from_millis(12);
 /// A batch has up to this many requests, and takes about `BATCH_TIME` at most.
 const PIPELINE_MAX: usize = 32;
 const BATCH_TIME: Duration = Duration::from_millis(8);
-/// The number of different batches of a row.
+/// A row sends this many batches in turns, each with other random numbers.
 const BATCHES: usize = 8;
 /// The goal for each row: this share of the CPU time of the best other server.
 const RATIO_GOAL: f64 = 0.9;
@@ -49,7 +49,7 @@ impl Template {
         })
     }
 
-    /// A request for each number, and then an ECHO that marks the end of the replies.
+    /// Encodes the row's request once for each of `numbers`. An ECHO follows, whose reply marks the end of the batch.
     fn batch(&self, numbers: &[usize], random: &mut Random) -> Vec<u8> {
         let mut batch = Vec::new();
         for number in numbers {

@@ -358,7 +358,10 @@ fn results_take_no_allocation_for_each_member() {
         bench.check_frees(&["fill zset k", "ZADD x 1 y", line], 0, MANY / 2);
     }
     let large = format!("SADD k {}", "m".repeat(2 * BYTES_MAX as usize));
-    bench.check(&[&large, "ZINTERCARD 1 k"], 1);
+    for line in ["ZINTERCARD 1 k", "SUNION k x", "ZUNION 2 k x", "ZDIFF 2 k x", "SUNIONSTORE d k x"]
+    {
+        bench.check(&[&large, "SADD x y", line], 1);
+    }
 }
 
 #[test]

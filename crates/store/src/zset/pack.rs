@@ -50,7 +50,7 @@ pub(super) fn partition(pack: &Listpack, is_before: impl Fn(f64, &[u8]) -> bool)
     if !holds(place) {
         return (index, place);
     }
-    // Timestamps and `+inf` come after the last member.
+    // The end is a common result, for example for a score that is the current time.
     if pack.before(pack.end()).and_then(|score| pack.before(score)).is_some_and(&mut holds) {
         return (pack.len() / 2, pack.end());
     }
