@@ -58,6 +58,12 @@ impl<'a> Needle<'a> {
         Needle { bytes, integer: parse_i64(bytes) }
     }
 
+    /// The last bytes of each matching entry's data. `None` for a short string, and for an integer, which has several encodings.
+    #[inline]
+    pub(super) fn suffix(&self) -> Option<[u8; 3]> {
+        self.bytes.last_chunk().copied().filter(|_| self.integer.is_none())
+    }
+
     #[inline]
     pub fn is(&self, element: Element<'_>) -> bool {
         match element {

@@ -26,6 +26,7 @@ pub use entry::{Element, Needle, TextBuffer};
 use entry::{Encoded, backlen_size};
 
 use crate::thin::ThinBytes;
+use crate::vector;
 
 /// Bytes in front of the run that [`ThinBytes`] keeps: it writes `bytes` itself.
 const LENGTH_BYTES: usize = 4;
@@ -33,6 +34,10 @@ const LENGTH_BYTES: usize = 4;
 const HEADER_BYTES: usize = 2;
 const COUNT_UNKNOWN: u16 = u16::MAX;
 const TERMINATOR: u8 = 0xff;
+/// A search begins with a vector scan if it has at least this many candidates,
+const SCAN_CANDIDATES_MIN: usize = 16;
+/// and at most this many bytes for each candidate. Jumping over longer entries is faster than scanning them.
+const SCAN_CANDIDATE_BYTES_MAX: usize = 32;
 /// Longest listpack that is built (Redis: LISTPACK_MAX_SAFETY_LIMIT); collections convert long before.
 pub const BYTES_MAX: usize = 1 << 30;
 
@@ -158,6 +163,18 @@ impl Listpack {
     #[inline]
     pub fn find(&self, from: Place, needle: &Needle<'_>, stride: usize) -> Option<Place> {
         let mut place = from;
+        let candidates = usize::from(self.header_count()) / stride;
+        if candidates >= SCAN_CANDIDATES_MIN
+            && self.bytes.len() <= candidates * SCAN_CANDIDATE_BYTES_MAX
+            && let Some(suffix) = needle.suffix()
+        {
+            // No entry that ends before the first occurrence of the suffix can match.
+            let first = Place(from.0 + vector::find(&self.bytes[from.0..], suffix)?);
+            let mut next = place;
+            while next < first {
+                (place, next) = (next, self.skip(next, stride));
+            }
+        }
         loop {
             if needle.is(self.get(place)?) {
                 return Some(place);

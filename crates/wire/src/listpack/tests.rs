@@ -93,6 +93,21 @@ fn finds_fields_but_not_values() {
 }
 
 #[test]
+fn a_long_pack_is_searched_as_a_list_is() {
+    // Suffixes occur early in other entries, and entries occur at odd and even positions.
+    let text = |n: usize| format!("{}{}", ["", "a", "ba", "1"][n % 4], n * n % 1009);
+    let texts: Vec<String> = (0..300).map(|n| text(n % 211)).collect();
+    let pack = pack(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+    for (from, stride) in [(0, 1), (0, 2), (77, 1)] {
+        for wanted in (0..400).map(text) {
+            let expect = (from..texts.len()).step_by(stride).find(|at| texts[*at] == wanted);
+            let found = pack.find(pack.at(from).unwrap(), &Needle::new(wanted.as_bytes()), stride);
+            assert_eq!(found, expect.and_then(|at| pack.at(at)), "{wanted}");
+        }
+    }
+}
+
+#[test]
 fn splits_and_joins() {
     let mut left = pack(&["a", "1", "c", "d"]);
     let right = left.split_off(left.at(1).unwrap());

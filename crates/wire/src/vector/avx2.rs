@@ -60,6 +60,27 @@ pub(super) fn count_ones(bytes: &[u8]) -> u64 {
     total
 }
 
+/// Compares 32 positions at a time. `memmem` takes longer to prepare a search than this loop takes for most listpacks.
+#[target_feature(enable = "avx2")]
+pub(super) fn find(bytes: &[u8], pattern: [u8; 3]) -> Option<usize> {
+    let Some(last) = bytes.len().checked_sub(34) else { return portable::find(bytes, pattern) };
+    let mut start = 0;
+    loop {
+        let window = &bytes[start..start + 34];
+        let mut equal = _mm256_set1_epi8(-1);
+        for (at, byte) in pattern.into_iter().enumerate() {
+            let row = load(*window[at..].first_chunk()?);
+            let byte = _mm256_set1_epi8(byte.cast_signed());
+            equal = _mm256_and_si256(equal, _mm256_cmpeq_epi8(row, byte));
+        }
+        match _mm256_movemask_epi8(equal) {
+            0 if start == last => return None,
+            0 => start = last.min(start + 32),
+            bits => return Some(start + bits.trailing_zeros() as usize),
+        }
+    }
+}
+
 #[target_feature(enable = "avx2")]
 pub(super) fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
     let mut start = 0;

@@ -1,4 +1,4 @@
-//! Loops over bitmaps and HyperLogLogs, with the vector instructions that the processor has.
+//! Loops over bitmaps, listpacks and HyperLogLogs, with the vector instructions that the processor has.
 //!
 //! Each function has a portable version, which defines the result, and a version for AVX2. The choice is made at run time.
 //!
@@ -28,6 +28,11 @@ pub fn count_ones(bytes: &[u8]) -> u64 {
 /// The position of the first byte that differs from `skipped`.
 pub fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
     dispatch!(first_other(bytes, skipped))
+}
+
+/// The first position at which `bytes` has the three bytes of `pattern`.
+pub(crate) fn find(bytes: &[u8], pattern: [u8; 3]) -> Option<usize> {
+    dispatch!(find(bytes, pattern))
 }
 
 /// Sets `target[i]` to `of(target[i], source[i])`, up to the end of the shorter slice.
@@ -89,6 +94,12 @@ mod tests {
             combine(&mut found, source, |a, b| a & !b);
             portable::combine(&mut expect, source, |a, b| a & !b);
             prop_assert_eq!(found, expect);
+        }
+
+        #[test]
+        fn versions_agree_on_searches(bytes in vec(0u8..4, 0..200), pattern in [0u8..4, 0u8..4, 0u8..4]) {
+            let expect = bytes.windows(3).position(|window| window == pattern);
+            prop_assert_eq!((find(&bytes, pattern), portable::find(&bytes, pattern)), (expect, expect));
         }
 
         #[test]

@@ -15,6 +15,10 @@ pub(super) fn first_other(bytes: &[u8], skipped: u8) -> Option<usize> {
     Some(start + bytes[start..].iter().position(|byte| *byte != skipped)?)
 }
 
+pub(super) fn find(bytes: &[u8], pattern: [u8; 3]) -> Option<usize> {
+    memchr::memmem::find(bytes, &pattern)
+}
+
 /// Always inlined, so that the compiler vectorizes the loop with the instructions of the caller.
 #[inline(always)]
 pub(super) fn combine(target: &mut [u8], source: &[u8], of: impl Fn(u8, u8) -> u8) {
