@@ -49,8 +49,8 @@ impl Housekeeper {
     pub(crate) fn time_to_next(&self, node: &Node, now: UnixMs) -> Duration {
         let pause_end = node.env.holds.pause.map(|pause| pause.until);
         let deadlines = node.front.blocking.earliest_deadline().into_iter().chain(pause_end);
-        // An agent wakes its idle node about once a beat, and that turn can do the beat's work.
-        let slack_ms = if node.replication.is_some() { beat_ms(node) / 2 } else { 0 };
+        // An agent wakes its idle node about every 100 ms, and that turn can do the work of a beat that is no shorter.
+        let slack_ms = if node.replication.is_some() && beat_ms(node) >= 100 { 50 } else { 0 };
         let earliest = deadlines.fold(self.next_beat.plus_ms(slack_ms), UnixMs::min);
         // A clock that was set back must not stop the beat.
         let time = Duration::from_millis(earliest.0.saturating_sub(now.0).min(1000));
