@@ -22,7 +22,7 @@ use crate::task::{OwnTask, tell};
 /// Pause between two looks at a process.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
 /// The config servers answer a little less often than every [`LOOK`], and each answer has all nodes looked at together.
-/// A timer that waits this long therefore wakes nothing while all is well.
+/// This timeout is longer than that interval, so it expires only when answers are late.
 pub(crate) const LOOK_OVERDUE: Duration = Duration::from_millis(150);
 /// Pause between two attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(20);

@@ -23,7 +23,7 @@ use crate::settings::Settings;
 use crate::task::every;
 use crate::top_keys;
 
-/// Pause between two looks while a switchover holds somebody's writes on this host, its master has died, or a script changes settings.
+/// Pause between two looks while a switchover holds somebody's writes on this host, its master has died, or a client has just changed settings.
 const LOOK_HURRIED: Duration = Duration::from_millis(10);
 
 /// What a node should be, as far as its courier needs it.

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use crate::link::{Link, LinkError};
 use crate::obey::in_words;
 
-/// A script sends its next change within this time after the last reply, ms.
+/// How long after a change the agent expects a further change from the same client, ms.
 const NEXT_CHANGE_MS: u64 = 100;
 
 /// What one process was told, and what it has asked for; forgotten with the process.

@@ -43,7 +43,7 @@ pub fn body<'v>(value: &'v mut Value, limits: &Thresholds) -> Option<Body<'v>> {
 /// Hands over the effects that store a value of our own image, or add a part of a collection. Returns `false` for a damaged value.
 ///
 /// Plain elements go into effects without a table in between. An image has them in hash order, so all elements of one part
-/// would land in a few buckets, in quadratic time.
+/// would land in a few buckets, in quadratic time. These elements are not checked for duplicates.
 pub fn effects(
     key: &[u8],
     value: &mut Value,

@@ -13,7 +13,7 @@ use wire::resp::response::Response;
 
 use super::POLLUX;
 
-/// Enough that a full sync shows in the status on any machine, and more than a master sends as log.
+/// This data is too large to be sent as log, and its full sync lasts long enough to show in the status.
 const KEYS: usize = 1200;
 const VALUE_BYTES: usize = 200_000;
 
