@@ -307,6 +307,29 @@ fn an_epoch_is_for_one_promotion() {
 }
 
 #[test]
+fn the_target_of_a_switchover_is_hurried_while_writes_are_held() {
+    let hurried = |state: &State| -> Vec<NodeId> {
+        let all = ["a", "b"].into_iter().flat_map(|host| orders(state, host));
+        all.filter(|order| order.hurried).map(|order| order.node).collect()
+    };
+    let mut state = world();
+    add_in_sync(&mut state, 2);
+    let (shard, epoch, target, cause) = (SHARD, Epoch(1), NodeId(2), Cause::Requested);
+    let reason = String::new();
+    let start = Command::StartSwitchover { shard, epoch, target, timeout_ms: 1000, cause, reason };
+    let id = apply(&mut state, start).expect("start").event.expect("event");
+    assert!(hurried(&state).is_empty(), "no client waits while the target catches up");
+    apply(&mut state, Command::FenceSwitchover { shard, epoch, id }).expect("fence");
+    assert_eq!(hurried(&state), [target]);
+    let abort = Command::AbortSwitchover { shard, epoch, id, record: record(Cause::Requested) };
+    for end in [abort, promote(1, 2, Cause::Requested)] {
+        let mut state = state.clone();
+        apply(&mut state, end).expect("end");
+        assert!(hurried(&state).is_empty());
+    }
+}
+
+#[test]
 fn abort_and_promotion_exclude_each_other() {
     let switchover = |state: &mut State| {
         let (shard, epoch, target) = (SHARD, Epoch(1), NodeId(2));
