@@ -18,6 +18,8 @@ use crate::listeners;
 
 /// Descriptors that are not clients: the log, checkpoints, listeners, links to other nodes.
 const DESCRIPTORS_RESERVED: u64 = 64;
+/// Descriptors for the most I/O threads, three for each. A hard limit without room for these does not lower `maxclients`.
+const DESCRIPTORS_OF_THREADS: u64 = 3 * 128;
 
 /// A lone node answers when its log is written; a disk that takes longer is not waited for.
 const BUFFER_AFTER: Duration = Duration::from_millis(100);
@@ -93,7 +95,7 @@ pub(crate) fn lone_log_options(settings: &Settings, wake: Wake) -> Options {
 
 /// Raises the limit of descriptors as far as it takes for `clients`; returns for how many it does.
 pub fn provide_descriptors(clients: u32) -> io::Result<u32> {
-    let wanted = u64::from(clients) + DESCRIPTORS_RESERVED;
+    let wanted = u64::from(clients) + DESCRIPTORS_RESERVED + DESCRIPTORS_OF_THREADS;
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|current| current >= wanted) {
         return Ok(clients);

@@ -123,7 +123,7 @@ pub(crate) fn line(
     put("lib-ver", &session.library_version);
     put("watch", &number(session.watched.len()));
     put("capa", if session.follows_redirects { b"r" } else { b"" });
-    put("io-thread", b"0");
+    put("io-thread", &number(net.thread_of(session.token)));
     put("tot-net-in", session.received_bytes.to_string().as_bytes());
     put("tot-net-out", net.sent_bytes(session.token).to_string().as_bytes());
     put("tot-cmds", session.commands.to_string().as_bytes());

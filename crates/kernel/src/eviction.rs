@@ -13,7 +13,7 @@
 //!   written, and what clients take beyond `maxmemory-clients`, for which some are about to be closed, evict no key.
 //! - What evicting itself takes, for the log, for replicas and for clients that are told of keys, evicts no further key
 //!   before it can have left: with long keys each would make the next one necessary. As long as keys are evicted, clients
-//!   keep no empty buffers for the same reason.
+//!   keep no empty buffers for the same reason, and the buffers of I/O threads never count.
 //! - Like expiry, only on a master whose writes are not held.
 
 mod room;
@@ -82,7 +82,8 @@ pub(crate) fn log_tail_bytes(keys: &Keyspace) -> u64 {
 /// [`not_counted`] less [`log_tail_bytes`].
 pub(crate) fn not_counted_without_log(env: &Environment, front: &Frontend, keys: &Keyspace) -> u64 {
     let snapshot = keys.store().bytes_kept_for_snapshot();
-    let waiting = front.replica_buffers() + keys.open_bytes() + snapshot;
+    let waiting =
+        front.replica_buffers() + keys.open_bytes() + snapshot + net::thread_buffer_bytes();
     // An eviction adds a stamp. The config servers bound the stamps, by shutting out a region that is away.
     let timelines =
         keys.global().into_iter().flat_map(|it| std::iter::once(&it.shard).chain(&it.former));

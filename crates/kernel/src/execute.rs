@@ -280,6 +280,8 @@ impl ExecutionContext<'_> {
                     None => Queued::new(spec, args),
                 };
                 self.node.front.blocking.park(self.keys, session, on, command);
+                // A client that disconnects while it waits must be gone before the next push.
+                self.node.front.net.recall(token);
                 return After::Stop;
             }
         }

@@ -68,6 +68,7 @@ pub(crate) fn figures(cx: &mut NodeContext<'_>) -> Figures {
 pub(crate) fn reset_counters(cx: &mut NodeContext<'_>) {
     let before = resettable(cx);
     cx.node.env.counters.reset();
+    cx.node.front.net.reset_thread_stats();
     cx.command.keys.reset_tally();
     let after = resettable(cx);
     let taken = before.iter().zip(&after).map(|((_, before), (_, after))| before - after);

@@ -180,6 +180,8 @@ impl Node {
         self.front
             .net
             .set_keepalive(Duration::from_secs(u64::from(settings.tcp_keepalive_seconds)));
+        let io_threads = settings.io_threads.unwrap_or_else(crate::process::auto_io_threads);
+        self.front.net.set_threads(io_threads - 1);
         self.front.net.set_pace(Pace::new(settings.client_bytes_per_second));
         if let Some(log) = keys.log() {
             let log = log.log();

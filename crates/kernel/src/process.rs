@@ -1,11 +1,15 @@
 //! What the operating system knows of this process: read from /proc.
 
-use std::fs;
+use std::sync::OnceLock;
+use std::{fs, thread};
 
 use base::number::parse_proc_bytes;
 
 /// Clock ticks of /proc/*/stat a second; the same on every Linux (USER_HZ).
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// More I/O threads than this would only wait for the executor.
+const AUTO_IO_THREADS_MAX: usize = 8;
 
 /// CPU time in seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -40,9 +44,17 @@ pub(crate) fn resident_bytes() -> u64 {
     bytes_of("/proc/self/status", "VmRSS:")
 }
 
-/// RAM of the machine, bytes.
+/// RAM of the machine at the first call, bytes.
 pub(crate) fn system_bytes() -> u64 {
-    bytes_of("/proc/meminfo", "MemTotal:")
+    static BYTES: OnceLock<u64> = OnceLock::new();
+    *BYTES.get_or_init(|| bytes_of("/proc/meminfo", "MemTotal:"))
+}
+
+/// The meaning of `io-threads auto`: half of the cores that affinity and cgroup allow. The log, replication and Linux need the rest.
+pub(crate) fn auto_io_threads() -> usize {
+    static CORES: OnceLock<usize> = OnceLock::new();
+    let cores = CORES.get_or_init(|| thread::available_parallelism().map_or(1, usize::from));
+    (cores / 2).clamp(1, AUTO_IO_THREADS_MAX)
 }
 
 fn bytes_of(path: &str, field: &str) -> u64 {
@@ -51,9 +63,12 @@ fn bytes_of(path: &str, field: &str) -> u64 {
 }
 
 /// `Linux 6.1.0 x86_64`
-pub(crate) fn system_name() -> String {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
+pub(crate) fn system_name() -> &'static str {
+    static NAME: OnceLock<String> = OnceLock::new();
+    NAME.get_or_init(|| {
+        let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        format!("Linux {} {}", release.trim(), std::env::consts::ARCH)
+    })
 }
 
 #[cfg(test)]

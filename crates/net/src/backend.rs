@@ -16,6 +16,8 @@ pub enum Backend {
     /// io_uring, or an error.
     Uring,
     Epoll,
+    /// For tests: as `Auto`, and two I/O threads take connections at their first input, whatever the load.
+    Threads,
 }
 
 impl Backend {
@@ -31,10 +33,10 @@ impl Backend {
 
     /// The ring, if there is to be one, or why `auto` has none.
     pub(crate) fn open(self) -> io::Result<(Option<Box<Ring>>, Option<io::Error>)> {
-        match self.settled()? {
+        match self {
             Backend::Epoll => Ok((None, None)),
             Backend::Uring => Ok((Some(Box::new(Ring::new()?)), None)),
-            Backend::Auto => Ok(match Ring::new() {
+            Backend::Auto | Backend::Threads => Ok(match Ring::new() {
                 Ok(ring) if ring.is_quiet() => (Some(Box::new(ring)), None),
                 Ok(_) => (
                     None,
@@ -46,13 +48,13 @@ impl Backend {
     }
 
     /// What the environment makes of `auto`.
-    fn settled(self) -> io::Result<Backend> {
+    pub(crate) fn settled(self) -> io::Result<Backend> {
         let Some(name) = env::var_os(VARIABLE).filter(|_| self == Backend::Auto) else {
             return Ok(self);
         };
         let known = name.to_str().and_then(Backend::parse);
-        known.ok_or_else(|| {
-            let problem = format!("{VARIABLE} is auto, uring or epoll, not {name:?}");
+        known.or((name == "threads").then_some(Backend::Threads)).ok_or_else(|| {
+            let problem = format!("{VARIABLE} is auto, uring, epoll or threads, not {name:?}");
             io::Error::new(io::ErrorKind::InvalidInput, problem)
         })
     }

@@ -33,6 +33,8 @@ pub(crate) enum Reception {
     Ring,
     /// The ring until its receive has ended, then epoll.
     Leaving,
+    /// An I/O thread, which has the socket and the TLS session.
+    Thread,
 }
 
 /// How a read or write of this turn ended.
@@ -56,6 +58,10 @@ pub(crate) struct Connection {
     pub(crate) reception: Reception,
     /// Short inputs in a row that were read while epoll announced them.
     pub(crate) short_reads: u8,
+    /// How strongly the recent load speaks for lending the socket to an I/O thread, or for recalling it.
+    pub(crate) move_score: u16,
+    /// The owner allows that the socket moves to an I/O thread.
+    pub(crate) is_lendable: bool,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Output,
     /// Bytes at the front of the output that the ring is sending.
@@ -111,6 +117,8 @@ impl Connection {
             local,
             reception: Reception::Announced,
             short_reads: 0,
+            move_score: 0,
+            is_lendable: true,
             input: Vec::new(),
             output: Output::default(),
             sending: 0,
@@ -147,6 +155,14 @@ impl Connection {
         // A multishot receive can miss the end of a Unix socket's stream (liburing, issue 1549; seen on Linux 7.3).
         let is_tcp = matches!(self.socket, Socket::Tcp(_));
         is_tcp && !waits && !is_special && self.input.len() < DIRECT_READ_BYTES_MIN
+    }
+
+    /// Whether the socket can move to an I/O thread now: nothing is unfinished, and the peer has authenticated.
+    pub(crate) fn suits_thread(&self) -> bool {
+        let waits = self.write_blocked || self.read_stalled || self.read_queued || self.sending > 0;
+        let is_ending = self.ended || self.is_end_told || self.closing || self.is_mute;
+        let is_allowed = self.is_lendable && self.unknown.is_none();
+        is_allowed && self.is_ready() && !waits && !self.wants_write() && !is_ending
     }
 
     /// Whether a write would do something without the owner's doing: TLS has something to say, or output was released

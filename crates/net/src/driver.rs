@@ -10,6 +10,7 @@ mod pacing;
 mod refusing;
 mod ring;
 mod sockets;
+mod threads;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,7 +25,7 @@ use socket2::SockRef;
 use crate::address::Address;
 use crate::backend::Backend;
 use crate::certificate::CertificateInfo;
-use crate::connection::{Connection, INPUT_AHEAD_MAX};
+use crate::connection::{Connection, INPUT_AHEAD_MAX, Reception};
 use crate::connector::{Stream, TlsStream};
 use crate::encrypted::Encrypted;
 use crate::listener::{self, Bound, Listener, ListenerId, TcpOptions};
@@ -38,6 +39,8 @@ use newcomers::Newcomers;
 use pacing::Pacing;
 pub use refusing::Refused;
 use refusing::Refusing;
+use threads::Threads;
+pub use threads::{ThreadStats, thread_buffer_bytes};
 
 /// Shared by all reads of a driver (bytes).
 const READ_BUFFER_BYTES: usize = 64 << 10;
@@ -93,7 +96,7 @@ pub enum Event {
         token: Token,
         reason: CloseReason,
     },
-    /// A [`Wake`] was called.
+    /// A [`Wake`] was called, possibly by an I/O thread.
     Woken,
 }
 
@@ -145,6 +148,8 @@ pub struct Driver {
     sent: Sent,
     spent: Vec<Vec<u8>>,
     pacing: Pacing,
+    /// `None`: no I/O threads were ever allowed.
+    threads: Option<Box<Threads>>,
 }
 
 /// What left since somebody asked last.
@@ -163,8 +168,9 @@ impl Driver {
 
     /// With this backend. The first thread that waits is the one to which the driver belongs from then on.
     pub fn with(backend: Backend) -> io::Result<Driver> {
+        let backend = backend.settled()?;
         let (ring, refusal) = backend.open()?;
-        Ok(Driver {
+        let mut driver = Driver {
             poll: Poll::new(ring.is_some())?,
             ring,
             refusal,
@@ -187,7 +193,12 @@ impl Driver {
             sent: Sent::default(),
             spent: Vec::new(),
             pacing: Pacing::default(),
-        })
+            threads: None,
+        };
+        if backend == Backend::Threads {
+            driver.allow_threads(2, true);
+        }
+        Ok(driver)
     }
 
     /// A handle by which other threads end a [`Driver::wait`].
@@ -299,11 +310,15 @@ impl Driver {
     /// Whether the connection speaks TLS.
     pub fn is_encrypted(&self, token: Token) -> bool {
         self.get(token).is_some_and(|connection| connection.encrypted.is_some())
+            || self.loan(token).is_some_and(|loan| loan.is_encrypted)
     }
 
     /// The certificate that the peer has shown, which was checked; `None`: it has shown none.
     pub fn peer_certificate(&self, token: Token) -> Option<&CertificateDer<'static>> {
-        self.get(token)?.encrypted.as_deref()?.peer_certificate()
+        match self.loan(token) {
+            Some(loan) => loan.certificate.as_ref(),
+            None => self.get(token)?.encrypted.as_deref()?.peer_certificate(),
+        }
     }
 
     /// The common name in the peer's certificate.
@@ -445,6 +460,12 @@ impl Driver {
 
     /// Gives the memory of empty buffers back: for connections that have been idle for a while.
     pub fn trim(&mut self, token: Token) {
+        // An I/O thread has buffers, too.
+        self.recall(token);
+        self.trim_buffers(token);
+    }
+
+    fn trim_buffers(&mut self, token: Token) {
         if let Some(connection) = self.get_mut(token) {
             if connection.input.is_empty() {
                 connection.input = Vec::new();
@@ -460,6 +481,7 @@ impl Driver {
 
     /// Closes at once, whatever is still to be sent; no event follows.
     pub fn close(&mut self, token: Token) {
+        self.complete_flush(token);
         self.drop_connection(token);
     }
 
@@ -500,9 +522,7 @@ impl Driver {
 
     /// Hands a TCP connection over to another thread; no event follows.
     pub fn detach(&mut self, token: Token) -> io::Result<Detached> {
-        self.withdraw(token)?;
-        let gone = || io::Error::from(io::ErrorKind::NotConnected);
-        let connection = self.remove(token).ok_or_else(gone)?;
+        let connection = self.extract(token)?;
         let socket = connection.socket.into_blocking()?;
         let stream = match connection.encrypted {
             None => Stream::Plain(socket),
@@ -514,11 +534,19 @@ impl Driver {
         Ok(Detached { stream, input: connection.input, output: connection.output.into_unsent() })
     }
 
+    /// Removes a connection, and leaves its socket open.
+    fn extract(&mut self, token: Token) -> io::Result<Connection> {
+        self.reclaim(token);
+        self.withdraw(token)?;
+        self.remove(token).ok_or(io::ErrorKind::NotConnected.into())
+    }
+
     // --- the turn
 
     /// Waits until something is done, a [`Wake`] is called or `timeout` has passed (`None`: for
     /// ever), and appends what was done to `events`. Does not wait when work is left over.
     pub fn wait(&mut self, timeout: Option<Duration>, events: &mut Vec<Event>) -> io::Result<()> {
+        let first = events.len();
         events.append(&mut self.untold);
         self.is_awaited = false;
         let has_more = !self.reads.is_empty()
@@ -527,7 +555,11 @@ impl Driver {
             || !self.announced.is_empty()
             || self.has_arrivals()
             || self.is_woken;
-        let timeout = if has_more || !events.is_empty() {
+        let is_busy = has_more
+            || !events.is_empty()
+            || timeout == Some(Duration::ZERO)
+            || self.threads.as_ref().is_some_and(|threads| !threads.prepare_sleep());
+        let timeout = if is_busy {
             Some(Duration::ZERO)
         } else {
             let retries = self.listeners.iter().filter_map(|listener| listener.retry_at);
@@ -562,6 +594,9 @@ impl Driver {
         self.end_overdue(events);
         self.end_overdue_block();
         self.retry_accepting();
+        if self.threads.is_some() {
+            self.tend_threads(events, first)?;
+        }
         self.admit(events);
         Ok(())
     }
@@ -573,6 +608,7 @@ impl Driver {
             self.is_woken |= self.poll.wait(self.ring.as_deref_mut(), Some(Duration::ZERO))?;
             self.is_awaited = self.is_woken
                 || self.has_short_arrival(busy)
+                || self.threads.as_ref().is_some_and(|threads| threads.has_short_input(busy))
                 || self.poll.ready.iter().any(|announced| self.is_waiting(*announced, busy));
             self.announced.append(&mut self.poll.ready);
         }
@@ -584,7 +620,9 @@ impl Driver {
             return true;
         }
         let token = token_of(announced.source);
-        let Some(connection) = self.get(token).filter(|_| announced.readable && token != busy)
+        let Some(connection) = self
+            .get(token)
+            .filter(|it| announced.readable && token != busy && it.socket.loan().is_none())
         else {
             return false;
         };
@@ -599,17 +637,22 @@ impl Driver {
         for token in writes.drain(..) {
             if let Some(connection) = self.get_mut(token) {
                 connection.write_queued = false;
-                if !self.send_by_ring(token) {
+                if connection.reception == Reception::Thread {
+                    self.send_by_thread(token);
+                } else if !self.send_by_ring(token) {
                     self.write(token);
                 }
             }
             if self.is_memory_scarce {
-                self.trim(token);
+                self.trim_buffers(token);
             }
         }
         // Connections whose share of the turn is used up were queued anew meanwhile.
         if self.writes.is_empty() {
             self.writes = writes;
+        }
+        if let Some(threads) = &mut self.threads {
+            threads.end_flush(&mut self.sent.bytes);
         }
         self.finish_sends();
     }
@@ -655,7 +698,10 @@ impl Driver {
     fn remove(&mut self, token: Token) -> Option<Connection> {
         self.get(token)?;
         let mut connection = self.connections.remove(token.index());
-        self.end_reception(&mut connection);
+        match (&mut self.threads, connection.socket.loan()) {
+            (Some(threads), Some(loan)) => threads.close(token, loan),
+            _ => self.end_reception(&mut connection),
+        }
         if let Some(until) = connection.input_until {
             self.deadlines.remove(&(until, token));
         }

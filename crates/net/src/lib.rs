@@ -16,6 +16,7 @@
 //! Epoll or io_uring moves the bytes ([`Backend`]); nothing else about a driver depends on which.
 //!
 //! One thread owns a [`Driver`]; other threads reach it only by a [`Wake`].
+//! Under load, a driver can lend sockets to I/O threads ([`Driver::set_threads`]). Its owner uses it as before.
 //!
 //! Invariants
 //! - Work per call is bounded: accepts, TLS handshakes, bytes read and bytes written of a connection all have a
@@ -52,7 +53,10 @@ pub use admission::{Admission, RefusalText};
 pub use backend::Backend;
 pub use certificate::CertificateInfo;
 pub use connector::{Stream, TlsConnector, TlsStream};
-pub use driver::{CloseReason, Detached, Driver, Event, Refused, SHORT_INPUT_BYTES, Sent, Token};
+pub use driver::{
+    CloseReason, Detached, Driver, Event, Refused, SHORT_INPUT_BYTES, Sent, ThreadStats, Token,
+    thread_buffer_bytes,
+};
 pub use halves::{ReadHalf, WriteHalf};
 pub use key::Password;
 pub use listener::{ListenerId, TcpOptions};

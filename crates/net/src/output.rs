@@ -133,6 +133,19 @@ impl Output {
         }
     }
 
+    /// Undoes [`Output::advance`] for the last bytes that counted as sent.
+    pub(crate) fn put_back(&mut self, mut unsent: Vec<u8>) {
+        // The oldest chunk may still hold the end of these bytes.
+        let held = self.sent.min(unsent.len());
+        self.sent -= held;
+        unsent.truncate(unsent.len() - held);
+        if !unsent.is_empty() {
+            self.base -= unsent.len() as u64;
+            self.sealed_bytes += unsent.len();
+            self.sealed.push_front(unsent);
+        }
+    }
+
     fn give_sealed_back(&mut self) {
         let sent = self.sent;
         if let Some(oldest) = self.sealed.pop_front_if(|oldest| oldest.len() == sent) {
@@ -227,6 +240,26 @@ mod tests {
         assert!(sent == wanted[..wanted.len() - 3], "bytes, order or length differ");
         assert_eq!((output.pending(), output.end()), (3, wanted.len() as u64));
         assert_eq!(output.into_unsent(), [4, 4, 4]);
+    }
+
+    #[test]
+    fn bytes_that_are_put_back_leave_first() {
+        for start in 0..=6 {
+            let mut output = Output::default();
+            for (bytes, released) in [(&b"abc"[..], 3), (b"defghi", 6)] {
+                output.buffer().extend_from_slice(bytes);
+                output.release_to(released);
+                output.advance(3);
+            }
+            output.put_back(b"abcdef"[start..].to_vec());
+            assert_eq!((output.pending(), output.end()), (9 - start, 9));
+            let mut sent = Vec::new();
+            while !output.sendable().is_empty() {
+                sent.push(output.sendable()[0]);
+                output.advance(1);
+            }
+            assert_eq!(sent, b"abcdef"[start..]);
+        }
     }
 
     #[test]

@@ -5,19 +5,43 @@ use std::net::TcpStream;
 use std::os::fd::{AsFd, BorrowedFd};
 
 use mio::event::Source;
+use rustls::pki_types::CertificateDer;
 
 #[derive(Debug)]
 pub(crate) enum Socket {
     Tcp(mio::net::TcpStream),
     Unix(mio::net::UnixStream),
+    /// An I/O thread has the socket.
+    Lent(Box<Loan>),
+}
+
+/// The state of a lent socket.
+#[derive(Debug)]
+pub(crate) struct Loan {
+    /// Index of the I/O thread.
+    pub(crate) thread: usize,
+    pub(crate) is_encrypted: bool,
+    /// The peer's certificate.
+    pub(crate) certificate: Option<CertificateDer<'static>>,
+    pub(crate) is_recalled: bool,
+    /// The last flush left released output behind, which is written when the socket returns.
+    pub(crate) owes_write: bool,
 }
 
 impl Socket {
+    pub(crate) fn loan(&self) -> Option<&Loan> {
+        match self {
+            Socket::Lent(loan) => Some(loan),
+            Socket::Tcp(_) | Socket::Unix(_) => None,
+        }
+    }
+
     /// What epoll watches.
     pub(crate) fn source(&mut self) -> &mut dyn Source {
         match self {
             Socket::Tcp(socket) => socket,
             Socket::Unix(socket) => socket,
+            Socket::Lent(_) => unreachable!("only its I/O thread uses a lent socket"),
         }
     }
 
@@ -29,7 +53,7 @@ impl Socket {
                 socket.set_nonblocking(false)?;
                 Ok(socket)
             }
-            Socket::Unix(_) => Err(io::ErrorKind::Unsupported.into()),
+            Socket::Unix(_) | Socket::Lent(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 }
@@ -39,6 +63,7 @@ impl AsFd for Socket {
         match self {
             Socket::Tcp(socket) => socket.as_fd(),
             Socket::Unix(socket) => socket.as_fd(),
+            Socket::Lent(_) => unreachable!("only its I/O thread uses a lent socket"),
         }
     }
 }

@@ -259,6 +259,10 @@ fn hello(cx: &mut NodeContext<'_>, args: &Args<'_>) -> CmdResult {
     };
     cx.command.session.is_authenticated = true;
     cx.command.session.introduced = Some((hello.from, hello.epoch));
+    if !matches!(hello.from, Peer::Proxy(_)) {
+        // Leases and fences must not queue behind the clients of an I/O thread.
+        cx.node.front.net.never_lend(cx.command.session.token);
+    }
     let replication = cx.node.replication.as_ref().expect("a node of a cluster");
     greet(replication, &mut cx.command.reply);
     Ok(())

@@ -70,6 +70,8 @@ pub struct Settings {
     // network
     /// What moves the bytes of clients, from the next start on.
     pub net: Backend,
+    /// Including the executor; `None`: `auto`.
+    pub io_threads: Option<usize>,
     pub port: u16,
     /// Addresses to listen on; `*` is all, a leading `-` tolerates failure.
     pub bind: Vec<String>,
@@ -448,6 +450,7 @@ impl Settings {
             output_limits: OutputLimits::read(values),
             maxmemory_clients: memory_share(values.text("maxmemory-clients"), maxmemory),
             net: Backend::parse(values.text("net")).expect("the kind lists these names"),
+            io_threads: values.text("io-threads").parse().ok(),
             port: values.number("port"),
             bind: values.text("bind").split_ascii_whitespace().map(str::to_owned).collect(),
             tcp_backlog: values.number("tcp-backlog"),

@@ -149,7 +149,7 @@ fn directives_of_other_versions_have_no_effect_or_another_name() {
     let config = load(
         "list-max-ziplist-entries 512\nhash-max-zipmap-entries 64\nprimaryauth secret\n\
          rdma-bind 1.2.3.4 5.6.7.8\nappendonly no\nactivedefrag yes\nsyslog-enabled no\n\
-         io-threads 4\nhz 10\n",
+         dynamic-hz no\nhz 10\n",
     )
     .unwrap();
     assert_eq!(config.settings().masterauth, "secret");
@@ -159,11 +159,11 @@ fn directives_of_other_versions_have_no_effect_or_another_name() {
         "hash-max-zipmap-entries 64",
         "rdma-bind \"1.2.3.4 5.6.7.8\"",
         "appendonly no",
-        "io-threads 4",
+        "dynamic-hz no",
     ];
     assert_eq!(config.without_effect(), without_effect);
-    let mut cache = load("save \"\"\nappendonly no\nio-threads 4\n").unwrap();
-    assert_eq!((cache.is_volatile(), cache.without_effect()), (true, vec!["io-threads 4"]));
+    let mut cache = load("save \"\"\nappendonly no\ndynamic-hz no\n").unwrap();
+    assert_eq!((cache.is_volatile(), cache.without_effect()), (true, vec!["dynamic-hz no"]));
     cache.note_volatile();
     assert!(set(&mut cache, &[("appendonly", "yes")]).unwrap_err().contains("without persistence"));
     let refused = load("loadmodule /a.so\n").unwrap_err().to_string();

@@ -19,6 +19,7 @@ use std::io::Write as _;
 use base::number::format_bytes;
 use catalog::CommandSpec;
 pub(crate) use memory::MemoryReport;
+use net::ThreadStats;
 use store::Store;
 
 use crate::clock::awake_clock;
@@ -162,7 +163,8 @@ fn server(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("executable", executable.display());
     let config_file = node.env.config.file().map(|path| path.display().to_string());
     out.field("config_file", config_file.unwrap_or_default());
-    out.field("io_threads_active", 0);
+    let is_threaded = node.front.net.thread_stats().any(|thread| thread.connections > 0);
+    out.field("io_threads_active", u8::from(is_threaded));
     out.field("availability_zone", settings.availability_zone.escape_debug());
     if let Some(left_ms) = node.departure.left_ms() {
         out.field("shutdown_in_milliseconds", left_ms);
@@ -239,8 +241,17 @@ fn tls(out: &mut Fields, cx: &NodeContext<'_>) {
 
 fn threads(out: &mut Fields, cx: &NodeContext<'_>) {
     let Stats { reads_processed: reads, writes_processed: writes, .. } = cx.node.env.counters;
-    let clients = cx.node.front.clients.count();
-    out.field("io_thread_0", format_args!("clients={clients},reads={reads},writes={writes}"));
+    let all = ThreadStats { connections: cx.node.front.clients.count(), reads, writes };
+    let executor = cx.node.front.net.thread_stats().fold(all, |rest, thread| ThreadStats {
+        connections: rest.connections.saturating_sub(thread.connections),
+        reads: rest.reads.saturating_sub(thread.reads),
+        writes: rest.writes.saturating_sub(thread.writes),
+    });
+    let threads = std::iter::once(executor).chain(cx.node.front.net.thread_stats());
+    for (number, ThreadStats { connections, reads, writes }) in threads.enumerate() {
+        let name = format!("io_thread_{number}");
+        out.field(&name, format_args!("clients={connections},reads={reads},writes={writes}"));
+    }
 }
 
 fn hotkeys(out: &mut Fields, cx: &NodeContext<'_>) {
@@ -374,7 +385,9 @@ fn stats(out: &mut Fields, cx: &NodeContext<'_>) {
     out.field("dump_payload_sanitizations", 0);
     out.field("total_reads_processed", stats.reads_processed);
     out.field("total_writes_processed", stats.writes_processed);
-    out.zeros(&["io_threaded_reads_processed", "io_threaded_writes_processed"]);
+    let threads = || cx.node.front.net.thread_stats();
+    out.field("io_threaded_reads_processed", threads().map(|it| it.reads).sum::<u64>());
+    out.field("io_threaded_writes_processed", threads().map(|it| it.writes).sum::<u64>());
     out.zeros(&["reply_buffer_shrinks", "reply_buffer_expands"]);
     out.field("client_query_buffer_limit_disconnections", stats.query_limit_closed);
     out.field("client_output_buffer_limit_disconnections", stats.output_limit_closed);

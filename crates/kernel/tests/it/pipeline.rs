@@ -151,3 +151,33 @@ fn a_client_that_sends_no_more_gets_all_replies() {
         assert!(heard.ends_with(b"x\r\n+OK\r\n:5001\r\n"), "{} bytes", heard.len());
     });
 }
+
+#[test]
+fn io_threads_serve_a_crowd_until_they_are_switched_off() {
+    let server = Server::start_with(&[("io-threads", "3"), ("enable-debug-command", "yes")]);
+    let mut admin = server.connect();
+    let mut clients = [(); 40].map(|()| server.connect());
+    let mut count = 0;
+    let mut round = |admin: &mut Client| {
+        count += 1;
+        // Requests queue up behind a slow command.
+        admin.ask("DEBUG SLEEP 0.002");
+        for (number, client) in clients.iter_mut().enumerate() {
+            client.ask(&format!("INCR counter:{number}"));
+        }
+        admin.hear();
+        for client in &mut clients {
+            assert_eq!(client.hear(), Response::Integer(count));
+        }
+    };
+    until("threads write replies", || {
+        (0..20).for_each(|_| round(&mut admin));
+        admin.info_field::<u64>("stats", "io_threaded_writes_processed").unwrap() > 400
+    });
+    assert!(admin.info("threads").unwrap().contains("io_thread_2:clients="));
+    admin.say("CONFIG SET io-threads 1");
+    until("the executor has all clients", || {
+        round(&mut admin);
+        admin.info_field::<u8>("server", "io_threads_active").unwrap() == 0
+    });
+}

@@ -228,7 +228,7 @@ impl Driver {
 fn arrived_at(socket: &Socket, peer: &Address) -> Address {
     match socket {
         Socket::Tcp(socket) => socket.local_addr().map_or_else(|_| peer.clone(), Address::Ip),
-        Socket::Unix(_) => peer.clone(),
+        Socket::Unix(_) | Socket::Lent(_) => peer.clone(),
     }
 }
 

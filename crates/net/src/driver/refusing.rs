@@ -126,7 +126,7 @@ impl Driver {
             (None, Socket::Tcp(socket)) => {
                 let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
             }
-            (None, Socket::Unix(_)) => {}
+            (None, Socket::Unix(_) | Socket::Lent(_)) => {}
         }
     }
 }

@@ -260,7 +260,7 @@ impl Driver {
                 }
             }
             _ if bytes < offered => self.reconsider(token),
-            _ if self.is_memory_scarce => self.trim(token),
+            _ if self.is_memory_scarce => self.trim_buffers(token),
             _ => {}
         }
     }

@@ -21,7 +21,20 @@ macro_rules! under_both {
     };
 }
 
+/// Makes tests of functions, with sockets that move to I/O threads at their first input.
+macro_rules! with_threads {
+    ($($test:ident)*) => {
+        mod lent {
+            $(#[test]
+            fn $test() {
+                super::$test(net::Backend::Threads);
+            })*
+        }
+    };
+}
+
 mod outbound;
+mod threads;
 mod tls;
 
 use std::io::{Read, Write};
@@ -115,6 +128,12 @@ under_both! {
     idle_connections_hold_no_buffers
     while_memory_is_scarce_no_empty_buffer_is_kept
     a_socket_with_room_again_waits_for_the_flush
+}
+
+with_threads! {
+    bytes_go_both_ways
+    large_input_and_output_pass_in_shares
+    a_detached_connection_lives_on_elsewhere
 }
 
 fn is_ended(token: Token) -> impl Fn(&Event) -> Option<()> {

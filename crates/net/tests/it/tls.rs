@@ -27,6 +27,29 @@ under_both! {
     who_speaks_no_tls_is_sent_away
 }
 
+with_threads! {
+    bytes_go_both_ways_and_the_end_is_announced
+    more_than_any_buffer_goes_through
+}
+
+/// The socket fills, and returns from its I/O thread with sealed records that are still to be sent.
+#[test]
+fn a_late_reader_gets_all_records_of_a_lent_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let (authority, acceptor) = acceptor(dir.path(), "one");
+    let echo = Echo::start(Backend::Threads, acceptor);
+    let [mut client, mut pacer] = [(); 2].map(|()| echo.client(config(&authority, None)));
+    for number in 0..400 {
+        client.write_all(&vec![(number % 100) as u8; 30_000]).unwrap();
+        pacer.write_all(b"x").and_then(|()| pacer.read_exact(&mut [0])).unwrap();
+    }
+    let mut piece = vec![0; 30_000];
+    for number in 0..400 {
+        client.read_exact(&mut piece).unwrap();
+        assert!(piece == vec![(number % 100) as u8; 30_000], "piece {number}");
+    }
+}
+
 fn options(identity: &Identity) -> TlsOptions {
     TlsOptions {
         certificate_file: Some(identity.certificate_file.clone()),
@@ -184,6 +207,35 @@ fn sealed_bytes_that_wait_have_not_left(backend: Backend) {
         driver.flush();
     }
     assert_eq!(driver.output_pending(token), 0);
+}
+
+#[test]
+fn the_certificate_of_a_lent_connection_stays_known() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new("one");
+    let mut options = options(&authority.issue(dir.path(), "server"));
+    options.client_certificates = ClientCertificates::Required;
+    options.ca_file = Some(authority.write(dir.path(), "one"));
+    let mut bench = super::Bench::new(Backend::Threads);
+    let (any, acceptor) = ("127.0.0.1:0".parse().unwrap(), TlsAcceptor::load(&options).unwrap());
+    let listener = bench.driver.listen_tls(any, &TcpOptions::default(), acceptor).unwrap();
+    bench.address = bench.driver.local_address(listener).unwrap();
+    let (socket, token) = bench.connect();
+    let friend = authority.issue(dir.path(), "friend");
+    let config = Arc::new(config(&authority, Some(&friend)));
+    let client = thread::spawn(move || {
+        let name = ServerName::try_from("localhost").unwrap();
+        let mut client = StreamOwned::new(ClientConnection::new(config, name).unwrap(), socket);
+        client.write_all(b"x").map(|()| client)
+    });
+    bench.until(|event| matches!(event, Event::Received { .. }).then_some(()));
+    let mut client = client.join().unwrap().unwrap();
+    client.write_all(b"y").unwrap();
+    assert_eq!(bench.until_input(token, 2), b"xy");
+    assert_eq!(bench.driver.thread_stats().next().unwrap().connections, 1);
+    assert!(bench.driver.is_encrypted(token));
+    let shown = CertificateDer::from_pem_file(&friend.certificate_file).unwrap();
+    assert_eq!(bench.driver.peer_certificate(token), Some(&shown));
 }
 
 fn clients_show_certificates_where_they_must(backend: Backend) {

@@ -88,7 +88,7 @@ mod tests {
         assert!(check_change("maxmemory").is_ok());
         assert!(check_change("databases").is_err());
         assert!(check_change("port").unwrap_err().contains("--port"));
-        for (name, want) in [("AppendOnly", true), ("io-threads", true), ("maxmemory", false)] {
+        for (name, want) in [("AppendOnly", true), ("dynamic-hz", true), ("maxmemory", false)] {
             assert_eq!(is_without_effect(name), want, "{name}");
         }
     }

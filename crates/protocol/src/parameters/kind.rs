@@ -21,6 +21,11 @@ pub enum Kind {
         min: i64,
         max: i64,
     },
+    /// An integer, or `auto`.
+    IntOrAuto {
+        min: i64,
+        max: i64,
+    },
     /// Permission bits.
     Octal {
         max: u64,
@@ -102,6 +107,7 @@ impl Kind {
             Kind::Int { min, .. } if min <= i64::from(i32::MIN) => "an integer".into(),
             Kind::Int { min, max } if max >= i64::from(i32::MAX) => format!("{min} or more"),
             Kind::Int { min, max } | Kind::Clamped { min, max } => format!("{min} to {max}"),
+            Kind::IntOrAuto { min, max } => format!("auto, or {min} to {max}"),
             Kind::Octal { max } => format!("0 to {max:o}, octal"),
             Kind::Memory { min: 0, .. } => SIZE.into(),
             Kind::Memory { min, .. } => format!("{SIZE}, at least {}", size::for_redis(min)),
@@ -189,6 +195,8 @@ impl Kind {
                     .ok_or("argument couldn't be parsed into an integer")?;
                 within(value, min, max).map(|()| value.to_string())
             }
+            Kind::IntOrAuto { .. } if text.eq_ignore_ascii_case("auto") => Ok("auto".to_owned()),
+            Kind::IntOrAuto { min, max } => Kind::Int { min, max }.normalize(text, old),
             Kind::Clamped { min, max } => {
                 let said = Kind::Int { min: 0, max: i64::from(i32::MAX) }.normalize(text, old)?;
                 let value: i64 = said.parse().expect("it is an integer");
@@ -475,6 +483,9 @@ mod tests {
         check(clamped, "-1", Err("argument must be between 0 and 2147483647 inclusive"));
         check(kind, "+1", Err("argument couldn't be parsed into an integer"));
         check(Kind::Octal { max: 0o777 }, "700", Ok("700"));
+        let threads = Kind::IntOrAuto { min: 1, max: 8 };
+        check(threads, "Auto", Ok("auto"));
+        check(threads, "0", Err("argument must be between 1 and 8 inclusive"));
         check(Kind::Bool, "YES", Ok("yes"));
     }
 }

@@ -45,6 +45,7 @@ pub fn known_name(name: &str) -> Option<&'static str> {
 pub fn capability_of(name: &str, value: &str) -> Option<crate::Capability> {
     let row = find(name.as_bytes())?;
     let is_newer_value = match row.name {
+        "io-threads" => value.eq_ignore_ascii_case("auto"),
         CROSS_SLOT_TRANSACTIONS if value.eq_ignore_ascii_case("atomic") => {
             return Some(crate::Capability::Transactions);
         }
