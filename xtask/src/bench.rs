@@ -16,6 +16,7 @@ mod proxy;
 mod report;
 mod subjects;
 mod sweep;
+mod threads;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,7 +59,7 @@ struct Bench {
 /// Measure CPU time and throughput, beside Redis and Valkey
 ///
 /// Each server has the first core, and the load has the second. Fails if GET or SET cost more CPU time than SPECIFICATION.md promises.
-/// All rows take up to half an hour for each server: 17 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
+/// All rows take up to half an hour for each server: 21 kinds of requests at pipeline 1, 16 and 64; GET and SET with 1 to 5000 connections, and with TLS.
 /// Needs redis-server and redis-benchmark, and micromamba unless --peer is given.
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -74,7 +75,10 @@ pub(crate) struct Options {
     /// Measure about 200 requests of all types and sizes briefly instead, and list the worst first; about a minute
     #[arg(long, conflicts_with_all = ["table", "quick", "proxy", "plot", "seconds", "keys", "requests", "generator"])]
     sweep: bool,
-    /// Only rows whose name contains this word: GET, TLS, "pipeline 64"
+    /// Measure the executor's own CPU time with and without an I/O thread instead
+    #[arg(long, conflicts_with_all = ["table", "quick", "proxy", "sweep", "only", "peers", "before", "plot", "requests", "generator"])]
+    io_threads: bool,
+    /// Only rows whose name contains this word: GET, TLS, "pipeline 64"; without --sweep also "GET|SET"
     #[arg(long)]
     only: Option<String>,
     /// A server that understands the arguments and commands of redis-server; repeatable [default: the current Redis and Valkey]
@@ -125,6 +129,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let pollux = options.bin.path(root)?;
     if options.proxy {
         return proxy::run(&pollux, Bench::of(root, options)?);
+    }
+    if options.io_threads {
+        return threads::run(&pollux, &Bench::of(root, options)?);
     }
     let rivals =
         if options.peers.is_empty() { install_peers(root)? } else { options.peers.clone() };
@@ -353,8 +360,11 @@ fn sample(
         in_order: false,
         authority,
     };
-    let (before, Figures { requests, seconds }) =
-        load::run(generator, &bench.own, port, &load, || subject.cpu_seconds())?;
+    let ((before, main_before), Figures { requests, seconds }) =
+        load::run(generator, &bench.own, port, &load, || {
+            Ok((subject.cpu_seconds()?, subject.main_thread_seconds()?))
+        })?;
+    let main_thread_us = (subject.main_thread_seconds()? - main_before) * 1e6 / requests;
     let busy = (subject.cpu_seconds()? - before) / seconds;
     // Compacting its log is a part of what the load costs.
     subject.settle()?;
@@ -362,5 +372,10 @@ fn sample(
     if let Some(step) = &case.family.after {
         prepare(bench, subject, case, step, 0)?;
     }
-    Ok(Sample { cpu_us: cpu_seconds * 1e6 / requests, ops_per_second: requests / seconds, busy })
+    Ok(Sample {
+        cpu_us: cpu_seconds * 1e6 / requests,
+        main_thread_us,
+        ops_per_second: requests / seconds,
+        busy,
+    })
 }

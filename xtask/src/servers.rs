@@ -219,10 +219,18 @@ pub(crate) fn threads_cpu_time(pid: u32) -> Result<Duration> {
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         // A thread may have just ended.
         let Ok(stat) = fs::read_to_string(task?.path().join("schedstat")) else { continue };
-        total += Duration::from_nanos(stat.split(' ').next().unwrap_or_default().parse()?);
+        total += parse_schedstat(&stat)?;
     }
     ensure!(!total.is_zero(), "/proc/{pid}/task has no schedstat: Linux needs CONFIG_SCHED_INFO");
     Ok(total)
+}
+
+pub(crate) fn main_thread_cpu_time(pid: u32) -> Result<Duration> {
+    parse_schedstat(&fs::read_to_string(format!("/proc/{pid}/schedstat"))?)
+}
+
+fn parse_schedstat(stat: &str) -> Result<Duration> {
+    Ok(Duration::from_nanos(stat.split(' ').next().unwrap_or_default().parse()?))
 }
 
 /// Resident memory of a process in bytes, from /proc/<pid>/status.

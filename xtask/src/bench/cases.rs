@@ -11,9 +11,13 @@ use std::fmt;
 const NUMBER: &str = "__rand_int__";
 /// Stands for the value.
 const VALUE: &str = "{value}";
+/// Stands for a value of 16 KiB.
+const LARGE_VALUE: &str = "{16K}";
 
 const STRING: &str = "key:64:__rand_int__";
 const SET_STRING: &[&str] = &["SET", STRING, VALUE];
+const LARGE_STRING: &str = "key:16K:__rand_int__";
+const SET_LARGE: &[&str] = &["SET", LARGE_STRING, LARGE_VALUE];
 
 /// Circumstances of the usual row.
 const CONNECTIONS: usize = 50;
@@ -70,6 +74,11 @@ const NONE: Family = Family {
     numbers_max: u64::MAX,
 };
 const READ: Family = Family { only_reads: true, ..NONE };
+const LARGE: Family = Family {
+    data: Some(Step { words: SET_LARGE, count: Count::Numbers }),
+    numbers_max: 1000,
+    ..READ
+};
 
 const STRINGS: Option<Step> = Some(Step { words: SET_STRING, count: Count::Numbers });
 const ZSET: Option<Step> =
@@ -78,7 +87,7 @@ const HASH: Option<Step> =
     Some(Step { words: &["HSET", "hash", "field:__rand_int__", VALUE], count: Count::Numbers });
 
 /// Where redis-benchmark has a test of that name, the request is the same.
-static FAMILIES: [Family; 17] = [
+static FAMILIES: [Family; 21] = [
     Family { name: "GET", words: &["GET", STRING], data: STRINGS, ..READ },
     Family { name: "SET", words: SET_STRING, data: STRINGS, ..NONE },
     Family {
@@ -161,6 +170,10 @@ static FAMILIES: [Family; 17] = [
         data: STRINGS,
         ..NONE
     },
+    Family { name: "PFADD", words: &["PFADD", "hll", NUMBER], ..NONE },
+    Family { name: "BITCOUNT_16K", words: &["BITCOUNT", LARGE_STRING], ..LARGE },
+    Family { name: "GET_16K", words: &["GET", LARGE_STRING], ..LARGE },
+    Family { name: "SET_16K", words: SET_LARGE, only_reads: false, ..LARGE },
 ];
 
 /// A row of the table.
@@ -183,7 +196,11 @@ pub(super) enum Preset {
 }
 
 fn filled(word: &str) -> String {
-    if word == VALUE { "v".repeat(VALUE_BYTES) } else { word.to_owned() }
+    match word {
+        VALUE => "v".repeat(VALUE_BYTES),
+        LARGE_VALUE => "v".repeat(16 << 10),
+        _ => word.to_owned(),
+    }
 }
 
 impl Step {
@@ -234,6 +251,9 @@ impl Case {
         let is_long = matches!(self.family.name, "EVAL" | "MULTI");
         match preset {
             Preset::All => true,
+            Preset::Table if matches!(self.family.name, "GET_16K" | "SET_16K") => {
+                self.pipeline == 1
+            }
             Preset::Table if is_plain => {
                 is_simple || self.pipeline == 16 || is_long && self.pipeline == 1
             }
@@ -259,11 +279,13 @@ impl fmt::Display for Case {
     }
 }
 
-/// The rows of a preset whose names have this word.
+/// The rows of a preset whose names have this word, or one of several words between `|`.
 pub(super) fn cases(preset: Preset, only: Option<&str>) -> Vec<Case> {
     let only = only.unwrap_or_default().to_lowercase();
-    let is_wanted =
-        |case: &Case| case.is_in(preset) && case.to_string().to_lowercase().contains(&only);
+    let is_wanted = |case: &Case| {
+        case.is_in(preset)
+            && only.split('|').any(|word| case.to_string().to_lowercase().contains(word))
+    };
     all().into_iter().filter(is_wanted).collect()
 }
 

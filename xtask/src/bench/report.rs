@@ -18,6 +18,8 @@ type Figure = fn(&Sample) -> f64;
 pub(super) struct Sample {
     /// CPU time of a request.
     pub(super) cpu_us: f64,
+    /// The part of `cpu_us` in the thread that executes commands, without later compaction.
+    pub(super) main_thread_us: f64,
     pub(super) ops_per_second: f64,
     /// Share of the time in which the server worked.
     pub(super) busy: f64,
@@ -49,6 +51,7 @@ impl Row {
             let of = |figure: fn(&Sample) -> f64| median(samples.iter().map(figure));
             Sample {
                 cpu_us: of(|sample| sample.cpu_us),
+                main_thread_us: of(|sample| sample.main_thread_us),
                 ops_per_second: of(|sample| sample.ops_per_second),
                 busy: of(|sample| sample.busy),
             }
@@ -143,7 +146,7 @@ mod tests {
 
     fn report() -> Report {
         let sample = |cpu_us: f64, ops_per_second: f64, busy: f64| {
-            vec![Sample { cpu_us, ops_per_second, busy }]
+            vec![Sample { cpu_us, main_thread_us: cpu_us, ops_per_second, busy }]
         };
         let samples = [
             vec![sample(10.0, 100.0, 1.0), sample(8.0, 120.0, 1.0)],
@@ -157,7 +160,8 @@ mod tests {
 
     #[test]
     fn a_ratio_compares_within_rounds() {
-        let sample = |cpu_us| Sample { cpu_us, ops_per_second: 1.0, busy: 1.0 };
+        let sample =
+            |cpu_us| Sample { cpu_us, main_thread_us: cpu_us, ops_per_second: 1.0, busy: 1.0 };
         // The machine became half as fast in the middle of the second round.
         let samples = [[2.0, 2.0, 4.0], [1.0, 2.0, 2.0]].map(|rounds| rounds.map(sample).to_vec());
         let row = Row { samples: samples.to_vec(), ..report().rows.remove(0) };

@@ -12,7 +12,7 @@ use testkit::client::{Client, Response};
 use testkit::ports::free_address;
 use testkit::wait::try_within;
 
-use crate::servers::{Program, Server, cpu_seconds, start_on};
+use crate::servers::{Program, Server, cpu_seconds, main_thread_cpu_time, start_on};
 use crate::stalls::settle;
 
 const SERVER_CORE: &str = "0";
@@ -60,7 +60,7 @@ impl Subject {
         }
     }
 
-    fn call(&self, words: &[&[u8]]) -> Result<Response> {
+    pub(super) fn call(&self, words: &[&[u8]]) -> Result<Response> {
         Ok(Client::connect_within(&format!("127.0.0.1:{}", self.port), PATIENCE)?.call(words)?)
     }
 
@@ -92,6 +92,10 @@ impl Subject {
     /// Waits until it does nothing but serve.
     pub(super) fn settle(&self) -> Result<()> {
         if self.has_log { settle(&format!("127.0.0.1:{}", self.port)) } else { Ok(()) }
+    }
+
+    pub(super) fn main_thread_seconds(&self) -> Result<f64> {
+        self.pids.iter().map(|pid| Ok(main_thread_cpu_time(*pid)?.as_secs_f64())).sum()
     }
 
     pub(super) fn cpu_seconds(&self) -> Result<f64> {
