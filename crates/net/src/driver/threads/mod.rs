@@ -110,7 +110,8 @@ impl Driver {
     pub fn set_threads(&mut self, count: usize) {
         match &mut self.threads {
             Some(threads) if !threads.is_forced => {
-                if mem::replace(&mut threads.count, count) < count {
+                let before = mem::replace(&mut threads.count, count);
+                if count > before {
                     // The sockets spread over all threads when they are lent again.
                     self.lent_tokens().into_iter().for_each(|token| self.recall(token));
                 }
