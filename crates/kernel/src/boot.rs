@@ -18,7 +18,7 @@ use crate::listeners;
 
 /// Descriptors that are not clients: the log, checkpoints, listeners, links to other nodes.
 const DESCRIPTORS_RESERVED: u64 = 64;
-/// Descriptors for the most I/O threads, three for each. A hard limit without room for these does not lower `maxclients`.
+/// Each of up to 128 I/O threads needs three descriptors. A hard limit without room for them does not lower `maxclients`.
 const DESCRIPTORS_OF_THREADS: u64 = 3 * 128;
 
 /// A lone node answers when its log is written; a disk that takes longer is not waited for.

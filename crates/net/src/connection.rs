@@ -58,7 +58,7 @@ pub(crate) struct Connection {
     pub(crate) reception: Reception,
     /// Short inputs in a row that were read while epoll announced them.
     pub(crate) short_reads: u8,
-    /// How strongly the recent load speaks for lending the socket to an I/O thread, or for recalling it.
+    /// Grows with inputs that favour a move to an I/O thread, or back. The socket moves at a threshold.
     pub(crate) move_score: u16,
     /// The owner allows that the socket moves to an I/O thread.
     pub(crate) is_lendable: bool,

@@ -254,7 +254,10 @@ pub(super) fn failover(operator: &mut Operator<'_>) -> Result<()> {
 pub(super) fn parameter(operator: &mut Operator<'_>) -> Result<()> {
     let name = *operator.random.pick(&["hash", "set", "zset"]);
     let entries = *operator.random.pick(&[0, 4, 128]);
-    operator.command(&format!("instance set {INSTANCE} {name}-max-listpack-entries={entries}"))
+    let threads = *operator.random.pick(&["1", "2", "4", "auto"]);
+    operator.command(&format!(
+        "instance set {INSTANCE} {name}-max-listpack-entries={entries} io-threads={threads}"
+    ))
 }
 
 /// The order stays for the next operations. Transactions become atomic again, because the bank needs that.

@@ -1,4 +1,4 @@
-//! I/O threads: when sockets move, and that no byte is lost, repeated or reordered on the way.
+//! Sockets move to I/O threads and back without losing, repeating or reordering a byte.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
