@@ -13,7 +13,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::servers::{binary, build_in, scratch};
+use crate::servers::{binary, build_in, build_operator, scratch};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MAINTAINER: &str = "The Pollux authors <pollux@localhost>";
@@ -60,7 +60,7 @@ enum Effort {
 /// Needs dpkg-deb, tar and gzip.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The program [default: built in the profile dist]
+    /// The program. The tarball also gets a pollux-operator beside it [default: built in the profile dist]
     #[arg(long)]
     binary: Option<PathBuf>,
     /// Where the packages go [default: target/package]
@@ -79,7 +79,20 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     let scratch = scratch()?;
     let tree = scratch.path().join("tree");
     lay_out(root, &program, &tree)?;
+    let operator = match options.binary {
+        Some(_) => program.with_file_name("pollux-operator"),
+        None => build_operator(root)?,
+    };
+    // Only the image needs the operator.
+    let in_tree = tree.join("usr/bin/pollux-operator");
+    match operator.exists() {
+        true => put(&operator, &in_tree, 0o755)?,
+        false => {
+            eprintln!("{} is missing, so the image cannot serve the Helm chart", operator.display())
+        }
+    }
     println!("{}", tarball(root, &tree, &out, Effort::Shipped)?.display());
+    base::file::remove(&in_tree)?;
     println!("{}", debian(root, &tree, &out, Effort::Shipped)?.display());
     Ok(())
 }
@@ -102,7 +115,7 @@ fn lay_out(root: &Path, program: &Path, tree: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The tree as it is, and how to make an image of it.
+/// The tree, the Containerfile and the Helm chart.
 fn tarball(root: &Path, tree: &Path, out: &Path, effort: Effort) -> Result<PathBuf> {
     let name = format!("pollux-{VERSION}-{}-linux", std::env::consts::ARCH);
     let path = out.join(format!("{name}.tar.gz"));
@@ -118,7 +131,7 @@ fn tarball(root: &Path, tree: &Path, out: &Path, effort: Effort) -> Result<PathB
         .arg(".")
         .arg("-C")
         .arg(root.join("packaging"))
-        .arg("./Containerfile"))?;
+        .args(["./Containerfile", "./helm"]))?;
     Ok(path)
 }
 

@@ -55,6 +55,11 @@ pub(crate) fn build_in(root: &Path, profile: &str) -> Result<PathBuf> {
     Ok(cargo_build(root, profile, &["--bin", "pollux"])?.join("pollux"))
 }
 
+/// Builds the operator on its own, so that its libraries enable no features in `pollux`.
+pub(crate) fn build_operator(root: &Path) -> Result<PathBuf> {
+    Ok(cargo_build(root, "release", &["--package", "pollux-operator"])?.join("pollux-operator"))
+}
+
 /// A program of the project that is only for measurements: an example of a crate, as fast as what `cargo build --release` gives.
 pub(crate) fn build_example(root: &Path, name: &str) -> Result<PathBuf> {
     // With the features of the whole workspace all examples share one build of their dependencies.

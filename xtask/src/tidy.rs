@@ -118,6 +118,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "proxy", "control", "agent", "programs", "trust", "transfer", "channel", "remote",
         ],
     ),
+    ("operator", &["base", "api"]),
     ("testkit", &["base", "net", "wire", "catalog", "binlog", "trust"]),
     ("workspace-hack", &[]),
 ];

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,7 @@ use crate::kept_writes::KeptWrites;
 use crate::listeners::{self, Listeners};
 use crate::machine::machine_id;
 use crate::orders::{self, ORDERS_FILE};
+use crate::ports::Ports;
 use crate::proxies::Proxies;
 use crate::questions::Questions;
 use crate::running::{Observers, Running};
@@ -84,10 +86,14 @@ pub struct Options {
     pub secret: String,
     /// `host:port` of the config servers.
     pub config_servers: Vec<String>,
+    /// See [`Client::seeded`].
+    pub seeds: Vec<String>,
     /// The program whose commands `node` and `proxy` are a data node and a proxy.
     pub binary: PathBuf,
     /// Address on which nodes listen for each other.
     pub listen: IpAddr,
+    /// The ports of the agent and its nodes. `None`: any free ports.
+    pub ports: Option<RangeInclusive<u16>>,
     /// Where the host stands: its zone and its region, if they are known.
     pub zone: String,
     pub region: String,
@@ -156,14 +162,13 @@ pub async fn run(options: Options, mut stop: watch::Receiver<Stop>) -> Result<()
     let own = certificates.as_ref().map(Certificates::own);
     let machine = machine_id(&options.dir).map_err(failed(&options.dir))?;
     let client = Client::with(servers, options.cluster, &options.secret, own.as_ref());
-    let client = client.of_machine(machine);
-    let client = Arc::new(client);
+    let client = Arc::new(client.of_machine(machine).seeded(options.seeds.clone()));
     let mut agent = Keepers::new(&options, start, held, certificates.clone(), Arc::clone(&client));
     let _registrar = certificates.map(|certificates| {
         let wishes = agent.wishes.subscribe();
         OwnTask::spawn(certificates.keep(Arc::clone(&client), wishes))
     });
-    let ear = summons::open(&options.dir, options.listen).await;
+    let ear = summons::open(&options.dir, options.listen, agent.host.ports.of_agent()).await;
     agent.place.port = ear.as_ref().and_then(|ear| Some(ear.local_addr().ok()?.port()));
     let secret = options.secret.clone();
     let hearing = summons::listen(ear, Arc::clone(&client), options.cluster, secret);
@@ -279,6 +284,7 @@ impl Keepers {
             host_dir: options.host_dir.clone(),
             transfer_log: options.dir.join(TRANSFER_LOG),
             listen: options.listen,
+            ports: Ports::new(options.ports.clone()),
             patience: options.patience,
             certificates,
             client,
@@ -297,7 +303,7 @@ impl Keepers {
             start,
             seq: 0,
             revision: watch::Sender::new(0),
-            orders,
+            orders: orders.map(|orders| orders::at_address(orders, options.listen)),
             leases: Vec::new(),
             routes: BTreeMap::new(),
             access: Rules::open(&options.dir),
@@ -646,7 +652,7 @@ impl Keepers {
         }
         self.revision
             .send_if_modified(|known| std::mem::replace(known, orders.revision) != orders.revision);
-        self.orders = Some(orders);
+        self.orders = Some(orders::at_address(orders, self.host.listen));
         self.renew_routes();
         self.instruct();
         true

@@ -16,7 +16,7 @@
 //! - A node that had data is not started without it: that is reported, and the config server decides.
 //! - Damaged data is set aside, not removed, and only when the config server has decided that the node goes without it.
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,7 @@ use crate::drill::Loss;
 use crate::life::{Life, NODE};
 use crate::link::Expected;
 use crate::metrics::{Asker, Board};
+use crate::ports::Ports;
 use crate::render::{NodeConf, node_conf};
 use crate::task::{OwnTask, every, tell};
 use crate::transfers::{Seeded, Seeding};
@@ -72,6 +73,7 @@ pub(crate) struct Host {
     pub transfer_log: PathBuf,
     /// Address on which nodes listen for each other.
     pub listen: IpAddr,
+    pub ports: Ports,
     pub patience: Patience,
     /// `None`: links to nodes are plain.
     pub certificates: Option<Certificates>,
@@ -289,6 +291,7 @@ impl Keeper {
     }
 
     fn remove(&mut self) {
+        self.host.ports.release(self.node);
         let (host_dir, dir) = (&self.host.host_dir, self.life.dir());
         let keep = |order: &Arc<NodeOrder>| kept_writes::keep(host_dir, dir, order, unix_ms());
         match self.named.as_ref().map_or(Ok(()), keep) {
@@ -360,12 +363,14 @@ impl Keeper {
                 self.life.dir().display()
             ));
         }
+        let last = last_port(&self.life.address_file());
+        let ports = self.host.ports.reserve(self.node, self.host.listen, last)?;
         let conf = NodeConf {
             identity: self.expected(order),
             hash_seed: order.hash_seed,
-            listen: last_address(&self.life.address_file(), self.host.listen).to_string(),
+            listen: SocketAddr::new(self.host.listen, ports.node).to_string(),
             credentials: self.host.credentials(&self.node.to_string()),
-            readers: order.readers,
+            readers: order.readers.map(|ip| SocketAddr::new(ip, ports.readers)),
             client: order.client,
             parameters: order.params.clone().into_iter().collect(),
             users: order.users.clone().into_iter().collect(),
@@ -526,16 +531,9 @@ fn is_same_news(old: &NodeReport, new: &NodeReport) -> bool {
         && old.damage == new.damage
 }
 
-/// The address that the node had the last time, if it is still to be had, so that an address stays with
-/// its node; else one with port 0.
-fn last_address(file: &Path, ip: IpAddr) -> SocketAddr {
-    let any = SocketAddr::new(ip, 0);
-    let last =
-        fs::read_to_string(file).ok().and_then(|text| text.trim().parse::<SocketAddr>().ok());
-    match last {
-        Some(last) if last.ip() == ip && TcpListener::bind(last).is_ok() => last,
-        Some(_) | None => any,
-    }
+/// The port in the address file of a node.
+fn last_port(file: &Path) -> Option<u16> {
+    Some(fs::read_to_string(file).ok()?.trim().parse::<SocketAddr>().ok()?.port())
 }
 
 #[cfg(test)]

@@ -41,6 +41,7 @@ mod moves;
 mod netlink;
 mod obey;
 mod orders;
+mod ports;
 pub mod process;
 mod proxies;
 mod questions;

@@ -1,6 +1,7 @@
 //! The orders that a host holds: their file, and what of older ones stays valid beside newer ones.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::{fs, io};
 
@@ -46,6 +47,17 @@ pub(crate) fn load(path: &Path, cluster: ClusterId) -> Result<Option<HostOrders>
             Ok(None)
         }
     }
+}
+
+/// Adapts orders that were made for a former address of this host: a process keeps the addresses with which it starts.
+pub(crate) fn at_address(mut orders: HostOrders, own: IpAddr) -> HostOrders {
+    let Some(former) = orders.address.replace(own) else { return orders };
+    let readers = orders.nodes.iter_mut().flat_map(|order| &mut order.readers);
+    readers.filter(|ip| **ip == former).for_each(|ip| *ip = own);
+    let clients = orders.nodes.iter_mut().flat_map(|order| &mut order.client);
+    let sockets = clients.chain(orders.proxies.iter_mut().map(|order| &mut order.listen));
+    sockets.filter(|at| at.ip() == former).for_each(|at| at.set_ip(own));
+    orders
 }
 
 /// Adds to `new` what stays valid of the orders held so far.

@@ -4,7 +4,7 @@
 //! the other. They are read at the start only; what changes later comes as an order.
 
 use std::fmt::Write;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use crate::link::{Expected, ExpectedProxy};
 
@@ -21,7 +21,7 @@ pub(crate) struct NodeConf {
     /// File with the credentials for links inside of the cluster; left out: they are plain.
     pub credentials: Option<String>,
     /// Where clients read from it while it is a replica.
-    pub readers: Option<IpAddr>,
+    pub readers: Option<SocketAddr>,
     /// Where clients reach it in every role.
     pub client: Option<SocketAddr>,
     /// Parameters of the instance, by name.
@@ -49,7 +49,9 @@ pub(crate) fn node_conf(conf: &NodeConf) -> Result<String, BadName> {
         ("pollux-hash-seed", hash_seed.to_string()),
         ("pollux-listen", listen.clone()),
     ];
-    let readers = readers.map(|ip| ("pollux-readers", ip.to_string()));
+    let readers = readers.iter().flat_map(|at| {
+        [("pollux-readers", at.ip().to_string()), ("pollux-readers-port", at.port().to_string())]
+    });
     let client = client.map(|address| ("pollux-client", address.to_string()));
     let credentials = credentials.clone().map(|file| ("pollux-identity", file));
     for (name, value) in own.into_iter().chain(credentials).chain(readers).chain(client) {
@@ -164,7 +166,7 @@ mod tests {
             hash_seed: 7,
             listen: "127.0.0.1:0".into(),
             credentials: Some("/a b/node-2.json".into()),
-            readers: Some([127, 0, 0, 1].into()),
+            readers: Some(([127, 0, 0, 1], 7402).into()),
             client: Some(([127, 0, 0, 1], 16379).into()),
             parameters: vec![
                 ("save".into(), "900 1".into()),
@@ -183,6 +185,7 @@ pollux-hash-seed 7
 pollux-listen 127.0.0.1:0
 pollux-identity \"/a b/node-2.json\"
 pollux-readers 127.0.0.1
+pollux-readers-port 7402
 pollux-client 127.0.0.1:16379
 save \"900 1\"
 requirepass \"a \\\"b\\\"\\n#\\xc3\\xa9\"

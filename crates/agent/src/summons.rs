@@ -24,13 +24,13 @@ const BYTES_MAX: u64 = 4096;
 /// One caller at a time, and none for longer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Opens the port that the agent of `dir` had the last time, if it is still to be had. `None`: nobody can call this host.
-pub(crate) async fn open(dir: &Path, ip: IpAddr) -> Option<TcpListener> {
+/// Opens the `fixed` port, or the port that the agent of `dir` had the last time, if it is still to be had. `None`: nobody can call this host.
+pub(crate) async fn open(dir: &Path, ip: IpAddr, fixed: Option<u16>) -> Option<TcpListener> {
     let file = dir.join(PORT_FILE);
     let last = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
     let bind = async |port: u16| TcpListener::bind(SocketAddr::new(ip, port)).await;
-    let listener = match bind(last.unwrap_or(0)).await {
-        Err(_) if last.is_some() => bind(0).await,
+    let listener = match bind(fixed.or(last).unwrap_or(0)).await {
+        Err(_) if fixed.is_none() && last.is_some() => bind(0).await,
         first => first,
     };
     let opened = listener.and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
@@ -96,7 +96,7 @@ mod tests {
     async fn only_the_own_cluster_is_heard() {
         let dir = tempfile::tempdir().unwrap();
         let ip = IpAddr::from([127, 0, 0, 1]);
-        let listener = open(dir.path(), ip).await.unwrap();
+        let listener = open(dir.path(), ip, None).await.unwrap();
         let address = listener.local_addr().unwrap();
         let call = async |summons: &[u8]| {
             let mut stream = TcpStream::connect(address).await.unwrap();
@@ -120,7 +120,7 @@ mod tests {
             assert_eq!(call(wrong.as_bytes()).await, None, "{wrong}");
         }
         drop(listener);
-        let again = open(dir.path(), ip).await.unwrap().local_addr().unwrap();
+        let again = open(dir.path(), ip, None).await.unwrap().local_addr().unwrap();
         assert_eq!(again, address, "who knows it finds it again");
     }
 }

@@ -374,6 +374,7 @@ mod tests {
             host_dir: dir.to_owned(),
             transfer_log: dir.join("transfer.log"),
             listen: [127, 0, 0, 1].into(),
+            ports: crate::ports::Ports::default(),
             patience: Patience::default(),
             certificates: None,
             client: Arc::new(Client::new(Vec::new(), CLUSTER, "")),

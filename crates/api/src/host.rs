@@ -311,6 +311,9 @@ pub struct HostOrders {
     pub nodes: Vec<NodeOrder>,
     #[serde(default)]
     pub proxies: Vec<ProxyOrder>,
+    /// The address of the host for which these orders were made. `None`: the config server is older than 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
     /// Routed addresses that this host is to have while a master or a proxy serves at them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub routed: BTreeSet<Ipv4Addr>,
@@ -382,6 +385,7 @@ impl HostOrders {
             secret: String::new(),
             nodes: Vec::new(),
             proxies: Vec::new(),
+            address: None,
             routed: BTreeSet::new(),
             proxy_vips: BTreeSet::new(),
             routes: BTreeMap::new(),

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod alarm;
+mod at;
 pub(crate) mod audit;
 pub(crate) mod backup;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod documented;
 pub(crate) mod drill;
 pub(crate) mod global;
 mod health;
+mod host;
 mod instance;
 mod log;
 mod log_point;
@@ -23,16 +25,19 @@ pub(crate) mod value;
 pub(crate) mod zone;
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 pub(crate) use access::Access;
 pub(crate) use alarm::{Alarm, Notify};
 use api::Token;
+pub(crate) use at::{At, default_dir};
 pub(crate) use audit::{Audit, Events};
 pub(crate) use backup::Backup;
 use clap::{Args, Parser, Subcommand};
 pub(crate) use drill::Drill;
 pub(crate) use health::Health;
+pub(crate) use host::{Host, HostCommand, RunHost};
 pub(crate) use instance::{
     CloneInstance, Create, Cutover, Delete, Erase, Failover, Instance, NewInstance, Scale, Set,
     TopKeys, Undelete, User, Verify, vip_bind,
@@ -44,10 +49,7 @@ pub(crate) use recover::Recover;
 pub(crate) use spec::Spec;
 pub(crate) use top::Top;
 pub(crate) use user::Person;
-use value::{
-    address, duration, keyword, name, number, on_or_off, one_or_three, own_address, port, seconds,
-    size, timeout,
-};
+use value::{address, name, number, one_or_three, own_address, port, timeout};
 
 use crate::dns::Zone;
 use crate::shape::ShapeArgs;
@@ -91,9 +93,9 @@ pub(crate) enum Command {
     /// List and change specifications: sizes and limits for instances, under a name
     #[command(subcommand)]
     Spec(Spec),
-    /// Let hosts join the cluster; list, drain and remove them
+    /// Run a host; let hosts join the cluster; list, drain and remove them
     #[command(subcommand)]
-    Host(Host),
+    Host(HostCommand),
     /// List zones; move masters to their standby zone, and back
     #[command(subcommand)]
     Zone(zone::ZoneCommand),
@@ -163,12 +165,6 @@ pub(crate) enum Command {
     },
 }
 
-/// Where everything of this host is, unless `--dir` says something else: `POLLUX_DIR`, or `./pollux-data`.
-pub(crate) fn default_dir() -> PathBuf {
-    let named = std::env::var_os("POLLUX_DIR").filter(|dir| !dir.is_empty());
-    named.map_or_else(|| "./pollux-data".into(), PathBuf::from)
-}
-
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Examples:\n  pollux up\n  pollux up --dir /var/lib/pollux --port 7000 --replicas 2\n  \
@@ -189,10 +185,14 @@ pub(crate) struct Up {
     /// Address of the endpoint [default: that of --listen, or 127.0.0.1]
     #[arg(long, value_name = "IP", value_parser = address)]
     pub(crate) bind: Option<IpAddr>,
-    /// Address at which other hosts reach this one, so that they can join. Config servers and nodes listen there
+    /// Address at which other hosts reach this one, so that they can join. Config servers and nodes listen there.
+    /// `auto` is the address of the default route
     /// [default: 127.0.0.1, for this machine only]
     #[arg(long, value_name = "IP", value_parser = own_address)]
     pub(crate) listen: Option<IpAddr>,
+    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two [default: any free ports]
+    #[arg(long, value_name = "FROM-TO", value_parser = value::port_range)]
+    pub(crate) ports: Option<RangeInclusive<u16>>,
     /// Name of this host in the cluster [default: `local`; with --listen the machine's own]
     #[arg(long, value_name = "NAME", value_parser = name)]
     pub(crate) name: Option<String>,
@@ -264,108 +264,6 @@ pub(crate) struct Server {
     pub(crate) words: Vec<String>,
 }
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum Host {
-    /// Make a token for other hosts to join with. It is shown once
-    #[command(
-        after_help = "Examples:\n  pollux host invite\n  pollux host invite --hosts 1 --expires 10m --json\n\n\
-                            On the new host, with what this prints:\n  \
-                            pollux agent --join 10.0.0.1:7379 --token TOKEN --zone b"
-    )]
-    Invite {
-        #[command(flatten)]
-        at: At,
-        /// How long the token is valid: 90s, 30m, 1h, 7d
-        #[arg(long, default_value = "1h", value_name = "TIME", value_parser = seconds)]
-        expires: u64,
-        /// How many hosts and config servers may join with it [default: 10]
-        #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1024, 10))]
-        hosts: Option<u32>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// List the tokens that are valid, and the hosts that joined with them
-    #[command(after_help = "Example:\n  pollux host invitations")]
-    Invitations {
-        #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Withdraw a token, so that no host can join with it any more
-    #[command(after_help = "Example:\n  pollux host uninvite 5f0c7a11")]
-    Uninvite {
-        /// The token, or its part before the first point
-        token: String,
-        #[command(flatten)]
-        at: At,
-    },
-    /// List the hosts: zone, address, nodes, masters, and when each last reported
-    #[command(after_help = "Example:\n  pollux host list")]
-    List {
-        #[command(flatten)]
-        at: At,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Empty a host: its masters hand over without loss, and its replicas are replaced by new ones on other hosts
-    #[command(after_help = "Examples:\n  pollux host drain b\n  pollux host drain b --no-wait\n\n\
-                            Ctrl-C ends only the waiting. `pollux host undrain b` cancels the drain.")]
-    Drain {
-        /// Name of the host
-        name: String,
-        #[command(flatten)]
-        at: At,
-        /// Do not wait until it is empty
-        #[arg(long)]
-        no_wait: bool,
-    },
-    /// Cancel a drain: the host keeps the nodes that it still has, and gets new ones
-    #[command(after_help = "Example:\n  pollux host undrain b")]
-    Undrain {
-        /// Name of the host
-        name: String,
-        #[command(flatten)]
-        at: At,
-    },
-    /// Remove a host that is empty, or lost for good
-    #[command(
-        after_help = "Examples:\n  pollux host remove b            after `pollux host drain b`\n  \
-                            pollux host remove b --lost     it will never come back\n\n\
-                            With --lost you confirm that every process on the host has ended for good: replicas elsewhere take \
-                            over. Should the host still run, what clients write there is lost."
-    )]
-    Remove {
-        /// Name of the host
-        name: String,
-        #[command(flatten)]
-        at: At,
-        /// The host will never come back, and nothing runs on it any more
-        #[arg(long)]
-        lost: bool,
-    },
-    /// Set how long a host may be silent before its replicas are replaced on other hosts
-    #[command(after_help = "Example:\n  pollux host replace-after 10m\n\nThe default is 5m.")]
-    ReplaceAfter {
-        /// How long: 90s, 10m, 1h
-        #[arg(value_name = "TIME", value_parser = seconds)]
-        seconds: u64,
-        #[command(flatten)]
-        at: At,
-    },
-}
-
-/// Where the config servers are.
-#[derive(Debug, Args)]
-pub(crate) struct At {
-    /// Directory of `pollux up`, or of `pollux agent` on a host that joined
-    #[arg(long, default_value_os_t = default_dir(), value_name = "DIR", global = true)]
-    pub(crate) dir: PathBuf,
-}
-
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  pollux status\n  pollux status default\n  pollux status --dir /var/lib/pollux --json | jq .instances"
@@ -433,6 +331,9 @@ pub(crate) struct Agent {
     /// POLLUX_TOKEN
     #[arg(long, value_name = "TOKEN")]
     pub(crate) token: Option<Token>,
+    /// Ports for the agent and its nodes, such as 7400-7999. Each node takes two [default: any free ports]
+    #[arg(long, value_name = "FROM-TO", value_parser = value::port_range)]
+    pub(crate) ports: Option<RangeInclusive<u16>>,
     /// Name of this host in the cluster [default: the machine's own]
     #[arg(long, value_name = "NAME", value_parser = name)]
     pub(crate) name: Option<String>,
@@ -656,6 +557,10 @@ mod tests {
             &["up", "--zone", "Zone A"],
             &["agent", "--join", "10.0.0.1", "--token", "secret"],
             &["host", "invite", "--expires", "1"],
+            &["host", "run", "--secret-file", "s", "--peers", "a,b"],
+            &["host", "run", "--secret-file", "s", "--peers", "a,b,A"],
+            &["host", "run", "--secret-file", "s", "--peers", "a:7379"],
+            &["agent", "--ports", "7999-7400"],
             &["host", "invite", "--expires", "31d"],
             &["instance", "failover", "default", "--target", "2"],
             &["instance", "create", "x"],

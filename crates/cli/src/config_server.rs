@@ -1,7 +1,7 @@
 //! `pollux config` on a host that did not found the cluster: joins the group of config servers, and remembers that.
 //!
 //! ```text
-//!   <dir>/config.json   number, addresses, cluster and secret; written once, atomically, mode 0600
+//!   <dir>/config.json   number, addresses, cluster and secret; written atomically, mode 0600
 //!   <dir>/config/       Raft's log and state, and the authorities of the cluster
 //! ```
 
@@ -13,16 +13,17 @@ use std::{fs, io};
 use agent::directory::create_private;
 use anyhow::{Context as _, Result, bail};
 use api::client::Client;
-use api::{AddServer, JoinAnswer, JoinRequest};
+use api::{AddServer, JoinAnswer, JoinRequest, Trust};
+use base::{ClusterId, clock, random};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use trust::{Credentials, Identity};
+use trust::Authority;
 
-use crate::args;
 use crate::dns::Zone;
 use crate::layout::raft_dir;
 use crate::membership::{self, CONFIG_FILE as FILE, CONFIG_PORT, Membership};
 use crate::out::Trouble;
+use crate::{address, args};
 
 /// The port of Redis Sentinel.
 const SENTINEL_PORT: u16 = 26379;
@@ -34,9 +35,9 @@ const ASK_AGAIN: Duration = Duration::from_secs(5);
 pub(crate) struct ConfigServer {
     /// Also read by itself, by the commands of a host that is nothing else.
     #[serde(flatten)]
-    membership: Membership,
+    pub(crate) membership: Membership,
     /// Its number.
-    server: u64,
+    pub(crate) server: u64,
     /// Address of REST and Raft.
     address: SocketAddr,
     sentinel: SocketAddr,
@@ -47,6 +48,9 @@ pub(crate) struct ConfigServer {
     /// The port for other regions, unless it is the default.
     #[serde(default)]
     region_port: Option<u16>,
+    /// `pollux host run` has founded the cluster with this server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_founder: bool,
 }
 
 /// Whether a config server was set up in `dir` that did not found the cluster.
@@ -74,7 +78,54 @@ impl ConfigServer {
             sentinel_password,
             dns: None,
             region_port: None,
+            is_founder: false,
         }
+    }
+
+    /// Prepares `dir` for the first server of a new cluster. The cluster exists when the result is saved.
+    pub(crate) fn found(dir: &Path, address: SocketAddr) -> Result<ConfigServer> {
+        let cluster = ClusterId(u128::from_le_bytes(random::bytes()?));
+        let authorities = vec![Authority::create(cluster, clock::unix_ms())?];
+        let trust = Trust { authorities, ..Trust::default() };
+        control::join(&raft_dir(dir), cluster, 1, None)?;
+        control::hold(&raft_dir(dir), &trust)?;
+        let answer = JoinAnswer {
+            cluster,
+            secret: random::token::<32>()?,
+            config_servers: vec![address.to_string()],
+            sentinel_password: None,
+            authorities: trust.certificates(),
+        };
+        Ok(ConfigServer { is_founder: true, ..ConfigServer::new(answer, 1, address, None) })
+    }
+
+    /// Adds a server to the group, and prepares `dir` for that server. The caller saves the result.
+    pub(crate) async fn add(
+        dir: &Path,
+        answer: JoinAnswer,
+        address: SocketAddr,
+        sentinel_port: Option<u16>,
+    ) -> Result<ConfigServer> {
+        let client = Client::joined(&answer)?;
+        let new = ConfigServer::new(answer, 0, address, sentinel_port);
+        let request = AddServer { address: address.to_string(), sentinel: Some(new.sentinel) };
+        let added = client
+            .add_server(&request)
+            .await
+            .context("the cluster does not take the config server")?;
+        let group = added.group.map(control::GroupId);
+        control::join(&raft_dir(dir), new.membership.cluster, added.server, group)?;
+        if new.membership.encrypted {
+            control::hold(&raft_dir(dir), &added.trust)?;
+        }
+        tracing::info!(server = added.server, %address, "joined the config servers");
+        Ok(ConfigServer { server: added.server, ..new })
+    }
+
+    pub(crate) fn move_to(&mut self, ip: IpAddr) {
+        self.membership.listen = ip;
+        self.address.set_ip(ip);
+        self.sentinel.set_ip(ip);
     }
 
     /// How it founds a group of its own in `dir`.
@@ -92,7 +143,7 @@ impl ConfigServer {
     }
 
     /// The one that was set up in `dir`, if one was.
-    fn find(dir: &Path) -> Result<Option<ConfigServer>> {
+    pub(crate) fn find(dir: &Path) -> Result<Option<ConfigServer>> {
         let path = dir.join(FILE);
         match fs::read(&path) {
             Ok(bytes) => {
@@ -149,7 +200,11 @@ impl ConfigServer {
             dir: raft.clone(),
             listen: self.address,
             server_id: self.server,
-            members: control::Members::Known(known.collect()),
+            members: match self.is_founder {
+                true => control::Members::Founders(known.collect()),
+                false => control::Members::Known(known.collect()),
+            },
+            seeds: self.membership.seeds,
             cluster: self.membership.cluster,
             secret: self.membership.secret,
             // It was told them when it joined.
@@ -169,6 +224,10 @@ impl ConfigServer {
 /// How the config server of `dir` is run, if it joined or is to join now; `None` where `pollux up` founded the cluster.
 pub(crate) async fn options(args: &args::Config) -> Result<Option<control::Options>> {
     if let Some(mut known) = ConfigServer::find(&args.dir)? {
+        if let Some(ip) = address::after_move(known.address.ip(), args.listen) {
+            known.move_to(ip);
+            known.save(&args.dir)?;
+        }
         if args.dns.is_some() && known.dns != args.dns {
             known.dns.clone_from(&args.dns);
             known.save(&args.dir)?;
@@ -181,6 +240,10 @@ pub(crate) async fn options(args: &args::Config) -> Result<Option<control::Optio
         match known.membership.client(&args.dir) {
             Ok(client) => drop(tokio::spawn(tell_if_removed(client, known.server))),
             Err(error) => tracing::debug!(%error, "the other config servers are not asked"),
+        }
+        // The other servers may have moved, too.
+        if let Some(Ok(server)) = args.join.as_deref().map(membership::address_of) {
+            known.membership.seeds.push(server.to_string());
         }
         return known.options(&args.dir).map(Some);
     }
@@ -220,7 +283,6 @@ async fn join(args: &args::Config, server: &str) -> Result<ConfigServer> {
     membership::check_own(&args.dir)?;
     let ip: IpAddr = membership::listen(args.listen, server)?;
     let address = SocketAddr::new(ip, args.port.unwrap_or(CONFIG_PORT));
-    let sentinel = SocketAddr::new(ip, args.sentinel_port.unwrap_or(SENTINEL_PORT));
     // Before anything is asked for: what has joined must be able to listen, and to remember it.
     drop(
         std::net::TcpListener::bind(address)
@@ -230,24 +292,9 @@ async fn join(args: &args::Config, server: &str) -> Result<ConfigServer> {
         .with_context(|| format!("cannot create {}", args.dir.display()))?;
     let machine = agent::machine_id(&raft_dir(&args.dir))?;
     let answer = membership::ask(server, &JoinRequest { token, host: None }, machine).await?;
-    let (cluster, authorities) = (answer.cluster, answer.authorities.clone());
-    let believing = match authorities.is_empty() {
-        true => None,
-        false => Some(Credentials::new(Identity { cluster, authorities, own: None })?),
-    };
-    let servers = answer.config_servers.clone();
-    let client = Client::with(servers, cluster, &answer.secret, believing.as_ref());
-    let request = AddServer { address: address.to_string(), sentinel: Some(sentinel) };
-    let added = client.add_server(&request).await.context("the cluster does not take it")?;
-    let group = added.group.map(control::GroupId);
-    control::join(&raft_dir(&args.dir), cluster, added.server, group)?;
-    if believing.is_some() {
-        control::hold(&raft_dir(&args.dir), &added.trust)?;
-    }
-    let mut joined = ConfigServer::new(answer, added.server, address, args.sentinel_port);
+    let mut joined = ConfigServer::add(&args.dir, answer, address, args.sentinel_port).await?;
     joined.dns.clone_from(&args.dns);
     joined.region_port = args.region_port;
     joined.save(&args.dir)?;
-    tracing::info!(server = added.server, %address, "joined the config servers");
     Ok(joined)
 }

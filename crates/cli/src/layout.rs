@@ -15,6 +15,7 @@
 //! ```
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -53,6 +54,9 @@ pub(crate) struct Layout {
     /// Address of this host for others: config servers and nodes listen there.
     #[serde(default = "loopback")]
     pub(crate) listen: IpAddr,
+    /// `--ports`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ports: Option<RangeInclusive<u16>>,
     #[serde(default)]
     pub(crate) zone: String,
     #[serde(default)]
@@ -149,6 +153,7 @@ impl Layout {
             secret: random::token::<32>().map_err(LayoutError::Random)?,
             host: "local".into(),
             listen: config_servers.ip,
+            ports: None,
             zone: String::new(),
             region: String::new(),
             config_servers: config_servers.addresses(port).map_err(LayoutError::Port)?,
@@ -242,6 +247,16 @@ impl Layout {
             }
         }
         Ok(())
+    }
+
+    /// Moves everything that listens at the address of this host to `new`.
+    pub(crate) fn move_to(&mut self, new: IpAddr) {
+        let former = std::mem::replace(&mut self.listen, new);
+        let sockets = self.config_servers.iter_mut().chain(&mut self.sentinels);
+        sockets.filter(|at| at.ip() == former).for_each(|at| at.set_ip(new));
+        if self.bind == former {
+            self.bind = new;
+        }
     }
 
     pub(crate) fn endpoint(&self) -> SocketAddr {

@@ -1,9 +1,13 @@
 //! `pollux`: every role and every verb of the database in one program.
 
+mod address;
 mod args;
 mod authority;
+mod child;
 mod config_server;
 mod dns;
+mod host;
+mod init;
 mod launch;
 mod layout;
 mod log;
@@ -47,6 +51,12 @@ const REMOVED: u8 = 3;
 
 fn main() -> ExitCode {
     secrets::leave_process_list();
+    if init::is_needed(secrets::arguments()) {
+        return init::run(secrets::arguments()).unwrap_or_else(|error| {
+            out::say_error(format_args!("pollux: cannot be the first process: {error}"));
+            ExitCode::from(FAILED)
+        });
+    }
     let words = secrets::completed(secrets::arguments());
     match words.map_err(anyhow::Error::from).and_then(|words| do_as_told(&words)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -93,7 +103,11 @@ fn run(command: Command) -> Result<()> {
         Command::Operation(command) => block_on(operate::operation(command)),
         Command::Migrate(command) => block_on(operate::migrate(command)),
         Command::Spec(command) => block_on(operate::spec(command)),
-        Command::Host(command) => block_on(operate::host(command)),
+        Command::Host(args::HostCommand::Run(args)) => {
+            log_to_stderr("warn");
+            block_on(host::run(args))
+        }
+        Command::Host(args::HostCommand::Manage(command)) => block_on(operate::host(command)),
         Command::Zone(command) => block_on(operate::zone(command)),
         Command::Global(command) => block_on(operate::global(command)),
         Command::Upgrade(args) => block_on(operate::upgrade(&args)),

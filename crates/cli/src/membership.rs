@@ -2,18 +2,20 @@
 //!
 //! ```text
 //!   <dir>/pollux.json   the host that founded the cluster (`pollux up`)
-//!   <dir>/host.json     a host that joined with a token: written once, atomically, mode 0600
+//!   <dir>/host.json     a host that joined: written atomically, mode 0600
 //! ```
 //!
 //! The list of config servers in both is where the search begins. The agent is told of every change of it and keeps what it
 //! heard, so that a host finds its cluster again when none of the first servers is left.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
 use std::{env, fs, io};
 
 use anyhow::{Context as _, Result, bail};
+pub(crate) use api::client::greeting::CONFIG_PORT;
 use api::client::{Client, ClientError};
 use api::{JoinAnswer, JoinRequest, JoiningHost, Place, Token};
 use base::ClusterId;
@@ -24,14 +26,12 @@ use trust::Credentials;
 
 use crate::layout::{self, Found, Layout};
 use crate::out::Trouble;
-use crate::{args, authority};
+use crate::{address, args, authority};
 
-const FILE: &str = "host.json";
+pub(crate) const FILE: &str = "host.json";
 /// Of a config server that joined; it holds the same and more.
 pub(crate) const CONFIG_FILE: &str = "config.json";
 const FORMAT: u32 = 1;
-/// Port of config servers on a host that others reach, unless `--config-port` says otherwise.
-pub(crate) const CONFIG_PORT: u16 = 7379;
 /// A cluster that is being started beside us answers within this.
 const JOIN_PATIENCE: Duration = Duration::from_secs(60);
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
@@ -53,6 +53,12 @@ pub(crate) struct Membership {
     pub(crate) listen: IpAddr,
     /// `ip:port`
     pub(crate) config_servers: Vec<String>,
+    /// `name:port` at which config servers are searched when they have moved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) seeds: Vec<String>,
+    /// `--ports`
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ports: Option<RangeInclusive<u16>>,
     /// Links inside of the cluster are encrypted.
     #[serde(default)]
     pub(crate) encrypted: bool,
@@ -92,6 +98,8 @@ impl Membership {
             region: String::new(),
             listen,
             config_servers: answer.config_servers,
+            seeds: Vec::new(),
+            ports: None,
             encrypted: !answer.authorities.is_empty(),
         }
     }
@@ -106,6 +114,8 @@ impl Membership {
             region: layout.region.clone(),
             listen: layout.listen,
             config_servers: layout.config_addresses(),
+            seeds: Vec::new(),
+            ports: layout.ports.clone(),
             encrypted: layout.encrypted,
         }
     }
@@ -127,10 +137,12 @@ impl Membership {
                 tracing::warn!(%error, "the authorities cannot be read again");
             }
         })?;
-        Ok(Client::with(addresses, self.cluster, &self.secret, Some(&credentials)).called_by(&by))
+        Ok(Client::with(addresses, self.cluster, &self.secret, Some(&credentials))
+            .seeded(self.seeds.clone())
+            .called_by(&by))
     }
 
-    fn read(dir: &Path, file: &str) -> Result<Option<Membership>> {
+    pub(crate) fn read(dir: &Path, file: &str) -> Result<Option<Membership>> {
         let path = dir.join(file);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -151,7 +163,7 @@ impl Membership {
         Ok(Some(found))
     }
 
-    fn save(&self, dir: &Path) -> Result<()> {
+    pub(crate) fn save(&self, dir: &Path) -> Result<()> {
         let json = serde_json::to_vec_pretty(self).expect("plain data always has a JSON form");
         base::file::replace(&dir.join(FILE), &json)
             .with_context(|| format!("cannot write {}", dir.join(FILE).display()))
@@ -198,6 +210,7 @@ fn renew(args: &args::Agent, mut known: Membership) -> Result<Membership> {
     new(&mut known.zone, &args.zone);
     new(&mut known.region, &args.region);
     known.listen = args.listen.unwrap_or(known.listen);
+    known.ports = args.ports.clone().or(known.ports);
     // Maybe those that it knew are gone, and it was not told where the new ones are. An old name that means nothing any more does
     // no harm: it may stand in a unit file.
     if let Some(Ok(server)) = args.join.as_deref().map(address_of)
@@ -242,6 +255,7 @@ async fn join(args: &args::Agent, server: &str, token: Token) -> Result<Membersh
     let membership = Membership {
         zone: place.zone,
         region: place.region,
+        ports: args.ports.clone(),
         ..Membership::new(answer, name, listen)
     };
     if !authorities.is_empty() {
@@ -269,7 +283,7 @@ pub(crate) fn check_own(dir: &Path) -> Result<()> {
 pub(crate) fn listen(said: Option<IpAddr>, server: SocketAddr) -> Result<IpAddr> {
     match said {
         Some(listen) => Ok(listen),
-        None => own_address(server)
+        None => address::towards(server)
             .with_context(|| format!("no way to {server}; name an address with --listen")),
     }
 }
@@ -334,15 +348,6 @@ pub(crate) fn address_of(text: &str) -> Result<SocketAddr> {
     })
 }
 
-/// The address of this host from which `server` is reached. Nothing is sent.
-pub(crate) fn own_address(server: SocketAddr) -> io::Result<IpAddr> {
-    let any: SocketAddr =
-        if server.is_ipv4() { ([0; 4], 0).into() } else { ([0_u16; 8], 0).into() };
-    let socket = UdpSocket::bind(any)?;
-    socket.connect(server)?;
-    Ok(socket.local_addr()?.ip())
-}
-
 /// The machine's own name, in the letters that names of hosts have.
 pub(crate) fn host_name() -> Result<String> {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -381,6 +386,6 @@ mod tests {
     #[test]
     fn the_way_to_a_server_tells_the_own_address() {
         let server = "127.0.0.1:9".parse().unwrap();
-        assert_eq!(own_address(server).unwrap(), IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(address::towards(server).unwrap(), IpAddr::from([127, 0, 0, 1]));
     }
 }

@@ -23,6 +23,8 @@ pub struct Options {
     pub listen: SocketAddr,
     pub server_id: ServerId,
     pub members: Members,
+    /// `host:port` at which config servers are searched when they have moved.
+    pub seeds: Vec<String>,
     pub cluster: ClusterId,
     /// Known to the processes of this cluster only.
     pub secret: String,

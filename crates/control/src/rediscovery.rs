@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::consensus::Consensus;
+use crate::consensus::{Consensus, GroupId};
 use crate::controller::Controller;
 use crate::peers::Peers;
 use crate::takeover::NewGroup;
@@ -29,6 +29,9 @@ const CALLS_MAX: usize = 64;
 /// The message of a restored group to the config servers that it replaces.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Successors {
+    /// The group of the sender. Older versions do not send it.
+    #[serde(default)]
+    pub(crate) group: Option<GroupId>,
     /// The revision of the restored group's state.
     pub(crate) revision: u64,
     /// `ip:port`
@@ -56,7 +59,15 @@ fn messages(consensus: &Consensus) -> Vec<(String, Successors)> {
             None => None,
         };
         let config_servers = members.values().cloned().collect();
-        Some((address.clone(), Successors { revision: state.revision, config_servers, rejoin }))
+        Some((
+            address.clone(),
+            Successors {
+                group: consensus.group(),
+                revision: state.revision,
+                config_servers,
+                rejoin,
+            },
+        ))
     };
     state.former_servers.iter().filter_map(message).collect()
 }

@@ -1,23 +1,31 @@
 //! Which of the other config servers are alive, as this one sees it, and what they understand.
 //!
 //! Every server calls all others once a second, also while there is no leader: then people need to know most.
+//!
+//! A silent server may have moved. Its new address is in its own calls, or one of the seeds resolves to that address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use api::{Capabilities, ClusterStatus, MemberStatus};
 use base::{Awake, clock};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::net::lookup_host;
+use tokio::time::timeout;
 
-use crate::consensus::{Consensus, GroupId, ServerId};
+use crate::consensus::{Addresses, Consensus, GroupId, ServerId};
 use crate::peers::Peers;
 
 const CALL_EVERY: Duration = Duration::from_secs(1);
 const ANSWER: Duration = Duration::from_secs(1);
+const SEARCH_EVERY: Duration = Duration::from_millis(500);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number and the address of the calling server: `2=10.0.0.2:7379`.
+pub(crate) const CALLER_HEADER: &str = "x-pollux-caller";
 
 /// Tells a config server of 0.2.0 that this server reads all commands of 0.2.0.
 pub(crate) const LEVEL_OF_0_2: u32 = 2;
@@ -81,6 +89,12 @@ pub(crate) struct Roster {
     /// The DNS socket in each server's last answer.
     dns: Mutex<BTreeMap<ServerId, Option<SocketAddr>>>,
     has_looked: AtomicBool,
+    /// The value of [`CALLER_HEADER`] in the calls of this server.
+    caller: OnceLock<String>,
+    /// The addresses that other servers have named in their calls.
+    announced: Addresses,
+    /// The servers that have answered the last call.
+    answering: Mutex<BTreeSet<ServerId>>,
 }
 
 impl Roster {
@@ -91,6 +105,9 @@ impl Roster {
             lags: Mutex::default(),
             dns: Mutex::default(),
             has_looked: AtomicBool::new(false),
+            caller: OnceLock::new(),
+            announced: Addresses::default(),
+            answering: Mutex::default(),
         }
     }
 
@@ -110,6 +127,69 @@ impl Roster {
         }
     }
 
+    /// Searches for servers that have moved, until the future is dropped. `own`: the address of this server.
+    pub(crate) async fn follow_moves(
+        self: Arc<Roster>,
+        consensus: Consensus,
+        own: SocketAddr,
+        seeds: Vec<String>,
+    ) {
+        let own_id = consensus.servers().own_id;
+        self.caller.get_or_init(|| format!("{own_id}={own}"));
+        loop {
+            note_move(&consensus, own_id, own);
+            self.search(&consensus, &seeds).await;
+            tokio::time::sleep(SEARCH_EVERY).await;
+        }
+    }
+
+    /// Takes the [`CALLER_HEADER`] of another server.
+    pub(crate) fn note_caller(&self, header: &str) {
+        if let Some((id, address)) = header.split_once('=')
+            && let (Ok(id), Ok(address)) = (id.parse(), address.parse())
+            && self.seen().contains_key(&id)
+        {
+            self.announced.set(id, address);
+        }
+    }
+
+    /// Asks at every address where a silent server may be now.
+    async fn search(&self, consensus: &Consensus, seeds: &[String]) {
+        let servers = consensus.servers();
+        let answering = self.answering.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut silent = servers.members;
+        silent.retain(|id, _| *id != servers.own_id && !answering.contains(id));
+        if silent.is_empty() {
+            return;
+        }
+        let mut candidates = BTreeSet::from_iter(seeds.iter().cloned());
+        for (id, current) in &silent {
+            let others = consensus.recorded_address(*id).into_iter();
+            candidates
+                .extend(others.chain([self.announced.of(*id, current)]).filter(|it| it != current));
+        }
+        let silent = &silent;
+        let ask = |candidate: String| async move {
+            for address in timeout(LOOKUP_TIMEOUT, lookup_host(candidate)).await.ok()?.ok()? {
+                if let Some(answer) = self.request(&address.to_string()).await
+                    && let Ok(member) = answer.json::<Member>().await
+                    && member.group == consensus.group()
+                    && silent.contains_key(&member.server)
+                {
+                    note_move(consensus, member.server, address);
+                }
+            }
+            Some(())
+        };
+        join_all(candidates.into_iter().map(ask)).await;
+    }
+
+    async fn request(&self, address: &str) -> Option<reqwest::Response> {
+        let request = self.peers.request(api::routes::SERVER_MEMBER, address);
+        let caller = self.caller.get().map_or("", String::as_str);
+        request.header(CALLER_HEADER, caller).timeout(ANSWER).send().await.ok()
+    }
+
     /// Calls all others once.
     pub(crate) async fn look(&self, consensus: &Consensus) {
         let servers = consensus.servers();
@@ -119,6 +199,8 @@ impl Roster {
             join_all(others.map(ask)).await.into_iter().flatten().collect();
         // After a takeover a server of the old group has the same number. It counts as silent until it has rejoined.
         answers.retain(|member| member.group.zip(consensus.group()).is_none_or(|(a, b)| a == b));
+        *self.answering.lock().unwrap_or_else(PoisonError::into_inner) =
+            answers.iter().map(|member| member.server).collect();
         let (now, members) = (clock::awake(), consensus.servers().members);
         self.note(
             now,
@@ -168,8 +250,7 @@ impl Roster {
 
     /// What the server `id` says of itself, if it is the one that answers. The first release refuses the question.
     async fn ask(&self, id: ServerId, address: &str) -> Option<Member> {
-        let request = self.peers.request(api::routes::SERVER_MEMBER, address);
-        let answer = request.timeout(ANSWER).send().await.ok()?;
+        let answer = self.request(address).await?;
         if !answer.status().is_success() {
             return Some(Member {
                 server: id,
@@ -213,6 +294,16 @@ impl Roster {
             term: servers.term,
             members: servers.members.iter().map(member).collect(),
         }
+    }
+}
+
+/// Uses `address` for the server from now on, if the server was known at another IP address.
+fn note_move(consensus: &Consensus, id: ServerId, address: SocketAddr) {
+    let known = consensus.recorded_address(id).map(|it| consensus.addresses.of(id, &it));
+    let known = known.and_then(|known| known.parse::<SocketAddr>().ok());
+    if known.is_some_and(|known| known.ip() != address.ip()) && !address.ip().is_unspecified() {
+        tracing::info!(id, %address, "a config server has moved");
+        consensus.addresses.set(id, address);
     }
 }
 

@@ -67,6 +67,11 @@ fn spawn_tasks(options: &Options, services: &Services) -> Vec<JoinHandle<()>> {
         tokio::spawn(servers::tend(controller(), options.sentinel.addresses.clone())),
         tokio::spawn(rediscovery::run(controller(), cluster, options.secret.clone(), peers())),
         tokio::spawn(Arc::clone(consensus.roster()).call(consensus.clone())),
+        tokio::spawn(Arc::clone(consensus.roster()).follow_moves(
+            consensus.clone(),
+            options.listen,
+            options.seeds.clone(),
+        )),
     ];
     if let Some(programs) = &options.programs {
         tasks.push(tokio::spawn(server_programs::run(controller(), peers(), Arc::clone(programs))));

@@ -1,5 +1,5 @@
-//! The group of config servers, as its leader looks after it: changes of members end, new servers get their votes, and all of
-//! their Sentinel ports are known to all.
+//! The group of config servers, as its leader looks after it: changes of members end, new servers get their votes, and their
+//! addresses and Sentinel ports are recorded.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,6 +41,11 @@ pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<Server
         if let Err(error) = finished.await {
             tracing::warn!(%error, "a change of the config servers is not finished yet");
         }
+        for (id, address) in &members {
+            if let Err(error) = record_move(&controller, *id, address).await {
+                tracing::warn!(error, id, "the new address of a config server is not recorded yet");
+            }
+        }
         if let Some(home) = state.votes_after_failback(&controller.consensus.voters())
             && let Err(error) = controller.consensus.move_votes(home, last_index).await
         {
@@ -51,4 +56,23 @@ pub(crate) async fn tend(controller: Arc<Controller>, sentinels: BTreeMap<Server
             tracing::warn!(%error, "a config server waits for its vote");
         }
     }
+}
+
+/// Writes the address at which a server answers into the state and into Raft's membership, if either has another address.
+async fn record_move(controller: &Controller, id: ServerId, address: &str) -> Result<(), String> {
+    let consensus = &controller.consensus;
+    let Some(in_raft) = consensus.recorded_address(id) else { return Ok(()) };
+    let in_state = consensus.state().servers.get(&id).unwrap_or(&in_raft).clone();
+    if (in_raft == address && in_state == address)
+        || !consensus.roster().is_alive(id, address).await
+    {
+        return Ok(());
+    }
+    if let (Ok(from), Ok(to)) = (in_state.parse(), address.parse())
+        && from != to
+    {
+        let moved = controller.commit(&Command::MoveServer { id, from, to }).await;
+        moved.map_err(|error| error.to_string())?;
+    }
+    consensus.record_address(id, address).await.map_err(|error| error.to_string())
 }

@@ -72,7 +72,7 @@ pub struct NodeConf {
     /// The node address; port 0 lets the system choose.
     pub listen: SocketAddr,
     /// At this address clients may read from the node while it is a replica; left out: nowhere.
-    pub readers: Option<IpAddr>,
+    pub readers: Option<SocketAddr>,
     /// Where clients reach the node in every role, instead of the endpoint and of a port for readers.
     pub client: Option<SocketAddr>,
     pub config: Config,
@@ -84,6 +84,7 @@ impl NodeConf {
     pub fn parse(directives: Vec<Directive>) -> Result<NodeConf, ConfError> {
         let (own, parameters): (Vec<Directive>, Vec<Directive>) =
             directives.into_iter().partition(|line| line.name.starts_with("pollux-"));
+        let readers_port = optional(&own, "pollux-readers-port")?.unwrap_or(0);
         let owner = Owner {
             cluster: value::<ClusterId>(&own, "pollux-cluster")?,
             shard: value::<ShardId>(&own, "pollux-shard")?,
@@ -100,7 +101,8 @@ impl NodeConf {
             identity: Identity { owner, secret, credentials },
             hash_seed: value(&own, "pollux-hash-seed")?,
             listen: value(&own, "pollux-listen")?,
-            readers: optional(&own, "pollux-readers")?,
+            readers: optional::<IpAddr>(&own, "pollux-readers")?
+                .map(|ip| SocketAddr::new(ip, readers_port)),
             client: optional(&own, "pollux-client")?,
             config,
         })

@@ -86,6 +86,8 @@ capabilities! {
     ProxyHandover = "proxy-handover", [Agent, Node, Proxy];
     /// The parameter `keep-together`, and its effect in the log.
     KeyGroups = "key-groups", [Agent, Node, Proxy];
+    /// The Raft commands for a config server with a new address, and for a machine that claims the name of a host.
+    MovingHosts = "moving-hosts", [];
 }
 
 /// A set of capabilities. It is serialized as a list of names.

@@ -26,7 +26,7 @@ pub fn use_short_leases() {
 }
 
 /// The environment variable for the config servers of a new cluster, if they need one.
-pub(crate) fn variable() -> Option<(String, String)> {
+pub fn variable() -> Option<(String, String)> {
     let extra_ms = LONG.saturating_sub(SHORT).as_millis();
     (!IS_SHORT.load(Ordering::Relaxed)).then(|| (VARIABLE.to_owned(), extra_ms.to_string()))
 }

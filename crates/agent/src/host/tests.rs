@@ -19,6 +19,8 @@ fn options(dir: &Path) -> Options {
         config_servers: Vec::new(),
         binary: "pollux".into(),
         listen: [127, 0, 0, 1].into(),
+        ports: None,
+        seeds: Vec::new(),
         zone: String::new(),
         region: String::new(),
         patience: Patience::default(),

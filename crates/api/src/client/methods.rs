@@ -284,6 +284,11 @@ impl Client {
         self.call_server(address, &Request::new(HEALTH, &[], &())?, ANSWER_TIMEOUT).await
     }
 
+    /// The status from this one server, which must lead.
+    pub async fn status_at(&self, address: &str, timeout: Duration) -> Result<Status, ClientError> {
+        self.call_server(address, &Request::new(STATUS, &[], &())?, timeout).await
+    }
+
     /// Sends metrics to one server: each server stores its own copy.
     pub async fn tell_metrics(
         &self,

@@ -14,6 +14,7 @@
 
 mod answer;
 pub mod audit;
+pub mod greeting;
 mod methods;
 mod program;
 mod search;
@@ -21,7 +22,7 @@ mod takeover;
 mod target;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -30,10 +31,12 @@ use base::percent::encode_segment;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use trust::{ClientConfig, Credentials};
+use trust::{ClientConfig, Credentials, Identity, IdentityError};
 
 use crate::routes::{Call, Retry, Route};
-use crate::{ApiError, BY_HEADER, CLUSTER_HEADER, ErrorCode, MACHINE_HEADER, SECRET_HEADER};
+use crate::{
+    ApiError, BY_HEADER, CLUSTER_HEADER, ErrorCode, JoinAnswer, MACHINE_HEADER, SECRET_HEADER,
+};
 
 /// A server that does not accept a connection within this is taken for dead.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,6 +54,8 @@ const CHANGE_TURN_AWAY_TIMEOUT: Duration = Duration::from_secs(4);
 pub const LEADER_WAIT: Duration = Duration::from_secs(10);
 /// Pause before all servers are asked again.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
+/// Failed rounds after which the seeds are asked again. During an election a seed without a server would only cost time.
+const ROUNDS_BEFORE_SEEDS: u32 = 3;
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +133,10 @@ pub struct Client {
     scheme: &'static str,
     /// In the order in which they are asked: who answered last comes first, who failed last comes last.
     addresses: Mutex<VecDeque<String>>,
+    /// See [`Client::seeded`].
+    seeds: Vec<String>,
+    /// Rounds in a row that have found no leader.
+    failed_rounds: AtomicU32,
     /// The first of them has answered, and has not failed since.
     is_first_heard: AtomicBool,
     /// Looks for a server that answers before the first request.
@@ -163,6 +172,16 @@ impl Client {
         Client::make(addresses, rules, credentials.is_some(), Some((cluster, secret.to_owned())))
     }
 
+    /// For a caller that has the secret of the cluster, and no certificate.
+    pub fn joined(answer: &JoinAnswer) -> Result<Client, IdentityError> {
+        let JoinAnswer { cluster, secret, config_servers, authorities, .. } = answer.clone();
+        let credentials = match authorities.is_empty() {
+            true => None,
+            false => Some(Credentials::new(Identity { cluster, authorities, own: None })?),
+        };
+        Ok(Client::with(config_servers, cluster, &secret, credentials.as_ref()))
+    }
+
     /// Belongs to no cluster yet: it may look, and [`Client::join`]. It speaks with servers of that authority only, which a token
     /// names ([`trust::rules_for_joining`]); `None`: with servers without TLS.
     pub fn stranger(addresses: Vec<String>, authority: Option<&str>) -> Client {
@@ -195,6 +214,8 @@ impl Client {
             http,
             scheme,
             addresses,
+            seeds: Vec::new(),
+            failed_rounds: AtomicU32::new(0),
             is_first_heard: AtomicBool::new(false),
             searches: false,
             credentials,
@@ -203,6 +224,13 @@ impl Client {
             wait: Duration::ZERO,
             on_wait: None,
         }
+    }
+
+    /// Asks at these `name:port` first, and again whenever the known addresses lead nowhere: all servers may have moved.
+    #[must_use]
+    pub fn seeded(self, seeds: Vec<String>) -> Client {
+        self.add(&seeds);
+        Client { seeds, ..self }
     }
 
     /// Waits this long for a leader with each request. Without it a request fails when no server of the list leads.
@@ -376,7 +404,9 @@ impl Client {
             attempts -= 1;
             match self.ask(&address, request, patience).await {
                 Ok(Ok(answer)) => {
+                    self.add(std::slice::from_ref(&address));
                     self.prefer(&address);
+                    self.failed_rounds.store(0, Ordering::Relaxed);
                     return Ok(answer);
                 }
                 // It was not taken in.
@@ -419,6 +449,9 @@ impl Client {
                     return Err(ClientError::Unknown { address, last: error.why() });
                 }
             }
+        }
+        if self.failed_rounds.fetch_add(1, Ordering::Relaxed) >= ROUNDS_BEFORE_SEEDS {
+            self.add(&self.seeds);
         }
         match is_leaderless {
             true => Err(ClientError::Leaderless { tried }),

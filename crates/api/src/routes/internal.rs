@@ -5,11 +5,16 @@ use trust::Issued;
 
 use super::declaration::{Call, Retry, Untyped, from_agent, from_server};
 use crate::{
-    CertificateRequest, HostOrders, HostReport, MetricsReport, TopKeysAnswer, TransferReport,
+    CertificateRequest, HostOrders, HostReport, JoiningHost, MetricsReport, TopKeysAnswer,
+    TransferReport,
 };
 
 pub const SYNC: Call<HostReport, HostOrders> =
     from_agent("/v1/hosts/{host}/sync", "Report in, orders out");
+pub const CLAIM_HOST: Call<JoiningHost, ()> = from_agent(
+    "/v1/claims",
+    "A machine with an empty directory takes the name of a new or lost host",
+);
 pub const HANDOVER: Call<(), ()> =
     from_agent("/v1/hosts/{host}/handover", "The host is about to stop: move its masters")
         .retry(Retry::Never);

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, number};
+use super::at::At;
+use super::value::number;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Access {

@@ -3,7 +3,8 @@
 use api::{Severity, WebhookFormat};
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{At, duration, seconds};
+use super::at::At;
+use super::value::{duration, seconds};
 
 /// Longest time that something must be so before an alarm is raised, seconds.
 const LASTS_MAX: u64 = 86_400;

@@ -2,7 +2,8 @@
 
 use clap::Args;
 
-use super::{At, number};
+use super::at::At;
+use super::value::number;
 use crate::moment::Moment;
 
 #[derive(Debug, Args)]

@@ -6,7 +6,8 @@ use base::ShardId;
 use base::duration::parse_seconds;
 use clap::{Args, Subcommand};
 
-use super::{At, size};
+use super::at::At;
+use super::value::size;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
@@ -125,7 +126,7 @@ fn span(text: &str) -> Result<u64, String> {
 }
 
 fn span_or_off(text: &str) -> Result<u64, String> {
-    if super::keyword(text) == "off" { Ok(0) } else { span(text) }
+    if super::value::keyword(text) == "off" { Ok(0) } else { span(text) }
 }
 
 fn shard(text: &str) -> Result<ShardId, String> {

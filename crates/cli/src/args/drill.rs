@@ -3,7 +3,8 @@
 use clap::{Args, Subcommand};
 use cluster::drills::{SECONDS_MAX, SECONDS_MIN};
 
-use super::{At, duration};
+use super::at::At;
+use super::value::duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Drill {

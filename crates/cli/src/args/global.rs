@@ -3,7 +3,8 @@
 use api::GlobalToken;
 use clap::{Args, Subcommand};
 
-use super::{At, name, number, size};
+use super::at::At;
+use super::value::{name, number, size};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GlobalCommand {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::At;
+use super::at::At;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  pollux health\n  pollux health default --json\n  \

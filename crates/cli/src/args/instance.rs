@@ -7,7 +7,8 @@ use base::endpoint::VIP;
 use base::{Durability, NodeId};
 use clap::{Args, Subcommand};
 
-use super::{At, address, keyword, name, number, on_or_off, port, timeout};
+use super::at::At;
+use super::value::{address, keyword, name, number, on_or_off, port, timeout};
 use crate::moment::Moment;
 use crate::shape::{ShapeArgs, edition};
 

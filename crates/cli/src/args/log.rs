@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{LogPoint, number, size};
+use super::log_point::LogPoint;
+use super::value::{number, size};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Log {

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use super::at::At;
 use super::instance::NewInstance;
-use super::{At, number, port, size, timeout};
+use super::value::{number, port, size, timeout};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Migrate {

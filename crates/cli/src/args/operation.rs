@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::{At, number};
+use super::at::At;
+use super::value::number;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operation {

@@ -3,7 +3,8 @@
 use base::{ClusterId, Position, ShardId};
 use clap::Args;
 
-use super::{At, number, port};
+use super::at::At;
+use super::value::{number, port};
 use crate::moment::Moment;
 
 #[derive(Debug, Args)]

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::{At, number, size};
+use super::at::At;
+use super::value::{number, size};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Spec {

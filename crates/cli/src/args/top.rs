@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::At;
+use super::at::At;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  pollux top\n  pollux top default\n  pollux top --once\n  \

@@ -6,7 +6,7 @@ use api::Sha256;
 use clap::{Args, Subcommand};
 use cluster::upgrades::policy::{TIMEOUT_SECONDS, TRIAL_SECONDS, WINDOW_SECONDS};
 
-use super::At;
+use super::at::At;
 use super::value::{duration, timeout};
 
 #[derive(Debug, Args)]

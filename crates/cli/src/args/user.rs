@@ -3,7 +3,8 @@
 use api::PersonRole;
 use clap::{Args, Subcommand};
 
-use super::{At, duration, on_or_off};
+use super::at::At;
+use super::value::{duration, on_or_off};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Person {
@@ -190,7 +191,7 @@ pub(crate) struct CreateToken {
 
 fn role(text: &str) -> Result<PersonRole, String> {
     let all = [PersonRole::Viewer, PersonRole::Operator, PersonRole::Administrator];
-    let role = all.into_iter().find(|role| role.to_string() == super::keyword(text));
+    let role = all.into_iter().find(|role| role.to_string() == super::value::keyword(text));
     role.ok_or_else(|| "viewer, operator or administrator".to_owned())
 }
 

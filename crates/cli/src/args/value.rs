@@ -81,13 +81,21 @@ pub(super) fn address(text: &str) -> Result<IpAddr, String> {
 }
 
 pub(super) fn own_address(text: &str) -> Result<IpAddr, String> {
+    if text.trim().eq_ignore_ascii_case("auto") {
+        return Ok(crate::address::automatic());
+    }
     match text.trim().parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => {
             Err("one address at which other hosts reach this one, such as 10.0.0.1".into())
         }
         Ok(ip) => Ok(ip),
-        Err(_) => Err("an IP address of this host, such as 10.0.0.1".into()),
+        Err(_) => Err("an IP address of this host, such as 10.0.0.1, or `auto`".into()),
     }
+}
+
+pub(super) fn port_range(text: &str) -> Result<RangeInclusive<u16>, String> {
+    let range = text.split_once('-').and_then(|(from, to)| Some(port(from).ok()?..=port(to).ok()?));
+    range.filter(|range| range.len() >= 3).ok_or("3 or more ports, such as 7400-7999".into())
 }
 
 /// A parser of durations with a unit. The result and `range` are in seconds.

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::{At, name};
+use super::at::At;
+use super::value::name;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ZoneCommand {

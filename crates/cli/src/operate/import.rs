@@ -28,7 +28,7 @@ use super::recycle_bin::delete;
 use super::settings::warn_if_closed;
 use super::{sentinel, watch};
 use crate::args::Cutover;
-use crate::membership::{Membership, own_address};
+use crate::membership::Membership;
 use crate::out::{Trouble, say, say_json};
 
 /// Ctrl-C and SIGTERM, also one that came while nothing waited for it.
@@ -311,6 +311,6 @@ async fn until_copied(
 /// An address of this machine at which the cluster reaches it: the one from which it is reached.
 pub(super) fn reachable_ip(dir: &Path) -> Result<IpAddr> {
     let servers = Membership::of_people(dir)?.map(|host| host.config_servers).unwrap_or_default();
-    let own = servers.iter().find_map(|server| own_address(server.parse().ok()?).ok());
+    let own = servers.iter().find_map(|server| crate::address::towards(server.parse().ok()?).ok());
     Ok(own.unwrap_or(Ipv4Addr::LOCALHOST.into()))
 }

@@ -15,7 +15,7 @@ use crate::membership::{CONFIG_PORT, host_name};
 use crate::out::Trouble;
 use crate::ports::{self, Holder, Port};
 use crate::shape::Shape;
-use crate::{args, authority};
+use crate::{address, args, authority};
 
 const PORT_DEFAULT: u16 = 6379;
 /// Config servers call each other every second, and every two seconds while a host does not answer.
@@ -41,8 +41,12 @@ pub(crate) async fn prepare(
         (Found::Ours(layout), _) => {
             check_config_servers(dir, &layout)?;
             let mut layout = *layout;
+            let moved = address::after_move(layout.listen, args.listen);
+            if let Some(new) = moved {
+                layout.move_to(new);
+            }
             let is_changed = complete(dir, &mut layout, args, false)?;
-            (layout, is_changed, false)
+            (layout, is_changed || moved.is_some(), false)
         }
         (Found::Nothing | Found::Foreign { .. }, Some(planned)) => (planned, true, true),
         (Found::Nothing | Found::Foreign { .. }, None) => (plan(dir, args, params)?, true, true),
@@ -181,6 +185,10 @@ fn place(layout: &mut Layout, args: &args::Up) -> bool {
             held.clone_from(said);
             is_new = true;
         }
+    }
+    if args.ports.is_some() && args.ports != layout.ports {
+        layout.ports.clone_from(&args.ports);
+        is_new = true;
     }
     if args.dns.is_some() && args.dns != layout.dns {
         layout.dns.clone_from(&args.dns);

@@ -10,29 +10,24 @@
 //! with a failover. An `up` that was killed leaves its children running; the next one finds them.
 
 mod check;
-mod child;
 mod first;
 mod progress;
 mod regions;
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use agent::process::Spec;
 use anyhow::{Context as _, Result, bail};
 use api::client::{Client, ClientError};
 use api::{CreateLink, ErrorCode, PersonRole, Status};
 use base::clock;
-use child::{Child, News, What};
 use progress::{Console, Progress, Ready, Returns};
 use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::child::{self, Child, Failures, Interrupts, News, spec};
 use crate::layout::{self, INSTANCE, Layout};
 use crate::membership::Membership;
 use crate::out::{Trouble, say, time_of_day};
@@ -46,8 +41,6 @@ const FIRST_PERSON: &str = "admin";
 const LINK_SECONDS: u64 = 3600;
 /// A config server that has not answered by then will not.
 const CONFIG_READY: Duration = Duration::from_secs(60);
-/// A config server that was asked to end has its state on disk already.
-const CONFIG_END: Duration = Duration::from_secs(5);
 /// A child that failed so often while nothing was ready yet will fail again.
 const FAILED_STARTS_MAX: u32 = 3;
 /// The master serves for so long already: no reason to keep people waiting for its replicas.
@@ -129,31 +122,6 @@ async fn stop(sites: &mut [Site], dir: &Path) {
     say(format_args!("stopped; `pollux up{}` resumes", layout::dir_option(dir)));
 }
 
-/// Ctrl-C and SIGTERM, as often as they come.
-struct Interrupts {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    hangup: tokio::signal::unix::Signal,
-}
-
-impl Interrupts {
-    fn new() -> std::io::Result<Interrupts> {
-        Ok(Interrupts {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
-        }
-    }
-}
-
 /// Everything that runs.
 struct Site {
     dir: PathBuf,
@@ -178,22 +146,10 @@ struct ConfigServer {
     child: Child,
 }
 
-/// The ends of one child that nobody asked for.
-#[derive(Debug, Default)]
-struct Failures {
-    count: u32,
-    /// What it said last, told once.
-    why: String,
-}
-
 impl Site {
     /// Starts config servers and agent, or finds them.
     fn start(dir: PathBuf, binary: PathBuf, layout: Layout) -> Result<Site> {
-        for folder in ["log", "run"] {
-            let folder = dir.join(folder);
-            fs::create_dir_all(&folder)
-                .with_context(|| format!("cannot create {}", folder.display()))?;
-        }
+        child::create_folders(&dir)?;
         let (tell, news) = mpsc::unbounded_channel();
         let lost = layout.lost_config_servers(&dir);
         let mut config_servers = Vec::new();
@@ -310,41 +266,10 @@ impl Site {
     async fn pause(&mut self, pause: Duration) {
         let end = Instant::now() + pause;
         while let Ok(Some(news)) = timeout_at(end, self.news.recv()).await {
-            self.tell(&news);
+            self.failures.entry(news.name.clone()).or_default().report(&self.dir, &news);
         }
         // The channel ends with the last child, which `up` itself stops.
         sleep_until(end).await;
-    }
-
-    fn tell(&mut self, news: &News) {
-        let name = &news.name;
-        let failures = self.failures.entry(name.clone()).or_default();
-        match &news.what {
-            What::Started { pid } if failures.count == 0 => {
-                say(format_args!("  {name} started (pid {pid})"));
-            }
-            What::Started { pid } => tracing::info!(name, pid, "started again"),
-            What::Found { pid } => say(format_args!("  {name} still runs (pid {pid}); taken over")),
-            What::Died(exit) => {
-                failures.count += 1;
-                let log = log_file(&self.dir, name);
-                let why = agent::process::last_words(&log)
-                    .unwrap_or_else(|| format!("{exit}; see {}", log.display()));
-                if why != failures.why {
-                    let next = if child::is_final(*exit) { "" } else { "; it is started again" };
-                    say(format_args!("  {name}: {why}{next}"));
-                    failures.why = why;
-                }
-            }
-            What::CannotStart(error) => {
-                failures.count += 1;
-                let why = format!("cannot be started: {error}");
-                if why != failures.why {
-                    say(format_args!("  {name} {why}"));
-                    failures.why = why;
-                }
-            }
-        }
     }
 
     async fn wait_for_config_servers(&mut self) -> Result<()> {
@@ -465,10 +390,7 @@ impl Site {
     /// Waits for the config servers, which were told to end. Then ends the agent with its nodes.
     async fn stop(&mut self) {
         for server in &mut self.config_servers {
-            if timeout(CONFIG_END, server.child.ended()).await.is_err() {
-                server.child.end(Signal::KILL);
-                server.child.ended().await;
-            }
+            server.child.ended_soon().await;
         }
         self.agent.end(Signal::USR1);
         self.agent.ended().await;
@@ -487,21 +409,5 @@ impl Site {
             Ok(()) => say("killed"),
             Err(error) => say(format_args!("nodes and proxies may still run: {error}")),
         }
-    }
-}
-
-fn log_file(dir: &Path, name: &str) -> PathBuf {
-    dir.join("log").join(format!("{name}.log"))
-}
-
-/// A child is `pollux <args> --dir <dir>`.
-fn spec(dir: &Path, binary: &Path, name: &str, args: &[&str]) -> Spec {
-    let mut args: Vec<OsString> = args.iter().map(OsString::from).collect();
-    args.extend(["--dir".into(), dir.into()]);
-    Spec {
-        binary: binary.to_owned(),
-        args,
-        log: log_file(dir, name),
-        record: dir.join("run").join(format!("{name}.json")),
     }
 }

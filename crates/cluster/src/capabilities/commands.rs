@@ -173,6 +173,9 @@ impl Command {
                 InstanceAlarmChange::SetRule { .. } | InstanceAlarmChange::AddContact { .. },
             ) => Capability::InstanceAlarms.into(),
             Command::ChangeMigration { .. } => Capability::Migrations.into(),
+            Command::MoveServer { .. } | Command::ClaimHost { .. } => {
+                Capability::MovingHosts.into()
+            }
             Command::ChangeGlobal(_) => Capability::Regions.into(),
             Command::ChangeUpgrade(change)
                 if matches!(**change, UpgradeChange::Take(Step::ReplaceProxy { .. })) =>

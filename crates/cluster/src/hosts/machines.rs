@@ -3,6 +3,7 @@
 //!
 //! Agents of older versions name no identity. They speak for their host as long as no other machine had its name.
 
+use api::EventKind;
 use base::UnixMs;
 
 use crate::hosts::model::{Machine, Speaker};
@@ -47,6 +48,15 @@ impl State {
                 let event = self.admit_host(at, invite, host, place)?;
                 self.machines.insert(host.clone(), Machine { id: machine.clone(), is_successor });
                 Ok(event)
+            }
+            Command::ClaimHost { host, place, machine } => {
+                let is_successor =
+                    self.hosts.contains_key(host) || self.removed_hosts.contains(host);
+                let joined = self.insert_host(at, host, place)?;
+                self.machines.insert(host.clone(), Machine { id: machine.clone(), is_successor });
+                let message = format!("host {host} is back with an empty directory");
+                Ok(joined
+                    .or_else(|| Some(self.leave_event(at, EventKind::HostJoined, None, message))))
             }
             other => unreachable!("{other:?} is about no machine"),
         }

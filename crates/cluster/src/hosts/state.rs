@@ -40,9 +40,7 @@ impl State {
         if self.removed_hosts.iter().any(|removed| removed == name) {
             return Err(Rejected::Conflict(format!("host {name} was removed")));
         }
-        if self.hosts.len() >= HOSTS_COUNT_MAX {
-            return Err(Rejected::Conflict(format!("{HOSTS_COUNT_MAX} hosts have joined already")));
-        }
+        self.check_room(name)?;
         self.hosts.insert(name.to_owned(), Host { place: place.clone(), draining: false });
         let message = match place.zone.as_str() {
             "" => format!("host {name} joined"),
@@ -61,6 +59,17 @@ impl State {
         place: &Place,
     ) -> Result<Option<u64>, Rejected> {
         self.check_admission(at, invite, name)?;
+        self.insert_host(at, name, place)
+    }
+
+    /// Adds the host even if a host of this name was removed, or updates the place of a known host.
+    pub(super) fn insert_host(
+        &mut self,
+        at: UnixMs,
+        name: &str,
+        place: &Place,
+    ) -> Result<Option<u64>, Rejected> {
+        self.check_room(name)?;
         self.removed_hosts.retain(|removed| removed != name);
         match self.hosts.get_mut(name) {
             Some(known) => {
@@ -84,6 +93,10 @@ impl State {
         if !self.is_vacant(name) {
             return Err(Rejected::Conflict(format!("there is a host {name} that has nodes")));
         }
+        self.check_room(name)
+    }
+
+    fn check_room(&self, name: &str) -> Result<(), Rejected> {
         if !self.hosts.contains_key(name) && self.hosts.len() >= HOSTS_COUNT_MAX {
             return Err(Rejected::Conflict(format!("{HOSTS_COUNT_MAX} hosts have joined already")));
         }
@@ -195,6 +208,15 @@ impl State {
                 self.servers_made = self.servers_made.max(*id);
                 let message = format!("config server {id} was removed");
                 Ok(Some(self.leave_event(at, EventKind::ServerRemoved, None, message)))
+            }
+            Command::MoveServer { id, from, to } => {
+                self.servers.entry(*id).and_modify(|address| *address = to.to_string());
+                if let Some(sentinel) = self.sentinels.get_mut(id).filter(|it| it.ip() == from.ip())
+                {
+                    sentinel.set_ip(to.ip());
+                }
+                let message = format!("config server {id} moved from {from} to {to}");
+                Ok(Some(self.leave_event(at, EventKind::ServerAdded, None, message)))
             }
             Command::NoteSentinels { sentinels } => {
                 self.sentinels.extend(sentinels);

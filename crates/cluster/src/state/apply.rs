@@ -36,9 +36,9 @@ impl State {
             | Command::InviteHosts { .. }
             | Command::UseInvite { .. }
             | Command::WithdrawInvite { .. } => self.change_invites(at, command),
-            Command::AdmitMachine { .. } | Command::NoteMachine { .. } => {
-                self.change_machines(at, command)
-            }
+            Command::AdmitMachine { .. }
+            | Command::ClaimHost { .. }
+            | Command::NoteMachine { .. } => self.change_machines(at, command),
             Command::AddNode { .. }
             | Command::RetireNode { .. }
             | Command::ForgetNode { .. }
@@ -58,6 +58,7 @@ impl State {
             }
             Command::NumberServer { .. }
             | Command::ForgetServer { .. }
+            | Command::MoveServer { .. }
             | Command::NoteSentinels { .. } => self.change_servers(at, command),
             Command::CreateInstance { .. } => self.create_instance(at, command),
             Command::CreateCluster { .. } => self.create_cluster(at, command),

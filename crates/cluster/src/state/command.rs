@@ -527,6 +527,18 @@ pub enum Command {
         #[serde(with = "crate::as_json")]
         change: MigrationChange,
     },
+    /// A config server has another address.
+    MoveServer {
+        id: u64,
+        from: SocketAddr,
+        to: SocketAddr,
+    },
+    /// A machine with an empty directory becomes this host. The nodes of a former machine stay, and fetch their data again.
+    ClaimHost {
+        host: String,
+        place: Place,
+        machine: String,
+    },
 }
 
 /// What applying a command did.

@@ -56,6 +56,30 @@ impl Consensus {
         self.in_turn(async { change.await.map(drop).map_err(unconfirmed) }).await
     }
 
+    /// The address that Raft's membership has for the server.
+    pub(crate) fn recorded_address(&self, id: ServerId) -> Option<String> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        Some(metrics.membership_config.membership().get_node(&id)?.addr.clone())
+    }
+
+    /// Writes the new address of a member into Raft's membership.
+    pub(crate) async fn record_address(
+        &self,
+        id: ServerId,
+        address: &str,
+    ) -> Result<(), ChangeError> {
+        self.in_turn(async {
+            // `SetNodes` would add a server that was removed meanwhile.
+            if self.recorded_address(id).is_none_or(|recorded| recorded == address) {
+                return Ok(());
+            }
+            let change = ChangeMembers::SetNodes([(id, BasicNode::new(address))].into());
+            self.raft.change_membership(change, true).await.map(drop).map_err(unconfirmed)
+        })
+        .await
+    }
+
     /// Gives votes to learners, when it is time for that. Called by the leader now and then.
     ///
     /// `needed`: the end of the log a moment ago. A learner must hold all of that: a few missing entries may be megabytes, and

@@ -4,6 +4,7 @@
 //!   propose(command) --> log.rs (redb, fsync) --> net.rs (to the others) --> majority --> machine.rs (State)
 //! ```
 
+mod addresses;
 mod identity;
 mod log;
 mod machine;
@@ -17,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use addresses::Addresses;
 use api::Capabilities;
 use axum::body::Bytes;
 use base::{ClusterId, clock};
@@ -161,6 +163,7 @@ pub(crate) struct Consensus {
     identity: Arc<Identity>,
     first_vote: FirstVote,
     roster: Arc<Roster>,
+    pub(crate) addresses: Addresses,
     /// As configured; Raft's own list takes its place once it is known.
     members: BTreeMap<ServerId, String>,
     /// Raft refuses a change of the group while another one is under way, so they wait for each other here.
@@ -204,7 +207,8 @@ impl Consensus {
         let (state, closing) = (machine.watch(), store.closing());
         let own_id = identity.server();
         let roster = Arc::new(Roster::new(peers.clone()));
-        let network = net::Network::new(Arc::clone(&identity), peers);
+        let addresses = Addresses::default();
+        let network = net::Network::new(Arc::clone(&identity), peers, addresses.clone());
         let config = Config {
             cluster_name: cluster.to_string(),
             heartbeat_interval: HEARTBEAT_MS,
@@ -262,6 +266,7 @@ impl Consensus {
             identity,
             first_vote,
             roster,
+            addresses,
             members,
             changes,
             suspension,
@@ -293,7 +298,7 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         let nodes = metrics.membership_config.nodes();
         let mut members: BTreeMap<ServerId, String> =
-            nodes.map(|(id, node)| (*id, node.addr.clone())).collect();
+            nodes.map(|(id, node)| (*id, self.addresses.of(*id, &node.addr))).collect();
         if members.is_empty() {
             members.clone_from(&self.members);
         }

@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::identity::{Identity, Misdirected};
-use super::{Raft, ServerId, Snapshot, SnapshotMeta, TypeConfig, Vote};
+use super::{Addresses, Raft, ServerId, Snapshot, SnapshotMeta, TypeConfig, Vote};
 use crate::peers::Peers;
 
 /// Largest body of a Raft message, bytes: a snapshot of the state of a large cluster.
@@ -74,11 +74,12 @@ pub(crate) struct Network {
     peers: Peers,
     identity: Arc<Identity>,
     answers: LastAnswers,
+    addresses: Addresses,
 }
 
 impl Network {
-    pub(crate) fn new(identity: Arc<Identity>, peers: Peers) -> Network {
-        Network { peers, identity, answers: LastAnswers::default() }
+    pub(crate) fn new(identity: Arc<Identity>, peers: Peers, addresses: Addresses) -> Network {
+        Network { peers, identity, answers: LastAnswers::default(), addresses }
     }
 }
 
@@ -109,8 +110,8 @@ impl Peer {
         let body = postcard::to_allocvec(request)
             .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         let patience = option.hard_ttl() + transfer_time_max(body.len());
-        let request =
-            self.network.peers.call(Method::POST, &self.address, &format!("/v1/raft/{path}"));
+        let address = self.network.addresses.of(self.target, &self.address);
+        let request = self.network.peers.call(Method::POST, &address, &format!("/v1/raft/{path}"));
         let request = self
             .network
             .identity
@@ -146,7 +147,7 @@ impl Peer {
             false => RPCError::Unreachable(Unreachable::new(&error)),
         })?;
         if !status.is_success() {
-            let text = format!("{}: {status}, {}", self.address, String::from_utf8_lossy(&body));
+            let text = format!("{address}: {status}, {}", String::from_utf8_lossy(&body));
             return Err(RPCError::Unreachable(Unreachable::new(&AnyError::error(text))));
         }
         postcard::from_bytes(&body).map_err(|error| RPCError::Network(NetworkError::new(&error)))

@@ -40,6 +40,10 @@ pub(super) async fn backup(State(app): State<App>) -> Result<Json<String>, Failu
 /// Others were founded from a backup or by a takeover, because this server was taken for lost.
 pub(super) async fn superseded(State(app): State<App>, body: Bytes) -> Result<Json<()>, Failure> {
     let told: Successors = parse(&body)?;
+    // A member may have moved to the address of a lost server.
+    if told.group.is_some() && told.group == app.controller.consensus.group() {
+        return Err(ApiError::new(ErrorCode::Conflict, "this server belongs to that group").into());
+    }
     if let Some(new) = told.rejoin {
         return Ok(Json(takeover::rejoin(&app, new)?));
     }

@@ -96,6 +96,7 @@ pub(super) async fn sync(
                 .chain(removals(state, &report))
                 .collect(),
             proxies: proxy_orders(state, &host),
+            address: state.hosts.get(&host).and_then(|host| host.place.address),
             routed: cluster::mastership::routed::addresses(state, &host),
             proxy_vips: cluster::mastership::routed::proxy_vips(state, &host),
             routes: maps.new,
@@ -295,7 +296,7 @@ pub(super) async fn remove(
 
 /// Nobody's word stands against what is seen: a host that reports is not lost, and a master there may write as long as its
 /// lease runs, or its replicas hear it.
-fn check_lost(app: &App, host: &str) -> Result<(), ApiError> {
+pub(super) fn check_lost(app: &App, host: &str) -> Result<(), ApiError> {
     let (silent_ms, may_write) = app.controller.with(|state, observed, now| {
         let may_write = state.shards.values().any(|shard| {
             let holder = shard.mastership.holder().and_then(|(node, _)| state.nodes.get(&node));

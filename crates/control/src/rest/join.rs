@@ -12,7 +12,7 @@ use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use base::{UnixMs, clock, hex};
-use cluster::hosts::model::Invite;
+use cluster::hosts::model::{Invite, Speaker};
 use cluster::orders::trust_order;
 use cluster::state::{Command, HOSTS_COUNT_MAX};
 use sha2::{Digest as _, Sha256};
@@ -20,7 +20,7 @@ use trust::PIN_DIGITS;
 
 use super::app::App;
 use super::failure::{Failure, parse};
-use super::hosts::machine_of;
+use super::hosts::{check_lost, machine_of};
 use crate::changes::commit::{commit, not_proposed};
 
 /// A machine that has joined keeps its name for so long without a report, ms: it has to start its agent and get a certificate first.
@@ -97,6 +97,32 @@ pub(super) async fn join(
         sentinel_password: app.sentinel_password.as_deref().map(str::to_owned),
         authorities: app.controller.with(|state, _, _| state.trust.certificates())?,
     }))
+}
+
+/// Gives a name to a machine that has the cluster's secret and an empty directory.
+///
+/// The first report of that machine proves the death of all nodes of the host, so a former machine must be lost.
+pub(super) async fn claim(
+    State(app): State<App>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Json<()>, Failure> {
+    let JoiningHost { name: host, place } = parse(&body)?;
+    check_names(&host, [&place.zone, &place.region])?;
+    let nameless = || ApiError::new(ErrorCode::Invalid, "the request names no machine");
+    let machine = machine_of(&headers).ok_or_else(nameless)?.to_owned();
+    let _one_at_a_time = app.admissions.lock().await;
+    let (is_known, speaker) = app.controller.with(|state, _, _| {
+        (state.hosts.contains_key(&host), state.speaker(&host, Some(&machine)))
+    })?;
+    if speaker == Speaker::Known {
+        return Ok(Json(()));
+    }
+    if is_known && check_lost(&app, &host).is_err() {
+        return Err(taken(format!("another machine is host {host}, and may be alive")).into());
+    }
+    commit(&app.controller, Command::ClaimHost { host, place, machine }).await?;
+    Ok(Json(()))
 }
 
 /// By this a new host knows the cluster before it says its token.

@@ -11,11 +11,14 @@ use super::app::App;
 use super::failure::Failure;
 use super::listener::Caller;
 use crate::consensus::{Envelope, ServeError};
-use crate::roster::{LEVEL_OF_0_2, Member};
+use crate::roster::{CALLER_HEADER, LEVEL_OF_0_2, Member};
 
 /// Which server this is, and what it understands.
-pub(super) async fn member(State(app): State<App>) -> Json<Member> {
+pub(super) async fn member(State(app): State<App>, headers: HeaderMap) -> Json<Member> {
     let consensus = &app.controller.consensus;
+    if let Some(Ok(caller)) = headers.get(CALLER_HEADER).map(|value| value.to_str()) {
+        consensus.roster().note_caller(caller);
+    }
     let server = consensus.servers().own_id;
     let last_index = Some(consensus.last_index());
     Json(Member {

@@ -66,6 +66,12 @@ async fn make_way(app: &App, address: &str) -> Result<(), Failure> {
             let text = format!("there is a config server at {address} already, and it is alive");
             return Err(ApiError::new(ErrorCode::Exists, text).into());
         }
+        if members.get(&id).is_some_and(|current| current != address) {
+            let text = format!("config server {id} has just left {address}");
+            return Err(ApiError::new(ErrorCode::Conflict, text)
+                .hint("ask again in a moment")
+                .into());
+        }
         tracing::warn!(id, address, "a config server lost its disk; another one takes its place");
         take_out(app, id).await?;
     }

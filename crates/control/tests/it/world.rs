@@ -39,6 +39,7 @@ pub(crate) fn options(dir: &Path, server_id: u64, ports: &[u16]) -> Options {
         listen,
         server_id,
         members,
+        seeds: Vec::new(),
         cluster: CLUSTER,
         secret: SECRET.into(),
         authority: Some(authority_file(parent)),

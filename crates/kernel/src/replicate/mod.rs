@@ -166,7 +166,7 @@ impl Replication {
         identity: Identity,
         directory: Directory,
         listener: NodeListener,
-        readers: Option<IpAddr>,
+        readers: Option<SocketAddr>,
         wake: Wake,
     ) -> Replication {
         let node_directory = directory.path().parent().unwrap_or(directory.path());

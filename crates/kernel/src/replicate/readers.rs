@@ -4,9 +4,9 @@
 //! replica of Redis. Each change of role closes it with its clients, so that nobody goes on with a node that has become
 //! something else; it comes back at the same port for as long as the process lives.
 //!
-//! The system chooses the port, unless the node has a client address of its own in every role (`sharded`).
+//! The agent or the system chooses the port, unless the node has a client address of its own in every role (`sharded`).
 
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 
 use base::Tick;
 use net::{Driver, ListenerId};
@@ -22,8 +22,8 @@ const FIXED_RETRY_MS: u64 = 100;
 
 #[derive(Debug)]
 pub(super) struct Readers {
-    /// Where the system may choose a port; `None`: clients read only at an address that is fixed.
-    ip: Option<IpAddr>,
+    /// The address from node.conf; with port 0 the system chooses. `None`: clients read only at an address that is fixed.
+    configured: Option<SocketAddr>,
     /// That of the node in every role: no other one will do.
     fixed: Option<SocketAddr>,
     /// `None`: this instance has none. Port 0 until the system has chosen one.
@@ -37,10 +37,9 @@ pub(super) struct Readers {
 }
 
 impl Readers {
-    pub(super) fn new(ip: Option<IpAddr>) -> Readers {
-        let address = ip.map(|ip| SocketAddr::new(ip, 0));
+    pub(super) fn new(address: Option<SocketAddr>) -> Readers {
         Readers {
-            ip,
+            configured: address,
             fixed: None,
             address,
             listener: None,
@@ -50,11 +49,11 @@ impl Readers {
         }
     }
 
-    /// Listens at this address from the next turn on; `None`: wherever the system finds a port.
+    /// Listens at this address from the next turn on; `None`: at the configured address.
     pub(super) fn fix(&mut self, address: Option<SocketAddr>) {
         if self.fixed != address {
             self.fixed = address;
-            self.address = address.or(self.ip.map(|ip| SocketAddr::new(ip, 0)));
+            self.address = address.or(self.configured);
             self.tried = None;
         }
     }
@@ -104,8 +103,8 @@ impl Readers {
                     tracing::warn!(%address, %error, "clients cannot read from this replica");
                 }
                 if self.fixed.is_none() {
-                    // Somebody else took the port meanwhile: any other will do.
-                    self.address = Some(SocketAddr::new(address.ip(), 0));
+                    // Another process has taken the port. With port 0 the system chooses again.
+                    self.address = self.configured;
                 }
             }
         }

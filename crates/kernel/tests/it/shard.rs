@@ -71,7 +71,7 @@ pub(crate) fn conf(node: u32, parameters: &[(&str, &str)]) -> NodeConf {
         },
         hash_seed: 0,
         listen: "127.0.0.1:0".parse().unwrap(),
-        readers: Some([127, 0, 0, 1].into()),
+        readers: Some(([127, 0, 0, 1], 0).into()),
         client: None,
         config,
     }

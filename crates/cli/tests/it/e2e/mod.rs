@@ -12,6 +12,7 @@ mod drills;
 mod durability;
 mod failover;
 mod full_sync;
+mod host_run;
 mod hosts;
 mod import;
 mod import_operation;

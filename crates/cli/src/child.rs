@@ -1,24 +1,33 @@
-//! A child of `up`: started, or found running after an earlier `up` was killed; started again whenever
+//! A child of `up` or `host run`: started, or found running after its parent was killed; started again whenever
 //! it dies, until it is told to end.
 
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::process::{Exit, LOG_BYTES_MAX, Process, Spec, rotate_log};
+use anyhow::{Context as _, Result};
 use api::Backoff;
 use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, interval, sleep, timeout};
+
+use crate::out::say;
 
 /// The pause before a restart, from the second exit in a row on. The first restart has no pause.
 const BACKOFF: Backoff = Backoff { first_ms: 200, max_ms: 5_000 };
 /// A child that lived this long was not a failed start.
 const SETTLED: Duration = Duration::from_secs(10);
 
+/// A config server that was asked to end has its state on disk already.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the log of a child that runs is looked at: it must not grow for years.
 const LOOK_AT_LOG: Duration = Duration::from_secs(5);
 
-/// What `up` wants of a child.
+/// What the parent wants of a child.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Wish {
     Run,
@@ -81,6 +90,14 @@ impl Child {
             tracing::error!(%error, "supervisor of a child failed");
         }
         self.task = None;
+    }
+
+    /// As [`Child::ended`], but kills a child that takes long.
+    pub(crate) async fn ended_soon(&mut self) {
+        if timeout(END_TIMEOUT, self.ended()).await.is_err() {
+            self.end(Signal::KILL);
+            self.ended().await;
+        }
     }
 }
 
@@ -182,8 +199,99 @@ impl Keeper {
         }
     }
 
-    /// Nobody listens any more when `up` itself ends.
+    /// Nobody listens any more when the parent itself ends.
     fn tell(&self, what: What) {
         let _ = self.news.send(News { name: self.name.clone(), what });
+    }
+}
+
+/// The ends of one child that nobody asked for.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    pub(crate) count: u32,
+    /// What it said last, told once.
+    pub(crate) why: String,
+}
+
+impl Failures {
+    /// Prints the news of a child, but a repeated failure only once.
+    pub(crate) fn report(&mut self, dir: &Path, news: &News) {
+        let name = &news.name;
+        match &news.what {
+            What::Started { pid } if self.count == 0 => {
+                say(format_args!("  {name} started (pid {pid})"));
+            }
+            What::Started { pid } => tracing::info!(name, pid, "started again"),
+            What::Found { pid } => say(format_args!("  {name} still runs (pid {pid}); taken over")),
+            What::Died(exit) => {
+                self.count += 1;
+                let log = log_file(dir, name);
+                let why = agent::process::last_words(&log)
+                    .unwrap_or_else(|| format!("{exit}; see {}", log.display()));
+                if why != self.why {
+                    let next = if is_final(*exit) { "" } else { "; it is started again" };
+                    say(format_args!("  {name}: {why}{next}"));
+                    self.why = why;
+                }
+            }
+            What::CannotStart(error) => {
+                self.count += 1;
+                let why = format!("cannot be started: {error}");
+                if why != self.why {
+                    say(format_args!("  {name} {why}"));
+                    self.why = why;
+                }
+            }
+        }
+    }
+}
+
+/// Ctrl-C and SIGTERM, as often as they come.
+pub(crate) struct Interrupts {
+    interrupt: tokio::signal::unix::Signal,
+    terminate: tokio::signal::unix::Signal,
+    hangup: tokio::signal::unix::Signal,
+}
+
+impl Interrupts {
+    pub(crate) fn new() -> std::io::Result<Interrupts> {
+        Ok(Interrupts {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.hangup.recv() => {}
+        }
+    }
+}
+
+/// Creates the folders for the logs and the process records of children.
+pub(crate) fn create_folders(dir: &Path) -> Result<()> {
+    for folder in ["log", "run"].map(|name| dir.join(name)) {
+        fs::create_dir_all(&folder)
+            .with_context(|| format!("cannot create {}", folder.display()))?;
+    }
+    Ok(())
+}
+
+fn log_file(dir: &Path, name: &str) -> PathBuf {
+    dir.join("log").join(format!("{name}.log"))
+}
+
+/// A child is `pollux <args> --dir <dir>`.
+pub(crate) fn spec(dir: &Path, binary: &Path, name: &str, args: &[&str]) -> Spec {
+    let mut args: Vec<OsString> = args.iter().map(OsString::from).collect();
+    args.extend(["--dir".into(), dir.into()]);
+    Spec {
+        binary: binary.to_owned(),
+        args,
+        log: log_file(dir, name),
+        record: dir.join("run").join(format!("{name}.json")),
     }
 }

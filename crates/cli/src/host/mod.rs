@@ -1,0 +1,322 @@
+//! `pollux host run`: one command for every host of a cluster.
+//!
+//! ```text
+//!   directory belongs to a cluster? --no--> greet the peers --> one has a cluster ---------> claim the name
+//!          | yes                                   `--> all are empty: the first founds --------^    |
+//!          v                                                                                         |
+//!   run the agent, and on a peer a config server <---------------------------------------------------'
+//! ```
+//!
+//! Each step is taken from the state of the directory and of the cluster, so the process may die between any two steps.
+//! `decide` has the rules, and `directory` the files.
+
+mod decide;
+mod directory;
+mod loopback;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use api::client::Client;
+use api::client::greeting::{CONFIG_PORT, Greeting, HOST_PORT, JoinSecret};
+use api::{ClusterStatus, HostStatus, HostWord, JoinAnswer, Status, majority, routes};
+use base::clock;
+use directory::Directory;
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::child::{self, Child, Failures, Interrupts, News, What};
+use crate::config_server::ConfigServer;
+use crate::out::{Trouble, say, time_of_day, with_causes};
+use crate::{args, layout};
+
+const AGENT: &str = "agent";
+const CONFIG: &str = "config";
+const STEP_PAUSE: Duration = Duration::from_millis(500);
+/// How long a host that stops waits for an election, to learn whether it is being drained.
+const LEADER_WAIT: Duration = Duration::from_secs(3);
+
+/// Runs until SIGTERM or Ctrl-C.
+pub(crate) async fn run(args: args::RunHost) -> Result<()> {
+    crate::roles::check_kernel()?;
+    let mut interrupts = Interrupts::new().context("cannot wait for signals")?;
+    let secret = Arc::new(JoinSecret::read(&args.secret_file).map_err(|error| {
+        let remedy = "make the file with `openssl rand -hex 32`, and copy it to every host";
+        Trouble::usage(format!("--secret-file: {error}"), remedy)
+    })?);
+    let address = SocketAddr::new(args.listen, HOST_PORT);
+    let listener =
+        TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
+    let mut host = Host::open(args, Arc::clone(&secret))?;
+    let (greeting, readiness) = (host.greeting.subscribe(), host.readiness.subscribe());
+    tokio::spawn(control::HostPort { secret, greeting, readiness }.serve(listener));
+    if host.position.is_some() {
+        tokio::spawn(loopback::forward(host.server_address()));
+    }
+    tokio::select! {
+        () = host.serve() => {}
+        () = interrupts.next() => {}
+    }
+    tokio::select! {
+        () = host.stop() => Ok(()),
+        () = interrupts.next() => host.kill().await,
+    }
+}
+
+struct Host {
+    directory: Directory,
+    binary: PathBuf,
+    secret: Arc<JoinSecret>,
+    /// The position of this host in `--peers`.
+    position: Option<usize>,
+    /// With the time of its start.
+    agent: Option<(Child, Instant)>,
+    /// With its number.
+    server: Option<(Child, u64)>,
+    /// Exists while the agent does.
+    client: Option<Arc<Client>>,
+    news: (mpsc::UnboundedSender<News>, mpsc::UnboundedReceiver<News>),
+    failures: BTreeMap<String, Failures>,
+    greeting: watch::Sender<Greeting>,
+    readiness: watch::Sender<Result<(), String>>,
+}
+
+impl Host {
+    fn open(args: args::RunHost, secret: Arc<JoinSecret>) -> Result<Host> {
+        let directory = Directory::open(args)?;
+        let Directory { name, args, path, .. } = &directory;
+        let position = decide::position(&args.peers, name, args.listen);
+        let version = env!("CARGO_PKG_VERSION");
+        say(format_args!("pollux {version}: host {name} at {} in {}", args.listen, path.display()));
+        let greeting = Greeting { host: name.clone(), position, cluster: directory.cluster()? };
+        Ok(Host {
+            directory,
+            binary: std::env::current_exe().context("cannot find the program's own file")?,
+            secret,
+            position,
+            agent: None,
+            server: None,
+            client: None,
+            news: mpsc::unbounded_channel(),
+            failures: BTreeMap::new(),
+            greeting: watch::Sender::new(greeting),
+            readiness: watch::Sender::new(Err("the host is starting".to_owned())),
+        })
+    }
+
+    async fn serve(&mut self) {
+        loop {
+            let outcome = self.step().await;
+            self.set_readiness(outcome.map_err(|error| with_causes(&error)));
+            sleep(STEP_PAUSE).await;
+        }
+    }
+
+    fn set_readiness(&self, new: Result<(), String>) {
+        if self.readiness.send_replace(new.clone()) != new {
+            log(&new.map_or_else(|why| format!("not ready: {why}"), |()| "ready".to_owned()));
+        }
+    }
+
+    /// Takes the next step towards a complete host. The error says why the host is not ready.
+    async fn step(&mut self) -> Result<()> {
+        self.take_news().await?;
+        self.start_children()?;
+        let cluster = self.directory.cluster()?;
+        self.greeting.send_modify(|greeting| greeting.cluster.clone_from(&cluster));
+        let (Some(client), Some(cluster), Some((_, since))) =
+            (self.client.clone(), cluster.clone(), &self.agent)
+        else {
+            self.enter(cluster).await?;
+            bail!("the host is joining");
+        };
+        let age = since.elapsed();
+        let (status, servers) = view(&client).await.context("no leading config server answers")?;
+        self.tend_server(&client, cluster, &status, &servers).await?;
+        if let Some((_, id)) = self.server.as_ref().filter(|_| self.position.is_some()) {
+            decide::check_server(&servers, *id, age)?;
+        }
+        decide::check_copies(&status, &self.directory.name, age)
+    }
+
+    /// Prints the news of the children. A host that the cluster has removed starts again as a new host.
+    async fn take_news(&mut self) -> Result<()> {
+        while let Ok(news) = self.news.1.try_recv() {
+            if matches!(news.what, What::Died(exit) if child::is_final(exit)) {
+                self.stop_agent().await;
+                let folder = self.directory.set_agent_aside()?;
+                log(&format!(
+                    "this host was removed or replaced; its files are in {}",
+                    folder.display()
+                ));
+            } else {
+                self.failures
+                    .entry(news.name.clone())
+                    .or_default()
+                    .report(&self.directory.path, &news);
+            }
+        }
+        Ok(())
+    }
+
+    fn start_children(&mut self) -> Result<()> {
+        let dir = &self.directory.path;
+        let start = |role| {
+            let spec = child::spec(dir, &self.binary, role, &[role, "--detach"]);
+            Child::supervise(role, spec, self.news.0.clone())
+        };
+        if self.server.is_none()
+            && let Some(server) = self.directory.prepare_server()?
+        {
+            self.server = Some((start(CONFIG), server));
+        }
+        if self.agent.is_none()
+            && let Some(membership) = self.directory.prepare_agent()?
+        {
+            self.client = Some(Arc::new(membership.client(dir)?));
+            self.agent = Some((start(AGENT), Instant::now()));
+        }
+        Ok(())
+    }
+
+    /// Finds or founds the cluster unless it is `known`, and claims the name of this host there.
+    async fn enter(&self, known: Option<JoinAnswer>) -> Result<()> {
+        let Directory { args, path, .. } = &self.directory;
+        let found = match known {
+            Some(known) => Some(known),
+            None => {
+                let greetings =
+                    join_all(args.peers.iter().map(|peer| self.secret.greet(peer))).await;
+                decide::cluster(&args.peers, greetings, self.position)?
+            }
+        };
+        let Some(cluster) = found else {
+            ConfigServer::found(path, self.server_address())?.save(path)?;
+            log("all peers are empty: this host founds the cluster");
+            return Ok(());
+        };
+        let machine = agent::machine_id(&layout::agent_dir(path))?;
+        let client = Client::joined(&cluster)?.of_machine(machine);
+        client.call(routes::CLAIM_HOST, &[], &self.directory.joining()).await?;
+        self.directory.join(cluster)
+    }
+
+    /// Gives up a config server that the cluster has removed, and adds a config server if this peer has none.
+    async fn tend_server(
+        &mut self,
+        client: &Client,
+        cluster: JoinAnswer,
+        status: &Status,
+        servers: &ClusterStatus,
+    ) -> Result<()> {
+        if let Some((_, id)) = self.server
+            && servers.members.iter().all(|member| member.id != id)
+        {
+            self.stop_server().await;
+            let folder = self.directory.set_server_aside()?;
+            log(&format!("config server {id} was removed; its files are in {}", folder.display()));
+        }
+        if self.server.is_some() || self.position.is_none() {
+            return Ok(());
+        }
+        let Directory { args, path, .. } = &self.directory;
+        if servers.members.len() >= args.peers.len() {
+            let lost = decide::lost_server(servers, &status.hosts);
+            let lost =
+                lost.context("this peer has no config server, and none is known to be lost")?;
+            client.remove_server(lost).await?;
+            log(&format!("this host replaces config server {lost}"));
+        }
+        let cluster = JoinAnswer { config_servers: client.servers(), ..cluster };
+        ConfigServer::add(path, cluster, self.server_address(), None).await?.save(path)?;
+        bail!("the config server is joining")
+    }
+
+    fn server_address(&self) -> SocketAddr {
+        SocketAddr::new(self.directory.args.listen, CONFIG_PORT)
+    }
+
+    /// The agent ends first, because the handover of its masters may need the vote of this config server.
+    async fn stop(&mut self) {
+        self.set_readiness(Err("the host is stopping".to_owned()));
+        let limit = Duration::from_secs(self.directory.args.drain_timeout);
+        if timeout(limit, self.await_drain()).await.is_err() {
+            log("the drain is not complete; the remaining nodes keep their data in this directory");
+        }
+        self.stop_agent().await;
+        self.stop_server().await;
+        log("stopped");
+    }
+
+    async fn await_drain(&self) {
+        let Some(client) = &self.client else { return };
+        let is_draining = |host: &HostStatus| {
+            let is_empty =
+                host.nodes.is_empty() && host.retired.is_empty() && host.proxies.is_empty();
+            host.name == self.directory.name && host.state == HostWord::Draining && !is_empty
+        };
+        // A drain that was seen once is awaited also without a leader.
+        let mut deadline = Some(Instant::now() + LEADER_WAIT);
+        while deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            match client.hosts().await {
+                Ok(hosts) if !hosts.iter().any(is_draining) => return,
+                Ok(_) => {
+                    self.set_readiness(Err("the host stops when its drain is complete".to_owned()));
+                    deadline = None;
+                }
+                Err(_) => {}
+            }
+            sleep(STEP_PAUSE).await;
+        }
+    }
+
+    async fn stop_agent(&mut self) {
+        if let Some((agent, _)) = &mut self.agent {
+            agent.end(Signal::USR1);
+            agent.ended().await;
+        }
+        (self.agent, self.client) = (None, None);
+    }
+
+    async fn stop_server(&mut self) {
+        if let Some((server, _)) = &mut self.server {
+            server.end(Signal::TERM);
+            server.ended_soon().await;
+        }
+        self.server = None;
+    }
+
+    async fn kill(&mut self) -> Result<()> {
+        let children = [self.agent.take().map(|it| it.0), self.server.take().map(|it| it.0)];
+        for mut child in children.into_iter().flatten() {
+            child.end(Signal::KILL);
+            child.ended().await;
+        }
+        let dir = &self.directory.path;
+        let killed =
+            agent::kill_all(&self.binary, &layout::nodes_dir(dir), &layout::proxies_dir(dir)).await;
+        killed.context("nodes and proxies may still run")
+    }
+}
+
+/// The cluster as its leader sees it. A follower or a leader without a majority may not know of a new config server.
+async fn view(client: &Client) -> Option<(Status, ClusterStatus)> {
+    let (status, servers) = (client.status().await.ok()?, client.cluster().await.ok()?);
+    if servers.leader != Some(servers.server) || majority::losses_left(&servers).is_none() {
+        client.turn_away();
+        return None;
+    }
+    client.learn(&Vec::from_iter(servers.members.iter().map(|member| member.address.clone())));
+    Some((status, servers))
+}
+
+fn log(text: &str) {
+    say(format_args!("{} {text}", time_of_day(clock::unix_ms().0)));
+}

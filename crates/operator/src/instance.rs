@@ -1,0 +1,304 @@
+//! Makes an instance match its `PolluxInstance`. Each step may be repeated.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::client::Client;
+use api::progress::{self, Progress};
+use api::{
+    ChangeBackupPolicy, ChangeInstance, CreateInstance, ErrorCode, HOST_BIND, InstanceStatus,
+    ScaleRequest, StateWord, Status,
+};
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use kube::runtime::controller::Action;
+use kube::runtime::finalizer::{self, Event};
+
+use crate::context::{self, Context, Error, LATER, SOON};
+use crate::resources::{
+    BackupSpec, Condition, InstanceSpec, InstanceState, PolluxInstance, SecretKey,
+};
+use crate::services;
+
+const FINALIZER: &str = "pollux.dev/recycle-bin";
+/// Each request that the config servers refuse is an entry in their audit log.
+const AFTER_REFUSAL: Duration = Duration::from_secs(30);
+/// The ports of instances in the pods. The network policy of the chart names this range.
+const PORTS: RangeInclusive<u16> = 6400..=6999;
+
+pub(crate) async fn reconcile(
+    resource: Arc<PolluxInstance>,
+    context: Arc<Context>,
+) -> Result<Action, finalizer::Error<Error>> {
+    let context = &*context;
+    finalizer::finalizer(&context.api(), FINALIZER, resource, |event| async move {
+        match event {
+            Event::Apply(resource) => apply(&resource, context).await,
+            Event::Cleanup(resource) => delete(&resource, context).await,
+        }
+    })
+    .await
+}
+
+/// Moves the instance to the recycle bin.
+async fn delete(resource: &PolluxInstance, context: &Context) -> Result<Action, Error> {
+    if !resource.has_instance() {
+        return Ok(Action::await_change());
+    }
+    let (name, pollux) = (resource.name_any(), context.pollux()?);
+    // Deleting an unknown name would give up nodes that restored config servers do not know.
+    match pollux.instance(&name).await {
+        Ok(_) => pollux.delete_instance(&name).await?,
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
+        Err(error) => return Err(error.into()),
+    }
+    tracing::info!(name, "instance deleted");
+    Ok(Action::await_change())
+}
+
+async fn apply(resource: &PolluxInstance, context: &Context) -> Result<Action, Error> {
+    let state = resource.status.clone().unwrap_or_default();
+    let mut pass = Pass { context, resource, name: resource.name_any(), state, is_served: None };
+    let (is_ready, reason, message, pause) = match pass.advance().await {
+        Ok(Progress::Done(text)) => (Some(true), "InSync", text, LATER),
+        Ok(Progress::Waiting(_, text)) => (Some(false), "Progressing", text, SOON),
+        Err(Error::Invalid(text)) => (Some(false), "Refused", text, LATER),
+        Err(error) if error.is_refusal() => {
+            (Some(false), "Refused", error.to_string(), AFTER_REFUSAL)
+        }
+        Err(error) => (None, "Unreachable", error.to_string(), SOON),
+    };
+    let Pass { mut state, is_served, .. } = pass;
+    let service = is_served.map_or("Unreachable", |it| if it { "Serving" } else { "NotServing" });
+    let conditions = [
+        Condition::new("Ready", is_ready, reason, &message),
+        Condition::new("Available", is_served, service, ""),
+    ];
+    state.conditions =
+        conditions.map(|it| it.after(&state.conditions, resource.metadata.generation)).into();
+    if resource.status.as_ref() != Some(&state) {
+        tracing::info!(name = resource.name_any(), reason, "{message:?}");
+        context.set_status(resource, &state).await?;
+    }
+    Ok(Action::requeue(pause))
+}
+
+/// One comparison of a resource with its instance.
+struct Pass<'a> {
+    context: &'a Context,
+    resource: &'a PolluxInstance,
+    name: String,
+    state: InstanceState,
+    is_served: Option<bool>,
+}
+
+impl Pass<'_> {
+    async fn advance(&mut self) -> Result<Progress<String>, Error> {
+        let pollux = self.context.pollux()?;
+        let status = pollux.status().await?;
+        let found = status.instances.iter().find(|it| it.name == self.name && !it.deleting);
+        self.is_served = Some(found.is_some_and(InstanceStatus::is_served));
+        services::provide(self.context, self.resource).await?;
+        let Some(instance) = found else { return self.create(&pollux, &status).await };
+        self.state.shards = instance.shards.len();
+        self.change_settings(&pollux).await?;
+        if self.state.ordered_generation != self.generation() {
+            return self.order(&pollux, instance).await;
+        }
+        progress(&self.resource.spec, instance)
+    }
+
+    fn generation(&self) -> i64 {
+        self.resource.metadata.generation.unwrap_or(0)
+    }
+
+    async fn create(
+        &mut self,
+        pollux: &Client,
+        status: &Status,
+    ) -> Result<Progress<String>, Error> {
+        let (name, peers) = (self.name.clone(), self.context.peers.len());
+        if self.state.shards > 0 {
+            return Err(Error::Invalid(format!(
+                "the instance is gone. `pollux instance undelete {name}` or a restore brings it back; \
+                 for an empty instance, delete this resource and create it again"
+            )));
+        }
+        if status.hosts.len() < peers {
+            return waiting(format!("{} of {peers} hosts have joined", status.hosts.len()));
+        }
+        let InstanceSpec { edition, replicas, shards, proxies, durability, .. } =
+            self.resource.spec;
+        let request = CreateInstance {
+            name,
+            edition,
+            replicas,
+            shards,
+            proxies,
+            port: free_port(status)?,
+            bind: HOST_BIND.to_owned(),
+            params: self.parameters().await?.0,
+            durability,
+            share_hosts: peers == 1,
+            zones: Vec::new(),
+            spec: None,
+        };
+        match pollux.create_instance(&request).await {
+            Ok(created) => {
+                self.state.shards = created.shards.len();
+                waiting("the nodes are starting")
+            }
+            // Another new instance has taken the port, or a deleted instance still has the name.
+            Err(error) if error.code() == Some(ErrorCode::Exists) => waiting(error.to_string()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The parameters with the password, and the resource version of the Secret.
+    async fn parameters(&self) -> Result<(BTreeMap<String, String>, String), Error> {
+        let SecretKey { name, key } = &self.resource.spec.password_secret;
+        let invalid =
+            |problem: &str| Error::Invalid(format!("key {key} of Secret {name} {problem}"));
+        let secret: Secret = self.context.get(name).await?.unwrap_or_default();
+        let bytes =
+            secret.data.as_ref().and_then(|data| data.get(key)).filter(|it| !it.0.is_empty());
+        let bytes = bytes.ok_or_else(|| invalid("is missing or empty"))?;
+        let password = String::from_utf8(bytes.0.clone()).map_err(|_| invalid("is not UTF-8"))?;
+        let named = self.resource.spec.parameters.iter();
+        let mut parameters = BTreeMap::from_iter(
+            named.map(|(name, value)| (name.to_ascii_lowercase(), value.clone())),
+        );
+        if parameters.insert("requirepass".to_owned(), password).is_some() {
+            return Err(Error::Invalid(
+                "the password belongs in passwordSecret, not in parameters".into(),
+            ));
+        }
+        Ok((parameters, secret.resource_version().unwrap_or_default()))
+    }
+
+    /// Sets parameters and password again whenever the resource, the Secret or the instance's settings have changed.
+    async fn change_settings(&mut self, pollux: &Client) -> Result<(), Error> {
+        let (set, password_version) = self.parameters().await?;
+        let version = pollux.instance_settings(&self.name).await?.version;
+        let (generation, state) = (self.generation(), &mut self.state);
+        if (generation, version) == (state.settings_generation, state.settings_version)
+            && password_version == state.password_version
+        {
+            return Ok(());
+        }
+        let unset =
+            state.parameters.iter().filter(|name| !set.contains_key(*name)).cloned().collect();
+        let request = ChangeInstance {
+            set,
+            unset,
+            by: context::NAME.to_owned(),
+            ..ChangeInstance::default()
+        };
+        pollux.change_instance(&self.name, &request).await?;
+        // The version from before the change: the next pass then repeats the change, and so misses no change of a client.
+        (state.settings_generation, state.settings_version) = (generation, version);
+        (state.password_version, state.parameters) =
+            (password_version, request.set.into_keys().collect());
+        Ok(())
+    }
+
+    /// Orders edition, size, durability and backup policy, once for each generation.
+    async fn order(
+        &mut self,
+        pollux: &Client,
+        instance: &InstanceStatus,
+    ) -> Result<Progress<String>, Error> {
+        let (name, spec) = (&self.name, &self.resource.spec);
+        if instance.becomes.unwrap_or(instance.edition) != spec.edition {
+            let request = ChangeInstance {
+                edition: Some(spec.edition),
+                proxies: spec.proxies,
+                ..ChangeInstance::default()
+            };
+            pollux.change_instance(name, &request).await?;
+        }
+        if instance.edition != spec.edition || instance.becomes.is_some() {
+            return waiting(format!("the edition changes to {}", spec.edition));
+        }
+        // Size and durability may each depend on the other, so a refusal of one does not hold the other back.
+        let scaled = scale(pollux, name, size(spec)).await;
+        if instance.durability != spec.durability {
+            let request =
+                ChangeInstance { durability: Some(spec.durability), ..ChangeInstance::default() };
+            pollux.change_instance(name, &request).await?;
+        }
+        scaled?;
+        if let Some(backup) = &spec.backup {
+            pollux.change_backup_policy(name, &backup_policy(backup)?).await?;
+        }
+        self.state.ordered_generation = self.generation();
+        waiting("the changes are ordered")
+    }
+}
+
+async fn scale(pollux: &Client, name: &str, size: ScaleRequest) -> Result<(), Error> {
+    let preview = ScaleRequest { dry_run: true, ..size };
+    if size != ScaleRequest::default() && !pollux.scale(name, &preview).await?.steps.is_empty() {
+        pollux.scale(name, &size).await?;
+    }
+    Ok(())
+}
+
+fn size(spec: &InstanceSpec) -> ScaleRequest {
+    let InstanceSpec { shards, proxies, replicas, .. } = *spec;
+    ScaleRequest { shards, proxies, replicas, ..ScaleRequest::default() }
+}
+
+fn backup_policy(spec: &BackupSpec) -> Result<ChangeBackupPolicy, Error> {
+    let seconds = |text: &str| {
+        let invalid = || Error::Invalid(format!("backup: {text:?} is not a duration such as 7d"));
+        base::duration::parse_seconds(text).ok_or_else(invalid)
+    };
+    Ok(ChangeBackupPolicy {
+        store: spec.store.clone(),
+        schedule: spec.schedule.clone(),
+        keep_seconds: spec.keep.as_deref().map(seconds).transpose()?,
+        window_seconds: spec.window.as_deref().map(seconds).transpose()?,
+        ..ChangeBackupPolicy::default()
+    })
+}
+
+fn progress(spec: &InstanceSpec, instance: &InstanceStatus) -> Result<Progress<String>, Error> {
+    if (instance.edition, instance.durability) != (spec.edition, spec.durability) {
+        let InstanceStatus { edition, durability, .. } = instance;
+        return Err(Error::Invalid(format!(
+            "a user has changed the instance to edition {edition} and durability {durability}"
+        )));
+    }
+    if let Some(problem) = instance.shards.iter().find_map(|shard| shard.problem.as_ref()) {
+        return waiting(problem);
+    }
+    let scaling =
+        progress::scaling(&size(spec), instance).map_err(|it| Error::Pollux(it.into()))?;
+    let mut nodes = instance.shards.iter().flat_map(|shard| &shard.nodes);
+    match nodes.find(|node| node.state != StateWord::InSync || !node.in_sync) {
+        _ if matches!(scaling, Progress::Waiting(..)) => Ok(scaling),
+        Some(node) => {
+            waiting(format!("{} on {}: {}", node.id, node.host, progress::state_text(node)))
+        }
+        None if !instance.is_served() => waiting("clients are not served yet"),
+        None if instance.shards.iter().any(|shard| !shard.durable) => {
+            waiting("the durability is not in effect yet")
+        }
+        None => Ok(Progress::Done("all copies are in sync".to_owned())),
+    }
+}
+
+pub(crate) fn free_port(status: &Status) -> Result<u16, Error> {
+    let endpoints = status.instances.iter().filter_map(|it| it.endpoint.parse::<SocketAddr>().ok());
+    let taken = Vec::from_iter(endpoints.map(|endpoint| endpoint.port()));
+    let full = || Error::Invalid(format!("all {} ports for instances are taken", PORTS.len()));
+    PORTS.into_iter().find(|port| !taken.contains(port)).ok_or_else(full)
+}
+
+fn waiting(reason: impl Into<String>) -> Result<Progress<String>, Error> {
+    Ok(Progress::Waiting(0, reason.into()))
+}
