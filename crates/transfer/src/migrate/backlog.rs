@@ -69,7 +69,8 @@ pub(super) struct Position {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Backlog {
-    /// The ticket and the masters of both sides. Another master may lack writes, so the backlog is void for that master.
+    /// The ticket, the masters of both sides, and the steps of their clocks. After any change there, keys may differ that the
+    /// backlog does not list.
     pub(super) context: String,
     pub(super) positions: Vec<Position>,
     pub(super) keys: KeySet,

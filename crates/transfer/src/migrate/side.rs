@@ -162,10 +162,13 @@ impl Side {
         Side::new(masters, &server.signals)
     }
 
-    /// Asks each master for its INFO. Fails if a master has lost its role, or is loading.
+    /// Asks each master for its INFO. Fails if a master has lost its role or is loading, or if its clock was set.
     pub(super) fn refresh(&mut self) -> Result<(), String> {
         for Master { address, connection, info, .. } in &mut self.masters {
-            *info = connection.info().map_err(at(address))?;
+            let former = std::mem::replace(info, connection.info().map_err(at(address))?);
+            if clock_steps(&former).is_some() && clock_steps(&former) != clock_steps(info) {
+                return Err(format!("the clock of {address} was set"));
+            }
             if info.field("role") == Some("slave") {
                 return Err(format!("{address} has become a replica"));
             }
@@ -277,6 +280,11 @@ impl Side {
             thread::sleep(left.min(THROTTLE_STEP));
         }
     }
+}
+
+/// How often the clock of a Pollux master was set. Each step changes the dates of all its deadlines, and no feed names those keys.
+pub(super) fn clock_steps(info: &Info) -> Option<u64> {
+    info.number("pollux_clock_steps")
 }
 
 /// Also looks into the reply of EXEC.

@@ -15,7 +15,7 @@ use crate::migrate::context::Context;
 use crate::migrate::copier::Copier;
 use crate::migrate::feed::Feeds;
 use crate::migrate::server::{Layout, Server, has_all_slots};
-use crate::migrate::side::{INSTANCE_VERSION, Master, Side};
+use crate::migrate::side::{INSTANCE_VERSION, Master, Side, clock_steps};
 use crate::migrate::{Halt, fence, libraries};
 
 const NO_MASTER: &str = "a shard of the instance has no master";
@@ -134,8 +134,9 @@ fn instance_side(
 fn identity(order: &MigrationOrder, old: &Side, instance: &Side) -> String {
     let shards = order.masters.iter().map(|it| format!("{} {}", it.epoch, it.node.slots));
     let processes = old.masters.iter().chain(&instance.masters);
-    let processes = processes
-        .map(|it| format!("{} {}", it.address, it.info.field("run_id").unwrap_or_default()));
+    let processes = processes.map(|Master { address, info, .. }| {
+        format!("{address} {:?} {:?}", info.field("run_id"), clock_steps(info))
+    });
     let own = format!("{} {}", order.ticket, order.options.skip_unknown_types);
     Vec::from_iter([own].into_iter().chain(shards).chain(processes)).join(";")
 }

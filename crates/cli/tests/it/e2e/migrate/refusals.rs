@@ -56,6 +56,27 @@ fn the_verifier_finds_each_planted_difference() {
 }
 
 #[test]
+fn keys_that_were_copied_under_a_wrong_clock_get_their_deadlines_back() {
+    let Some(server) = redis("") else { return };
+    let (site, old) =
+        (Site::running(POLLUX, &["--set", "enable-debug-command=yes"]), server.address());
+    let new = site.endpoint();
+    start(&site, &old, "");
+    // Two hours ahead, so the copy of `short` expires at once.
+    assert_eq!(text(&new, "DEBUG POLLUX-CLOCK 7200000"), "OK");
+    send(&old, "SET short 1 EX 3600; SET long 1 EXAT 4000000000");
+    refused(&site, "migrate verify default", "differ");
+    send(&new, "DEBUG POLLUX-CLOCK 0");
+    assert_eq!(json(&site, "migrate verify default")["equal"], 2);
+
+    site.run_line("migrate cutover default");
+    send(&new, "DEBUG POLLUX-CLOCK 7200000");
+    wait_for(&old, "EXPIRETIME long", "4000007200");
+    send(&new, "DEBUG POLLUX-CLOCK 0");
+    wait_for(&old, "EXPIRETIME long", "4000000000");
+}
+
+#[test]
 fn keys_outside_of_the_filter_are_left_alone_on_both_sides() {
     let Some(server) = redis("") else { return };
     let (site, old) = (Site::running(POLLUX, &[]), server.address());
