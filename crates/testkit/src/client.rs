@@ -8,6 +8,7 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 pub use wire::resp::response::Response;
 use wire::resp::response::{ResponseLimits, decode, encode_command};
+use wire::resp::scan::ReplyScanner;
 
 /// A server that answers nothing for so long is stuck.
 const REPLY_DEADLINE: Duration = Duration::from_secs(30);
@@ -127,8 +128,11 @@ impl Client {
     /// Waits for the next reply.
     pub fn receive(&mut self) -> io::Result<(Response, Vec<u8>)> {
         let limits = ResponseLimits { depth_max: DEPTH_MAX, ..ResponseLimits::default() };
+        let mut scanner = ReplyScanner::default();
         loop {
-            match decode(&self.input, &limits) {
+            // Decoding a long reply again after each read would take quadratic time.
+            let is_cut_off = scanner.find_end(&self.input) == Ok(None);
+            match if is_cut_off { Ok(None) } else { decode(&self.input, &limits) } {
                 Ok(Some((response, length))) => {
                     let raw = self.input.drain(..length).collect();
                     return Ok((response, raw));
