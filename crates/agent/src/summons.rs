@@ -24,7 +24,7 @@ const BYTES_MAX: u64 = 4096;
 /// One caller at a time, and none for longer.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Opens the `fixed` port, or the port that the agent of `dir` had the last time, if it is still to be had. `None`: nobody can call this host.
+/// Opens the `fixed` port, or the port that the agent of `dir` had the last time, if that port is free. `None`: no port could be opened.
 pub(crate) async fn open(dir: &Path, ip: IpAddr, fixed: Option<u16>) -> Option<TcpListener> {
     let file = dir.join(PORT_FILE);
     let last = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());

@@ -1,4 +1,4 @@
-//! The address of this host, which may be another one at each start.
+//! The address of this host, which may change between starts.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::{fs, io};

@@ -205,11 +205,11 @@ impl Keeper {
     }
 }
 
-/// The ends of one child that nobody asked for.
+/// The unexpected exits of a child.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     pub(crate) count: u32,
-    /// What it said last, told once.
+    /// The child's last error, which is printed once.
     pub(crate) why: String,
 }
 

@@ -1,4 +1,4 @@
-//! `pollux config` on a host that did not found the cluster: joins the group of config servers, and remembers that.
+//! `pollux config` without `pollux up`: joins or founds the group of config servers, and remembers that.
 //!
 //! ```text
 //!   <dir>/config.json   number, addresses, cluster and secret; written atomically, mode 0600
@@ -30,7 +30,7 @@ const SENTINEL_PORT: u16 = 26379;
 /// Between two questions while the other config servers have no leader.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
 
-/// A config server that joined.
+/// The contents of `config.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigServer {
     /// Also read by itself, by the commands of a host that is nothing else.
@@ -53,7 +53,7 @@ pub(crate) struct ConfigServer {
     is_founder: bool,
 }
 
-/// Whether a config server was set up in `dir` that did not found the cluster.
+/// Whether `dir` has a config server that does not belong to `pollux up`.
 pub(crate) fn is_there(dir: &Path) -> bool {
     dir.join(FILE).exists()
 }

@@ -20,6 +20,8 @@ use tokio::task::JoinSet;
 use tokio_rustls::rustls::CipherSuite;
 use tokio_rustls::rustls::server::Acceptor;
 
+/// Config servers call each other every second, and every two seconds while a host does not answer.
+pub const LISTEN_FOR_CLUSTER: Duration = Duration::from_millis(2500);
 /// Connections that are read at one time, and how much of each.
 const CONNECTIONS_MAX: usize = 256;
 const GREETING_BYTES_MAX: u64 = 16 << 10;

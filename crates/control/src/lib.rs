@@ -39,7 +39,7 @@ mod signer;
 mod superseded;
 mod takeover;
 
-pub use callers::calling_cluster;
+pub use callers::{LISTEN_FOR_CLUSTER, calling_cluster};
 pub use consensus::{GroupId, Members, OpenError, ServerId};
 pub use directory::{DirectoryError, join};
 pub use discovery::{DnsOptions, SentinelOptions};

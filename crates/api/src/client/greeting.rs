@@ -39,6 +39,8 @@ pub struct Greeting {
     pub position: Option<usize>,
     /// `None`: the directory of the host belongs to no cluster.
     pub cluster: Option<JoinAnswer>,
+    /// The number of the config server in that directory.
+    pub server: Option<u64>,
 }
 
 /// Why a peer has sent no greeting. The text follows the name of the peer.
@@ -131,7 +133,8 @@ mod tests {
     #[test]
     fn an_answer_needs_the_secret_and_fits_one_request() -> io::Result<()> {
         let (ours, theirs) = (JoinSecret::new(&"a".repeat(32))?, JoinSecret::new(&"b".repeat(32))?);
-        let greeting = Greeting { host: "first-host".into(), position: Some(0), cluster: None };
+        let greeting =
+            Greeting { host: "first-host".into(), position: Some(0), cluster: None, server: None };
         let request = || ours.seal(REQUEST_CONTEXT, Vec::new());
         let first = request();
         let answer = ours.answer(&first, &greeting).expect("the same secret");

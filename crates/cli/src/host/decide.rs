@@ -1,9 +1,9 @@
 //! The rules of `pollux host run`: who founds the cluster, which config server is lost, and when a host is ready. Pure.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::client::greeting::{Greeting, GreetingError};
 use api::majority::SILENT_MS;
 use api::{ClusterStatus, HostStatus, JoinAnswer, MemberStatus, ProxyWord, StateWord, Status};
@@ -29,33 +29,53 @@ pub(super) fn cluster(
     if let Some(cluster) = greetings.iter().flatten().find_map(|it| it.cluster.clone()) {
         return Ok(Some(cluster));
     }
-    let obstacle = |(at, (peer, greeting))| match greeting {
-        Ok(Greeting { position, .. }) if position == Some(at) => None,
-        Ok(Greeting { host, .. }) => {
-            Some(format!("{peer} leads to host {host}, whose --name or --peers do not match"))
-        }
-        Err(error) => Some(format!("{peer} {error}")),
-    };
-    let obstacles = Vec::from_iter(peers.iter().zip(greetings).enumerate().filter_map(obstacle));
-    ensure!(
-        obstacles.is_empty(),
-        "no cluster was found, and a new one needs all peers: {}",
-        obstacles.join("; ")
-    );
+    all_answers(peers, greetings)
+        .context("no cluster was found, and a new cluster needs all peers")?;
     ensure!(own_position == Some(0), "{} is about to found the cluster", peers[0]);
     Ok(None)
 }
 
-/// The config server that a peer with an empty directory replaces. A server on a silent host may still come back.
-pub(super) fn lost_server(servers: &ClusterStatus, hosts: &[HostStatus]) -> Option<u64> {
-    let is_on_silent_host = |server: &MemberStatus| {
-        let ip = server.address.parse().ok().map(|address: SocketAddr| address.ip());
-        hosts
-            .iter()
-            .any(|host| host.place.address == ip && host.silent_ms.is_none_or(|ms| ms >= SILENT_MS))
+/// The config server that a peer with an empty directory replaces: a silent server that no peer has.
+pub(super) fn lost_server(
+    servers: &ClusterStatus,
+    peers: &[String],
+    greetings: Vec<Result<Greeting, GreetingError>>,
+) -> Result<u64> {
+    let greetings = all_answers(peers, greetings).context(
+        "finding the lost config server needs all peers, or `pollux config remove NUMBER`",
+    )?;
+    let is_lost = |server: &&MemberStatus| {
+        !server.answers() && greetings.iter().all(|it| it.server != Some(server.id))
     };
-    let lost = servers.members.iter().filter(|it| !it.answers() && !is_on_silent_host(it));
-    lost.max_by_key(|server| server.silent_ms).map(|server| server.id)
+    let lost = servers.members.iter().filter(is_lost).max_by_key(|server| server.silent_ms);
+    Ok(lost.context("this peer has no config server, and no server is known to be lost")?.id)
+}
+
+/// Fails unless each peer has answered for itself.
+fn all_answers(
+    peers: &[String],
+    greetings: Vec<Result<Greeting, GreetingError>>,
+) -> Result<Vec<Greeting>> {
+    let (mut answers, mut obstacles) = (Vec::new(), Vec::new());
+    for (at, (peer, greeting)) in peers.iter().zip(greetings).enumerate() {
+        match greeting {
+            Ok(greeting) if greeting.position == Some(at) => answers.push(greeting),
+            Ok(Greeting { host, .. }) => obstacles
+                .push(format!("{peer} leads to host {host}, whose --name or --peers do not match")),
+            Err(error) => obstacles.push(format!("{peer} {error}")),
+        }
+    }
+    ensure!(obstacles.is_empty(), "{}", obstacles.join("; "));
+    Ok(answers)
+}
+
+/// Fails if another machine has the name of a replaced host. Otherwise each restart of one machine would let the other machine in.
+pub(super) fn check_no_successor(hosts: &[HostStatus], name: &str, own: IpAddr) -> Result<()> {
+    ensure!(
+        hosts.iter().all(|host| host.name != name || host.place.address == Some(own)),
+        "another machine has replaced this host. To undo that, stop that machine and run `pollux host remove {name} --lost`"
+    );
+    Ok(())
 }
 
 /// Fails unless the config server `id` can stand in for another config server.
@@ -101,6 +121,10 @@ mod tests {
         ["db-10.example.org", "db-1.example.org", "10.0.0.3"].map(str::to_owned)
     }
 
+    fn greeting(at: usize, server: Option<u64>) -> Greeting {
+        Greeting { host: "x".into(), position: Some(at), cluster: None, server }
+    }
+
     #[test]
     fn a_host_finds_itself_by_name_or_address() {
         let find = |name, last| position(&peers(), name, [10, 0, 0, last].into());
@@ -112,7 +136,7 @@ mod tests {
 
     #[test]
     fn only_the_first_peer_founds_and_only_if_all_are_empty() {
-        let empty = |at| Ok(Greeting { host: "x".into(), position: Some(at), cluster: None });
+        let empty = |at| Ok(greeting(at, None));
         let founds = |last, own| cluster(&peers(), vec![empty(0), empty(1), last], own).is_ok();
         assert!(founds(empty(2), Some(0)));
         assert!(!founds(empty(2), Some(1)) && !founds(empty(2), None));
@@ -122,15 +146,17 @@ mod tests {
     }
 
     #[test]
-    fn the_server_of_a_silent_host_is_not_replaced() {
+    fn a_silent_server_that_a_peer_may_have_is_not_replaced() {
         let server = |id: u8, ms: u64| json!({"id": id, "address": format!("10.0.0.{id}:1"), "leader": false, "silent_ms": ms});
         let members = [server(1, 0), server(2, 9_000), server(3, 5_000)];
         let servers =
             json!({"cluster": "0".repeat(32), "server": 1, "term": 1, "members": members});
-        let host = json!({"name": "b", "address": "10.0.0.2", "silent_ms": 9_000});
-        assert_eq!(
-            lost_server(&from_value(servers).unwrap(), &[from_value(host).unwrap()]),
-            Some(3)
-        );
+        let servers = from_value(servers).unwrap();
+        let lost = |second| {
+            let greetings = vec![Ok(greeting(0, Some(1))), second, Ok(greeting(2, None))];
+            lost_server(&servers, &peers(), greetings).ok()
+        };
+        assert_eq!(lost(Ok(greeting(1, Some(2)))), Some(3));
+        assert_eq!(lost(Err(GreetingError::Unreachable)), None);
     }
 }

@@ -7,12 +7,13 @@
 //!   <dir>/former/<time>/               the same files of a member that the cluster has removed
 //! ```
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::{fs, io};
 
 use agent::directory::{DirectoryLock, create_private};
 use anyhow::{Context as _, Result, bail};
-use api::client::greeting::seeds;
+use api::client::greeting::{Greeting, seeds};
 use api::{JoinAnswer, JoiningHost, Place};
 use base::clock;
 
@@ -22,6 +23,7 @@ use crate::membership::{self, Membership};
 use crate::out::Trouble;
 use crate::{args, authority, child};
 
+const FORMER: &str = "former";
 const CERTIFICATE_END: &str = "-----END CERTIFICATE-----\n";
 
 pub(super) struct Directory {
@@ -29,6 +31,8 @@ pub(super) struct Directory {
     /// The name of the host. The first start decides the name.
     pub(super) name: String,
     pub(super) args: args::RunHost,
+    /// The host had another address at its previous start.
+    pub(super) has_moved: bool,
     _lock: DirectoryLock,
 }
 
@@ -43,10 +47,14 @@ impl Directory {
         if known.is_none() && !path.join("host.lock").exists() {
             membership::check_own(&path)?;
         }
-        if args.listen.is_loopback() && known.as_ref().is_some_and(|it| !it.listen.is_loopback()) {
+        let is_loopback = |peer: &String| peer.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let needs_network = known.as_ref().is_some_and(|it| !it.listen.is_loopback())
+            || args.peers.len() > 1 && !args.peers.iter().all(is_loopback);
+        if args.listen.is_loopback() && needs_network {
             let text = format!("the other hosts cannot reach this host at {}", args.listen);
             bail!(Trouble::new(text, "bring the network up, or name an address with --listen"));
         }
+        let has_moved = known.as_ref().is_some_and(|it| it.listen != args.listen);
         let name = match (known, &args.name) {
             (Some(known), Some(name)) if known.host != *name => {
                 let text = format!("{} belongs to host {}, not {name}", path.display(), known.host);
@@ -58,11 +66,21 @@ impl Directory {
         };
         let lock = DirectoryLock::take(&path, "host")?;
         child::create_folders(&path)?;
-        Ok(Directory { path, name, args, _lock: lock })
+        Ok(Directory { path, name, args, has_moved, _lock: lock })
+    }
+
+    pub(super) fn greeting(&self, position: Option<usize>) -> Result<Greeting> {
+        let server = ConfigServer::find(&self.path)?.map(|it| it.server);
+        Ok(Greeting { host: self.name.clone(), position, cluster: self.cluster()?, server })
+    }
+
+    /// Whether the cluster has ever removed or replaced a member in this directory.
+    pub(super) fn has_former_files(&self) -> bool {
+        self.path.join(FORMER).exists()
     }
 
     /// The credentials of the cluster to which the agent or the config server in this directory belongs.
-    pub(super) fn cluster(&self) -> Result<Option<JoinAnswer>> {
+    fn cluster(&self) -> Result<Option<JoinAnswer>> {
         let of_agent = Membership::read(&self.path, membership::FILE)?;
         let known = of_agent.or(Membership::read(&self.path, membership::CONFIG_FILE)?);
         let Some(Membership { cluster, secret, .. }) = known else { return Ok(None) };
@@ -131,7 +149,7 @@ impl Directory {
 
     /// The file of the membership must be the last name: after a crash the removal is then noticed again.
     fn set_aside(&self, names: &[&str]) -> Result<PathBuf> {
-        let folder = self.path.join("former").join(clock::unix_ms().0.to_string());
+        let folder = self.path.join(FORMER).join(clock::unix_ms().0.to_string());
         create_private(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         for name in names {
             match fs::rename(self.path.join(name), folder.join(name)) {

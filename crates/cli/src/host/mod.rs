@@ -20,9 +20,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent::process::{Process, Spec};
 use anyhow::{Context as _, Result, bail};
 use api::client::Client;
-use api::client::greeting::{CONFIG_PORT, Greeting, HOST_PORT, JoinSecret};
+use api::client::greeting::{CONFIG_PORT, Greeting, GreetingError, HOST_PORT, JoinSecret};
 use api::{ClusterStatus, HostStatus, HostWord, JoinAnswer, Status, majority, routes};
 use base::clock;
 use directory::Directory;
@@ -42,6 +43,8 @@ const CONFIG: &str = "config";
 const STEP_PAUSE: Duration = Duration::from_millis(500);
 /// How long a host that stops waits for an election, to learn whether it is being drained.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
+/// How long founding waits after the last call from an earlier cluster. The caller may be restarting.
+const LISTEN_AFTER_CALL: Duration = Duration::from_secs(60);
 
 /// Runs until SIGTERM or Ctrl-C.
 pub(crate) async fn run(args: args::RunHost) -> Result<()> {
@@ -55,6 +58,10 @@ pub(crate) async fn run(args: args::RunHost) -> Result<()> {
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?;
     let mut host = Host::open(args, Arc::clone(&secret))?;
+    if host.directory.has_moved {
+        // A `host run` that was killed has left its processes at the former address.
+        host.kill().await?;
+    }
     let (greeting, readiness) = (host.greeting.subscribe(), host.readiness.subscribe());
     tokio::spawn(control::HostPort { secret, greeting, readiness }.serve(listener));
     if host.position.is_some() {
@@ -76,11 +83,13 @@ struct Host {
     secret: Arc<JoinSecret>,
     /// The position of this host in `--peers`.
     position: Option<usize>,
-    /// With the time of its start.
+    /// A process of an earlier cluster has called while this host was about to found a cluster.
+    was_called: bool,
+    /// The agent and its start time.
     agent: Option<(Child, Instant)>,
-    /// With its number.
+    /// The config server and its number.
     server: Option<(Child, u64)>,
-    /// Exists while the agent does.
+    /// The client for the config servers. `None` while no agent runs.
     client: Option<Arc<Client>>,
     news: (mpsc::UnboundedSender<News>, mpsc::UnboundedReceiver<News>),
     failures: BTreeMap<String, Failures>,
@@ -95,12 +104,13 @@ impl Host {
         let position = decide::position(&args.peers, name, args.listen);
         let version = env!("CARGO_PKG_VERSION");
         say(format_args!("pollux {version}: host {name} at {} in {}", args.listen, path.display()));
-        let greeting = Greeting { host: name.clone(), position, cluster: directory.cluster()? };
+        let greeting = directory.greeting(position)?;
         Ok(Host {
             directory,
             binary: std::env::current_exe().context("cannot find the program's own file")?,
             secret,
             position,
+            was_called: false,
             agent: None,
             server: None,
             client: None,
@@ -129,8 +139,8 @@ impl Host {
     async fn step(&mut self) -> Result<()> {
         self.take_news().await?;
         self.start_children()?;
-        let cluster = self.directory.cluster()?;
-        self.greeting.send_modify(|greeting| greeting.cluster.clone_from(&cluster));
+        self.greeting.send_replace(self.directory.greeting(self.position)?);
+        let cluster = self.greeting.borrow().cluster.clone();
         let (Some(client), Some(cluster), Some((_, since))) =
             (self.client.clone(), cluster.clone(), &self.agent)
         else {
@@ -139,7 +149,7 @@ impl Host {
         };
         let age = since.elapsed();
         let (status, servers) = view(&client).await.context("no leading config server answers")?;
-        self.tend_server(&client, cluster, &status, &servers).await?;
+        self.tend_server(&client, cluster, &servers).await?;
         if let Some((_, id)) = self.server.as_ref().filter(|_| self.position.is_some()) {
             decide::check_server(&servers, *id, age)?;
         }
@@ -168,44 +178,72 @@ impl Host {
 
     fn start_children(&mut self) -> Result<()> {
         let dir = &self.directory.path;
-        let start = |role| {
-            let spec = child::spec(dir, &self.binary, role, &[role, "--detach"]);
-            Child::supervise(role, spec, self.news.0.clone())
-        };
         if self.server.is_none()
             && let Some(server) = self.directory.prepare_server()?
         {
-            self.server = Some((start(CONFIG), server));
+            self.server = Some((self.start(CONFIG), server));
         }
         if self.agent.is_none()
             && let Some(membership) = self.directory.prepare_agent()?
         {
             self.client = Some(Arc::new(membership.client(dir)?));
-            self.agent = Some((start(AGENT), Instant::now()));
+            self.agent = Some((self.start(AGENT), Instant::now()));
         }
         Ok(())
     }
 
+    fn start(&self, role: &str) -> Child {
+        Child::supervise(role, self.spec(role), self.news.0.clone())
+    }
+
+    fn spec(&self, role: &str) -> Spec {
+        child::spec(&self.directory.path, &self.binary, role, &[role, "--detach"])
+    }
+
     /// Finds or founds the cluster unless it is `known`, and claims the name of this host there.
-    async fn enter(&self, known: Option<JoinAnswer>) -> Result<()> {
-        let Directory { args, path, .. } = &self.directory;
+    async fn enter(&mut self, known: Option<JoinAnswer>) -> Result<()> {
+        let Directory { args, path, name, .. } = &self.directory;
         let found = match known {
             Some(known) => Some(known),
-            None => {
-                let greetings =
-                    join_all(args.peers.iter().map(|peer| self.secret.greet(peer))).await;
-                decide::cluster(&args.peers, greetings, self.position)?
-            }
+            None => self.find_cluster().await?,
         };
-        let Some(cluster) = found else {
-            ConfigServer::found(path, self.server_address())?.save(path)?;
-            log("all peers are empty: this host founds the cluster");
-            return Ok(());
-        };
+        let Some(cluster) = found else { return self.found().await };
         let machine = agent::machine_id(&layout::agent_dir(path))?;
         let client = Client::joined(&cluster)?.of_machine(machine);
+        if self.directory.has_former_files() {
+            decide::check_no_successor(&client.hosts().await?, name, args.listen)?;
+        }
         client.call(routes::CLAIM_HOST, &[], &self.directory.joining()).await?;
         self.directory.join(cluster)
+    }
+
+    async fn find_cluster(&self) -> Result<Option<JoinAnswer>> {
+        decide::cluster(&self.directory.args.peers, self.greet_peers().await, self.position)
+    }
+
+    async fn greet_peers(&self) -> Vec<Result<Greeting, GreetingError>> {
+        join_all(self.directory.args.peers.iter().map(|peer| self.secret.greet(peer))).await
+    }
+
+    /// Founds the cluster, unless a process of an earlier cluster still calls this address.
+    async fn found(&mut self) -> Result<()> {
+        let (address, path) = (self.server_address(), &self.directory.path);
+        let wait = if self.was_called { LISTEN_AFTER_CALL } else { control::LISTEN_FOR_CLUSTER };
+        let caller = control::calling_cluster(&[address], wait).await;
+        if let Some(caller) = caller.with_context(|| format!("cannot listen on {address}"))? {
+            self.was_called = true;
+            bail!(
+                "all peers are empty, but {caller} still calls an earlier cluster here. Mount the volumes. \
+                 For a new cluster, stop Pollux or its operator at that address"
+            );
+        }
+        // A peer may have got its volume meanwhile.
+        if self.find_cluster().await?.is_some() {
+            return Ok(());
+        }
+        ConfigServer::found(path, address)?.save(path)?;
+        log("all peers are empty: this host founds the cluster");
+        Ok(())
     }
 
     /// Gives up a config server that the cluster has removed, and adds a config server if this peer has none.
@@ -213,7 +251,6 @@ impl Host {
         &mut self,
         client: &Client,
         cluster: JoinAnswer,
-        status: &Status,
         servers: &ClusterStatus,
     ) -> Result<()> {
         if let Some((_, id)) = self.server
@@ -228,9 +265,7 @@ impl Host {
         }
         let Directory { args, path, .. } = &self.directory;
         if servers.members.len() >= args.peers.len() {
-            let lost = decide::lost_server(servers, &status.hosts);
-            let lost =
-                lost.context("this peer has no config server, and none is known to be lost")?;
+            let lost = decide::lost_server(servers, &args.peers, self.greet_peers().await)?;
             client.remove_server(lost).await?;
             log(&format!("this host replaces config server {lost}"));
         }
@@ -293,11 +328,18 @@ impl Host {
         self.server = None;
     }
 
+    /// Kills all processes of this directory, also those of an earlier `host run`.
     async fn kill(&mut self) -> Result<()> {
         let children = [self.agent.take().map(|it| it.0), self.server.take().map(|it| it.0)];
         for mut child in children.into_iter().flatten() {
             child.end(Signal::KILL);
             child.ended().await;
+        }
+        for role in [AGENT, CONFIG] {
+            if let Some(process) = Process::find(&self.spec(role), None)? {
+                process.signal(Signal::KILL);
+                process.exited().await;
+            }
         }
         let dir = &self.directory.path;
         let killed =

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::time::Duration;
 
 use agent::directory::{DirectoryLock, LockError};
 use anyhow::{Context as _, Result, bail};
@@ -18,8 +17,6 @@ use crate::shape::Shape;
 use crate::{address, args, authority};
 
 const PORT_DEFAULT: u16 = 6379;
-/// Config servers call each other every second, and every two seconds while a host does not answer.
-const LISTEN_FOR_CLUSTER: Duration = Duration::from_millis(2500);
 
 /// Takes the directory and finds or makes its identity. The flag tells whether it is new. `params`: those of the first instance.
 pub(crate) async fn prepare(
@@ -81,7 +78,8 @@ fn plan(dir: &Path, args: &args::Up, params: &BTreeMap<String, String>) -> Resul
 
 /// An empty directory may be a volume that was not mounted. Clients of the old cluster would then find an empty master here.
 async fn check_not_called(dir: &Path, layout: &Layout) -> Result<()> {
-    let caller = control::calling_cluster(&layout.config_servers, LISTEN_FOR_CLUSTER).await;
+    let caller =
+        control::calling_cluster(&layout.config_servers, control::LISTEN_FOR_CLUSTER).await;
     let Some(caller) = caller.context("cannot listen at the ports of the config servers")? else {
         return Ok(());
     };

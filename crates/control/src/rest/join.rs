@@ -101,7 +101,8 @@ pub(super) async fn join(
 
 /// Gives a name to a machine that has the cluster's secret and an empty directory.
 ///
-/// The first report of that machine proves the death of all nodes of the host, so a former machine must be lost.
+/// The new machine reports no nodes, and the cluster then treats the former nodes as dead. So the claim is refused while
+/// the former machine may be alive, or may have data that no other host has.
 pub(super) async fn claim(
     State(app): State<App>,
     headers: HeaderMap,
@@ -112,14 +113,25 @@ pub(super) async fn claim(
     let nameless = || ApiError::new(ErrorCode::Invalid, "the request names no machine");
     let machine = machine_of(&headers).ok_or_else(nameless)?.to_owned();
     let _one_at_a_time = app.admissions.lock().await;
-    let (is_known, speaker) = app.controller.with(|state, _, _| {
-        (state.hosts.contains_key(&host), state.speaker(&host, Some(&machine)))
+    let (is_known, speaker, only_here) = app.controller.with(|state, observed, now| {
+        let is_running = |node| observed.live_state(state, node, now).is_some();
+        let only_here = state
+            .shard_only_on(&host, is_running)
+            .map(|it| format!("{} of {}", it.id, it.instance));
+        (state.hosts.contains_key(&host), state.speaker(&host, Some(&machine)), only_here)
     })?;
     if speaker == Speaker::Known {
         return Ok(Json(()));
     }
     if is_known && check_lost(&app, &host).is_err() {
         return Err(taken(format!("another machine is host {host}, and may be alive")).into());
+    }
+    if let Some(shard) = only_here {
+        let text = format!(
+            "the directory is empty, and host {host} may have the only copy of {shard}. Mount its volume. \
+             If the volume is lost, run `pollux host remove {host} --lost` on another host"
+        );
+        return Err(ApiError::new(ErrorCode::Conflict, text).into());
     }
     commit(&app.controller, Command::ClaimHost { host, place, machine }).await?;
     Ok(Json(()))

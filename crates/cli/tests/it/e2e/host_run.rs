@@ -115,6 +115,7 @@ impl Peers {
 impl Drop for Peers {
     fn drop(&mut self) {
         self.kill(&ALL);
+        kill_in(self.dir.path());
         for host in ALL.into_iter().filter(|_| std::thread::panicking()) {
             eprintln!(
                 "{}",
@@ -162,7 +163,7 @@ fn the_first_host_with_an_empty_directory_takes_its_former_place() {
     fs::remove_dir_all(peers.data(0)).unwrap();
     peers.addresses[0] = 9;
     peers.start(&[0]);
-    wait_probe(&peers.ip(0), "a new one needs all peers");
+    wait_probe(&peers.ip(0), "a new cluster needs all peers");
     peers.start(&[1, 2]);
     peers.wait_ready();
     assert_eq!(peers.client().say("INCR kept"), Response::Integer(2));
@@ -191,7 +192,7 @@ fn a_second_machine_gets_the_name_only_when_the_first_is_silent() {
     freeze_in(&frozen);
     wait_probe("127.0.39.12", "200 OK");
     pids_in(&frozen).into_iter().for_each(|pid| signal(pid, Signal::CONT));
-    wait_probe("127.0.39.11", "may be alive");
+    wait_probe("127.0.39.11", "another machine has replaced this host");
     assert!(frozen.join("former").exists());
     peers.kill(&ALL);
     first.wait().and(second.wait()).unwrap();
@@ -200,7 +201,9 @@ fn a_second_machine_gets_the_name_only_when_the_first_is_silent() {
 #[test]
 fn a_config_server_announces_its_new_address() {
     let mut peers = Peers::running("standard");
-    peers.kill(&[2]);
+    // The agent and the config server stay behind at the former address.
+    let mut parent = peers.processes[2].take().unwrap();
+    parent.kill().and_then(|()| parent.wait()).unwrap();
     // The other hosts keep their lists of peers.
     peers.addresses[2] = 9;
     peers.start(&[2]);
@@ -209,4 +212,46 @@ fn a_config_server_announces_its_new_address() {
         peers.json("config list").to_string().contains("127.0.39.9:7379")
     });
     assert_eq!(peers.json("config list")["members"][2]["id"], 3, "no server was replaced");
+}
+
+#[test]
+fn a_volume_that_is_mounted_late_keeps_the_only_copy() {
+    let mut peers = Peers::running("single");
+    let host = peers.wait_in_sync().shards[0].nodes[0].host[1..].parse().unwrap();
+    let volume = peers.dir.path().join("volume");
+    assert_ne!(host, 1, "commands need the directory of that host");
+    assert_eq!(peers.client().say("SAVE"), Response::Simple("OK".into()));
+    peers.kill(&[host]);
+    fs::rename(peers.data(host), &volume).unwrap();
+    peers.start(&[host]);
+    wait_probe(&peers.ip(host), "Mount its volume");
+    peers.kill(&[host]);
+    fs::remove_dir_all(peers.data(host)).unwrap();
+    fs::rename(&volume, peers.data(host)).unwrap();
+    peers.start(&[host]);
+    peers.wait_ready();
+    assert_eq!(peers.client().say("INCR kept"), Response::Integer(2));
+
+    // This time the volume is lost.
+    peers.kill(&[host]);
+    fs::remove_dir_all(peers.data(host)).unwrap();
+    peers.start(&[host]);
+    wait_probe(&peers.ip(host), "Mount its volume");
+    eventually("the removal", || peers.pollux(&format!("host remove h{host} --lost")));
+    eventually("an empty shard", || peers.pollux("instance failover a --accept-data-loss"));
+    peers.wait_ready();
+}
+
+#[test]
+fn empty_peers_found_no_cluster_beside_a_living_host() {
+    let mut peers = Peers::running("standard");
+    let dir = peers.dir.path().join("fourth");
+    let mut fourth = peers.spawn("fourth", "127.0.39.11", &dir);
+    wait_probe("127.0.39.11", "200 OK");
+    peers.kill(&ALL);
+    ALL.into_iter().for_each(|host| fs::remove_dir_all(peers.data(host)).unwrap());
+    peers.start(&ALL);
+    wait_probe(&peers.ip(0), "still calls an earlier cluster");
+    kill_in(&dir);
+    fourth.wait().unwrap();
 }

@@ -17,6 +17,9 @@ impl Node {
     }
 }
 
+/// A sole host in this zone may hold all nodes of a shard. The container image uses this zone.
+const ONE_MACHINE: &str = "one-machine";
+
 impl State {
     /// The hosts that can take nodes of new shards, if there is one for each of the `count` nodes of a shard, or that is not asked for.
     /// Hosts outside of the two zones of an instance do not count, and come last in each choice.
@@ -55,9 +58,26 @@ impl State {
     /// Whoever runs everything on one machine that no other can reach knows what its loss means.
     pub(crate) fn is_one_machine(&self) -> bool {
         let mut hosts = self.hosts.values();
-        let is_alone =
-            |host: &crate::hosts::model::Host| host.place.address.is_none_or(|ip| ip.is_loopback());
+        let is_alone = |crate::hosts::model::Host { place, .. }: &_| {
+            place.address.is_none_or(|ip| ip.is_loopback()) || place.zone == ONE_MACHINE
+        };
         hosts.next().is_some_and(is_alone) && hosts.next().is_none()
+    }
+
+    /// A shard with slots that has a copy in sync on this host, and no such copy that `is_running` on another host.
+    pub fn shard_only_on(
+        &self,
+        host: &str,
+        is_running: impl Fn(NodeId) -> bool,
+    ) -> Option<&crate::state::Shard> {
+        let is_there = |id: &NodeId| self.nodes.get(id).is_some_and(|node| node.host == host);
+        let instances = self.instances.values().filter(|instance| !instance.deleting);
+        let mut shards = instances.flat_map(|it| &it.shards).filter_map(|id| self.shards.get(id));
+        shards.find(|shard| {
+            !shard.slots.is_empty()
+                && shard.in_sync.iter().any(is_there)
+                && shard.in_sync.iter().all(|id| is_there(id) || !is_running(*id))
+        })
     }
 
     pub(crate) fn add_node(&mut self, shard: ShardId, host: String, client: Option<u16>) -> NodeId {
