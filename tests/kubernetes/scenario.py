@@ -146,6 +146,14 @@ def resources():
     kubectl("delete polluxinstance cache")
     assert [gone["name"] for gone in rest("deleted")] == ["cache"]
     wait("service/cache", "delete")
+    # A later instance leaves the port free, and a resource that names no edition and no durability changes neither.
+    instance("later", edition="single")
+    wait("polluxinstance/later")
+    pollux("instance undelete cache")
+    apply(VERSION, "PolluxInstance", "cache", spec={"passwordSecret": {"name": "app"}})
+    wait("polluxinstance/cache")
+    assert [rest("instances/cache")[field] for field in ["edition", "durability"]] == ["cluster", "sync"]
+    kubectl("delete polluxinstance cache later")
     pollux("instance delete cache --deleted --yes")
 
 
@@ -200,6 +208,7 @@ def image_alone():
     eventually("it serves at a new address", lambda: not pod.is_killed and pod.execute("pollux health default"))
     assert redis.Redis(pod.ip, password="alone").get("kept") == b"1"
     assert "<html" in run(f"curl --insecure --silent --location https://{pod.ip}:7379/")
+    pod.execute("pollux instance create second --port 6400")
     kubectl("delete pod alone")
 
 

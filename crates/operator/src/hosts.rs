@@ -50,8 +50,14 @@ async fn update(
         };
         let change = ChangeHost { draining: Some(step == Step::Drain) };
         let answer = match step {
-            Step::Drain | Step::Undrain => pollux.change_host(&host.name, &change).await?,
-            Step::Remove => pollux.remove_host(&host.name, true).await?,
+            Step::Drain | Step::Undrain => pollux.change_host(&host.name, &change).await,
+            Step::Remove => pollux.remove_host(&host.name, true).await,
+        };
+        // Continue after an error: the other pods wait only briefly for their drains.
+        let Ok(answer) =
+            answer.inspect_err(|error| tracing::warn!(host = host.name, ?step, %error))
+        else {
+            continue;
         };
         tracing::info!(host = host.name, ?step, warning = answer.backups_warning);
         drained.remove(&host.name);

@@ -1,7 +1,6 @@
 //! Makes an instance match its `PolluxInstance`. Each step may be repeated.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,6 +103,7 @@ impl Pass<'_> {
         services::provide(self.context, self.resource).await?;
         let Some(instance) = found else { return self.create(&pollux, &status).await };
         self.state.shards = instance.shards.len();
+        self.state.edition = instance.edition.to_string();
         self.change_settings(&pollux).await?;
         if self.state.ordered_generation != self.generation() {
             return self.order(&pollux, instance).await;
@@ -134,14 +134,14 @@ impl Pass<'_> {
             self.resource.spec;
         let request = CreateInstance {
             name,
-            edition,
+            edition: edition.unwrap_or_default(),
             replicas,
             shards,
             proxies,
-            port: free_port(status)?,
+            port: free_port(pollux).await?,
             bind: HOST_BIND.to_owned(),
             params: self.parameters().await?.0,
-            durability,
+            durability: durability.unwrap_or_default(),
             share_hosts: peers == 1,
             zones: Vec::new(),
             spec: None,
@@ -212,22 +212,24 @@ impl Pass<'_> {
         instance: &InstanceStatus,
     ) -> Result<Progress<String>, Error> {
         let (name, spec) = (&self.name, &self.resource.spec);
-        if instance.becomes.unwrap_or(instance.edition) != spec.edition {
+        let ordered = instance.becomes.unwrap_or(instance.edition);
+        let edition = spec.edition.unwrap_or(ordered);
+        if edition != ordered {
             let request = ChangeInstance {
-                edition: Some(spec.edition),
+                edition: spec.edition,
                 proxies: spec.proxies,
                 ..ChangeInstance::default()
             };
             pollux.change_instance(name, &request).await?;
         }
-        if instance.edition != spec.edition || instance.becomes.is_some() {
-            return waiting(format!("the edition changes to {}", spec.edition));
+        if instance.edition != edition || instance.becomes.is_some() {
+            return waiting(format!("the edition changes to {edition}"));
         }
         // Size and durability may each depend on the other, so a refusal of one does not hold the other back.
         let scaled = scale(pollux, name, size(spec)).await;
-        if instance.durability != spec.durability {
+        if spec.durability.is_some_and(|it| it != instance.durability) {
             let request =
-                ChangeInstance { durability: Some(spec.durability), ..ChangeInstance::default() };
+                ChangeInstance { durability: spec.durability, ..ChangeInstance::default() };
             pollux.change_instance(name, &request).await?;
         }
         scaled?;
@@ -267,8 +269,10 @@ fn backup_policy(spec: &BackupSpec) -> Result<ChangeBackupPolicy, Error> {
 }
 
 fn progress(spec: &InstanceSpec, instance: &InstanceStatus) -> Result<Progress<String>, Error> {
-    if (instance.edition, instance.durability) != (spec.edition, spec.durability) {
-        let InstanceStatus { edition, durability, .. } = instance;
+    let InstanceStatus { edition, durability, .. } = *instance;
+    if spec.edition.is_some_and(|it| it != edition)
+        || spec.durability.is_some_and(|it| it != durability)
+    {
         return Err(Error::Invalid(format!(
             "a user has changed the instance to edition {edition} and durability {durability}"
         )));
@@ -292,9 +296,12 @@ fn progress(spec: &InstanceSpec, instance: &InstanceStatus) -> Result<Progress<S
     }
 }
 
-pub(crate) fn free_port(status: &Status) -> Result<u16, Error> {
-    let endpoints = status.instances.iter().filter_map(|it| it.endpoint.parse::<SocketAddr>().ok());
-    let taken = Vec::from_iter(endpoints.map(|endpoint| endpoint.port()));
+/// An instance in the recycle bin keeps its port, because an undelete needs that port.
+pub(crate) async fn free_port(pollux: &Client) -> Result<u16, Error> {
+    let living = pollux.status().await?.instances.into_iter().map(|it| it.endpoint);
+    let deleted = pollux.deleted().await?.into_iter().map(|it| it.endpoint);
+    let port_of = |endpoint: String| endpoint.rsplit(':').next()?.parse().ok();
+    let taken: Vec<u16> = living.chain(deleted).filter_map(port_of).collect();
     let full = || Error::Invalid(format!("all {} ports for instances are taken", PORTS.len()));
     PORTS.into_iter().find(|port| !taken.contains(port)).ok_or_else(full)
 }

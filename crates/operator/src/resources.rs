@@ -20,19 +20,18 @@ use serde::{Deserialize, Serialize};
     status = "InstanceState",
     validation = Rule::new("self.metadata.name.matches('^[a-z][a-z0-9-]{0,47}$')")
         .message("the name has 1 to 48 lowercase letters, digits and hyphens, and begins with a letter"),
-    printcolumn(name = "Edition", type_ = "string", json_path = ".spec.edition"),
+    printcolumn(name = "Edition", type_ = "string", json_path = ".status.edition"),
     printcolumn(name = "Shards", type_ = "integer", json_path = ".status.shards"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].message"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
-#[x_kube(validation = Rule::new("self.edition == 'cluster' || !(has(self.shards) || has(self.proxies))")
+#[x_kube(validation = Rule::new("has(self.edition) && self.edition == 'cluster' || !(has(self.shards) || has(self.proxies))")
     .message("only the cluster edition has shards and proxies"))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct InstanceSpec {
-    /// `single`, `standard` or `cluster`.
-    #[serde(default)]
-    pub edition: Edition,
+    /// `single`, `standard` or `cluster`. A new instance gets `standard`.
+    pub edition: Option<Edition>,
     /// Replicas of each shard. A new instance gets 1, or 0 in the single edition.
     #[schemars(range(max = 5))]
     pub replicas: Option<u8>,
@@ -42,9 +41,10 @@ pub(crate) struct InstanceSpec {
     /// A new instance of the cluster edition gets 2 proxies.
     #[schemars(range(min = 1, max = 1024))]
     pub proxies: Option<u16>,
-    /// `async`, `sync` or `strict`. With `async` a failover may lose the newest writes.
-    #[serde(default)]
-    pub durability: Durability,
+    /// `async`, `sync` or `strict`. A new instance gets `async`, with which a failover may lose the newest writes.
+    // With the schema of `Durability`, the text of that type would replace the text above.
+    #[schemars(with = "Option<String>", extend("enum" = ["async", "sync", "strict"]))]
+    pub durability: Option<Durability>,
     /// Parameters of redis.conf, such as `maxmemory: 1gb`. Numbers need quotes.
     #[serde(default)]
     pub parameters: BTreeMap<String, String>,
@@ -90,13 +90,15 @@ pub(crate) struct BackupSpec {
 pub(crate) struct InstanceState {
     /// `Available`: clients are served. `Ready`: the instance also matches the spec, and all copies are in sync.
     pub conditions: Vec<Condition>,
+    /// The present edition of the instance.
+    pub edition: String,
     /// 0: the instance has never existed.
     pub shards: usize,
     /// The generation whose edition, size and backup policy were ordered.
     pub ordered_generation: i64,
     /// The generation whose parameters were set.
     pub settings_generation: i64,
-    /// The version of the instance's settings after that change.
+    /// The version of the instance's settings just before that change.
     pub settings_version: u64,
     /// The resource version of the Secret whose password is in effect.
     pub password_version: String,

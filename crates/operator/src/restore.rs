@@ -65,7 +65,7 @@ async fn begin(
     pollux: &Client,
     resource: &mut PolluxRestore,
 ) -> Result<OperationStatus, Error> {
-    let request = request(&resource.spec, &pollux.status().await?)?;
+    let request = request(&resource.spec, pollux).await?;
     // Tools that keep manifests applied create a deleted resource again.
     let caller = format!("PolluxRestore/{}/", resource.name_any());
     let operations = pollux.call(routes::OPERATIONS, &[], &()).await?;
@@ -95,13 +95,13 @@ async fn find(pollux: &Client, uid: &str) -> Result<OperationStatus, Error> {
     })
 }
 
-fn request(spec: &RestoreSpec, status: &api::Status) -> Result<RestoreRequest, Error> {
+async fn request(spec: &RestoreSpec, pollux: &Client) -> Result<RestoreRequest, Error> {
     let time = || u64::try_from(spec.at.as_ref()?.parse::<Timestamp>().ok()?.as_millisecond()).ok();
     let target =
         spec.backup.clone().map(Target::Backup).or_else(|| Some(Target::At(UnixMs(time()?))));
     let into = match spec.into.clone() {
         Some(name) => {
-            let endpoint = Some(api::endpoint(api::HOST_BIND, free_port(status)?));
+            let endpoint = Some(api::endpoint(api::HOST_BIND, free_port(pollux).await?));
             Destination::New { name, endpoint, port: None }
         }
         None => Destination::InPlace,

@@ -21,10 +21,10 @@ use crate::status::Feed;
 
 const SERVICE_PORT: u16 = 6379;
 const PORT_NAME: &str = "redis";
-/// A slice is written again after this time, in case that a user has changed or deleted the slice.
+/// A slice is written again after this time, in case a user has changed or deleted the slice.
 const REWRITE_AFTER: Duration = Duration::from_secs(10);
 
-/// By the UID of a resource: the addresses in its slice, and the time of the write.
+/// Maps the UID of each resource to the addresses in its slice, and to the time when the slice was written.
 type Written = BTreeMap<Option<String>, (BTreeSet<SocketAddr>, Instant)>;
 
 /// Creates the Service if it is missing. Users may change the Service afterwards, for example its type.
@@ -70,7 +70,7 @@ async fn update(
     let writes = resources.filter_map(|resource| {
         let name = resource.name_any();
         let wanted = match instances.iter().find(|it| it.name == name && !it.deleting) {
-            // A new leader knows of no serving process for a moment, so the former addresses stay.
+            // A new leader reports no addresses until the agents have called. Keep the former addresses meanwhile.
             Some(instance) => Some(addresses(instance)).filter(|it| !it.is_empty())?,
             None => BTreeSet::new(),
         };
