@@ -6,6 +6,8 @@
 //!   c  zone c  `pollux agent`, `pollux config`   config server 3, agent, nodes
 //! ```
 //!
+//! With [`Launch::HostRun`] each host has the one program `pollux host run` instead.
+//!
 //! Unlike [`crate::hosts`] they can be cut off from each other, stopped as a whole, and have their disks filled. It takes root, or the right to
 //! make namespaces.
 
@@ -26,6 +28,8 @@ use crate::wait::within;
 
 /// Names of the hosts, in the order of their numbers.
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
+/// Roles of the processes of a host.
+pub const ROLES: [&str; 5] = ["node", "proxy", "agent", "config", "transfer"];
 /// Number of the place for clients, which is no host of the cluster.
 pub const CLIENTS: usize = 3;
 
@@ -43,6 +47,7 @@ const PLAIN: Hardware = Hardware { disk_bytes: 1 << 30, has_handicap: false };
 pub struct Machines {
     binary: String,
     machines: Vec<Machine>,
+    pub launch: Launch,
     /// Ends last: the disks are mounted in its directory.
     pub network: Network,
 }
@@ -62,6 +67,15 @@ pub struct Hardware {
     pub disk_bytes: u64,
     /// Its clock can be set and its disk slowed down: see [`Machines::handicap`].
     pub has_handicap: bool,
+}
+
+/// How the hosts are started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Launch {
+    /// `pollux up` founds the cluster, and the other hosts join with a token.
+    Invited,
+    /// Every host runs `pollux host run`.
+    HostRun,
 }
 
 /// Runs `pollux` on one host. Another thread can use it while [`Machines`] breaks things.
@@ -117,6 +131,15 @@ struct Program {
     child: Option<Child>,
 }
 
+impl Program {
+    /// Gives a flag another value, if the program has that flag.
+    fn replace(&mut self, flag: &str, value: &str) {
+        if let Some(at) = self.words.iter().position(|word| word == flag) {
+            value.clone_into(&mut self.words[at + 1]);
+        }
+    }
+}
+
 /// A master, as the status shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Master {
@@ -128,28 +151,35 @@ pub struct Master {
 impl Machines {
     /// A new cluster without an instance. An error says what is missing on this machine.
     pub fn found(binary: &str) -> Result<Machines, String> {
-        Machines::found_on(binary, PLAIN)
+        Machines::found_on(binary, PLAIN, Launch::Invited)
     }
 
     /// The same with each host, and the clients, in a site of its own: see [`Network::routed`].
     pub fn found_routed(binary: &str) -> Result<Machines, String> {
-        Machines::found_with(Network::routed(NAMES.len() + 1)?, binary, PLAIN, NAMES)
+        Machines::found_with(
+            Network::routed(NAMES.len() + 1)?,
+            binary,
+            PLAIN,
+            Launch::Invited,
+            NAMES,
+        )
     }
 
     /// The same with the zone of each host.
     pub fn found_in(binary: &str, zones: [&str; 3]) -> Result<Machines, String> {
-        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, PLAIN, zones)
+        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, PLAIN, Launch::Invited, zones)
     }
 
-    /// The same on other hardware.
-    pub fn found_on(binary: &str, hardware: Hardware) -> Result<Machines, String> {
-        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, hardware, NAMES)
+    /// The same on other hardware, or with other programs.
+    pub fn found_on(binary: &str, hardware: Hardware, launch: Launch) -> Result<Machines, String> {
+        Machines::found_with(Network::make(NAMES.len() + 1)?, binary, hardware, launch, NAMES)
     }
 
     fn found_with(
         network: Network,
         binary: &str,
         hardware: Hardware,
+        launch: Launch,
         zones: [&str; 3],
     ) -> Result<Machines, String> {
         let mut machines = Vec::new();
@@ -162,21 +192,10 @@ impl Machines {
             let handicap = handicap.transpose().map_err(|error| format!("cc: {error}"))?;
             machines.push(Machine { dir: path, disk, handicap, programs: Vec::new() });
         }
-        let mut machines = Machines { binary: binary.to_owned(), machines, network };
-        let first = machines.network.address(0);
-        machines.give(
-            0,
-            &["up", "--listen", &first, "--name", NAMES[0], "--zone", zones[0]],
-            "data",
-        );
-        let token = machines.invite()?;
-        let server = format!("{first}:{CONFIG_PORT}");
-        for (host, name) in NAMES.iter().enumerate().skip(1) {
-            let address = machines.network.address(host);
-            let join = ["--join", &server, "--token", &token, "--listen", &address];
-            let place = ["--name", name, "--zone", zones[host]];
-            machines.give(host, &[&["agent"], &join[..], &place].concat(), "data");
-            machines.give(host, &[&["config"], &join[..]].concat(), "config");
+        let mut machines = Machines { binary: binary.to_owned(), machines, launch, network };
+        match launch {
+            Launch::Invited => machines.start_invited(zones)?,
+            Launch::HostRun => machines.start_peers(zones),
         }
         machines.wait("three config servers with a vote", Duration::from_secs(60), |machines| {
             let output = machines.pollux(&["config", "list", "--json"]);
@@ -184,11 +203,39 @@ impl Machines {
             let voters = servers["members"].as_array()?.iter().filter(|m| m["voter"] == true);
             (voters.count() == NAMES.len()).then_some(())
         })?;
-        machines.run(&["instance", "delete", "default", "--yes"])?;
+        if launch == Launch::Invited {
+            machines.run(&["instance", "delete", "default", "--yes"])?;
+        }
         machines.wait("an empty cluster", Duration::from_secs(60), |machines| {
             machines.status()?["instances"].as_array()?.is_empty().then_some(())
         })?;
         Ok(machines)
+    }
+
+    fn start_invited(&mut self, zones: [&str; 3]) -> Result<(), String> {
+        let first = self.network.address(0);
+        self.give(0, &["up", "--listen", &first, "--name", NAMES[0], "--zone", zones[0]], "data");
+        let token = self.invite()?;
+        let server = format!("{first}:{CONFIG_PORT}");
+        for (host, name) in NAMES.iter().enumerate().skip(1) {
+            let address = self.network.address(host);
+            let join = ["--join", &server, "--token", &token, "--listen", &address];
+            let place = ["--name", name, "--zone", zones[host]];
+            self.give(host, &[&["agent"], &join[..], &place].concat(), "data");
+            self.give(host, &[&["config"], &join[..]].concat(), "config");
+        }
+        Ok(())
+    }
+
+    fn start_peers(&mut self, zones: [&str; 3]) {
+        let secret = self.network.dir().join("secret").to_string_lossy().into_owned();
+        std::fs::write(&secret, "0123456789".repeat(4)).expect("a directory of our own");
+        let addresses = self.addresses();
+        let run = ["host", "run", "--peers", &addresses.join(","), "--secret-file", &secret];
+        for (host, name) in NAMES.iter().enumerate() {
+            let place = ["--listen", &addresses[host], "--name", name, "--zone", zones[host]];
+            self.give(host, &[&run[..], &place, &["--drain-timeout", "5s"]].concat(), "data");
+        }
     }
 
     fn invite(&mut self) -> Result<String, String> {
@@ -207,17 +254,50 @@ impl Machines {
         self.start(host);
     }
 
-    /// Ends the config server of host b or c and removes its directory. [`Machines::start`] then lets a new server join with `token`.
+    /// Ends the config server of host b or c and removes its files. [`Machines::start`] then lets a new server join with `token`.
     pub fn wipe_config_server(&mut self, host: usize, token: &str) {
-        let Machine { disk, programs, .. } = &mut self.machines[host];
-        let program = programs.iter_mut().find(|program| program.words[0] == "config");
-        let Program { words, child } = program.expect("a host that has joined");
-        if let Some(mut child) = child.take() {
-            child.kill().and_then(|()| child.wait()).expect("our child");
+        let paths: &[&str] = match self.launch {
+            Launch::Invited => {
+                kill_in(&self.machines[host].dir.join("config"));
+                &["config"]
+            }
+            Launch::HostRun => {
+                self.shut_down(host);
+                &["data/config", "data/config.json"]
+            }
+        };
+        self.wipe(host, paths, token);
+    }
+
+    /// Ends a host and removes all its files. [`Machines::start`] then lets the host join again with `token`.
+    pub fn wipe_host(&mut self, host: usize, token: &str) {
+        self.lose_power(host);
+        self.wipe(host, &["config", "data"], token);
+    }
+
+    fn wipe(&mut self, host: usize, paths: &[&str], token: &str) {
+        let Machine { dir, disk, programs, .. } = &mut self.machines[host];
+        let paths = paths.iter().map(|path| dir.join(path));
+        let removed = disk.command().args(["rm", "-rf"]).args(paths).status();
+        assert!(removed.expect("nsenter is part of util-linux").success());
+        programs.iter_mut().for_each(|program| program.replace("--token", token));
+    }
+
+    /// Gives each of two stopped hosts the address of the other host, also in `--listen` and `--join` of later starts.
+    pub fn swap_addresses(&mut self, hosts: [usize; 2]) {
+        self.network.swap_addresses(hosts);
+        let addresses = self.addresses();
+        for (machine, address) in self.machines.iter_mut().zip(&addresses) {
+            for program in &mut machine.programs {
+                program.replace("--listen", address);
+                program.replace("--join", &format!("{}:{CONFIG_PORT}", addresses[0]));
+            }
         }
-        std::fs::remove_dir_all(disk.inside().join("config")).expect("a directory of our own");
-        let flag = words.iter().position(|word| word == "--token").expect("it has joined");
-        token.clone_into(&mut words[flag + 1]);
+    }
+
+    /// The present address of each host.
+    pub fn addresses(&self) -> Vec<String> {
+        (0..NAMES.len()).map(|host| self.network.address(host)).collect()
     }
 
     /// Starts what does not run on a host, as its init system does. Returns what had ended by itself.
@@ -376,19 +456,21 @@ impl Machines {
     }
 
     /// Ends the programs of a host as its init system does, and then whatever is left after half a minute.
-    pub fn shut_down(&mut self, host: usize) {
+    /// Returns whether all processes have ended by themselves.
+    pub fn shut_down(&mut self, host: usize) -> bool {
         let children = self.machines[host].programs.iter().filter_map(|one| one.child.as_ref());
         children.for_each(|child| signal(child.id(), Signal::TERM));
         let machine = &mut self.machines[host];
-        // Whatever does not end in time is killed.
-        let _ = within(SHUTDOWN, POLL, "the end of all programs", || {
+        let ended = within(SHUTDOWN, POLL, "the end of all programs", || {
             // Our children are gone only when somebody has asked for their status.
-            for program in &mut machine.programs {
-                let _ = program.child.as_mut().map(Child::try_wait);
+            for child in machine.programs.iter_mut().filter_map(|program| program.child.as_mut()) {
+                child.try_wait().expect("our child")?;
             }
-            pids_in(&machine.dir).is_empty().then_some(())
+            // A command of the operator has the same directory, and may go on.
+            ROLES.iter().all(|role| pids_of_in(&machine.dir, role).is_empty()).then_some(())
         });
         self.lose_power(host);
+        ended.is_ok()
     }
 
     /// The disk of a host.

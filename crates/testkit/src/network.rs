@@ -56,6 +56,8 @@ rm -rf "$dir"
 #[derive(Debug)]
 pub struct Network {
     spaces: Vec<String>,
+    /// The last number of each host's address.
+    numbers: Vec<usize>,
     /// For whatever the hosts need on disk; goes with the network.
     dir: PathBuf,
     guard: Option<Child>,
@@ -89,7 +91,11 @@ impl Network {
         // Before anything else is made, so that there is always somebody who removes it.
         let guard = guard(&dir, &bridge, &spaces);
         let guard = guard.map_err(|error| format!("cannot start sh: {error}"))?;
-        Ok((Network { spaces, dir, guard: Some(guard), is_routed, wiring: Vec::new() }, bridge))
+        let numbers = (1..=hosts).collect();
+        Ok((
+            Network { spaces, numbers, dir, guard: Some(guard), is_routed, wiring: Vec::new() },
+            bridge,
+        ))
     }
 
     /// Makes the namespaces, all on one bridge.
@@ -130,8 +136,18 @@ impl Network {
     pub fn address(&self, host: usize) -> String {
         match self.is_routed {
             true => routed::address(host),
-            false => format!("{NETWORK}.{}", host + 1),
+            false => format!("{NETWORK}.{}", self.numbers[host]),
         }
+    }
+
+    /// Gives each of two hosts the address of the other host, and mends all links.
+    pub(crate) fn swap_addresses(&mut self, hosts: [usize; 2]) {
+        self.numbers.swap(hosts[0], hosts[1]);
+        for host in hosts {
+            let flushed = self.ip_in(host, &["addr flush dev eth0".to_owned()]);
+            flushed.and_then(|()| self.configure(host)).expect("a namespace of ours");
+        }
+        self.mend_all();
     }
 
     /// A directory that is removed with the network.

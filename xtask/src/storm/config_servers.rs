@@ -20,19 +20,28 @@ pub(super) fn replace(operator: &mut Operator<'_>) -> Result<()> {
         operator.storm.log(format_args!("pollux {line}"));
         // A command that has failed may still have had its effect.
         operator.insist(|operator| match id_on(operator, host)? {
-            Some(_) => operator.run(&line).map(drop),
-            None => Ok(()),
+            Some(id) if id == old => operator.run(&line).map(drop),
+            Some(_) | None => Ok(()),
         })?;
     }
-    let invitation = operator.insist(|operator| operator.json("host invite"))?;
-    let token = invitation["token"].as_str().context("an invitation has a token")?;
-    operator.hold_machines().wipe_config_server(host, token);
+    let token = invite(operator)?;
+    let mut machines = operator.hold_machines();
+    machines.wipe_config_server(host, &token);
+    // `pollux host run` may have replaced the removed server already.
+    let old = id_on(operator, host).ok().flatten().map_or(old, |id| id.max(old));
+    drop(machines);
     operator.storm.log(format_args!("config server {old} on {} has lost its disk", NAMES[host]));
     operator.counts.replaced_servers += 1;
     operator.wait(|operator| {
         ensure!(id_on(operator, host)? > Some(old), "no new config server has joined");
         check_voters(operator)
     })
+}
+
+/// Returns the token of a new invitation.
+pub(super) fn invite(operator: &mut Operator<'_>) -> Result<String> {
+    let invitation = operator.insist(|operator| operator.json("host invite"))?;
+    Ok(invitation["token"].as_str().context("an invitation has a token")?.to_owned())
 }
 
 /// Fails unless each host has a config server that votes and answers.
@@ -44,8 +53,8 @@ pub(super) fn check_voters(operator: &mut Operator<'_>) -> Result<()> {
     Ok(())
 }
 
-fn id_on(operator: &mut Operator<'_>, host: usize) -> Result<Option<u64>> {
-    let prefix = format!("{}:", operator.storm.hosts[host]);
+pub(super) fn id_on(operator: &mut Operator<'_>, host: usize) -> Result<Option<u64>> {
+    let prefix = format!("{}:", operator.storm.hosts()[host]);
     let is_there = |it: &&Value| it["address"].as_str().is_some_and(|at| at.starts_with(&prefix));
     let servers = operator.json("config list")?;
     Ok(list(&servers["members"]).iter().find(is_there).and_then(|member| member["id"].as_u64()))

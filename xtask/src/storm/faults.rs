@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::Value;
 use testkit::cluster::list;
-use testkit::machines::{Machines, Master, NAMES};
+use testkit::machines::{Machines, Master, NAMES, ROLES};
 use testkit::random::Random;
 use testkit::site::{kill, signal};
 
@@ -32,8 +32,6 @@ const OWN_KINDS: &[Kind] = &[
 /// These kinds leave the instance running, so that operations meet them. They are chosen this many times as often as the others.
 const OWN_WEIGHT: usize = 3;
 
-/// Roles of the processes that `kill-one` and `stop-one` choose from.
-const ROLES: [&str; 5] = ["node", "proxy", "agent", "config", "transfer"];
 /// Longer than a lease, and than a proxy waits for a shard.
 const LONGEST: Duration = Duration::from_secs(15);
 const PAUSE_MS_MAX: usize = 6_000;

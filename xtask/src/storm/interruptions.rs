@@ -1,4 +1,5 @@
-//! An operation is interrupted in the middle: its leader is killed, a config server is replaced, or a user cancels it.
+//! An operation is interrupted in the middle: its leader is killed, a config server is replaced, hosts restart or swap their
+//! addresses, or a user cancels the operation.
 //!
 //! Other faults go on meanwhile, so the operation may fail. But it must stay known, and it must end.
 
@@ -9,8 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use testkit::cluster::list;
 
-use super::config_servers;
 use super::operator::Operator;
+use super::{config_servers, hosts};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The interruption comes up to this many ms after the operation was first seen, so that it meets different phases.
@@ -20,6 +21,8 @@ const DELAY_MS_MAX: usize = 1_500;
 pub(super) enum Interruption {
     KillLeader,
     ReplaceServer,
+    SwapAddresses,
+    RestartHost,
     Cancel,
 }
 
@@ -29,6 +32,9 @@ pub(super) fn run(
     line: &str,
     interruption: Interruption,
 ) -> Result<Option<Value>> {
+    // Lock before the command starts, so that no fault delays a restart past the end of the operation.
+    let restarts = matches!(interruption, Interruption::SwapAddresses | Interruption::RestartHost);
+    let machines = restarts.then(|| operator.hold_machines());
     operator.storm.log(format_args!("pollux {line}, then {interruption:?}"));
     let terminals = operator.terminals;
     let terminal = operator.random.pick(terminals);
@@ -49,6 +55,14 @@ pub(super) fn run(
             let interrupted = match interruption {
                 Interruption::Cancel => operator.run(&format!("operation cancel {id}")).map(drop),
                 Interruption::KillLeader => kill_leader(operator),
+                Interruption::SwapAddresses => {
+                    hosts::swap_addresses(operator, machines.expect("held for this interruption"))?;
+                    Ok(())
+                }
+                Interruption::RestartHost => {
+                    hosts::restart(operator, machines.expect("held for this interruption"))?;
+                    Ok(())
+                }
                 Interruption::ReplaceServer => {
                     config_servers::replace(operator)?;
                     Ok(())
@@ -81,7 +95,8 @@ fn kill_leader(operator: &mut Operator<'_>) -> Result<()> {
     let servers = operator.json("config list")?;
     let leader = list(&servers["members"]).iter().find(|member| member["leader"] == true);
     let address = leader.and_then(|member| member["address"].as_str()).context("no leader")?;
-    let host = operator.storm.hosts.iter().position(|ip| address.starts_with(&format!("{ip}:")));
+    let host =
+        operator.storm.hosts().into_iter().position(|ip| address.starts_with(&format!("{ip}:")));
     operator.terminals[host.context("the leader is on no host")?].kill("config");
     Ok(())
 }

@@ -39,8 +39,8 @@ pub(super) fn run(operator: &mut Operator<'_>, how: Option<Interruption>) -> Res
     operator.insist(|operator| {
         let mut clients = operator
             .storm
-            .hosts
-            .iter()
+            .hosts()
+            .into_iter()
             .map(|host| Client::connect_within(&format!("{host}:{PORT}"), REPLY_TIME));
         write(&mut clients.find_map(Result::ok).context("no endpoint")?, 3)
     })?;

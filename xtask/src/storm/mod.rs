@@ -12,6 +12,7 @@
 
 mod config_servers;
 mod faults;
+mod hosts;
 mod hot_keys;
 mod import;
 mod interruptions;
@@ -38,7 +39,7 @@ use operations::{OPERATIONS, Operation};
 use operator::{Counts, Operator};
 use serde_json::Value;
 use testkit::cluster::list;
-use testkit::machines::{CLIENTS, Hardware, Machines, NAMES};
+use testkit::machines::{CLIENTS, Hardware, Launch, Machines, NAMES};
 use testkit::random::Random;
 use writers::{Route, Writer};
 
@@ -67,7 +68,8 @@ pub(crate) struct Options {
     /// For how long new operations begin
     #[arg(long, default_value_t = 5)]
     minutes: u64,
-    /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups
+    /// With an odd seed backups are in a shared directory, else on each host. Seeds 2, 3, 6, 7 and so on encrypt backups.
+    /// With seeds 4 to 7, 12 to 15 and so on, every host runs `pollux host run`
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Only these operations, separated by commas
@@ -92,8 +94,8 @@ struct Storm {
     begun: Instant,
     /// The region's name, which its writers put before their own names. Empty without regions.
     region: &'static str,
-    /// Addresses of the hosts.
-    hosts: Vec<String>,
+    /// Addresses of the hosts. Two hosts may swap their addresses.
+    hosts: Mutex<Vec<String>>,
     /// The address of the clients, and of the redis-server that is imported.
     clients: String,
     /// Where the endpoint may be.
@@ -116,7 +118,7 @@ impl Storm {
             begun: Instant::now(),
             region,
             endpoints: hosts.iter().map(|host| format!("{host}:{PORT}")).collect(),
-            hosts,
+            hosts: Mutex::new(hosts),
             clients,
             nodes: Mutex::default(),
             ledger: Mutex::default(),
@@ -125,6 +127,10 @@ impl Storm {
             is_over: AtomicBool::new(false),
             failure: Mutex::default(),
         }
+    }
+
+    fn hosts(&self) -> Vec<String> {
+        locked(&self.hosts).clone()
     }
 
     /// Whether a key belongs in this storm's ledger. The second part of a key is the name of its writer.
@@ -216,9 +222,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
     ensure!(!operations.is_empty(), "a storm needs an operation");
     let bin = options.bin.path(root)?.to_string_lossy().into_owned();
-    let machines = Machines::found_on(&bin, HARDWARE).map_err(|why| anyhow!(why))?;
-    let hosts = (0..NAMES.len()).map(|host| machines.network.address(host)).collect();
-    let storm = Storm::new("", hosts, machines.network.address(CLIENTS));
+    let launch = if options.seed % 8 >= 4 { Launch::HostRun } else { Launch::Invited };
+    let machines = Machines::found_on(&bin, HARDWARE, launch).map_err(|why| anyhow!(why))?;
+    let storm = Storm::new("", machines.addresses(), machines.network.address(CLIENTS));
     // Threads inherit the network of the thread that starts them.
     let clients = machines.network.door(CLIENTS);
     let machines = Mutex::new(machines);

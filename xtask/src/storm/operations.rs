@@ -14,7 +14,9 @@ use testkit::machines::NAMES;
 use super::interruptions::{self, Interruption};
 use super::ledger::Window;
 use super::operator::Operator;
-use super::{INSTANCE, PORT, import, instance, locked, lost_zone, migration, upgrade, values};
+use super::{
+    INSTANCE, PORT, hosts, import, instance, locked, lost_zone, migration, upgrade, values,
+};
 
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -115,6 +117,24 @@ pub(super) const OPERATIONS: &[Operation] = &[
         what: "a config server is replaced during an operation",
         weight: 1,
         run: |one| interrupted(one, Interruption::ReplaceServer),
+    },
+    Operation {
+        name: "restart",
+        what: "a host shuts down and starts again during an operation",
+        weight: 1,
+        run: |one| interrupted(one, Interruption::RestartHost),
+    },
+    Operation {
+        name: "new-address",
+        what: "two hosts swap their addresses during an operation",
+        weight: 1,
+        run: |one| interrupted(one, Interruption::SwapAddresses),
+    },
+    Operation {
+        name: "empty-disk",
+        what: "a host loses all files",
+        weight: 1,
+        run: hosts::empty_disk,
     },
     Operation {
         name: "lost-zone",
@@ -472,8 +492,11 @@ fn last_write(operator: &mut Operator<'_>) -> Result<()> {
     };
     make(operator, format!("instance clone {INSTANCE} {CLONE} --port {port}"))?;
     operator.wait(|operator| {
-        let mut clients =
-            operator.storm.hosts.iter().map(|host| Client::connect(&format!("{host}:{port}")));
+        let mut clients = operator
+            .storm
+            .hosts()
+            .into_iter()
+            .map(|host| Client::connect(&format!("{host}:{port}")));
         let reply =
             clients.find_map(Result::ok).context("no endpoint")?.call(&[b"SET", b"last", b"1"])?;
         ensure!(!matches!(reply, Response::Error(_)), "{reply:?}");
@@ -517,7 +540,7 @@ fn bank(operator: &mut Operator<'_>) -> Result<()> {
     for port in [port, PORT] {
         let balances = operator.insist(|_| {
             let mut read =
-                storm.hosts.iter().map(|host| bank.balances_at(&format!("{host}:{port}")));
+                storm.hosts().into_iter().map(|host| bank.balances_at(&format!("{host}:{port}")));
             read.find_map(Result::ok).context("the accounts cannot be read")
         })?;
         ensure!(balances.iter().sum::<i64>() == 0, "the accounts at port {port} hold {balances:?}");

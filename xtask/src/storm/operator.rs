@@ -30,6 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const REPLY_TIME: Duration = Duration::from_secs(15);
 /// Wrong keys, and lines of a failed command, that are printed.
 const SHOWN_MAX: usize = 10;
+const JSON_CHARS_MAX: usize = 1_000;
 
 /// What a storm has done.
 #[derive(Debug, Default)]
@@ -112,7 +113,13 @@ impl<'s> Operator<'s> {
         let said = if errors.is_empty() { printed.as_str() } else { errors.trim() };
         // Lines of progress come first.
         let said = said.rmatch_indices('\n').nth(SHOWN_MAX).map_or(said, |(at, _)| &said[at..]);
-        ensure!(output.status.success(), "`pollux {line}` ended with {}: {said}", output.status);
+        // The JSON of a failed comparison names the keys.
+        let json = if words.contains(&"--json") { printed.as_str() } else { "" };
+        ensure!(
+            output.status.success(),
+            "`pollux {line}` ended with {}: {said} {json:.JSON_CHARS_MAX$}",
+            output.status
+        );
         Ok(printed)
     }
 
@@ -193,7 +200,7 @@ impl<'s> Operator<'s> {
 
     pub(super) fn read_once(&self, port: u16) -> Result<(Contents, Window)> {
         let (storm, mut errors) = (self.storm, Vec::new());
-        for address in self.reachable.iter().map(|host| &storm.hosts[*host]) {
+        for address in self.reachable.iter().map(|host| storm.hosts().swap_remove(*host)) {
             let from = storm.now();
             let client = Client::connect_within(&format!("{address}:{port}"), REPLY_TIME);
             match client.and_then(|mut client| values::contents(&mut client)) {

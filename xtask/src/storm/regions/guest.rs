@@ -81,7 +81,7 @@ impl Side<'_, '_> {
     }
 
     fn call(&self, command: &str) -> Result<Response> {
-        let address = format!("{}:{GUEST_PORT}", self.operator.storm.hosts[0]);
+        let address = format!("{}:{GUEST_PORT}", self.operator.storm.hosts()[0]);
         let words: Vec<&[u8]> = command.split(' ').map(str::as_bytes).collect();
         let reply = self.door.on(|| Client::connect_within(&address, REPLY_TIME)?.call(&words));
         let reply = reply.with_context(|| command.to_owned())?;
