@@ -69,8 +69,7 @@ pub(super) struct Position {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Backlog {
-    /// The ticket, the masters of both sides, and the steps of their clocks. After any change there, keys may differ that the
-    /// backlog does not list.
+    /// The ticket, the masters of both sides, and the steps of their clocks. If any of these changes, a scan is needed.
     pub(super) context: String,
     pub(super) positions: Vec<Position>,
     pub(super) keys: KeySet,
