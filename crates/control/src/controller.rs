@@ -122,12 +122,10 @@ impl Controller {
     }
 
     async fn follow_leadership(&self) {
+        let is_superseded = self.consensus.is_superseded().await;
         let servers = self.consensus.servers();
-        if servers.leader != Some(servers.own_id) {
-            if self.memory().take().is_some() {
-                tracing::info!(term = servers.term, "no longer leader");
-            }
-            return;
+        if is_superseded || servers.leader != Some(servers.own_id) {
+            return self.resign();
         }
         if self.memory().as_ref().is_some_and(|leading| leading.term == servers.term) {
             return;
@@ -139,6 +137,13 @@ impl Controller {
             let observed = Observed::new(looked);
             *self.memory() = Some(Leading { term: servers.term, observed, looked });
         }
+    }
+
+    /// Forgets all observations. Waiting requests fail, and their clients turn to another config server.
+    pub(crate) fn resign(&self) {
+        let Some(Leading { term, .. }) = self.memory().take() else { return };
+        tracing::info!(term, "no longer leader");
+        self.notify();
     }
 
     fn memory(&self) -> MutexGuard<'_, Option<Leading>> {
@@ -200,6 +205,20 @@ impl Controller {
     /// `ip:port` of all config servers.
     pub(crate) fn config_servers(&self) -> Vec<String> {
         self.consensus.servers().members.into_values().collect()
+    }
+
+    /// `ip:port` of all config servers, in the order in which clients should ask them.
+    ///
+    /// Servers that have not rejoined after a takeover come last, because they may still lead their old group.
+    pub(crate) fn servers_to_ask(&self) -> Vec<String> {
+        let (state, servers) = (self.consensus.state(), self.consensus.servers());
+        let mut members = Vec::from_iter(servers.members);
+        members.sort_by_cached_key(|(id, _)| {
+            *id != servers.own_id
+                && state.rejoining_servers().any(|(rejoining, _)| rejoining == *id)
+                && self.consensus.roster().known(*id).is_none()
+        });
+        members.into_iter().map(|(_, address)| address).collect()
     }
 
     /// Whom to ask instead.

@@ -6,15 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use api::{Capabilities, ClusterStatus, MemberStatus};
 use base::{Awake, clock};
+use cluster::config_recovery::model::is_of_later_group;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
+use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use crate::consensus::{Addresses, Consensus, GroupId, ServerId};
@@ -88,7 +90,9 @@ pub(crate) struct Roster {
     lags: Mutex<Lags>,
     /// The DNS socket in each server's last answer.
     dns: Mutex<BTreeMap<ServerId, Option<SocketAddr>>>,
-    has_looked: AtomicBool,
+    first_look: OnceCell<()>,
+    /// See [`Roster::foreign_revision`].
+    foreign_revision: AtomicU64,
     /// The value of [`CALLER_HEADER`] in the calls of this server.
     caller: OnceLock<String>,
     /// The addresses that other servers have named in their calls.
@@ -104,7 +108,8 @@ impl Roster {
             seen: Mutex::default(),
             lags: Mutex::default(),
             dns: Mutex::default(),
-            has_looked: AtomicBool::new(false),
+            first_look: OnceCell::new(),
+            foreign_revision: AtomicU64::new(0),
             caller: OnceLock::new(),
             announced: Addresses::default(),
             answering: Mutex::default(),
@@ -121,9 +126,10 @@ impl Roster {
 
     /// Runs until it is aborted.
     pub(crate) async fn call(self: Arc<Roster>, consensus: Consensus) {
+        self.first_look(&consensus).await;
         loop {
-            self.look(&consensus).await;
             tokio::time::sleep(CALL_EVERY).await;
+            self.look(&consensus).await;
         }
     }
 
@@ -195,10 +201,11 @@ impl Roster {
         let servers = consensus.servers();
         let others = servers.members.into_iter().filter(|(id, _)| *id != servers.own_id);
         let ask = |(id, address): (ServerId, String)| async move { self.ask(id, &address).await };
-        let mut answers: Vec<Member> =
-            join_all(others.map(ask)).await.into_iter().flatten().collect();
+        let answers = join_all(others.map(ask)).await.into_iter().flatten();
         // After a takeover a server of the old group has the same number. It counts as silent until it has rejoined.
-        answers.retain(|member| member.group.zip(consensus.group()).is_none_or(|(a, b)| a == b));
+        let (answers, foreign): (Vec<Member>, Vec<Member>) = answers
+            .partition(|member| member.group.zip(consensus.group()).is_none_or(|(a, b)| a == b));
+        self.note_foreign(&foreign, consensus.state().revision);
         *self.answering.lock().unwrap_or_else(PoisonError::into_inner) =
             answers.iter().map(|member| member.server).collect();
         let (now, members) = (clock::awake(), consensus.servers().members);
@@ -214,7 +221,18 @@ impl Roster {
         let mut dns = self.dns.lock().unwrap_or_else(PoisonError::into_inner);
         dns.extend(answers.iter().map(|member| (member.server, member.dns)));
         dns.retain(|id, _| members.contains_key(id));
-        self.has_looked.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes in the answers from other groups. `own`: the revision of this server's state.
+    fn note_foreign(&self, answers: &[Member], own: u64) {
+        let newest = answers.iter().filter_map(|it| Some((it.revision?, it.server))).max();
+        let (revision, server) = newest.unwrap_or_default();
+        let before = self.foreign_revision.swap(revision, Ordering::Relaxed);
+        if is_of_later_group(revision, own) && !is_of_later_group(before, own) {
+            tracing::warn!(
+                "config server {server} is in a later group: this server does not lead while that server answers"
+            );
+        }
     }
 
     /// Where the other servers answer DNS queries.
@@ -223,9 +241,16 @@ impl Roster {
         dns.values().flatten().copied().collect()
     }
 
-    /// Whether all others were called since the start.
-    pub(crate) fn has_looked(&self) -> bool {
-        self.has_looked.load(Ordering::Relaxed)
+    /// Waits until all other servers were called since the start.
+    ///
+    /// The stored members are known by then: openraft publishes its metrics before it answers `Consensus::open` (`RaftCore::do_main`).
+    pub(crate) async fn first_look(&self, consensus: &Consensus) {
+        self.first_look.get_or_init(|| self.look(consensus)).await;
+    }
+
+    /// The newest revision among the members that answered the last call from another group, or 0.
+    pub(crate) fn foreign_revision(&self) -> u64 {
+        self.foreign_revision.load(Ordering::Relaxed)
     }
 
     /// Takes in answers, and forgets servers that are gone.

@@ -36,7 +36,7 @@ const DRAIN: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct Server {
     address: SocketAddr,
-    consensus: Consensus,
+    controller: Arc<Controller>,
     /// The controller and all other background tasks.
     tasks: Vec<JoinHandle<()>>,
     serving: JoinHandle<io::Result<()>>,
@@ -126,14 +126,14 @@ impl Server {
         )
         .await?;
         directory.note_log()?;
-        let controller = Controller::new(consensus.clone(), options.cluster);
+        let controller = Controller::new(consensus, options.cluster);
         let (departure, told) = watch::channel(None);
         let (metrics, records) =
             (Metrics::open(&options.dir).map_err(group)?, Records::new(&options.dir));
         let regions =
             Regions::new(&options, Arc::clone(&controller), peers.clone(), credentials.cloned());
         let services = Services {
-            controller,
+            controller: Arc::clone(&controller),
             signer: signer.clone(),
             peers,
             departure,
@@ -154,7 +154,7 @@ impl Server {
         tracing::info!(%address, server = options.server_id, "config server listens");
         Ok(Server {
             address,
-            consensus,
+            controller,
             tasks,
             serving: tokio::spawn(serve.into_future()),
             metrics,
@@ -175,7 +175,7 @@ impl Server {
     async fn failed(&mut self) -> StartError {
         let served = tokio::select! {
             served = &mut self.serving => served,
-            why = self.consensus.failed() => return StartError::Failed(why),
+            why = self.controller.consensus.failed() => return StartError::Failed(why),
         };
         match served {
             Ok(Ok(())) => StartError::Serve(io::Error::other("the listener was closed")),
@@ -191,10 +191,12 @@ impl Server {
         if tokio::time::timeout(DRAIN, &mut self.serving).await.is_err() {
             self.serving.abort();
         }
+        // Requests run in their own tasks, and would go on waiting for reports that no longer arrive.
+        self.controller.resign();
         self.metrics.close().await;
         self.records.close();
         self.regions.close();
-        self.consensus.shutdown().await;
+        self.controller.consensus.shutdown().await;
     }
 }
 
@@ -219,7 +221,7 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
             };
         }
         let mut server = Server::start(options.clone()).await?;
-        let state = server.consensus.watch();
+        let state = server.controller.consensus.watch();
         let mut departure = server.departure.clone();
         let absence = tokio::select! {
             () = &mut stop => {
@@ -240,5 +242,41 @@ pub async fn run(options: Options, stop: impl Future<Output = ()>) -> Result<(),
             () = &mut stop => return Ok(()),
             () = tokio::time::sleep(absence) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::ErrorCode;
+    use futures_util::FutureExt as _;
+    use testkit::wait::eventually_async;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_that_outlasts_its_server_is_sent_to_another_server() {
+        let (dir, listen) = (tempfile::tempdir().expect("tempdir"), testkit::ports::free_address());
+        let options = Options {
+            dir: dir.path().join("config"),
+            listen,
+            server_id: 1,
+            members: Members::Founders([(1, listen.to_string())].into()),
+            seeds: Vec::new(),
+            cluster: base::ClusterId(1),
+            secret: "a secret".into(),
+            authority: None,
+            sentinel: discovery::SentinelOptions::default(),
+            region_port: Some(0),
+            probes: false,
+            programs: None,
+        };
+        let server = Server::start(options).await.expect("start");
+        let controller = Arc::clone(&server.controller);
+        eventually_async("a leader", async || controller.with(|_, _, _| ()).ok()).await;
+        let mut request = std::pin::pin!(controller.until(|_, _, _| None::<()>));
+        assert!(request.as_mut().now_or_never().is_none(), "the request waits");
+        server.stop().await;
+        let answer = request.now_or_never().expect("the request has ended");
+        assert_eq!(answer.map_err(|error| error.code), Err(ErrorCode::NoLeader));
     }
 }

@@ -8,6 +8,11 @@ use serde::{Deserialize, Serialize};
 /// The revisions that a restored state skips. Agents refuse orders that are older than their current orders.
 pub const REVISIONS_MAX: u64 = 1 << 36;
 
+/// Whether `revision` is so far ahead of `own` that a restore or a takeover lies between them.
+pub fn is_of_later_group(revision: u64, own: u64) -> bool {
+    revision.saturating_sub(own) >= REVISIONS_MAX / 2
+}
+
 /// The processes that serve the endpoint of an instance, according to the reports of its hosts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum EndpointOwner {

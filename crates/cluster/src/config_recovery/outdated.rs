@@ -6,7 +6,7 @@
 use api::HostReport;
 use base::Tick;
 
-use crate::config_recovery::model::REVISIONS_MAX;
+use crate::config_recovery::model::is_of_later_group;
 use crate::observed::Observed;
 use crate::state::State;
 
@@ -23,10 +23,10 @@ pub struct Newer {
 
 /// Whether the report shows more than the state can have ordered.
 pub fn newer(desired: &State, report: &HostReport) -> Option<Newer> {
-    if let Some(ahead) = report.revision.checked_sub(desired.revision).filter(|ahead| *ahead > 0) {
+    if report.revision > desired.revision {
         return Some(Newer {
             revision: report.revision,
-            is_restored: ahead >= REVISIONS_MAX / 2,
+            is_restored: is_of_later_group(report.revision, desired.revision),
             what: format!(
                 "the orders that host {} holds (revision {}, and the newest here is {})",
                 report.host, report.revision, desired.revision

@@ -22,6 +22,7 @@ pub(crate) use addresses::Addresses;
 use api::Capabilities;
 use axum::body::Bytes;
 use base::{ClusterId, clock};
+use cluster::config_recovery::model::is_of_later_group;
 use cluster::state::{Applied, Command, Proposal, Rejected, State};
 use identity::FirstVote;
 pub use identity::GroupId;
@@ -344,8 +345,17 @@ impl Consensus {
         leads
     }
 
+    /// Whether a member answers from a group that has replaced this group. Raft cannot tell: the old group may have its majority.
+    pub(crate) async fn is_superseded(&self) -> bool {
+        self.roster.first_look(self).await;
+        is_of_later_group(self.roster.foreign_revision(), self.state().revision)
+    }
+
     /// Commits a command. The result is that of applying it.
     pub(crate) async fn propose(&self, command: Command) -> Result<Applied, ProposeError> {
+        if self.is_superseded().await {
+            return Err(ProposeError::NotLeader(None));
+        }
         self.check_capabilities(&command).await?;
         let proposal = Proposal { at: clock::unix_ms(), command };
         let bytes = postcard::to_allocvec(&proposal).map_or(0, |bytes| bytes.len());
@@ -396,8 +406,9 @@ impl Consensus {
             let has_answered = |id: &&ServerId| known.get(*id).is_some_and(Option::is_some);
             voters.iter().filter(has_answered).count() > voters.len() / 2
         };
+        self.roster.first_look(self).await;
         // The newest look may have come before the others had started or joined.
-        if !self.roster.has_looked() || !has_majority() {
+        if !has_majority() {
             self.roster.look(self).await;
         }
         if let Some(id) = self.server_without(needed) {

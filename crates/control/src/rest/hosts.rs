@@ -103,7 +103,7 @@ pub(super) async fn sync(
             same_routes: maps.same,
             access: access.new,
             same_access: access.same,
-            config_servers: app.config_servers(),
+            config_servers: controller.servers_to_ask(),
             trust: app.signer.as_ref().and_then(|_| trust_order(state)),
             leases,
             drill: drills::order(state, observed, &host, &servers, now),

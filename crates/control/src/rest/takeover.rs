@@ -7,7 +7,7 @@ use auth::Actor;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::{Extension, Json};
-use cluster::config_recovery::model::REVISIONS_MAX;
+use cluster::config_recovery::model::is_of_later_group;
 use cluster::config_recovery::takeover::{self, Refusal, Survey};
 use cluster::state::{AdministrationChange, Command, State as DesiredState};
 use futures_util::future::join_all;
@@ -125,8 +125,8 @@ pub(super) fn rejoin(app: &App, new: NewGroup) -> Result<(), ApiError> {
     if app.controller.consensus.group() == Some(new.group) {
         return Ok(());
     }
-    // Only a group that was founded after this server's is that far ahead. After two takeovers from one state, neither side yields.
-    if new.revision.saturating_sub(known_revision(app)?) < REVISIONS_MAX / 2 {
+    // After two takeovers from one state, neither side yields.
+    if !is_of_later_group(new.revision, known_revision(app)?) {
         return Err(ApiError::new(ErrorCode::Stale, "the group of this server is not older"));
     }
     if !new.members.contains_key(&app.options.server_id) {

@@ -1,10 +1,10 @@
 //! Config servers that were given up, lost their disk, or are gone.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use api::client::Client;
+use api::client::{Client, ClientError};
 use api::{AddServer, CreateInvite, ErrorCode, JoinRequest, JoiningHost, Place, Settings};
-use control::{Server, StartError, backup};
+use control::{Members, Options, Server, StartError, backup};
 use trust::Name;
 
 use crate::world::{
@@ -40,6 +40,44 @@ async fn a_restored_group_does_not_hear_the_lost_one() {
     assert_eq!(status(None).await, 409, "the same, of a version that names no group");
     let own = std::fs::read_to_string(dir.path().join("config-1/group")).expect("written down");
     assert_eq!(status(Some(own.trim())).await, 400, "heard, and not understood");
+    server.stop().await;
+}
+
+/// Only `control::run` obeys the call to leave a group, so the old leader has to find out by itself here.
+#[tokio::test]
+async fn a_leader_refuses_requests_while_a_member_answers_from_a_later_group() {
+    let world = single().await;
+    let ports = [world.ports[0], free_ports(1)[0]];
+    let address = format!("127.0.0.1:{}", ports[1]);
+    let learner = AddServer { address: address.clone(), sentinel: None };
+    assert_eq!(world.client.add_server(&learner).await.expect("joins").server, 2);
+    let saved = backup::Backup::decode(&world.client.backup().await.expect("backup"));
+    let members = Members::Founders([(2, address)].into());
+    let later = Options { members, ..options(world.dir.path(), 2, &ports) };
+    backup::restore(&later, saved.expect("readable"), "a file".into()).await.expect("restore");
+    let successor = Server::start(later).await.expect("start");
+    let change = Settings { replace_after_seconds: Some(100), ..Settings::default() };
+    eventually("the old leader to refuse reads and changes", async || {
+        let errors = [world.client.status().await.err()?, world.client.set(&change).await.err()?];
+        errors.iter().all(|error| matches!(error, ClientError::Leaderless { .. })).then_some(())
+    })
+    .await;
+    successor.stop().await;
+    leader(&world.client).await;
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_restarted_leader_calls_the_other_members_before_it_takes_a_request() {
+    let world = single().await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = silent.local_addr().expect("an address").to_string();
+    world.client.add_server(&AddServer { address, sentinel: None }).await.expect("joins");
+    world.server.stop().await;
+    let begun = Instant::now();
+    let server = Server::start(options(world.dir.path(), 1, &world.ports)).await.expect("start");
+    leader(&client(&world.ports)).await;
+    assert!(begun.elapsed() >= Duration::from_secs(1), "a member has that long for its answer");
     server.stop().await;
 }
 

@@ -115,6 +115,11 @@ fn take_over(machines: &Machines) {
     }
     write(machines, &[B], "in-b");
     assert_eq!(count(machines, &[B], "before"), [KEYS; 2]);
+    // Commands in zone b ask in this order, and zone a may still have a leader.
+    let dir = machines.disk(B).inside().join("data/agent");
+    let told = || Some(agent::told_config_servers(&dir)).filter(|servers| servers.len() == 3);
+    let servers = within(PATIENCE, POLL, "the list of all config servers", told).unwrap();
+    assert!(servers[0].starts_with(&format!("{}:", machines.network.address(B))), "{servers:?}");
 }
 
 /// Runs `zone failover` in zone b. A node that is slow at this moment makes the command say "ask again".
