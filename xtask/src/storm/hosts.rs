@@ -54,12 +54,6 @@ pub(super) fn restart(
 
 /// A host loses all its files, and gets its name, its vote and copies back.
 pub(super) fn empty_disk(operator: &mut Operator<'_>) -> Result<()> {
-    if !operator.store.contains("shared:") {
-        operator
-            .storm
-            .log(format_args!("no disk is emptied, because the backups are on the hosts"));
-        return Ok(());
-    }
     // Without faults no copy falls behind, so the disk has no write that the other hosts lack.
     let mut machines = operator.hold_machines();
     operator.wait(|operator| {

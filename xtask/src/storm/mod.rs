@@ -216,8 +216,16 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
     if let Some(count) = options.regions {
         return regions::run(root, options, count.into());
     }
-    let operations: Vec<&Operation> =
+    let mut operations: Vec<&Operation> =
         choose(OPERATIONS.iter().collect(), |one| one.name, options.operations.as_deref())?;
+    if !has_shared_store(options.seed) {
+        let count = operations.len();
+        operations.retain(|operation| operation.name != "empty-disk");
+        ensure!(
+            options.operations.is_none() || operations.len() == count,
+            "empty-disk needs an odd seed: with an even seed the backups are on the hosts' disks"
+        );
+    }
     let kinds: Vec<&Kind> =
         choose(faults::kinds().collect(), |one| one.name, options.faults.as_deref())?;
     ensure!(!operations.is_empty(), "a storm needs an operation");
@@ -291,11 +299,15 @@ fn play(
     (operator.counts, faults)
 }
 
+fn has_shared_store(seed: u64) -> bool {
+    seed % 2 == 1
+}
+
 /// The flags that name the store of a seed. Writes the key of an encrypted store.
 fn store_flags(seed: u64, dir: &Path) -> String {
-    let mut flags = match seed % 2 {
-        0 => "--store own".to_owned(),
-        _ => format!("--store shared:{}", dir.join("store").display()),
+    let mut flags = match has_shared_store(seed) {
+        false => "--store own".to_owned(),
+        true => format!("--store shared:{}", dir.join("store").display()),
     };
     if seed % 4 >= 2 {
         let file = dir.join("store.key");
