@@ -1,4 +1,4 @@
-//! `pollux config` without `pollux up`: joins or founds the group of config servers, and remembers that.
+//! `pollux config` without `pollux up`: joins or founds the group of config servers, and stores the membership in `config.json`.
 //!
 //! ```text
 //!   <dir>/config.json   number, addresses, cluster and secret; written atomically, mode 0600

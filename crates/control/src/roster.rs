@@ -223,7 +223,7 @@ impl Roster {
         dns.retain(|id, _| members.contains_key(id));
     }
 
-    /// Takes in the answers from other groups. `own`: the revision of this server's state.
+    /// Updates [`Roster::foreign_revision`], and warns when a later group appears. `own`: the revision of this server's state.
     fn note_foreign(&self, answers: &[Member], own: u64) {
         let newest = answers.iter().filter_map(|it| Some((it.revision?, it.server))).max();
         let (revision, server) = newest.unwrap_or_default();
@@ -248,7 +248,7 @@ impl Roster {
         self.first_look.get_or_init(|| self.look(consensus)).await;
     }
 
-    /// The newest revision among the members that answered the last call from another group, or 0.
+    /// The highest revision of another group in the latest answers. 0: no server of another group has answered.
     pub(crate) fn foreign_revision(&self) -> u64 {
         self.foreign_revision.load(Ordering::Relaxed)
     }

@@ -56,7 +56,7 @@ rm -rf "$dir"
 #[derive(Debug)]
 pub struct Network {
     spaces: Vec<String>,
-    /// The last number of each host's address.
+    /// The last octet of each host's IPv4 address.
     numbers: Vec<usize>,
     /// For whatever the hosts need on disk; goes with the network.
     dir: PathBuf,

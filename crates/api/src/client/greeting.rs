@@ -39,7 +39,7 @@ pub struct Greeting {
     pub position: Option<usize>,
     /// `None`: the directory of the host belongs to no cluster.
     pub cluster: Option<JoinAnswer>,
-    /// The number of the config server in that directory.
+    /// The ID of the host's config server. `None`: the host has no config server.
     pub server: Option<u64>,
 }
 

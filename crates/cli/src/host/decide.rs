@@ -51,7 +51,7 @@ pub(super) fn lost_server(
     Ok(lost.context("this peer has no config server, and no server is known to be lost")?.id)
 }
 
-/// Fails unless each peer has answered for itself.
+/// The greetings of all peers. Fails if a peer is silent, or if its name leads to another host.
 fn all_answers(
     peers: &[String],
     greetings: Vec<Result<Greeting, GreetingError>>,

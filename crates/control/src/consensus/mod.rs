@@ -345,7 +345,8 @@ impl Consensus {
         leads
     }
 
-    /// Whether a member answers from a group that has replaced this group. Raft cannot tell: the old group may have its majority.
+    /// Whether a later group has replaced this group, according to the answers of the other servers.
+    /// Raft does not detect the replacement, because the old group may still have a majority.
     pub(crate) async fn is_superseded(&self) -> bool {
         self.roster.first_look(self).await;
         is_of_later_group(self.roster.foreign_revision(), self.state().revision)

@@ -232,7 +232,7 @@ fn a_volume_that_is_mounted_late_keeps_the_only_copy() {
     peers.wait_ready();
     assert_eq!(peers.client().say("INCR kept"), Response::Integer(2));
 
-    // This time the volume is lost.
+    // The host starts without its volume again, and now the volume never returns.
     peers.kill(&[host]);
     fs::remove_dir_all(peers.data(host)).unwrap();
     peers.start(&[host]);
