@@ -123,7 +123,11 @@ export function rename(spot, done) {
       const next = fromQuoted(String(key));
       const reply = await run(spot, "RENAMENX", spot.key, next).catch((error) => {
         if (!String(error).includes("CROSSSLOT")) throw error;
-        throw new Error("In the cluster edition both names must be in the same slot: give them the same {tag}.");
+        // The console speaks to nodes, and only a proxy can move a key to another slot atomically.
+        throw new Error(
+          "The console renames a key only within its slot. Keep the {tag} of the name, or send RENAME to the " +
+            "endpoint, which takes any name if cross-slot-transactions is atomic.",
+        );
       });
       if (isZero(reply)) throw new Error("There is a key with this name already.");
       done(next);

@@ -307,7 +307,7 @@ export function edition(instance) {
           null,
           isCluster
             ? "Clients connect to the master again. This needs an instance with one shard."
-            : "From then on it can have any number of shards. Applications need no change, unless they use keys of different slots in one command.",
+            : "From then on it can have any number of shards. Applications need no change if cross-slot-transactions is atomic, as in new instances. Otherwise, and in a global instance, keys that are used together need the same {tag}.",
         ),
         h("p", null, "The address stays. Clients lose their connections once."),
       ),
