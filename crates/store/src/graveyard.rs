@@ -17,6 +17,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
+use base::allocation::size_class;
 use crossbeam_channel::{Receiver, Sender};
 
 use crate::memory;
@@ -115,7 +116,8 @@ impl Graveyard {
         let allocations = if std::mem::needs_drop::<T>() { items.len() } else { 1 };
         let bytes = items.capacity() * size_of::<T>();
         if allocations > FREE_EFFORT_MAX || bytes > FREE_BYTES_MAX {
-            self.bury(items, 0, bytes);
+            // The whole allocation: the rest would count as data, and evict keys, until the vector is freed.
+            self.bury(items, 0, size_class(bytes));
         }
     }
 

@@ -238,6 +238,21 @@ fn a_value_that_waits_to_be_freed_evicts_no_keys() {
     assert!(info(&mut client, "evicted_keys") > 500);
 }
 
+/// The allocator gives this request's buffer a quarter more than its capacity. That quarter is no data either.
+#[test]
+fn a_buffer_that_waits_to_be_freed_evicts_no_keys() {
+    let (graveyard, garbage) = Graveyard::background();
+    let server = Server::start_on(Store::new(DATABASES_DEFAULT, graveyard, Rng::new(1)), &[]);
+    let mut client = server.connect();
+    assert_eq!(fill(&mut client, 100, &[]), 100);
+    let maxmemory = (info(&mut client, "used_memory") + (1 << 20)).to_string();
+    assert_eq!(text(&mut client, &["EXISTS", &"k".repeat(16 << 20)]), ":0\r\n");
+    let set = ["CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", &maxmemory];
+    assert_eq!(text(&mut client, &set), "+OK\r\n");
+    assert_eq!(text(&mut client, &["DBSIZE"]), ":100\r\n");
+    assert!(!garbage.is_empty(), "the buffer waits");
+}
+
 #[test]
 fn a_lower_maxmemory_acts_without_further_commands() {
     let server = Server::start();
