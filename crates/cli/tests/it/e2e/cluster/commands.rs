@@ -173,6 +173,9 @@ fn scripts_run_where_their_keys_are(instance: &Instance<'_>) {
         expect(&mut client, key, &dialogue);
     }
     assert_eq!(client.say("EVAL return(7) 0"), Integer(7));
+    // Only one shard has that script. No shard has the second script.
+    let exists = format!("SCRIPT EXISTS bc70ae583496ef68242126e5f723b4224435af02 {:040}", 0);
+    assert_eq!(client.say(&exists), Array(vec![Integer(1), Integer(0)]));
 }
 
 /// `redis-cli --ldb` sends it although it was told that there is no debugger.
