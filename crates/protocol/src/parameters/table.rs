@@ -313,7 +313,7 @@ pub const PARAMETERS: &[Parameter] = &[
     row("pidfile", TEXT, "").at_start().about("file that `pollux server` writes its process id to; with `daemonize` /var/run/redis.pid"),
     row("port", PORT, "6379").about("port of `pollux server`; 0: any free one, or with `unixsocket` none"),
     row("proc-title-template", TEXT, "{title} {listen-addr} {server-mode}").about("no effect: the title stays"),
-    row("propagation-error-behavior", Kind::Choice(&["ignore", "panic", "panic-on-replicas"]), "panic-on-replicas").about("a node that follows a Redis [stops following](import.md#when-a-write-cannot-be-carried-out) at a write that it cannot carry out. No process ends, also with `panic`. With `ignore`, the default of Redis, the write is left out"),
+    row("propagation-error-behavior", Kind::Choice(&["ignore", "panic", "panic-on-replicas"]), "panic-on-replicas").about("a node that follows a Redis [stops following](migrate.md#when-a-write-cannot-be-carried-out) at a write that it cannot carry out. No process ends, also with `panic`. With `ignore`, the default of Redis, the write is left out"),
     row("protected-mode", BOOL, "yes").about("without a password, connections are taken from loopback only, and from networks that [`pollux access`](access.md) names"),
     row("proto-max-bulk-len", memory(1024 * 1024, SIGNED_MAX), "536870912").about("longest argument, and longest string that APPEND and SETRANGE make"),
     row("proxy-cache-bytes", memory(0, SIGNED_MAX), "0").needs(Capability::ProxyCache).about("Pollux only, [cluster edition](cluster.md#cache-for-hot-keys): memory of each proxy for the replies to its most frequent reads, which are never stale; 0: no cache. No effect with `read-replicas yes`"),
