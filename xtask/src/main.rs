@@ -7,7 +7,6 @@ mod awake;
 mod bench;
 mod bounds;
 mod clients;
-mod commands;
 mod compat;
 mod crash_states;
 mod crashes;
@@ -23,10 +22,8 @@ mod keep_together;
 mod load;
 mod mastership;
 mod mistakes;
-mod monitoring;
 mod moves;
 mod package;
-mod pages;
 mod recovery;
 mod regions;
 mod scaling;
@@ -35,14 +32,13 @@ mod service;
 mod stalls;
 mod storm;
 mod suite;
-mod tidy;
 mod transactions;
 mod upgrade;
 
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use tidy::{pages, root};
 
 /// The tools of the Pollux project. docs/development.md lists them by purpose
 // A variant without a doc comment takes its help text from its options.
@@ -98,22 +94,17 @@ enum Task {
     Upgrade(upgrade::Options),
 }
 
-/// Root of the workspace, wherever cargo was called from.
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies in the workspace").to_owned()
-}
-
 fn main() -> ExitCode {
     // Measurements and storms are about the product as it is shipped.
     testkit::leases::use_short_leases();
     let root = &root();
     let outcome = match &Task::parse() {
         Task::Alarms(options) => alarms::run(root, options),
-        Task::AlarmTable => alarms::page::PAGE.write(root),
+        Task::AlarmTable => pages::alarms::PAGE.write(root),
         Task::Bench(options) => awake::during(|| bench::run(root, options)),
-        Task::Circles => tidy::layers::print_circles(root),
+        Task::Circles => tidy::print_circles(root),
         Task::Clients(options) => clients::run(root, options),
-        Task::Commands => commands::PAGE.write(root),
+        Task::Commands => pages::commands::PAGE.write(root),
         Task::Compat(options) => compat::run(root, options),
         Task::CrashStates(options) => crash_states::run(options),
         Task::Crashes(options) => crashes::run(root, options),
@@ -129,7 +120,7 @@ fn main() -> ExitCode {
         Task::KeepAwake => awake::run(),
         Task::Load(options) => load::run(root, options),
         Task::Mistakes(options) => mistakes::run(root, options),
-        Task::Monitoring => monitoring::PAGE.write(root),
+        Task::Monitoring => pages::monitoring::PAGE.write(root),
         Task::Moves(options) => moves::run(root, options),
         Task::Package(options) => package::run(root, options),
         Task::Recovery(options) => recovery::run(root, options),

@@ -14,7 +14,7 @@ use std::os::unix::fs::{
 use std::path::{Path, PathBuf};
 
 use api::{PROGRAM_BYTES_MAX, PROGRAM_PART_BYTES, Sha256};
-use sha2::Digest as _;
+use aws_lc_rs::digest;
 
 use crate::record::{FileStamp, Installed, Record};
 
@@ -28,13 +28,15 @@ pub struct Store {
 }
 
 pub fn sha256_of(mut input: impl Read) -> io::Result<Sha256> {
-    let (mut hasher, mut buffer) = (sha2::Sha256::new(), vec![0; 1 << 20]);
+    let (mut hasher, mut buffer) = (digest::Context::new(&digest::SHA256), vec![0; 1 << 20]);
     loop {
         match input.read(&mut buffer)? {
-            0 => return Ok(<[u8; 32]>::from(hasher.finalize()).into()),
+            0 => break,
             count => hasher.update(&buffer[..count]),
         }
     }
+    let bytes: [u8; 32] = hasher.finish().as_ref().try_into().expect("a SHA-256 has 32 bytes");
+    Ok(bytes.into())
 }
 
 pub(crate) fn stamp_of(file: &File) -> io::Result<FileStamp> {

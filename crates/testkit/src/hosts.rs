@@ -66,7 +66,8 @@ impl Hosts {
         let network = format!("127.{}.{}", 1 + ((pid >> 8) + 100 * before) % 250, pid & 255);
         let mut first = Site::new(binary);
         let (port, listen) = (first.port().to_string(), format!("{network}.1"));
-        let own = ["--port", &port, "--listen", &listen, "--name", "a"];
+        // Without the last flag, `up` first listens for an earlier cluster at this address.
+        let own = ["--port", &port, "--listen", &listen, "--name", "a", "--new-cluster"];
         first.up(&[&own, options].concat());
         Hosts { binary: binary.to_owned(), network, first, others: Vec::new() }
     }

@@ -1,4 +1,4 @@
-//! The length of leases in the clusters that [`crate::site`] and [`crate::hosts`] start.
+//! The length of leases in the clusters that tests start.
 //!
 //! A master whose lease ends closes the connections of its clients. The product's lease of 2 s ends when a busy machine
 //! stalls, so tests get longer leases by default. A killed master is replaced as quickly as ever: its death is proven.
@@ -14,6 +14,7 @@ pub const SHORT: Duration = Duration::from_secs(2);
 pub const LONG: Duration = Duration::from_secs(6);
 
 /// Config servers add this many ms to the lease, and to the times after which a silent node or host is given up.
+/// They also double the timeouts of Raft.
 const VARIABLE: &str = "POLLUX_TEST_EXTRA_LEASE_MS";
 
 static IS_SHORT: AtomicBool = AtomicBool::new(false);

@@ -21,6 +21,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::handicap::Handicap;
+use crate::leases;
 use crate::network::{Door, Network};
 use crate::site::{kill, kill_in, pids_in, pids_of_in, signal};
 use crate::small_disk::{MountNamespace, SmallDisk};
@@ -320,7 +321,7 @@ impl Machines {
                 Err(_) => Stdio::null(),
             };
             let mut command = disk.command();
-            command.arg(&self.binary).args(&program.words);
+            command.arg(&self.binary).args(&program.words).envs(leases::variable());
             if let Some(handicap) = handicap {
                 handicap.apply(&mut command);
             }

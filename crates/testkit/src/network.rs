@@ -26,6 +26,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// The first three numbers of all addresses.
 const NETWORK: &str = "10.77.0";
+const DIR_PREFIX: &str = "pollux-hosts-";
 
 /// Says "ready", then waits for the end of its input, which we hold, and cleans up. What a namespace still runs is killed first, since a
 /// namespace lives as long as its last process.
@@ -78,16 +79,16 @@ impl Network {
     /// A network whose namespaces are still to be made, and the name of its bridge.
     fn guarded(hosts: usize, is_routed: bool) -> Result<(Network, String), String> {
         assert!((1..=200).contains(&hosts), "numbers of one network");
-        let id = std::process::id();
-        let bridge = format!("pxb{id}");
-        let spaces: Vec<String> = (1..=hosts).map(|host| format!("pollux-{id}-{host}")).collect();
         if Command::new("ip").arg("-V").output().is_err() {
             return Err(
                 "the program `ip` is missing: install iproute2 (apt-get install iproute2)".into()
             );
         }
-        let dir = tempfile::Builder::new().prefix("pollux-hosts-").tempdir();
+        let dir = tempfile::Builder::new().prefix(DIR_PREFIX).tempdir();
         let dir = dir.map_err(|error| format!("no temporary directory: {error}"))?.keep();
+        let id = id_of(&dir);
+        let bridge = format!("pxb{id}");
+        let spaces: Vec<String> = (1..=hosts).map(|host| format!("pollux-{id}-{host}")).collect();
         // Before anything else is made, so that there is always somebody who removes it.
         let guard = guard(&dir, &bridge, &spaces);
         let guard = guard.map_err(|error| format!("cannot start sh: {error}"))?;
@@ -100,7 +101,7 @@ impl Network {
 
     /// Makes the namespaces, all on one bridge.
     fn join(&self, bridge: &str) -> Result<(), String> {
-        let (id, hosts) = (std::process::id(), self.count());
+        let (id, hosts) = (id_of(&self.dir), self.count());
         let mut lines =
             vec![format!("link add {bridge} type bridge"), format!("link set {bridge} up")];
         for (host, space) in self.spaces.iter().enumerate() {
@@ -237,6 +238,13 @@ impl Door {
         move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))
             .expect("who made a namespace may enter it");
     }
+}
+
+/// The random part of the directory's name, for the names of links and namespaces. A pid would not do: tests have
+/// their own process namespaces.
+fn id_of(dir: &Path) -> String {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    name.trim_start_matches(DIR_PREFIX).to_owned()
 }
 
 impl Drop for Network {

@@ -18,7 +18,7 @@ use crate::ports::free_address;
 use crate::rest::{Rest, request};
 use crate::wait::{DEADLINE, eventually, within};
 
-/// Each look at the status is a process.
+/// The pause between two looks at the status.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// One of several config servers may be stopped. The next one is asked after this time.
 const NEXT_SERVER_AFTER: Duration = Duration::from_millis(500);
@@ -102,12 +102,14 @@ impl Site {
 
     /// `ip:port` of the first Sentinel port.
     pub fn sentinel(&self) -> String {
-        self.layout()["sentinels"][0].as_str().expect("a Sentinel port").to_owned()
+        let layout = self.layout().expect("pollux.json");
+        layout["sentinels"][0].as_str().expect("a Sentinel port").to_owned()
     }
 
-    fn layout(&self) -> Value {
-        let told = fs::read(self.data().join("pollux.json")).expect("pollux.json");
-        serde_json::from_slice(&told).expect("JSON")
+    /// `None`: `pollux up` has not written the file yet.
+    fn layout(&self) -> Option<Value> {
+        let told = fs::read(self.data().join("pollux.json")).ok()?;
+        Some(serde_json::from_slice(&told).expect("JSON"))
     }
 
     /// What `pollux up` printed.
@@ -152,7 +154,7 @@ impl Site {
 
     /// What REST answers to `GET path`, for looks that must not take long. `None`: no config server answers that now.
     pub fn get(&self, path: &str) -> Option<Value> {
-        let layout = self.layout();
+        let layout = self.layout()?;
         let servers = layout["config_servers"].as_array().expect("config servers");
         let patience = if servers.len() == 1 { ANSWER_MAX } else { NEXT_SERVER_AFTER };
         servers.iter().find_map(|address| get(address.as_str()?, path, patience).ok()?)
@@ -160,17 +162,22 @@ impl Site {
 
     /// The API for somebody who has the cluster's secret.
     pub fn rest(&self) -> Rest {
-        let layout = self.layout();
+        let layout = self.layout().expect("pollux.json");
         let servers = layout["config_servers"].as_array().into_iter().flatten();
         let servers = servers.filter_map(|address| address.as_str().map(str::to_owned)).collect();
         let secret = layout["secret"].as_str().expect("the secret of the cluster");
         Rest::new(servers, format!("x-pollux-secret: {secret}"))
     }
 
-    /// `pollux status --json`; `None` while it cannot be had.
+    /// What `pollux status --json` prints; `None` while it cannot be had.
+    ///
+    /// A process for each look would cost more CPU time than the cluster does. So the command runs only when a plain
+    /// request fails: the command has TLS and the secret, knows the servers that joined, and waits for an election.
     pub fn status(&self) -> Option<Value> {
-        let output = self.pollux(&["status", "--json"]);
-        output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
+        self.get("/v1/status").or_else(|| {
+            let output = self.pollux(&["status", "--json"]);
+            output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
+        })
     }
 
     /// An instance as the status shows it.

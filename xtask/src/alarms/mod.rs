@@ -7,7 +7,6 @@
 
 mod hosts;
 mod local;
-pub(crate) mod page;
 
 use std::path::Path;
 use std::process::Output;

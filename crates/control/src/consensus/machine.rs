@@ -19,16 +19,17 @@ const SNAPSHOT: &str = "snapshot";
 /// End-to-end tests ask for longer leases with this variable, so that a stall of their machine causes no failover.
 const EXTRA_LEASE_VARIABLE: &str = "POLLUX_TEST_EXTRA_LEASE_MS";
 
-/// The state before the first entry of the log.
-///
 /// Only a debug build reads [`EXTRA_LEASE_VARIABLE`]: config servers that disagree about the length of a lease could
 /// allow two masters.
+pub(super) fn extra_lease_ms() -> Option<u64> {
+    let text = std::env::var(EXTRA_LEASE_VARIABLE).ok().filter(|_| cfg!(debug_assertions))?;
+    text.parse::<u16>().ok().map(u64::from)
+}
+
+/// The state before the first entry of the log.
 pub(super) fn first_state() -> State {
     let mut state = State::default();
-    if cfg!(debug_assertions)
-        && let Ok(text) = std::env::var(EXTRA_LEASE_VARIABLE)
-        && let Ok(extra_ms) = text.parse::<u16>().map(u64::from)
-    {
+    if let Some(extra_ms) = extra_lease_ms() {
         // These times keep their distance from the lease.
         let timing = &mut state.timing;
         timing.lease_ms += extra_ms;

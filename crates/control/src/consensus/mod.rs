@@ -210,11 +210,14 @@ impl Consensus {
         let roster = Arc::new(Roster::new(peers.clone()));
         let addresses = Addresses::default();
         let network = net::Network::new(Arc::clone(&identity), peers, addresses.clone());
+        // Tests that ask for longer leases share a busy machine, where a heartbeat may be late too.
+        let stretch = if machine::extra_lease_ms().is_some() { 2 } else { 1 };
+        let election_max_ms = ELECTION_MAX_MS * stretch;
         let config = Config {
             cluster_name: cluster.to_string(),
-            heartbeat_interval: HEARTBEAT_MS,
-            election_timeout_min: ELECTION_MIN_MS,
-            election_timeout_max: ELECTION_MAX_MS,
+            heartbeat_interval: HEARTBEAT_MS * stretch,
+            election_timeout_min: ELECTION_MIN_MS * stretch,
+            election_timeout_max: election_max_ms,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
             max_in_snapshot_log_to_keep: SNAPSHOT_ENTRIES / 4,
             enable_pre_vote: Some(true),
@@ -250,7 +253,7 @@ impl Consensus {
             .await
             .map_err(|error| broken(&error))?;
         let first_vote = match is_founded && !is_alone {
-            true => FirstVote::after(Duration::from_millis(ELECTION_MAX_MS)),
+            true => FirstVote::after(Duration::from_millis(election_max_ms)),
             false => FirstVote::at_once(),
         };
         let electing = raft.clone();

@@ -10,13 +10,18 @@ use serde_json::Value;
 use testkit::client::Client;
 use testkit::cluster::list;
 use testkit::hosts::Hosts;
+use testkit::leases;
 use testkit::machines::{CLIENTS, Machines, NAMES};
 use testkit::needs::needs;
 use testkit::site::{Site, kill, master};
 use testkit::wait::{DEADLINE, eventually};
 use wire::resp::response::Response;
 
-use super::{POLLUX, use_short_leases};
+use super::POLLUX;
+
+/// The length of a failure: the failover waits for the end of a long lease.
+const FOR: &str = "14s";
+const LEASE_MS: u64 = leases::LONG.as_secs() * 1000;
 
 fn report(output: &Output, printed: impl Fn() -> String) -> Value {
     let text = String::from_utf8_lossy(&output.stderr);
@@ -64,7 +69,6 @@ fn a_drill_kills_the_master_and_tells_what_that_cost() {
 /// The config server on that host falls silent as well, so the others have to do without it.
 #[test]
 fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
-    use_short_leases();
     let mut hosts = Hosts::found(POLLUX, &["--zone", "z1"]);
     hosts.first.wait_ready();
     hosts.join("b", &["--zone", "z2"]);
@@ -79,7 +83,7 @@ fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
         })
     };
     wait_master(&hosts, "a");
-    let drill = ["drill", "host", "default", "--for", "10s", "--yes", "--json"];
+    let drill = ["drill", "host", "default", "--for", FOR, "--yes", "--json"];
     refused(&hosts.first.pollux(&drill), 1, "1 of 1 config servers");
     hosts.join_config_server_at("b-config", 2);
     hosts.join_config_server("c");
@@ -97,7 +101,7 @@ fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
     assert_eq!(report["is_back"], true, "{report}");
     assert!(report["decision"].as_str().unwrap().contains("its lease has ended"), "{report}");
     // Nobody could know of it earlier than by the silence of the host, and of the master at its replica.
-    assert!(report["detection_ms"].as_u64().unwrap() >= 1_800, "{report}");
+    assert!(report["detection_ms"].as_u64().unwrap() >= LEASE_MS - 200, "{report}");
     wait_master(&hosts, "a");
     let printed = hosts.everything_printed();
     assert!(printed.contains("this server is gone with its host"), "{printed}");
@@ -105,8 +109,7 @@ fn a_drill_takes_a_host_away_and_it_comes_back_by_itself() {
 }
 
 const PORT: u16 = 6401;
-const CUT: [&str; 8] =
-    ["drill", "zone", "shop", "--cut-network", "--for", "10s", "--yes", "--json"];
+const CUT: [&str; 8] = ["drill", "zone", "shop", "--cut-network", "--for", FOR, "--yes", "--json"];
 
 /// Three zones, each with a config server and a node of every shard of the instance `shop`. Its masters are on the host `inside`.
 fn three_zones(inside: usize, options: &[&str]) -> Option<Machines> {
@@ -158,10 +161,10 @@ fn proven_cut(machines: &Machines, drill: JoinHandle<Output>) -> Value {
     let report = report(&drill.join().unwrap(), events);
     println!("{report}");
     assert_eq!((&report["network"]["is_cut"], &report["is_back"]), (&true.into(), &true.into()));
-    assert!(report["network"]["silent_ms"].as_u64().unwrap() >= 5_000, "{report}");
+    assert!(report["network"]["silent_ms"].as_u64().unwrap() >= 9_000, "{report}");
     assert!(report["new_master"].is_string() && report["new_master"] != report["old_master"]);
     // No other master may write before the lease of the old one has ended.
-    assert!(report["without_write_ms"].as_u64().unwrap() >= 1_000, "{report}");
+    assert!(report["without_write_ms"].as_u64().unwrap() >= LEASE_MS - 1_000, "{report}");
     report
 }
 

@@ -8,7 +8,7 @@ use testkit::hosts::Hosts;
 use testkit::oracle::{Account, Oracle, judge};
 use testkit::wait::eventually;
 
-use super::{POLLUX, use_short_leases};
+use super::POLLUX;
 
 #[test]
 fn a_host_joins_with_a_token_once_and_needs_none_later() {
@@ -121,7 +121,6 @@ pub(super) fn judge_all(hosts: &Hosts, endpoints: &[String], accounts: &[Account
 
 #[test]
 fn nodes_stand_apart_and_a_lost_host_is_replaced() {
-    use_short_leases();
     let (mut hosts, _) = three(&[]);
     run(&hosts, &["host", "replace-after", "2s"]);
     // They began on one host, because there was no other.
@@ -158,7 +157,6 @@ fn a_host_is_drained_without_losing_a_write() {
 
 #[test]
 fn a_host_that_is_lost_for_good_is_removed_and_does_not_come_back_by_itself() {
-    use_short_leases();
     let (mut hosts, endpoints) = three(&[]);
     let before = wait_apart(&hosts, &[]);
     // The master goes to a host that can be lost without the config server.

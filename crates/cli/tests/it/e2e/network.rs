@@ -8,13 +8,14 @@ use testkit::history::judge::{Claim, judge};
 use testkit::machines::{CLIENTS, Machines, NAMES};
 use testkit::needs::needs;
 
-use super::POLLUX;
+use super::{POLLUX, use_short_leases};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PORT: &str = "6401";
 
 #[test]
 fn a_master_that_is_cut_off_is_followed_and_never_answers_beside_its_successor() {
+    use_short_leases();
     let Some(mut machines) = needs("three hosts", Machines::found(POLLUX)) else { return };
     let create = ["instance", "create", "sync", "--port", PORT, "--replicas", "2"];
     let settings = ["--durability", "sync", "--set", "protected-mode=no"];

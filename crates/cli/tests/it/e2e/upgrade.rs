@@ -100,7 +100,7 @@ fn three_hosts(program: &str) -> Hosts {
 }
 
 #[test]
-fn three_hosts_go_there_and_back_under_load() {
+fn journey_three_hosts_go_there_and_back_under_load() {
     let builds = Builds::new();
     let hosts = three_hosts(&builds.path("pollux"));
     let site = &hosts.first;

@@ -1,20 +1,26 @@
 //! Pages of the manual whose tables are generated.
 
+pub mod alarms;
+pub mod commands;
+pub mod monitoring;
+
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
 
-pub(crate) struct Page {
-    pub(crate) path: &'static str,
+#[derive(Debug)]
+pub struct Page {
+    path: &'static str,
     /// The tables stand between these lines, or after `begin` if there is no `end`. The rest is written by hand.
-    pub(crate) begin: &'static str,
-    pub(crate) end: Option<&'static str>,
-    pub(crate) tables: fn() -> String,
+    begin: &'static str,
+    end: Option<&'static str>,
+    tables: fn() -> String,
 }
 
 impl Page {
-    pub(crate) fn write(&self, root: &Path) -> Result<()> {
+    /// Replaces the tables in the file of the page.
+    pub fn write(&self, root: &Path) -> Result<()> {
         let path = root.join(self.path);
         let text = fs::read_to_string(&path).context(self.path)?;
         fs::write(path, self.renewed(&text)?).context(self.path)
@@ -33,7 +39,7 @@ impl Page {
 
 #[test]
 fn the_pages_are_up_to_date() {
-    for page in [crate::alarms::page::PAGE, crate::commands::PAGE, crate::monitoring::PAGE] {
+    for page in [alarms::PAGE, commands::PAGE, monitoring::PAGE] {
         let text = fs::read_to_string(crate::root().join(page.path)).unwrap();
         assert!(text == page.renewed(&text).unwrap(), "{} is stale: {}", page.path, page.begin);
     }

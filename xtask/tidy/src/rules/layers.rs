@@ -49,7 +49,7 @@ pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
 
 /// Prints the largest circle of imports of each crate: its size, and the imports between its modules.
 #[expect(clippy::print_stdout, reason = "the task is asked for this report")]
-pub(crate) fn print_circles(root: &Path) -> Result<()> {
+pub fn print_circles(root: &Path) -> Result<()> {
     for name in CRATES {
         let modules = modules_of(root, name)?;
         let circle = modules.largest_circle();
@@ -169,7 +169,7 @@ impl<'t> Table<'t> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tidy::modules::example;
+    use crate::rules::modules::example;
 
     fn faults(table: &str) -> Vec<String> {
         let modules = example(&[

@@ -3,9 +3,9 @@
 use cluster::alarms::model::AlarmState;
 use cluster::alarms::{RULES, setting};
 
-use crate::pages::Page;
+use super::Page;
 
-pub(crate) const PAGE: Page = Page {
+pub const PAGE: Page = Page {
     path: "docs/alarms.md",
     begin: "<!-- The table is written by `cargo xtask alarm-table`. -->\n",
     end: None,

@@ -3,9 +3,9 @@
 use catalog::routing::{NO_CLUSTER, Routing, routing};
 use catalog::{COMMANDS, CommandSpec, Find, Group, NO_DEBUGGER};
 
-use crate::pages::Page;
+use super::Page;
 
-pub(crate) const PAGE: Page = Page {
+pub const PAGE: Page = Page {
     path: "docs/commands.md",
     begin: "<!-- The tables are written by `cargo xtask commands`. -->\n",
     end: None,

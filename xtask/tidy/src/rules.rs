@@ -174,7 +174,8 @@ const BANNED_WORDS: &[(&str, &str)] = &[
 const FILE_NAMES_BANNED: &[&str] =
     &["utils.rs", "util.rs", "common.rs", "helpers.rs", "helper.rs", "manager.rs", "misc.rs"];
 
-pub(crate) fn run(root: &Path) -> Result<()> {
+/// Fails with a list of all faults in the tree.
+pub fn run(root: &Path) -> Result<()> {
     let mut faults = Vec::new();
     check_imports(root, &mut faults)?;
     features::check(root, &mut faults)?;
@@ -214,7 +215,8 @@ fn check_imports(root: &Path, faults: &mut Vec<String>) -> Result<()> {
         let manifest = fs::read_to_string(folder.join("Cargo.toml"))
             .with_context(|| format!("crate {name} has no manifest"))?;
         let Some((_, allowed)) = IMPORTS.iter().find(|(known, _)| *known == name) else {
-            faults.push(format!("crates/{name}: not in the import table of xtask/src/tidy.rs"));
+            faults
+                .push(format!("crates/{name}: not in the import table of xtask/tidy/src/rules.rs"));
             continue;
         };
         for dependency in dependencies(&manifest) {
@@ -269,7 +271,7 @@ fn check_source(name: &str, text: &str, faults: &mut Vec<String>) {
             && (code.contains("unsafe {")
                 || code.contains("unsafe impl")
                 || code.contains("unsafe fn"))
-            && !name.ends_with("xtask/src/tidy.rs")
+            && !name.ends_with("xtask/tidy/src/rules.rs")
         {
             faults.push(format!("{}: unsafe code outside of the listed modules", place()));
         }

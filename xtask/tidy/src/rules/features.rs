@@ -8,18 +8,21 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 const HACK: &str = "workspace-hack";
+/// The operator has libraries that no other crate needs, and `./test` does not build them.
+const OPERATOR: &str = "pollux-operator";
 
 pub(super) fn check(root: &Path, faults: &mut Vec<String>) -> Result<()> {
     for entry in fs::read_dir(root.join("crates"))? {
         let manifest = entry?.path().join("Cargo.toml");
-        if !fs::read_to_string(&manifest)?.contains(HACK) {
+        let text = fs::read_to_string(&manifest)?;
+        if !text.contains(HACK) && !text.contains(OPERATOR) {
             let name = manifest.strip_prefix(root)?.display();
             faults.push(format!("{name}: lacks the dev-dependency {HACK}"));
         }
     }
     // A crate's tests get at least the features of the hack, and at most those of the workspace.
     let least = libraries(root, &["--package", HACK])?;
-    let most = libraries(root, &["--workspace"])?;
+    let most = libraries(root, &["--workspace", "--exclude", OPERATOR])?;
     for library in least.difference(&most) {
         faults.push(format!("crates/{HACK}: other crates enable more features than {library}"));
     }

@@ -3,9 +3,9 @@
 use base::metric::{Kind, METRICS, Metric, Whole};
 use base::prometheus;
 
-use crate::pages::Page;
+use super::Page;
 
-pub(crate) const PAGE: Page = Page {
+pub const PAGE: Page = Page {
     path: "docs/monitoring.md",
     begin: "<!-- The table is written by `cargo xtask monitoring`. -->\n",
     end: Some("<!-- The table ends here. -->\n"),
