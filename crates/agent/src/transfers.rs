@@ -140,15 +140,17 @@ impl Owner {
         }
     }
 
-    /// Returns when there is something to do for a worker. Archives can wait until `calm_at`. `false`: the orders have ended.
+    /// Returns when there is something to do for a worker. Archives that no command awaits can wait until `calm_at`.
+    /// `false`: the orders have ended.
     async fn rest(&mut self, calm_at: Instant) -> bool {
         loop {
-            let (is_idle, has_jobs) = {
+            let (is_idle, is_urgent) = {
                 let orders = self.wanted.borrow_and_update();
-                (is_idle(&orders), !orders.jobs.is_empty())
+                let is_awaited = orders.archives.iter().any(|archive| archive.order.is_awaited);
+                (is_idle(&orders), is_awaited || !orders.jobs.is_empty())
             };
             let now = Instant::now();
-            if has_jobs || !is_idle && now >= calm_at {
+            if is_urgent || !is_idle && now >= calm_at {
                 return true;
             }
             let is_starting = std::mem::take(&mut self.is_new) || !is_idle;

@@ -121,6 +121,9 @@ pub struct ArchiveOrder {
     /// A backup that is to be made, unless the store has it.
     #[serde(default)]
     pub backup: Option<BackupOrder>,
+    /// A restore or a deletion waits until the archive has the newest writes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_awaited: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

@@ -196,7 +196,7 @@ impl Controller {
     pub(crate) async fn wait(
         &self,
         limit: Duration,
-        mut holds: impl FnMut(&State, &Observed, Tick) -> bool,
+        mut holds: impl FnMut(&State, &mut Observed, Tick) -> bool,
     ) -> Result<(), ApiError> {
         let held = self.until(|state, observed, now| holds(state, observed, now).then_some(()));
         tokio::time::timeout(limit, held).await.unwrap_or(Ok(()))

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, is_shared};
-use base::{NodeId, ShardId};
+use api::{ArchiveOrder, BackupCut, BackupOrder, LogNeed, NodeOrder, is_shared};
+use base::{NodeId, ShardId, Tick};
 
 use super::secrets::without_secrets;
 use crate::backups::model::Backups;
@@ -36,7 +36,15 @@ pub(crate) fn order(
         cut: BackupCut::Without,
     });
     let instance = without_secrets(desired.description_of(instance)?);
-    Some(ArchiveOrder { policy, instance, backup })
+    Some(ArchiveOrder { policy, instance, backup, is_awaited: false })
+}
+
+/// Adds to the order of a node whether a command waits for its archive.
+pub fn with_wait(observed: &Observed, mut order: NodeOrder, now: Tick) -> NodeOrder {
+    if let Some(archive) = &mut order.archive {
+        archive.is_awaited = observed.backups.is_awaited(&archive.instance.name, now);
+    }
+    order
 }
 
 /// What is said of the backups of the instance, if the shard is archived.

@@ -22,8 +22,8 @@ mod secrets;
 pub(crate) mod seen;
 pub(crate) mod state;
 
-pub use archivers::needs;
 pub(crate) use archivers::order;
+pub use archivers::{needs, with_wait};
 use base::Tick;
 pub use catalog::{Found, Place, complete_across_hosts, find, find_all, find_listed};
 pub(crate) use concerns::{Topic, status, topics};

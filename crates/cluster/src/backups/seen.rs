@@ -19,6 +19,8 @@ const SAME_END_MS: u64 = 60_000;
 const TOLD_MS: u64 = 1_000;
 /// Replicas have what their master wrote, and a report of their archive is here, within this, ms.
 const LEVEL_MS: u64 = 250;
+/// A command that waits for an archive says so after each report. After this time without a word it waits no longer, ms.
+const AWAITED_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub struct SeenBackups {
@@ -30,6 +32,8 @@ pub struct SeenBackups {
     removals: BTreeMap<(ShardId, Position), Tick>,
     /// When an archive of the shard last had all that it is to have; of one that never had, when this leader first knew the shard.
     heard: BTreeMap<ShardId, Tick>,
+    /// By instance: when a command last said that it waits for the archives.
+    awaited: BTreeMap<String, Tick>,
     looked_at: Option<Tick>,
 }
 
@@ -94,6 +98,15 @@ impl SeenBackups {
         self.reports.insert(host.to_owned(), (now, report));
     }
 
+    /// A command waits for the newest writes of the instance, so its workers are to archive them at once.
+    pub fn note_awaited(&mut self, name: &str, now: Tick) {
+        self.awaited.insert(name.to_owned(), now);
+    }
+
+    pub(super) fn is_awaited(&self, name: &str, now: Tick) -> bool {
+        self.awaited.get(name).is_some_and(|at| now.ms_since(*at) < AWAITED_MS)
+    }
+
     /// Whether it is time to look after backups.
     pub(super) fn is_time(&self, now: Tick) -> bool {
         let is_now = self.looked_at.is_some_and(|at| now.ms_since(at) < LOOK_MS);
@@ -105,6 +118,7 @@ impl SeenBackups {
             return;
         }
         self.looked_at = Some(now);
+        self.awaited.retain(|_, at| now.ms_since(*at) < AWAITED_MS);
         self.reports.retain(|host, _| desired.hosts.contains_key(host));
         // The last report of a lost host says nothing about the timeline that began without that host.
         let has_ended = |archive: &ArchiveState| {
@@ -274,6 +288,15 @@ mod tests {
                 "{node} {lag_ms:?}"
             );
         }
+    }
+
+    #[test]
+    fn an_archive_is_awaited_only_while_a_command_says_so() {
+        let (mut seen, at) = (SeenBackups::default(), |ms| Tick(0).plus_ms(ms));
+        seen.note_awaited("shop", at(0));
+        seen.note_awaited("shop", at(500));
+        assert!(seen.is_awaited("shop", at(1_499)) && !seen.is_awaited("shop", at(1_500)));
+        assert!(!seen.is_awaited("other", at(500)));
     }
 
     #[test]

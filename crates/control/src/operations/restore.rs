@@ -443,6 +443,7 @@ async fn until_archived(runner: &Runner, target: &Target, asked: UnixMs) -> Resu
         let Some(instance) = state.instances.get(name).filter(|_| keeps_log) else {
             return Ok(Progress::Done(()));
         };
+        observed.backups.note_awaited(name, now);
         let mut shards = instance.shards.iter().filter_map(|id| state.shards.get(id));
         if shards.all(|shard| observed.live_master(state, shard, now).is_some()) {
             led_at = Instant::now();

@@ -190,11 +190,11 @@ impl Runner {
     /// Calls `look` after each report and commit, and publishes the progress, until the work is done or cancelled.
     pub(super) async fn until<T>(
         &self,
-        mut look: impl FnMut(&State, &Observed, Tick) -> Result<Progress<T>, ApiError>,
+        mut look: impl FnMut(&State, &mut Observed, Tick) -> Result<Progress<T>, ApiError>,
     ) -> Result<T, ApiError> {
         loop {
             let changed = self.controller.changed();
-            match self.controller.with(|state, observed, now| look(state, observed, now))?? {
+            match self.controller.with(&mut look)?? {
                 Progress::Done(value) => return Ok(value),
                 Progress::Waiting(percent, doing) => self.report(percent, &doing)?,
             }

@@ -59,6 +59,7 @@ pub(super) async fn until_archived(
     let limit = Duration::from_millis(wait_ms.unwrap_or(ARCHIVE_WAIT_MS).min(ARCHIVE_WAIT_MS_MAX));
     let mut writes = LastWrites::default();
     let settled = app.controller.wait(limit, |state, observed, now| {
+        observed.backups.note_awaited(name, now);
         !matches!(writes.poll(state, observed, name, now), Archiving::Pending(_))
     });
     settled.await?;

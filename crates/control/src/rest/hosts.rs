@@ -92,6 +92,7 @@ pub(super) async fn sync(
             nodes: orders(state, &host)
                 .into_iter()
                 .map(|order| backups::with_cut(state, observed, order))
+                .map(|order| backups::with_wait(observed, order, now))
                 .map(|order| cluster::orders::for_agent(order, &report.agent))
                 .chain(removals(state, &report))
                 .collect(),

@@ -215,6 +215,11 @@ impl Archiver {
         }
     }
 
+    /// Whether a command waits for this archive, and the last look has worked. A failure is not tried again early.
+    pub fn is_urgent(&self) -> bool {
+        self.failures == 0 && (self.order.is_awaited || self.backup.is_some())
+    }
+
     fn work(&mut self, now: UnixMs) -> Result<(), TransferError> {
         let begun = Instant::now();
         self.compare(now)?;

@@ -3,24 +3,32 @@
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child as Process, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread;
 
 use api::{JobOrder, JobResult, JobState};
+
+use super::Event;
 
 /// It is killed when this is dropped.
 #[derive(Debug)]
 pub(super) struct Child {
     /// Its standard input stays open: at the end of that it ends.
     process: Process,
-    /// Reads what it says, up to its end.
-    reader: Option<JoinHandle<()>>,
     state: Arc<Mutex<JobState>>,
+    /// Its output was read to the end. The process closes its output only by ending.
+    has_ended: Arc<AtomicBool>,
 }
 
 impl Child {
-    /// Starts `program` for a job.
-    pub(super) fn start(program: &Path, order: &JobOrder) -> io::Result<Child> {
+    /// Starts `program` for a job. `events` gets news when the process has ended.
+    pub(super) fn start(
+        program: &Path,
+        order: &JobOrder,
+        events: Sender<Event>,
+    ) -> io::Result<Child> {
         let mut process = Command::new(program)
             .args(["transfer", "--job"])
             .stdin(Stdio::piped())
@@ -34,15 +42,19 @@ impl Child {
         // If that fails it has ended already, which is noticed later.
         let _ = input.write_all(&line).and_then(|()| input.flush());
         let output = BufReader::new(process.stdout.take().expect("it is a pipe"));
-        let told = Arc::clone(&state);
-        let reader = thread::Builder::new().name("job".to_owned()).spawn(move || {
-            for line in output.lines().map_while(Result::ok) {
-                if let Ok(state) = serde_json::from_str(&line) {
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let (told, ended) = (Arc::clone(&state), Arc::clone(&has_ended));
+        thread::Builder::new().name("job".to_owned()).spawn(move || {
+            for line in output.split(b'\n').map_while(Result::ok) {
+                if let Ok(state) = serde_json::from_slice(&line) {
                     *told.lock().unwrap_or_else(PoisonError::into_inner) = state;
                 }
             }
+            ended.store(true, Ordering::Release);
+            // The desk is gone only when the worker ends.
+            let _ = events.send(Event::News);
         })?;
-        Ok(Child { process, reader: Some(reader), state })
+        Ok(Child { process, state, has_ended })
     }
 
     /// How far it is.
@@ -52,11 +64,10 @@ impl Child {
 
     /// Its last state, once it has ended.
     pub(super) fn ended(&mut self) -> Option<JobState> {
-        let status = self.process.try_wait().ok().flatten()?;
-        // What it said last may not have been read yet.
-        if let Some(reader) = self.reader.take() {
-            reader.join().expect("reading lines does not panic");
+        if !self.has_ended.load(Ordering::Acquire) {
+            return None;
         }
+        let status = self.process.wait().ok()?;
         let died = || JobResult::Failed(format!("the process that did this has died: {status}"));
         let JobState { id, percent, doing, result } = self.state();
         Some(JobState { id, percent, doing, result: result.or_else(|| Some(died())) })

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::mpsc::Sender;
 
 use api::{JobOrder, JobResult, JobState, JobWork, NodeAccess, TransferJob};
 use base::ClusterId;
 
-use super::Options;
 use super::child::Child;
+use super::{Event, Options};
 
 /// Jobs that are done at a time; others wait.
 const JOBS_COUNT_MAX: usize = 2;
@@ -19,6 +20,8 @@ const ATTEMPTS_MAX: u32 = 3;
 #[derive(Debug)]
 pub(super) struct Jobs {
     options: Options,
+    /// For the processes.
+    events: Sender<Event>,
     cluster: ClusterId,
     access: NodeAccess,
     /// Those that are named in the orders.
@@ -37,9 +40,10 @@ pub(super) struct Jobs {
 type Test = (String, String);
 
 impl Jobs {
-    pub(super) fn new(options: Options) -> Jobs {
+    pub(super) fn new(options: Options, events: Sender<Event>) -> Jobs {
         let mut jobs = Jobs {
             options,
+            events,
             cluster: ClusterId(0),
             access: NodeAccess::default(),
             ordered: Vec::new(),
@@ -166,7 +170,8 @@ impl Jobs {
     fn start(&self, id: u64, work: JobWork) -> std::io::Result<Child> {
         let own_store = self.options.own_store.clone();
         let (cluster, access) = (self.cluster, self.access.clone());
-        Child::start(&self.options.program, &JobOrder { id, cluster, own_store, access, work })
+        let order = JobOrder { id, cluster, own_store, access, work };
+        Child::start(&self.options.program, &order, self.events.clone())
     }
 
     /// How far the ordered jobs are.

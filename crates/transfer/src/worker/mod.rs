@@ -6,6 +6,7 @@
 //! ```
 //!
 //! While nothing happens it sleeps, except for a short look at each log and a report every 5 s.
+//! While a command waits for an archive or a backup, the looks and the reports come sooner.
 //!
 //! Invariants
 //! - It ends with its input, and its children end with it.
@@ -33,10 +34,12 @@ use sweeper::Sweeper;
 
 use crate::archive::Uploads;
 
-/// How often processes are looked after, while there are any.
+/// How often the progress of processes is reported. The end of a process is reported at once.
 const TICK: Duration = Duration::from_millis(500);
 /// A report comes at least this often.
 const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// The same while a command waits for the newest writes.
+const REPORT_EVERY_AWAITED: Duration = Duration::from_millis(200);
 /// A result waits no longer than this for the posts: one may be in the middle of a backup.
 const LISTING_MAX: Duration = Duration::from_secs(5);
 /// How much the nodes of this host go before.
@@ -56,7 +59,7 @@ pub struct Options {
 /// What the desk waits for.
 enum Event {
     Orders(WorkerOrders),
-    /// A post has something to say.
+    /// A post has something to say, or a process has ended.
     News,
     /// The input has ended.
     End,
@@ -129,9 +132,9 @@ impl Desk {
             own_store: options.own_store.clone(),
             cluster: None,
             uploads: Uploads::default(),
+            jobs: Jobs::new(options, events.clone()),
             events,
             posts: BTreeMap::new(),
-            jobs: Jobs::new(options),
             listing_since: None,
             sweeper: Sweeper::new(),
             told: TransferReport::default(),
@@ -141,11 +144,15 @@ impl Desk {
 
     /// How long there is nothing to do if nobody says anything.
     fn patience(&self) -> Duration {
-        match self.told_at {
-            _ if self.jobs.has_processes() || self.listing_since.is_some() => TICK,
-            Some(at) => REPORT_EVERY.saturating_sub(at.elapsed()),
-            None => REPORT_EVERY,
-        }
+        let until_report = self
+            .told_at
+            .map_or(REPORT_EVERY, |at| self.report_every().saturating_sub(at.elapsed()));
+        let is_busy = self.jobs.has_processes() || self.listing_since.is_some();
+        if is_busy { until_report.min(TICK) } else { until_report }
+    }
+
+    fn report_every(&self) -> Duration {
+        if self.posts.values().any(Post::is_awaited) { REPORT_EVERY_AWAITED } else { REPORT_EVERY }
     }
 
     fn obey(&mut self, orders: WorkerOrders) {
@@ -194,7 +201,7 @@ impl Desk {
         if self.listing_since.is_some() {
             report.jobs.retain(|job| job.result.is_none() || self.told.jobs.contains(job));
         }
-        let is_due = self.told_at.is_none_or(|at| at.elapsed() >= REPORT_EVERY);
+        let is_due = self.told_at.is_none_or(|at| at.elapsed() >= self.report_every());
         if is_same_news(&report, &self.told) && !is_due {
             return None;
         }

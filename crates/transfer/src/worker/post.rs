@@ -16,6 +16,15 @@ use crate::store::Store;
 
 /// How often the log of a node is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The same when a command begins to wait for the archive.
+const LOOK_EVERY_URGENT: Duration = Duration::from_millis(100);
+
+/// The pause before the next look, for a command that has waited this long.
+///
+/// Each look may write a file. So the pause grows, and a long wait costs about twenty more files.
+fn pause(waited: Option<Duration>) -> Duration {
+    waited.map_or(LOOK_EVERY, |waited| (waited / 4).clamp(LOOK_EVERY_URGENT, LOOK_EVERY))
+}
 
 /// See the module. The thread ends when it is dropped, but not in the middle of something.
 #[derive(Debug)]
@@ -97,6 +106,11 @@ impl Post {
         }
     }
 
+    /// Whether a command waits for the newest writes.
+    pub(super) fn is_awaited(&self) -> bool {
+        lock(&self.shared.order).is_awaited
+    }
+
     pub(super) fn told(&self) -> Told {
         let mut told = lock(&self.shared.told).clone();
         if let (Some(state), Some(at)) = (&mut told.state, told.at) {
@@ -164,6 +178,7 @@ impl Keeper {
             };
             let archive = NodeArchive { order, ..self.archive.clone() };
             let mut archiver = Archiver::new(self.cluster, archive, store, self.uploads.clone());
+            let mut urgent_since = None;
             while !is_over() {
                 archiver.obey(lock(&shared.order).clone());
                 let before =
@@ -174,7 +189,8 @@ impl Keeper {
                 archiver.look(clock::unix_ms());
                 let (state, at) = (Some(archiver.state()), Some(Instant::now()));
                 self.tell(shared, Told { state, unchecked: archiver.unchecked(), at, changes });
-                thread::park_timeout(LOOK_EVERY);
+                urgent_since = urgent_since.or(at).filter(|_| archiver.is_urgent());
+                thread::park_timeout(pause(urgent_since.map(|since| since.elapsed())));
             }
         }
     }
@@ -210,5 +226,20 @@ impl Keeper {
             error: Some(error),
             warnings: Vec::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_wait_costs_few_more_looks() {
+        let (mut waited, mut looks) = (Duration::ZERO, 0);
+        while pause(Some(waited)) < pause(None) {
+            assert!(pause(Some(waited)) <= LOOK_EVERY_URGENT.max(waited / 4), "after {waited:?}");
+            (waited, looks) = (waited + pause(Some(waited)), looks + 1);
+        }
+        assert!((10..25).contains(&looks), "{looks} looks in {waited:?}");
     }
 }
