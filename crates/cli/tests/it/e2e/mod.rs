@@ -1,6 +1,7 @@
 //! End to end: `pollux up` with real clients. Each test has a directory and ports of its own.
 //!
 //! Tests run side by side with long leases, except those that `.config/nextest.toml` puts into the group `alone`.
+//! A test whose name begins with `journey_` takes long, and runs only in `./test --only journeys` and `./test --all`.
 
 mod backup;
 mod clients;

@@ -240,8 +240,9 @@ fn increment(site: &Site, counters: Range<usize>) -> Vec<usize> {
     unanswered
 }
 
+/// The gate has [`counters_stay_exact_through_a_failover_and_a_scaling`], with fewer writes.
 #[test]
-fn each_acknowledged_increment_counts_once_through_a_pause_and_killed_masters() {
+fn journey_each_acknowledged_increment_counts_once_through_a_pause_and_killed_masters() {
     const COUNTERS: usize = 10_000;
     let (a, b) = (region("a", &[]), region("b", &[]));
     for site in [&a, &b] {

@@ -99,6 +99,7 @@ fn three_hosts(program: &str) -> Hosts {
     hosts
 }
 
+/// The gate has the test of one host below, and `production`, which upgrades three hosts.
 #[test]
 fn journey_three_hosts_go_there_and_back_under_load() {
     let builds = Builds::new();

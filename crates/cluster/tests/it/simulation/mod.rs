@@ -36,8 +36,8 @@ use base::NodeId;
 use cluster::state::Shard;
 use site::Site;
 
-/// Worlds of an ordinary run.
-const SEEDS: u64 = 40;
+/// Worlds of an ordinary run. `./test --only seeds` runs 100 more.
+const SEEDS: u64 = 10;
 /// Length of the trouble, ms.
 const TROUBLE_MS: u64 = 60_000;
 /// What runs one world alone, behind its number.

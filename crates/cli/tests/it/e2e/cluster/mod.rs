@@ -29,34 +29,38 @@ use super::{POLLUX, clients};
 
 type Check = fn(&Instance<'_>);
 
+const CHECKS: &[&[Check]] = &[
+    commands::CHECKS,
+    keyspace::CHECKS,
+    sessions::CHECKS,
+    messages::CHECKS,
+    direct::CHECKS,
+    top_keys::CHECKS,
+    second::CHECKS,
+];
+/// Instances of older releases have this setting.
+const WITHOUT_TRANSACTIONS: &[&str] = &["--set", "cross-slot-transactions=no"];
+
 #[test]
 fn clients_use_all_shards_as_if_they_were_one_server() {
-    run_checks(&[], &[]);
+    run_checks(&[], CHECKS);
 }
 
-/// Instances of older releases have this setting.
 #[test]
-fn clients_use_all_shards_without_transactions_over_shards() {
-    run_checks(
-        &["--set", "cross-slot-transactions=no"],
-        &[commands::what_cannot_be_split_is_refused],
-    );
+fn commands_and_sessions_work_without_transactions_over_shards() {
+    let refusals: &[Check] = &[commands::what_cannot_be_split_is_refused];
+    run_checks(WITHOUT_TRANSACTIONS, &[refusals, commands::CHECKS, sessions::CHECKS]);
+}
+
+#[test]
+fn journey_clients_use_all_shards_without_transactions_over_shards() {
+    run_checks(WITHOUT_TRANSACTIONS, CHECKS);
 }
 
 /// A check that fails does not keep the next checks from running. The panics say which have failed, and why.
-fn run_checks(options: &[&str], further: &[Check]) {
+fn run_checks(options: &[&str], checks: &[&[Check]]) {
     let site = running(POLLUX, &[&["--shards", "3", "--proxies", "2"], options].concat());
     let instance = Instance::ready(&site, "default");
-    let checks = [
-        further,
-        commands::CHECKS,
-        keyspace::CHECKS,
-        sessions::CHECKS,
-        messages::CHECKS,
-        direct::CHECKS,
-        top_keys::CHECKS,
-        second::CHECKS,
-    ];
     let fails = |check: &&Check| catch_unwind(AssertUnwindSafe(|| check(&instance))).is_err();
     let failed = checks.concat().iter().filter(fails).count();
     assert_eq!(failed, 0, "see the panics above\n{}", site.everything_printed());
