@@ -35,6 +35,7 @@ const FILES: &[(&str, &str, u32)] = &[
     ("packaging/monitoring/grafana.json", "usr/share/pollux/monitoring/grafana.json", 0o644),
     ("packaging/monitoring/alerts.yml", "usr/share/pollux/monitoring/alerts.yml", 0o644),
     ("docs/production.md", "usr/share/doc/pollux/production.md", 0o644),
+    ("docs/backup.md", "usr/share/doc/pollux/backup.md", 0o644),
     ("docs/upgrade.md", "usr/share/doc/pollux/upgrade.md", 0o644),
     ("LICENSE", "usr/share/doc/pollux/copyright", 0o644),
     ("NOTICE", "usr/share/doc/pollux/NOTICE", 0o644),
