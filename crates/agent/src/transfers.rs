@@ -149,12 +149,13 @@ impl Owner {
                 let is_awaited = orders.archives.iter().any(|archive| archive.order.is_awaited);
                 (is_idle(&orders), is_awaited || !orders.jobs.is_empty())
             };
+            // Also before a start: a worker has a low priority, and its first report can take seconds on a busy host.
+            let is_starting = std::mem::take(&mut self.is_new) || !is_idle;
+            self.report(&TransferReport { is_starting, ..TransferReport::default() }).await;
             let now = Instant::now();
             if is_urgent || !is_idle && now >= calm_at {
                 return true;
             }
-            let is_starting = std::mem::take(&mut self.is_new) || !is_idle;
-            self.report(&TransferReport { is_starting, ..TransferReport::default() }).await;
             let next = now + REPORT_EVERY;
             tokio::select! {
                 () = sleep_until(if is_idle { next } else { next.min(calm_at) }) => {}

@@ -13,6 +13,8 @@ const LOOK_EVERY_MS: u64 = 1_000;
 const LOOK_MS: u64 = 100;
 /// Workers report every 10 s: one that is silent for longer than this, ms, is gone.
 const SILENT_MS: u64 = 35_000;
+/// A host that is silent for this long, ms, is not expected to report a worker.
+const HOST_GONE_MS: u64 = 10_000;
 /// Of two archives of a shard that reach so close to the present, ms, the longer one counts.
 const SAME_END_MS: u64 = 60_000;
 /// What a node says of itself is here within this, ms.
@@ -60,6 +62,16 @@ pub fn has_op(observed: &Observed, instance: &Instance, op: Position) -> bool {
     let mut archives = observed.backups.archives(instance);
     instance.shards.len() == 1
         && archives.any(|(_, archive)| archive.reach.is_some_and(|(_, to)| to.position >= op))
+}
+
+/// Whether this leader has heard of each host and its worker, apart from hosts that are gone.
+pub fn have_workers_reported(desired: &State, observed: &Observed, now: Tick) -> bool {
+    desired.hosts.keys().all(|host| {
+        let report = observed.backups.reports.get(host);
+        let is_recent = report.is_some_and(|(at, _)| now.ms_since(*at) < SILENT_MS);
+        is_recent && observed.hosts.contains_key(host)
+            || observed.host_silent_ms(host, now) >= HOST_GONE_MS
+    })
 }
 
 /// Whether nothing was written to the shard until then: its nodes have said so since.

@@ -6,7 +6,7 @@ use api::{ApiError, Capability, Erased, Erasure, ErrorCode, TransferTask, is_sha
 use cluster::backups::model::BackupChange;
 
 use super::runner::Runner;
-use super::workers::workers;
+use super::workers::worker;
 use crate::changes::commit::commit;
 use crate::controller::Controller;
 
@@ -18,7 +18,7 @@ pub(crate) async fn erase(
 ) -> Result<Erased, ApiError> {
     let (mut all, mut failures) = (Erased::default(), Vec::new());
     for store in &stores {
-        for host in hosts_for(&runner.controller, store)? {
+        for host in hosts_for(&runner.controller, store).await? {
             match erase_on(runner, &host, store, erasure).await {
                 Ok(Erased { timelines, files, bytes, left, .. }) => {
                     all.timelines.extend(timelines);
@@ -60,9 +60,9 @@ pub(crate) async fn erase(
 }
 
 /// One host for a store that all reach, and otherwise every host.
-fn hosts_for(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
+async fn hosts_for(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
     match is_shared(store) {
-        true => Ok(workers(controller, store)?.into_iter().take(1).collect()),
+        true => Ok(vec![worker(controller, store).await?]),
         false => controller.with(|state, _, _| state.hosts.keys().cloned().collect()),
     }
 }

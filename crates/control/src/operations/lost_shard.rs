@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 
 use super::restore_room::{self, Stored};
 use super::runner::{Runner, conflict};
-use super::workers::workers;
+use super::workers::{worker, workers};
 use crate::changes::facts::{no_instance, taken_ports};
 
 /// The operation fails when the new node has reported an error for this long. The node goes on trying.
@@ -57,7 +57,7 @@ async fn find(
     store: &str,
     shard: ShardId,
 ) -> Result<(ArchivedShard, BTreeSet<String>), ApiError> {
-    let mut hosts = workers(&runner.controller, store)?;
+    let mut hosts = workers(&runner.controller, store).await?;
     // An older agent could not read orders with this task.
     runner.controller.with(|_, observed, _| {
         let is_able = |reported: Capabilities| reported.has(Capability::StoreTasks);
@@ -82,7 +82,7 @@ async fn find(
 }
 
 /// The archive of the shard, for the check of room.
-fn stored<'a>(
+async fn stored<'a>(
     runner: &Runner,
     store: &'a str,
     (found, homes): (&ArchivedShard, &BTreeSet<String>),
@@ -101,7 +101,7 @@ fn stored<'a>(
         notes: PlanNotes { estimated_bytes, ..PlanNotes::default() },
     };
     let hosts = match homes.is_empty() {
-        true => workers(&runner.controller, store)?.into_iter().take(1).collect(),
+        true => [worker(&runner.controller, store).await?].into(),
         false => homes.clone(),
     };
     Ok(Stored {
@@ -118,10 +118,9 @@ pub(super) async fn plan(
     force: bool,
 ) -> Result<(), ApiError> {
     let (controller, name) = (&runner.controller, runner.name());
-    runner.until_workers_report().await?;
     let found = find(runner, store, archived).await.map_err(|error| error.hint(empty_hint(name)));
     let (found, hosts) = found?;
-    let stored = stored(runner, store, (&found, &hosts))?;
+    let stored = stored(runner, store, (&found, &hosts)).await?;
     let ArchivedShard { timeline, plan, at_ms, bytes, hole, .. } = found;
     let taken = taken_ports(controller)?;
     let (command, missing) = controller.with(|state, observed, now| {

@@ -30,8 +30,6 @@ const PROBLEM_MS_MAX: u64 = 60_000;
 const FAILED_COUNT_MAX: u64 = 100;
 /// The longest wait for a side to confirm that it takes writes.
 const OPEN_MAX: Duration = Duration::from_secs(15);
-/// The worker of a host that has just started reports within this time.
-const WORKER_MAX: Duration = Duration::from_secs(10);
 pub(crate) const DATABASES: &str = "databases";
 pub(crate) const DATABASES_DEFAULT: u32 = 16;
 
@@ -44,10 +42,7 @@ pub(crate) async fn survey(
     controller: &Controller,
     task: TransferTask,
 ) -> Result<Survey, ApiError> {
-    controller
-        .wait(WORKER_MAX, |_, observed, now| !observed.backups.workers("", now).is_empty())
-        .await?;
-    let host = workers::worker(controller, "")?;
+    let host = workers::worker(controller, "").await?;
     let asked = workers::ask(controller, &host, task, |_, _| Ok(()));
     let late = |_| ApiError::new(ErrorCode::Timeout, "the check has not ended in time");
     let found = tokio::time::timeout(Duration::from_millis(SURVEY_MS_MAX), asked)

@@ -327,7 +327,7 @@ pub(super) async fn load(runner: &Runner, restore: &Restore) -> Result<(), ApiEr
 
 /// Has the workers read the store again, so that they report the backups that the load has marked as damaged.
 async fn list_again(runner: &Runner, store: &str) {
-    let hosts = workers(&runner.controller, store).unwrap_or_default();
+    let hosts = workers(&runner.controller, store).await.unwrap_or_default();
     let task = TransferTask::List { store: store.to_owned() };
     let asked =
         hosts.iter().map(|host| runner.ask::<IgnoredAny>(host, task.clone(), (PLANNED, PLANNED)));

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask, is_shared};
+use api::{ApiError, ErrorCode, Origin, RecoveryPlan, Target, TransferTask};
 use base::calendar::DateTime;
 use cluster::restore;
 use cluster::restore::recovery::{self, Joined};
 use futures_util::future::join_all;
 
 use super::runner::Runner;
-use super::workers::{worker, workers};
+use super::workers::readers;
 
 /// Hosts agree on a time in as many rounds as there are different ones, which are few.
 const ROUNDS_MAX: usize = 8;
@@ -107,10 +107,7 @@ async fn ask_all(
     origin: &Origin,
     target: &Target,
 ) -> Result<Answers, ApiError> {
-    let hosts = match is_shared(store) {
-        true => vec![worker(&runner.controller, store)?],
-        false => workers(&runner.controller, store)?,
-    };
+    let hosts = readers(&runner.controller, store).await?;
     let asked = hosts.into_iter().map(|host| ask(runner, host, (store, origin), target.clone()));
     let mut answers = Answers::default();
     for (host, plan) in join_all(asked).await {

@@ -18,9 +18,6 @@ use crate::changes::commit::{commit, not_proposed};
 use crate::consensus::ProposeError;
 use crate::controller::Controller;
 
-/// Every live worker reports to a new leader within this time, ms.
-const WORKERS_HEARD_MS: u64 = 10_000;
-
 /// Begins an operation that has no commands yet, and returns its ID. If a config server lacks the capability `Operations`,
 /// the operation is kept in memory, and ends with this leader.
 pub(crate) async fn begin(controller: &Controller, operation: Operation) -> Result<u64, ApiError> {
@@ -212,20 +209,12 @@ impl Runner {
         .await
     }
 
-    /// Gives workers time to report to a new leader, so that a live worker is not treated as missing.
+    /// Gives hosts time to report to the new leader that has resumed this operation.
     pub(super) async fn until_workers_report(&self) -> Result<(), ApiError> {
-        self.until(|state, observed, now| {
-            let have_reported = observed.backups.workers("", now).len() >= state.hosts.len()
-                && state.hosts.keys().all(|host| observed.hosts.contains_key(host));
-            let are_heard = !self.is_resumed
-                || have_reported
-                || now.ms_since(observed.leading_since) >= WORKERS_HEARD_MS;
-            Ok(match are_heard {
-                true => Progress::Done(()),
-                false => Progress::Waiting(0, "waits until the hosts report".to_owned()),
-            })
-        })
-        .await
+        if self.is_resumed {
+            workers::until_reported(&self.controller, workers::REPORTED_MAX).await?;
+        }
+        self.check_cancelled()
     }
 
     /// Refuses to resume a phase that replaces data or stops writers long after the user asked. `left`: the state that remains.

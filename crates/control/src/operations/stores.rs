@@ -7,7 +7,7 @@ use base::ShardId;
 use cluster::backups::{self, Found, Place};
 
 use super::runner::Runner;
-use super::workers::{worker, workers};
+use super::workers::{readers, worker, workers};
 use crate::controller::Controller;
 
 pub(crate) fn find(controller: &Controller, id: &str) -> Result<Found, ApiError> {
@@ -24,12 +24,8 @@ pub(crate) async fn list_store(
     runner: &Runner,
     store: &str,
 ) -> Result<Vec<(String, Vec<Backup>)>, ApiError> {
-    let mut hosts = workers(&runner.controller, store)?;
-    if is_shared(store) {
-        hosts.truncate(1);
-    }
     let (mut all, mut failure) = (Vec::new(), None);
-    for host in hosts {
+    for host in readers(&runner.controller, store).await? {
         let task = TransferTask::List { store: store.to_owned() };
         match runner.ask::<Vec<Backup>>(&host, task, (0, 99)).await {
             Ok(found) => all.push((host, found)),
@@ -76,26 +72,27 @@ pub(crate) async fn locate(runner: &Runner, id: &str) -> Result<Found, ApiError>
 }
 
 /// The hosts that work on a backup, each with its name for the store. Only a host itself can read its own store.
-pub(crate) fn places(
+pub(crate) async fn places(
     controller: &Controller,
     found: &Found,
 ) -> Result<Vec<(String, String)>, ApiError> {
     if is_shared(&found.backup.store) {
         let store = found.backup.store.clone();
-        return Ok(vec![(worker(controller, &store)?, store)]);
+        return Ok(vec![(worker(controller, &store).await?, store)]);
     }
     Ok(found.places.iter().map(|(host, place)| (host.clone(), place.store.clone())).collect())
 }
 
 /// Hosts that can read the shard, or all shards, each with its name for the store.
-pub(crate) fn able_to_export(
+pub(crate) async fn able_to_export(
     controller: &Controller,
     found: &Found,
     shard: Option<ShardId>,
 ) -> Result<Vec<(String, String)>, ApiError> {
     let store = &found.backup.store;
     if is_shared(store) {
-        return Ok(workers(controller, store)?
+        return Ok(workers(controller, store)
+            .await?
             .into_iter()
             .map(|host| (host, store.clone()))
             .collect());

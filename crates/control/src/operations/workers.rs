@@ -2,12 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use api::{ApiError, ErrorCode, JobResult, TransferTask};
+use api::{ApiError, ErrorCode, JobResult, TransferTask, is_shared};
 use base::clock;
+use cluster::backups::have_workers_reported;
+use cluster::observed::Observed;
+use cluster::state::State;
 use serde::de::DeserializeOwned;
 
 use crate::controller::Controller;
 
+/// A live host reports its worker within this time: twice the pause between two reports.
+pub(super) const REPORTED_MAX: Duration = Duration::from_secs(20);
 /// The timeout for a worker to report that it has begun a task. The agent may have to start the worker first.
 const BEGIN: Duration = Duration::from_secs(30);
 /// A host that is silent for this long, ms, has given up its tasks.
@@ -15,13 +20,39 @@ const SILENT_MS: u64 = 30_000;
 /// The longest wait for a worker to stop a cancelled task.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
-/// A host whose worker can use the store.
-pub(crate) fn worker(controller: &Controller, store: &str) -> Result<String, ApiError> {
-    workers(controller, store).map(|mut hosts| hosts.swap_remove(0))
+/// The best host whose worker can use the store.
+pub(crate) async fn worker(controller: &Controller, store: &str) -> Result<String, ApiError> {
+    let is_known = |state: &State, observed: &mut Observed, now| {
+        !observed.backups.workers(store, now).is_empty()
+            || have_workers_reported(state, observed, now)
+    };
+    controller.wait(REPORTED_MAX, is_known).await?;
+    Ok(reported(controller, store)?.swap_remove(0))
 }
 
 /// All hosts whose workers can use the store: at least one.
-pub(crate) fn workers(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
+pub(crate) async fn workers(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
+    until_reported(controller, REPORTED_MAX).await?;
+    reported(controller, store)
+}
+
+/// The hosts to ask for all that is in the store: one if they share the store, and otherwise all.
+pub(crate) async fn readers(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
+    match is_shared(store) {
+        true => Ok(vec![worker(controller, store).await?]),
+        false => workers(controller, store).await,
+    }
+}
+
+/// Waits for the first reports of workers. After a change of leader or the start of a host, a live worker seems to be missing.
+pub(crate) async fn until_reported(
+    controller: &Controller,
+    limit: Duration,
+) -> Result<(), ApiError> {
+    controller.wait(limit, |state, observed, now| have_workers_reported(state, observed, now)).await
+}
+
+fn reported(controller: &Controller, store: &str) -> Result<Vec<String>, ApiError> {
     let (hosts, idle) = controller.with(|_, observed, now| {
         (observed.backups.workers(store, now), observed.backups.why_idle())
     })?;
@@ -30,7 +61,7 @@ pub(crate) fn workers(controller: &Controller, store: &str) -> Result<Vec<String
     }
     let text = "no host has a worker that could do it";
     Err(ApiError::new(ErrorCode::Conflict, text).hint(match idle.is_empty() {
-        true => "their agents start one each, some seconds after their own start".to_owned(),
+        true => "`pollux status` shows whether the hosts are up, and the log of an agent why its worker does not report".to_owned(),
         false => idle.join("; "),
     }))
 }

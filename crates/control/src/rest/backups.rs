@@ -11,6 +11,7 @@ use axum::{Extension, Json};
 use cluster::backups;
 use cluster::backups::model::BackupChange;
 use cluster::operations::model::{Operation, Phase};
+use futures_util::FutureExt as _;
 
 use super::app::App;
 use super::failure::{Failure, parse};
@@ -19,7 +20,7 @@ use super::stores;
 use crate::changes::commit::{check_understood, commit};
 use crate::changes::facts::{no_instance, require_masters};
 use crate::operations::stores::{able_to_export, find, list_store, locate, places};
-use crate::operations::workers::workers;
+use crate::operations::workers::worker;
 
 pub(super) async fn policy(
     State(app): State<App>,
@@ -115,7 +116,8 @@ pub(super) async fn find_in_store(
 ) -> JobAnswer {
     let FindBackups { store } = parse(&body)?;
     backups::check_store(&store).map_err(|why| ApiError::new(ErrorCode::Invalid, why))?;
-    workers(&app.controller, &store)?;
+    // A refusal that is certain comes at once. The job waits for workers that have not reported yet.
+    worker(&app.controller, &store).now_or_never().transpose()?;
     let about = (OperationKind::Query, None, "list the backups of a store".to_owned());
     operations::spawn(&app, &actor, about, |runner| async move {
         let all = list_store(&runner, &store).await?.into_iter().flat_map(|(host, found)| {
@@ -135,7 +137,7 @@ pub(super) async fn verify(
     let instance = instance_of_backup(&id).map(str::to_owned);
     let about = (OperationKind::VerifyBackup, instance.as_deref(), format!("verify backup {id}"));
     operations::spawn(&app, &actor, about, |runner| async move {
-        let places = places(&runner.controller, &locate(&runner, &id).await?)?;
+        let places = places(&runner.controller, &locate(&runner, &id).await?).await?;
         let mut checks: Vec<Check> = Vec::new();
         for (host, store) in places {
             let task = TransferTask::Verify { store, id: id.clone() };
@@ -160,7 +162,7 @@ pub(super) async fn delete(
     let instance = instance_of_backup(&id).map(str::to_owned);
     let about = (OperationKind::DeleteBackup, instance.as_deref(), format!("delete backup {id}"));
     operations::spawn(&app, &actor, about, |runner| async move {
-        for (host, store) in places(&runner.controller, &locate(&runner, &id).await?)? {
+        for (host, store) in places(&runner.controller, &locate(&runner, &id).await?).await? {
             let task = TransferTask::Delete { store, id: id.clone() };
             runner.ask::<()>(&host, task, (0, 99)).await?;
         }
@@ -184,7 +186,7 @@ pub(super) async fn export(
     let about = (OperationKind::ExportBackup, instance.as_deref(), format!("export backup {id}"));
     operations::spawn(&app, &actor, about, |runner| async move {
         let found = locate(&runner, &id).await?;
-        let able = able_to_export(&runner.controller, &found, shard)?;
+        let able = able_to_export(&runner.controller, &found, shard).await?;
         let own = able.iter().find(|(host, _)| Some(host) == wanted.as_ref());
         let Some((host, store)) = own.or(able.first()).cloned() else {
             let text = format!("no host has all shards of backup {id}");

@@ -16,6 +16,8 @@ use crate::operations::workers;
 
 /// A store that takes longer to test is slow, not broken: it is chosen, and the status tells how its archive does.
 const PROBE_WAIT: Duration = Duration::from_secs(8);
+/// The part of that time in which hosts may report their workers to a new leader. A worker with archives reports every 5 s.
+const REPORT_WAIT: Duration = Duration::from_secs(5);
 
 const FORCE_HINT: &str = "nothing was changed. To choose the store without a test, add --force";
 
@@ -36,6 +38,10 @@ pub(super) async fn choose(
     store: &str,
     is_forced: bool,
 ) -> Result<String, Failure> {
+    let deadline = Instant::now() + PROBE_WAIT;
+    if !is_forced {
+        workers::until_reported(&app.controller, REPORT_WAIT).await?;
+    }
     let (mut hosts, old_host) = app.controller.with(|state, observed, now| {
         let shards = state.instances.get(instance).map_or(&[][..], |it| &it.shards[..]);
         let has_node = |host: &String| state.nodes_of(host).any(|it| shards.contains(&it.shard));
@@ -53,10 +59,9 @@ pub(super) async fn choose(
             .into());
     }
     hosts.retain(|_| !is_forced);
-    let deadline = Instant::now() + PROBE_WAIT;
+    let left = deadline.saturating_duration_since(Instant::now());
     let task = TransferTask::Probe { store: store.to_owned() };
-    let probes =
-        hosts.iter().map(|host| ask::<Option<String>>(app, host, task.clone(), PROBE_WAIT));
+    let probes = hosts.iter().map(|host| ask::<Option<String>>(app, host, task.clone(), left));
     let mut key_ids = BTreeSet::new();
     for (host, answer) in hosts.iter().zip(join_all(probes).await) {
         match answer {

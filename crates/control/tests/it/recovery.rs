@@ -15,14 +15,14 @@ use base::{ClusterId, Epoch, Position, ShardId, SlotSet};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::world::{Host, Single, eventually, instance, now, single};
+use crate::world::{Host, Single, agent_client, eventually, instance, now, single};
 
 pub(crate) const NAME: &str = "cache";
 const STORE: &str = "/data/backups";
 /// The last op of all plans and backups.
 const END: Position = Position { epoch: Epoch(1), opid: 70 };
 
-/// Host `h` with its worker.
+/// A host with its worker.
 pub(crate) struct Site {
     host: Host,
     /// What the instances were when their logs were archived last.
@@ -52,19 +52,7 @@ pub(crate) async fn running() -> (Single, Site) {
 async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
     let world = single().await;
     let client = &world.client;
-    let mut site = Site {
-        host: Host::new("h"),
-        described: BTreeMap::new(),
-        backups: BTreeMap::new(),
-        trouble: None,
-        damage: None,
-        holds_seeds: false,
-        archive_lags: false,
-        notes: PlanNotes::default(),
-        params_then: None,
-        memory: Vec::new(),
-        writes_count: 0,
-    };
+    let mut site = Site::new("h");
     site.host.writes = 1;
     site.host.exchange(client).await.expect("join");
     let mut wanted = instance(NAME, 0, 7000);
@@ -84,6 +72,22 @@ async fn running_with(params: &[(&str, &str)]) -> (Single, Site) {
 }
 
 impl Site {
+    fn new(host: &str) -> Site {
+        Site {
+            host: Host::new(host),
+            described: BTreeMap::new(),
+            backups: BTreeMap::new(),
+            trouble: None,
+            damage: None,
+            holds_seeds: false,
+            archive_lags: false,
+            notes: PlanNotes::default(),
+            params_then: None,
+            memory: Vec::new(),
+            writes_count: 0,
+        }
+    }
+
     /// Report in, orders out, and everything that was ordered is done.
     pub(crate) async fn turn(&mut self, client: &Client) {
         self.host.exchange(client).await.expect("sync");
@@ -105,7 +109,7 @@ impl Site {
             }
         }
         let report = self.report();
-        client.tell_transfer("h", &report).await.expect("heard");
+        client.tell_transfer(&self.host.name, &report).await.expect("heard");
     }
 
     fn report(&mut self) -> TransferReport {
@@ -513,10 +517,40 @@ async fn mistakes_are_told_before_anything_is_done() {
     assert_eq!(code(client.undo_restore(NAME).await), Some(ErrorCode::NotFound));
     assert_eq!(code(client.create_backup(NAME).await), Some(ErrorCode::NotEligible));
     let store = FindBackups { store: STORE.into() };
+    let broken = TransferReport { error: Some("it has ended".into()), ..TransferReport::default() };
+    client.tell_transfer("h", &broken).await.expect("heard");
     let idle = client.find_backups(&store).await;
-    assert_eq!(code(idle), Some(ErrorCode::Conflict), "no worker was heard of");
+    assert_eq!(code(idle), Some(ErrorCode::Conflict), "no worker runs");
     assert_eq!(code(client.job(1).await), Some(ErrorCode::NotFound));
     world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_job_waits_for_the_first_report_of_each_worker_that_it_needs() {
+    for (store, needed_count) in [(STORE, 2), ("s3://bucket", 1)] {
+        let world = single().await;
+        let client = &world.client;
+        let mut sites = ["a", "b"].map(|host| (Site::new(host), agent_client(&world.ports, host)));
+        for (site, agent) in &mut sites {
+            site.host.exchange(agent).await.expect("join");
+        }
+        let job = client.find_backups(&FindBackups { store: store.into() }).await.expect("a job");
+        // The first worker has enough turns to end a job that does not wait for the second.
+        for _ in 0..10 {
+            let (site, agent) = &mut sites[0];
+            site.turn(agent).await;
+        }
+        let result = eventually("the job to end", async || {
+            for (site, agent) in &mut sites[..needed_count] {
+                site.turn(agent).await;
+            }
+            client.job(job.id).await.expect("its status").result
+        });
+        let JobResult::Done(found) = result.await else { panic!("the job has failed") };
+        let found: Vec<Backup> = serde_json::from_value(found).expect("a list");
+        assert_eq!(found.len(), needed_count, "each store has one backup: {found:?}");
+        world.server.stop().await;
+    }
 }
 
 #[tokio::test]

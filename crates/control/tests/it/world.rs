@@ -82,7 +82,11 @@ pub(crate) fn credentials(authority: &Authority, name: Option<Name>) -> Arc<Cred
 
 /// As the agent of host `h` calls, which may do what a person may.
 pub(crate) fn client(ports: &[u16]) -> Client {
-    let client = client_with(ports, &credentials(authority(), Some(Name::agent(CLUSTER, "h"))));
+    agent_client(ports, "h")
+}
+
+pub(crate) fn agent_client(ports: &[u16], host: &str) -> Client {
+    let client = client_with(ports, &credentials(authority(), Some(Name::agent(CLUSTER, host))));
     // In a group, a stall of the machine may cause an election at any time.
     if ports.len() > 1 { client.patient(LEADER_WAIT) } else { client }
 }
@@ -149,7 +153,7 @@ pub(crate) fn instance(name: &str, replicas: u8, port: u16) -> CreateInstance {
 
 /// A host whose nodes do at once as they are ordered.
 pub(crate) struct Host {
-    name: String,
+    pub(crate) name: String,
     start: u64,
     seq: u64,
     nonce: u64,
