@@ -15,6 +15,8 @@ const LOOK_MS: u64 = 100;
 const SILENT_MS: u64 = 35_000;
 /// A host that is silent for this long, ms, is not expected to report a worker.
 const HOST_GONE_MS: u64 = 10_000;
+/// Workers tell a new leader of their archives within this time, ms: they start 5 s after their agents, and report every 5 s.
+const LISTED_MS: u64 = 8_000;
 /// Of two archives of a shard that reach so close to the present, ms, the longer one counts.
 const SAME_END_MS: u64 = 60_000;
 /// What a node says of itself is here within this, ms.
@@ -72,6 +74,13 @@ pub fn have_workers_reported(desired: &State, observed: &Observed, now: Tick) ->
         is_recent && observed.hosts.contains_key(host)
             || observed.host_silent_ms(host, now) >= HOST_GONE_MS
     })
+}
+
+/// Whether this leader is so new that its list of backups may still grow.
+pub fn is_list_incomplete(desired: &State, observed: &Observed, now: Tick) -> bool {
+    let is_starting = observed.backups.reports().any(|(_, report)| report.is_starting);
+    now.ms_since(observed.leading_since) < LISTED_MS
+        && (is_starting || !have_workers_reported(desired, observed, now))
 }
 
 /// Whether nothing was written to the shard until then: its nodes have said so since.

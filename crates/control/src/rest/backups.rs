@@ -63,7 +63,16 @@ pub(super) async fn change_policy(
     Ok(Json(policy_of(&app, &name)?))
 }
 
+/// A new leader must not say that there are no backups only because no worker has reported yet.
+async fn until_listed(app: &App) -> Result<(), ApiError> {
+    let listed = app.controller.until(|state, observed, now| {
+        (!backups::is_list_incomplete(state, observed, now)).then_some(())
+    });
+    listed.await
+}
+
 pub(super) async fn list(State(app): State<App>) -> Result<Json<Vec<Backup>>, Failure> {
+    until_listed(&app).await?;
     let found = app.controller.with(|state, observed, _| {
         let all = state.instances.values().flat_map(|it| backups::find_listed(observed, it));
         all.map(|found| found.backup).collect::<Vec<Backup>>()
@@ -75,6 +84,7 @@ pub(super) async fn list_of(
     State(app): State<App>,
     Path(name): Path<String>,
 ) -> Result<Json<Vec<Backup>>, Failure> {
+    until_listed(&app).await?;
     let found = app.controller.with(|state, observed, _| {
         let found = backups::find_listed(observed, state.instances.get(&name)?);
         Some(found.into_iter().map(|found| found.backup).collect())
@@ -91,6 +101,7 @@ pub(super) async fn show(
     State(app): State<App>,
     Path(id): Path<String>,
 ) -> Result<Json<Backup>, Failure> {
+    until_listed(&app).await?;
     Ok(Json(find(&app.controller, &id)?.backup))
 }
 

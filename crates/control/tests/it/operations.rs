@@ -5,17 +5,9 @@ use api::{
     ChangeHost, ChangeInstance, CutoverRequest, Destination, Ending, ErrorCode, ImportRequest,
     OperationKind, OperationState, OperationStatus, RestoreRequest, Source, SourceState, routes,
 };
-use control::Server;
 
 use crate::recovery::{NAME, Site, newest, running};
-use crate::world::{Host, Single, eventually, instance, leader, options, single_with_host};
-
-async fn with_new_leader(world: Single) -> Single {
-    world.server.stop().await;
-    let server = Server::start(options(world.dir.path(), 1, &world.ports)).await.expect("again");
-    leader(&world.client).await;
-    Single { server, ..world }
-}
+use crate::world::{Host, Single, eventually, instance, single_with_host, with_new_leader};
 
 /// Lets the host work until the operation is in this phase.
 async fn in_phase(site: &mut Site, client: &Client, id: u64, phase: &str) -> OperationStatus {

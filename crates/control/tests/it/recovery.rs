@@ -15,7 +15,9 @@ use base::{ClusterId, Epoch, Position, ShardId, SlotSet};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::world::{Host, Single, agent_client, eventually, instance, now, single};
+use crate::world::{
+    Host, Single, agent_client, eventually, instance, now, single, with_new_leader,
+};
 
 pub(crate) const NAME: &str = "cache";
 const STORE: &str = "/data/backups";
@@ -522,6 +524,20 @@ async fn mistakes_are_told_before_anything_is_done() {
     let idle = client.find_backups(&store).await;
     assert_eq!(code(idle), Some(ErrorCode::Conflict), "no worker runs");
     assert_eq!(code(client.job(1).await), Some(ErrorCode::NotFound));
+    world.server.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_leader_lists_the_backups_that_the_former_leader_knew() {
+    let (world, mut site) = running().await;
+    let made = site.result::<Backup>(&world.client, world.client.create_backup(NAME)).await;
+    let world = with_new_leader(world).await;
+    let client = &world.client;
+    let mut listed = std::pin::pin!(client.backups(None));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut listed).await;
+    early.expect_err("no worker has reported");
+    let listed = site.during(client, listed).await.expect("a list");
+    assert!(listed.iter().any(|backup| Ok(&backup.id) == made.as_ref().map(|made| &made.id)));
     world.server.stop().await;
 }
 

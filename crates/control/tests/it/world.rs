@@ -129,6 +129,14 @@ pub(crate) async fn single_with_host() -> (Single, Host) {
     (world, host)
 }
 
+/// Restarts the only config server.
+pub(crate) async fn with_new_leader(world: Single) -> Single {
+    world.server.stop().await;
+    let server = Server::start(options(world.dir.path(), 1, &world.ports)).await.expect("again");
+    leader(&world.client).await;
+    Single { server, ..world }
+}
+
 /// Waits until requests that need a leader are answered.
 pub(crate) async fn leader(client: &Client) {
     eventually("a leader", async || client.status().await.ok()).await;
