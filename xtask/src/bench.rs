@@ -26,9 +26,9 @@ use anyhow::{Result, bail, ensure};
 use cases::{Case, Count, Preset, Step, by_data, cases};
 use load::{Figures, Generator, Load};
 use report::{Report, Row, Sample};
-use subjects::{Programs, Subject, install_peers};
+use subjects::{Programs, Subject};
 
-use crate::servers::{Binary, build_example, scratch};
+use crate::servers::{Binary, build_example, install_peers, scratch};
 pub(crate) use load::redis_benchmark;
 
 /// Before the first measurement of a row each server has the load for so long.

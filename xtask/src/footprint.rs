@@ -4,7 +4,7 @@ mod types;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,7 +12,9 @@ use testkit::client::{Client, Response};
 use wire::resp::response::encode_command;
 
 use crate::bounds::{Bounds, KEYS_PROMISED};
-use crate::servers::{Binary, Program, Server, cpu_seconds, resident_bytes, scratch, start_on};
+use crate::servers::{
+    Binary, Program, Server, cpu_seconds, install_peers, resident_bytes, scratch, start_on,
+};
 
 const PIPELINE: u64 = 1000;
 const VALUE: [u8; 64] = [b'v'; 64];
@@ -23,7 +25,7 @@ const CONNECTIONS_PROMISED: usize = 10_000;
 enum Part {
     /// Resident memory of keys with values of 64 bytes, and of idle connections
     Strings,
-    /// Bytes for each key or element of each type
+    /// Bytes for each key or element of each type, beside the current Redis and Valkey
     Types,
 }
 
@@ -49,6 +51,9 @@ pub(crate) struct Options {
     /// Idle connections; the limit of open files must allow twice as many
     #[arg(long, default_value_t = CONNECTIONS_PROMISED)]
     connections: usize,
+    /// For the part `types`: a server that understands the arguments of redis-server; repeatable [default: from micromamba]
+    #[arg(long = "peer", value_name = "PROGRAM")]
+    peers: Vec<PathBuf>,
     #[command(flatten)]
     bin: Binary,
 }
@@ -70,7 +75,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<()> {
         }
     }
     if is_wanted(Part::Types) {
-        types::table(&bin, scratch.path(), keys / 5)?;
+        let peers =
+            if options.peers.is_empty() { install_peers(root)? } else { options.peers.clone() };
+        types::table(&bin, &peers, scratch.path(), keys / 5)?;
     }
     bounds.verdict()
 }

@@ -29,7 +29,7 @@ const COUNTERS: u64 = 400_000;
 
 /// Measure global instances: joins, costs, and regions that are away
 ///
-/// Fails if a write is refused or lost, if regions differ, or if a cost is beyond its bound in docs/performance.md.
+/// Fails if a write is refused or lost, if regions differ, or if a cost is higher than SPECIFICATION.md promises.
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// Only these parts [default: all]

@@ -89,6 +89,29 @@ pub(crate) fn target(root: &Path) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
 }
 
+/// Installs the current releases of Redis and Valkey, and returns their programs.
+pub(crate) fn install_peers(root: &Path) -> Result<Vec<PathBuf>> {
+    let names = ["redis", "valkey"];
+    let status =
+        Command::new(root.join("tests/install")).args(names).stdout(std::io::stderr()).status()?;
+    ensure!(
+        status.success(),
+        "Redis and Valkey were not installed: that needs micromamba. --peer names other servers"
+    );
+    Ok(names.map(|name| root.join(format!("target/{name}/bin/{name}-server"))).to_vec())
+}
+
+/// `Redis 8.8.0`, from `Redis server v=8.8.0 sha=...`. For other output, the name of the file.
+pub(crate) fn release(program: &Path) -> Result<String> {
+    let output = Command::new(program).arg("--version").output();
+    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(match text.split_once(" server v=") {
+        Some((name, rest)) => format!("{name} {}", rest.split(' ').next().unwrap_or_default()),
+        None => program.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+    })
+}
+
 /// What is started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Program<'a> {

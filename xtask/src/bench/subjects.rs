@@ -3,16 +3,15 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail};
 use testkit::certificates::Authority;
 use testkit::client::{Client, Response};
 use testkit::ports::free_address;
 use testkit::wait::try_within;
 
-use crate::servers::{Program, Server, cpu_seconds, main_thread_cpu_time, start_on};
+use crate::servers::{Program, Server, cpu_seconds, main_thread_cpu_time, release, start_on};
 use crate::stalls::settle;
 
 const SERVER_CORE: &str = "0";
@@ -121,29 +120,6 @@ impl Programs {
         }
         Ok(subjects)
     }
-}
-
-/// Installs the current releases of Redis and Valkey, and returns their programs.
-pub(super) fn install_peers(root: &Path) -> Result<Vec<PathBuf>> {
-    let names = ["redis", "valkey"];
-    let status =
-        Command::new(root.join("tests/install")).args(names).stdout(std::io::stderr()).status()?;
-    ensure!(
-        status.success(),
-        "Redis and Valkey were not installed: that needs micromamba. --peer names other servers"
-    );
-    Ok(names.map(|name| root.join(format!("target/{name}/bin/{name}-server"))).to_vec())
-}
-
-/// `Redis 8.8.0`, from `Redis server v=8.8.0 sha=...`. For other output, the name of the file.
-fn release(program: &Path) -> Result<String> {
-    let output = Command::new(program).arg("--version").output();
-    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    Ok(match text.split_once(" server v=") {
-        Some((name, rest)) => format!("{name} {}", rest.split(' ').next().unwrap_or_default()),
-        None => program.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-    })
 }
 
 fn start(name: &str, program: Program<'_>, is_tls: bool, scratch: &Path) -> Result<Subject> {

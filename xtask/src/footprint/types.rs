@@ -1,24 +1,26 @@
-//! Bytes for each key or element, by type: Pollux beside redis-server.
+//! Bytes for each key or element, by type: Pollux beside the current Redis and Valkey.
 //!
 //! Each row has a server of its own, without persistence, so that nothing but the data grows in it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use wire::resp::response::encode_command;
 
 use super::{Memory, send};
-use crate::servers::{Program, start_on};
+use crate::servers::{Program, release, start_on};
 
 const VALUE: &str = "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv";
 
 /// What is stored, and how many of the usual number of keys there are of it.
-const KINDS: [(&str, u64); 13] = [
+const KINDS: [(&str, u64); 15] = [
     ("string of 64 bytes", 1),
     ("string of 64 bytes that expires", 1),
     ("integer", 1),
+    ("hash of 3 fields", 3),
     ("hash of 10 fields", 10),
     ("list of 10 elements", 10),
+    ("set of 3 members", 3),
     ("set of 10 members", 10),
     ("set of 10 integers", 10),
     ("sorted set of 10 members", 10),
@@ -29,26 +31,25 @@ const KINDS: [(&str, u64); 13] = [
     ("element of a large list", 1),
 ];
 
-pub(super) fn table(bin: &Path, scratch: &Path, keys: u64) -> Result<()> {
-    println!("\nbytes for each:\n");
-    println!(
-        "| data | redis-server counted | Pollux counted | ratio | redis-server resident | Pollux resident | ratio |"
-    );
-    println!("|---|---|---|---|---|---|---|");
+pub(super) fn table(bin: &Path, peers: &[PathBuf], scratch: &Path, keys: u64) -> Result<()> {
+    let names = peers.iter().map(|peer| release(peer)).collect::<Result<Vec<_>>>()?;
+    println!("\nresident bytes for each, and in brackets what the server counts:\n");
+    println!("| data | {} | Pollux | to the best peer |", names.join(" | "));
+    println!("|{}", "---|".repeat(peers.len() + 3));
     for (at, (kind, share)) in KINDS.into_iter().enumerate() {
         let count = (keys / share).max(1);
-        let folder = scratch.join(format!("types-{at}"));
-        let redis = measure(Program::Redis(Path::new("redis-server")), &folder, kind, count)?;
-        let pollux = measure(Program::Pollux(bin), &folder, kind, count)?;
-        println!(
-            "| {kind} | {:.1} | {:.1} | {:.2} | {:.1} | {:.1} | {:.2} |",
-            redis.0,
-            pollux.0,
-            pollux.0 / redis.0,
-            redis.1,
-            pollux.1,
-            pollux.1 / redis.1
-        );
+        let measure = |program, name: &str| {
+            measure(program, &scratch.join(format!("types-{at}-{name}")), kind, count)
+        };
+        let (mut cells, mut best) = (Vec::new(), f64::INFINITY);
+        for (number, peer) in peers.iter().enumerate() {
+            let (counted, resident) = measure(Program::Redis(peer), &number.to_string())?;
+            cells.push(format!("{resident:.1} ({counted:.1})"));
+            best = best.min(resident);
+        }
+        let (counted, resident) = measure(Program::Pollux(bin), "pollux")?;
+        let (cells, ratio) = (cells.join(" | "), resident / best);
+        println!("| {kind} | {cells} | {resident:.1} ({counted:.1}) | {ratio:.2} |");
     }
     Ok(())
 }
@@ -66,8 +67,9 @@ fn measure(program: Program<'_>, folder: &Path, kind: &str, count: u64) -> Resul
 /// The command that adds one of a kind.
 fn add(kind: &str, number: u64, out: &mut Vec<u8>) {
     let key = format!("key:{number:012}");
+    let size = if kind.contains(" of 3 ") { 3 } else { 10 };
     let texts = |name: &str| -> Vec<String> {
-        (0..10).map(|at| format!("{name}{:06}", (number * 10 + at) % 1_000_000)).collect()
+        (0..size).map(|at| format!("{name}{:06}", (number * 10 + at) % 1_000_000)).collect()
     };
     let number = number.to_string();
     let mut words: Vec<String> = Vec::new();
@@ -76,7 +78,7 @@ fn add(kind: &str, number: u64, out: &mut Vec<u8>) {
         "string of 64 bytes" => say(&["SET", &key, VALUE]),
         "string of 64 bytes that expires" => say(&["SET", &key, VALUE, "EX", "1000000"]),
         "integer" => say(&["SET", &key, &number]),
-        "hash of 10 fields" => {
+        "hash of 3 fields" | "hash of 10 fields" => {
             say(&["HSET", &key]);
             let fields = (0..10).map(|at| format!("field{at}"));
             words.extend(fields.zip(texts("value:")).flat_map(|(field, value)| [field, value]));
@@ -85,7 +87,7 @@ fn add(kind: &str, number: u64, out: &mut Vec<u8>) {
             say(&["RPUSH", &key]);
             words.extend(texts("value:"));
         }
-        "set of 10 members" => {
+        "set of 3 members" | "set of 10 members" => {
             say(&["SADD", &key]);
             words.extend(texts("member:"));
         }
