@@ -61,6 +61,9 @@ pub struct PlanNotes {
     /// The ID of the key with which the store was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,
+    /// The IDs of other keys under which the store has newer data of the instance. `None`: without encryption.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub newer_under_keys: BTreeSet<Option<String>>,
 }
 
 /// What a host does with the file that proves a store to be shared.

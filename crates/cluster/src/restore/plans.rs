@@ -65,6 +65,7 @@ pub fn notes(plans: &BTreeMap<String, RecoveryPlan>) -> PlanNotes {
         all.other_clusters.extend(&notes.other_clusters);
         all.holes.extend(notes.holes.iter().cloned());
         all.estimated_bytes.extend(&notes.estimated_bytes);
+        all.newer_under_keys.extend(notes.newer_under_keys.iter().cloned());
         all.key_id = all.key_id.or_else(|| notes.key_id.clone());
     }
     all.holes.sort();

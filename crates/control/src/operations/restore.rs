@@ -157,7 +157,10 @@ async fn find(
     let is_live = is_own && present.is_some() && origin.timeline == present;
     let waits = is_live && *target == Target::Newest;
     let planned = plan_up_to_writes(runner, store, (&origin, target), waits).await;
-    let (joined, mut warnings) = planned.map_err(explain)?;
+    let (mut joined, mut warnings) = planned.map_err(explain)?;
+    // The plan goes into the Raft state, whose released form lacks this note.
+    let newer = std::mem::take(&mut joined.plan.notes.newer_under_keys);
+    warnings.extend(newer.iter().map(|key_id| unread_data(name, key_id.as_deref())));
     if matches!(target, Target::Newest | Target::At(_)) {
         warnings.extend(went_on_elsewhere(runner, store, &joined.plan)?);
     }
@@ -181,6 +184,17 @@ async fn find(
         ));
     }
     Ok((joined, warnings))
+}
+
+/// The warning that the store has newer data under another key, or (`None`) in clear text.
+fn unread_data(name: &str, key_id: Option<&str>) -> String {
+    let remedy = match key_id {
+        Some(id) => format!(
+            "it is encrypted with the key {id}. To restore it, name that key with --encrypt-key-file"
+        ),
+        None => "it is not encrypted. To restore it, leave out --encrypt-key-file".to_owned(),
+    };
+    format!("the store has newer data of {name} that this restore cannot read: {remedy}")
 }
 
 /// The warning that `store` does not have the newest data, because the instance has changed its store or its key.

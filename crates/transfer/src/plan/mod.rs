@@ -8,6 +8,7 @@
 
 mod alone;
 mod cuts;
+mod other_keys;
 mod shard;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,31 @@ struct Search<'s> {
 
 /// Where a recovery of `source` ends. `own`: this cluster. `is_partial`: the store may lack shards, which others have.
 pub(crate) fn plan(
+    store: &Store,
+    own: ClusterId,
+    source: &Origin,
+    target: &Target,
+    is_partial: bool,
+) -> Result<RecoveryPlan, TransferError> {
+    let mut plan = find(store, own, source, target, is_partial)
+        .map_err(|error| other_keys::explain(store, error))?;
+    let until = match *target {
+        Target::Newest => UnixMs(u64::MAX),
+        Target::At(at) => at,
+        Target::Op(_) | Target::Backup(_) => return Ok(plan),
+    };
+    let folder =
+        InstanceFolder { cluster: plan.cluster.unwrap_or(own), timeline: plan.instance.timeline };
+    match other_keys::with_newer_data(store, folder, until) {
+        Ok(keys) => plan.notes.newer_under_keys = keys,
+        // Credentials may be limited to the folder of one key.
+        Err(error) if error.is_refusal() => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(plan)
+}
+
+fn find(
     store: &Store,
     own: ClusterId,
     source: &Origin,

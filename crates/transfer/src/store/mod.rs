@@ -254,6 +254,25 @@ impl Store {
         Err(StoreError::Settings { store, why: why.to_owned() })
     }
 
+    /// The parts of this place that belong to other keys, each with the ID of its key. `None`: the part in clear text.
+    /// Only the names of their files are readable.
+    pub(crate) fn under_other_keys(&self) -> Result<Vec<(Option<String>, Store)>, StoreError> {
+        let place = StoreName::parse(&self.name).place;
+        let clear = Store::open(place, Path::new(""))?;
+        let mut parts = Vec::new();
+        for folder in clear.all_folders("")? {
+            if let Some(id) = folder.strip_prefix(ENCRYPTED) {
+                parts.push((
+                    Some(id.to_owned()),
+                    Store::open(&format!("{place}/{folder}"), Path::new(""))?,
+                ));
+            }
+        }
+        parts.push((None, clear));
+        parts.retain(|(id, _)| *id != self.key_id());
+        Ok(parts)
+    }
+
     fn all_folders(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         match &self.place {
             Place::Directory(directory) => {
